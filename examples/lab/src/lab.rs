@@ -1,8 +1,8 @@
 //! A simulated cluster to watch, to break, and to take back in time.
 //!
-//! The nodes are real ones of the core. Everything around them is simulated:
+//! The nodes are real ones of the core. Their clocks, disks and network are those of `raft_sim`.
 //!
-//! * [`world`]: the clock, and everything that happens at a time
+//! * [`world`]: passes events to the nodes, and describes each moment
 //! * [`network`], [`node`], [`machine`], [`clients`], [`operator`]: what their names say
 //! * [`run`]: a run as a short text, made of [`settings`] and [`intervention`]s
 //! * [`replay`]: any moment of a run, as frames or as [`details`] of a node

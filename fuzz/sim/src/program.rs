@@ -13,9 +13,11 @@
 //! tests the one of raft-host.
 
 mod cluster;
+mod hardware;
 mod service;
 
 pub use cluster::{Cluster, Traffic};
+pub use hardware::{Event, Flight, Hardware};
 pub use service::{Service, run};
 
 use bytes::Bytes;

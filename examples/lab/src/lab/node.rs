@@ -12,7 +12,7 @@ use super::clients::Answer;
 use super::details::{Described, Details, LogEntry};
 use super::intervention::Request;
 use super::machine::Machine;
-use super::network::Flight;
+use super::network::Cargo;
 use super::settings::{Change, Settings};
 
 /// The number of entries and of `Ready`s in a node's details.
@@ -47,16 +47,14 @@ pub(super) struct Node {
     left: Status,
     pub(super) paused: bool,
     /// While the node is paused: the messages that it has received, and the number of finished disk writes.
-    pub(super) held: Vec<Flight>,
+    pub(super) held: Vec<Cargo>,
     pub(super) held_writes: usize,
-    /// The end of the latest disk write.
-    busy_until: u64,
     /// Whether the disk was wiped, and the node hasn't started since.
     wiped: bool,
     /// Whether the disk holds everything that the node ever promised.
     intact: bool,
-    /// Counts starts, so that timers and writes from before a crash are recognised.
-    pub(super) incarnation: u64,
+    /// Counts starts, so that each has other random timeouts.
+    incarnation: u64,
     machine: Machine,
     /// The disk writes in progress, oldest first.
     writing: VecDeque<Ready>,
@@ -81,7 +79,6 @@ impl Node {
             paused: false,
             held: Vec::new(),
             held_writes: 0,
-            busy_until: 0,
             wiped: false,
             intact,
             incarnation: 0,
@@ -267,12 +264,6 @@ impl Node {
                 effects.writes = effects.writes.saturating_add(1);
             }
         }
-    }
-
-    /// Returns the time at which a disk write ends that begins now. Writes finish in order.
-    pub(super) fn end_of_write(&mut self, now: u64, duration: u64) -> u64 {
-        self.busy_until = self.busy_until.max(now.saturating_add(duration));
-        self.busy_until
     }
 
     /// Completes the oldest disk write.

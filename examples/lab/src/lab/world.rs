@@ -1,18 +1,19 @@
-//! The simulated cluster: time, and everything that happens in it.
+//! Runs the lab's nodes and clients on the simulator's hardware.
 
 mod interventions;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::view::{Event, EventKind, Frame, events_between};
+use crate::view::{self, Event, EventKind, Frame, events_between};
 use fastrand::Rng;
 use raft_core::{Config, MemoryStorage, RawNode};
 use raft_proto::NodeId;
+use raft_sim::program::{self, Hardware};
 
 use super::clients::{Answer, Clients};
 use super::details::Details;
 use super::intervention::{Intervention, Request};
-use super::network::{Cargo, Flight, Network};
+use super::network::{Cargo, describe};
 use super::node::{Effects, Node};
 use super::operator::{Operator, Task};
 use super::run::Run;
@@ -25,14 +26,9 @@ pub(super) const FRAME: u64 = 20;
 const EVENTS: u64 = 200_000;
 const MESSAGES: usize = 5_000;
 
-/// Something that happens at a certain time.
+/// A timer of the clients.
 #[derive(Clone, Copy, Debug)]
-enum Due {
-    /// A tick of a node's clock. The number is the node's incarnation.
-    Tick(NodeId, u64),
-    /// The end of a node's disk write.
-    Written(NodeId, u64),
-    Arrival(u64),
+enum Timer {
     /// The end of a client's patience.
     GiveUp(u64),
     /// The next write of the busy client, and its number.
@@ -42,20 +38,18 @@ enum Due {
 /// A simulated cluster at a moment.
 #[derive(Debug)]
 pub(super) struct World {
-    now: u64,
+    hardware: Hardware<Cargo, Timer>,
     settings: Settings,
     /// The interventions that are still to come.
     interventions: VecDeque<(u64, Intervention)>,
     rng: Rng,
-    /// Everything that is planned, by its time and the order in which it was planned.
-    due: BTreeMap<(u64, u64), Due>,
-    planned: u64,
     nodes: BTreeMap<NodeId, Node>,
-    network: Network,
     clients: Clients,
     operator: Operator,
     /// The events since the previous frame.
     events: Vec<Event>,
+    /// The messages that were sent, lost or delayed since then, and have arrived already.
+    arrived: Vec<view::Message>,
 }
 
 impl World {
@@ -63,13 +57,11 @@ impl World {
     pub(super) fn new(run: Run) -> World {
         let Run { settings, interventions } = run;
         let mut world = World {
-            now: 0,
+            hardware: Hardware::default(),
             interventions: interventions.into(),
             rng: Rng::with_seed(settings.core.seed),
-            due: BTreeMap::new(),
-            planned: 0,
             nodes: BTreeMap::new(),
-            network: Network::default(),
+            arrived: Vec::new(),
             clients: Clients::default(),
             operator: Operator::default(),
             events: Vec::new(),
@@ -79,7 +71,7 @@ impl World {
             world.create(id, world.settings.vouch);
         }
         if world.settings.load > 0 {
-            world.plan(world.settings.load, Due::Load(1));
+            world.hardware.set_timer(world.settings.load, Timer::Load(1));
         }
         world.run_until(0);
         world
@@ -87,7 +79,7 @@ impl World {
 
     /// Returns the simulated time in milliseconds.
     pub(super) fn now(&self) -> u64 {
-        self.now
+        self.hardware.now()
     }
 
     /// Advances to the next frame.
@@ -96,12 +88,12 @@ impl World {
     /// Returns a sentence for the user if the run has become too expensive.
     pub(super) fn advance(&mut self) -> Result<(), String> {
         self.events.clear();
-        self.network.begin_frame();
-        self.run_until(self.now.saturating_add(FRAME));
-        if self.planned > EVENTS || self.network.len() > MESSAGES {
+        self.arrived.clear();
+        self.run_until(self.now().saturating_add(FRAME));
+        if self.hardware.scheduled() > EVENTS || self.hardware.flights().len() > MESSAGES {
             return Err(format!(
                 "the run ends at {} s, because too much happens in it; use longer ticks, fewer nodes or a lower latency",
-                self.now as f64 / 1e3
+                self.now() as f64 / 1e3
             ));
         }
         Ok(())
@@ -109,31 +101,28 @@ impl World {
 
     /// Lets everything happen up to this time. An intervention acts after all else that happens at its time.
     fn run_until(&mut self, end: u64) {
+        let start = self.now();
         loop {
-            let due = self.due.first_key_value().map_or(u64::MAX, |((at, _), _)| *at);
             let next = self.interventions.front().map_or(u64::MAX, |(at, _)| *at);
-            if due.min(next) > end {
-                break;
-            }
-            self.now = due.min(next);
-            if due <= next {
-                let due = self.due.pop_first();
-                due.into_iter().for_each(|(_, due)| self.happen(due));
+            if let Some(event) = self.hardware.next_until(next.min(end)) {
+                self.happen(event, start);
+            } else if next <= end
+                && let Some((_, intervention)) = self.interventions.pop_front()
+            {
+                self.intervene(intervention);
             } else {
-                let intervention = self.interventions.pop_front();
-                intervention.into_iter().for_each(|(_, intervention)| self.intervene(intervention));
+                return;
             }
         }
-        self.now = end;
     }
 
     /// Describes this moment: all messages in flight, and no events.
     pub(super) fn first_frame(&self) -> Frame {
         Frame {
-            at: self.now as f64 / 1e3,
+            at: self.now() as f64 / 1e3,
             tick_ms: self.settings.tick,
             nodes: self.nodes.values().map(Node::view).collect(),
-            messages: self.network.all(),
+            messages: self.hardware.flights().map(describe).collect(),
             events: Vec::new(),
             writes: None,
         }
@@ -141,8 +130,9 @@ impl World {
 
     /// Describes this moment, and what has happened since the previous frame.
     pub(super) fn next_frame(&self, previous: &Frame) -> Frame {
-        let mut frame =
-            Frame { messages: self.network.news(), events: self.events.clone(), ..self.first_frame() };
+        let news = self.hardware.flights().filter(|flight| flight.changed.saturating_add(FRAME) > self.now());
+        let messages = self.arrived.iter().cloned().chain(news.map(describe)).collect();
+        let mut frame = Frame { messages, events: self.events.clone(), ..self.first_frame() };
         for node in &frame.nodes {
             let before = previous.nodes.iter().find(|before| before.status.id == node.status.id);
             let events = before.map(|before| events_between(before, node, frame.at));
@@ -156,53 +146,47 @@ impl World {
         self.nodes.get(&id).map(Node::details)
     }
 
-    fn plan(&mut self, at: u64, due: Due) {
-        self.planned = self.planned.saturating_add(1);
-        self.due.insert((at, self.planned), due);
-    }
-
     fn event(&mut self, node: Option<NodeId>, kind: EventKind, text: impl Into<String>) {
-        let (at, node) = (self.now as f64 / 1e3, node.map(NodeId::get));
+        let (at, node) = (self.now() as f64 / 1e3, node.map(NodeId::get));
         self.events.push(Event { at, node, kind, text: text.into() });
     }
 
-    fn happen(&mut self, due: Due) {
-        match due {
-            Due::Tick(id, incarnation) => self.tick(id, incarnation),
-            Due::Written(id, incarnation) => {
-                let node = self.nodes.get_mut(&id).filter(|node| node.incarnation == incarnation);
-                match node {
-                    Some(node) if node.paused => node.held_writes = node.held_writes.saturating_add(1),
-                    Some(_) => drop(self.with(id, Node::written)),
-                    None => {}
+    /// Handles an event after the frame of the time `since`.
+    fn happen(&mut self, event: program::Event<Cargo, Timer>, since: u64) {
+        match event {
+            program::Event::Tick(id) => self.tick(id),
+            program::Event::Written(id) => match self.nodes.get_mut(&id) {
+                Some(node) if node.paused => node.held_writes = node.held_writes.saturating_add(1),
+                _ => drop(self.with(id, Node::written)),
+            },
+            program::Event::Arrival(flight) => {
+                if flight.changed > since {
+                    self.arrived.push(describe(&flight));
+                }
+                if !flight.is_lost {
+                    self.deliver(flight.cargo);
                 }
             }
-            Due::Arrival(number) => {
-                if let Some(flight) = self.network.arrive(self.now, number) {
-                    self.deliver(flight);
-                }
-            }
-            Due::GiveUp(request) => {
+            program::Event::Timer(Timer::GiveUp(request)) => {
                 let text = self.clients.give_up(request);
                 text.into_iter().for_each(|text| self.event(None, EventKind::Write, text));
             }
-            Due::Load(number) => {
+            program::Event::Timer(Timer::Load(number)) => {
                 self.ask(Request::Write("n".to_owned(), number.to_string()), None);
-                self.plan(self.now.saturating_add(self.settings.load), Due::Load(number.saturating_add(1)));
+                self.hardware.set_timer(self.settings.load, Timer::Load(number.saturating_add(1)));
             }
         }
     }
 
-    fn tick(&mut self, id: NodeId, incarnation: u64) {
-        let node = self.nodes.get(&id).filter(|node| node.incarnation == incarnation && node.raw.is_some());
-        let Some(node) = node else { return };
+    fn tick(&mut self, id: NodeId) {
+        let Some(node) = self.nodes.get(&id) else { return };
         if !node.paused {
             self.with(id, |node, effects| node.call(effects, RawNode::tick));
             if self.leader() == Some(id) {
                 self.operate(id);
             }
         }
-        self.plan(self.now.saturating_add(self.settings.tick), Due::Tick(id, incarnation));
+        self.hardware.tick(id, self.settings.tick);
     }
 
     /// Lets the operator take the next step towards a membership change.
@@ -217,28 +201,25 @@ impl World {
     }
 
     /// Delivers a message. A paused node receives it later.
-    fn deliver(&mut self, flight: Flight) {
-        let to = match &flight.cargo {
+    fn deliver(&mut self, cargo: Cargo) {
+        let to = match &cargo {
             Cargo::Raft(message) => message.to,
-            Cargo::Request(to, _) => *to,
-            Cargo::Answer(from, answer) => return self.answer(flight.request, *from, answer),
+            Cargo::Request(to, ..) => *to,
+            Cargo::Answer(from, number, answer) => return self.answer(*number, *from, answer),
         };
-        match self.nodes.get_mut(&to).filter(|node| node.raw.is_some()) {
-            Some(node) if node.paused => node.held.push(flight),
-            Some(_) => match flight.cargo {
-                // The core refuses messages from nodes that have left the cluster.
-                Cargo::Raft(message) => {
-                    let _ = self.with(to, |node, effects| node.call(effects, |raw| raw.step(message)));
-                }
-                Cargo::Request(_, request) => {
-                    self.with(to, |node, effects| node.ask(flight.request, &request, effects));
-                }
-                Cargo::Answer(..) => {}
-            },
-            None if flight.request > 0 => {
-                self.answer(flight.request, to, &Answer::Refused(format!("node {to} is down")));
+        match (self.nodes.get_mut(&to).filter(|node| node.raw.is_some()), cargo) {
+            (Some(node), cargo) if node.paused => node.held.push(cargo),
+            // The core refuses messages from nodes that have left the cluster.
+            (Some(_), Cargo::Raft(message)) => {
+                let _ = self.with(to, |node, effects| node.call(effects, |raw| raw.step(message)));
             }
-            None => {}
+            (Some(_), Cargo::Request(_, number, request)) => {
+                self.with(to, |node, effects| node.ask(number, &request, effects));
+            }
+            (None, Cargo::Request(_, number, _)) => {
+                self.answer(number, to, &Answer::Refused(format!("node {to} is down")));
+            }
+            (None, Cargo::Raft(_)) | (_, Cargo::Answer(..)) => {}
         }
     }
 
@@ -255,38 +236,34 @@ impl World {
             return self.event(None, EventKind::Write, format!("{request}: no node is running"));
         };
         let number = self.clients.ask(request.to_string());
-        self.send(number, Cargo::Request(to, request));
-        self.plan(self.now.saturating_add(self.settings.patience), Due::GiveUp(number));
+        self.send(Cargo::Request(to, number, request));
+        self.hardware.set_timer(self.settings.patience, Timer::GiveUp(number));
     }
 
     /// Lets a node do something, and then carries out what follows from it.
     fn with<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &mut Effects) -> T) -> Option<T> {
-        let mut effects = Effects { now: self.now, ..Effects::default() };
+        let mut effects = Effects { now: self.now(), ..Effects::default() };
         let node = self.nodes.get_mut(&id)?;
         let result = act(node, &mut effects);
         node.make_snapshot(self.settings.snapshot_every);
-        let incarnation = node.incarnation;
         for _ in 0..effects.writes {
-            let Some(node) = self.nodes.get_mut(&id) else { break };
-            let end = node.end_of_write(self.now, self.settings.disk);
-            self.plan(end, Due::Written(id, incarnation));
+            self.hardware.write(id, self.settings.disk);
         }
         for (kind, text) in effects.events {
             self.event(Some(id), kind, text);
         }
         for message in effects.messages {
-            self.send(0, Cargo::Raft(message));
+            self.send(Cargo::Raft(message));
         }
         for (request, answer) in effects.answers {
-            self.send(request, Cargo::Answer(id, answer));
+            self.send(Cargo::Answer(id, request, answer));
         }
         Some(result)
     }
 
-    fn send(&mut self, request: u64, cargo: Cargo) {
+    fn send(&mut self, cargo: Cargo) {
         let delay = self.settings.latency.saturating_add(self.rng.u64(0..=self.settings.jitter));
-        let (number, arrives) = self.network.send(self.now, delay, request, cargo);
-        self.plan(arrives, Due::Arrival(number));
+        self.hardware.send(cargo.link(), delay, cargo);
     }
 
     /// Returns the leader of the highest term.
@@ -304,6 +281,8 @@ impl World {
     fn create(&mut self, id: NodeId, intact: bool) {
         let config = Config { id, ..self.settings.core.clone() };
         let empty = MemoryStorage::new_cluster(self.founders());
+        // A removed node may have had the same id.
+        self.hardware.crash(id);
         self.nodes.insert(id, Node::new(config, empty, intact));
         self.start(id);
     }
@@ -314,9 +293,8 @@ impl World {
         let started = node.start();
         // The nodes' clocks tick in turn.
         let phase = self.settings.tick.saturating_mul(id.get()) / 10;
-        let (incarnation, first) = (node.incarnation, self.now.saturating_add(phase));
         match started {
-            Ok(()) => self.plan(first, Due::Tick(id, incarnation)),
+            Ok(()) => self.hardware.tick(id, phase),
             Err(why) => self.event(Some(id), EventKind::Fault, format!("can't start: {why}")),
         }
         self.with(id, |node, effects| node.call(effects, |_| ()));

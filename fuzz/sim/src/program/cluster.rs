@@ -1,6 +1,7 @@
 //! A cluster of programs, whose faults a test chooses.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::num::NonZeroU64;
 use std::ops::Bound;
 
@@ -8,9 +9,9 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::{Body, Index, Message, NodeId};
 
-use super::{DiskWrite, Program, Work};
+use super::{DiskWrite, Event, Hardware, Program, Work};
 use crate::invariant::Invariant;
-use crate::network::{Kind, Links, NetworkConditions};
+use crate::network::{Kind, NetworkConditions};
 use crate::simulation::random::AnyIndex;
 use crate::violation::{Check, broken};
 
@@ -42,14 +43,11 @@ pub struct Cluster<P: Program> {
     pub tick_every: u64,
     /// The longest time that a write to disk takes.
     pub slowest_write: u64,
-    now: u64,
+    /// Each message travels with the numbers of its sender and its receiver.
+    hardware: Hardware<(usize, usize, Message), Infallible>,
     rng: Rng,
     nodes: Vec<Node<P>>,
-    links: Links,
     traffic: Traffic,
-    /// The scheduled events, by time and number.
-    events: BTreeMap<(u64, u64), Event>,
-    scheduled: u64,
     /// All commands that any node has applied.
     history: BTreeMap<Index, Bytes>,
     /// The last events as text, if they are wanted.
@@ -59,17 +57,9 @@ pub struct Cluster<P: Program> {
 struct Node<P: Program> {
     disk: P::Disk,
     program: Option<P>,
-    /// The number of starts. Ticks and writes of an earlier incarnation are void.
-    incarnation: u32,
     pending: VecDeque<DiskWrite<P::Write>>,
     is_connected: bool,
     applied: Index,
-}
-
-enum Event {
-    Tick(usize, u32),
-    Written(usize, u32),
-    Arrival { from: usize, to: usize, message: Message },
 }
 
 impl<P: Program> Cluster<P> {
@@ -81,7 +71,6 @@ impl<P: Program> Cluster<P> {
         let node = |disk| Node {
             disk,
             program: None,
-            incarnation: 0,
             pending: VecDeque::new(),
             is_connected: true,
             applied: Index::ZERO,
@@ -90,13 +79,10 @@ impl<P: Program> Cluster<P> {
             conditions: RELIABLE,
             tick_every: 50_000,
             slowest_write: QUICK_WRITE,
-            now: 0,
+            hardware: Hardware::default(),
             rng: Rng::with_seed(seed),
             nodes: disks.into_iter().map(node).collect(),
-            links: Links::default(),
             traffic: Traffic::default(),
-            events: BTreeMap::new(),
-            scheduled: 0,
             history: BTreeMap::new(),
             trail: None,
         };
@@ -111,13 +97,18 @@ impl<P: Program> Cluster<P> {
     /// # Errors
     /// Returns a violation if a program fails, or if it applies other commands than the other nodes.
     pub fn run_for(&mut self, micros: u64) -> Check {
-        let end = self.now + micros;
-        while let Some(event) = self.events.first_entry().filter(|event| event.key().0 <= end) {
-            let ((now, _), event) = event.remove_entry();
-            self.now = now;
-            self.handle(event)?;
+        let end = self.now() + micros;
+        while let Some(event) = self.hardware.next_until(end) {
+            match event {
+                Event::Tick(node) => {
+                    self.hardware.tick(node, self.tick_every);
+                    self.call(place(node), P::tick)?;
+                }
+                Event::Written(node) => self.complete(place(node))?,
+                Event::Arrival(flight) if flight.is_lost => {}
+                Event::Arrival(flight) => self.deliver(flight.cargo)?,
+            }
         }
-        self.now = end;
         Ok(())
     }
 
@@ -131,11 +122,9 @@ impl<P: Program> Cluster<P> {
         if node.program.is_some() {
             return Ok(());
         }
-        node.incarnation += 1;
         node.applied = Index::ZERO;
         node.program = Some(works(at, P::start(id(at), &node.disk, seed))?);
-        let incarnation = node.incarnation;
-        self.schedule(first_tick, Event::Tick(at, incarnation));
+        self.hardware.tick(id(at), first_tick);
         self.work(at)
     }
 
@@ -145,6 +134,7 @@ impl<P: Program> Cluster<P> {
     /// Returns a violation if a write doesn't fit the contents of the disk.
     pub fn crash(&mut self, at: usize) -> Check {
         self.note(|| format!("node {} crashes", id(at)));
+        self.hardware.crash(id(at));
         let node = &mut self.nodes[at];
         node.program = None;
         let written = self.rng.index(0..=node.pending.len());
@@ -179,8 +169,8 @@ impl<P: Program> Cluster<P> {
 
     /// Cuts the link between two nodes, which can still reach the others.
     pub fn cut(&mut self, one: usize, other: usize) {
-        self.links.cut(one, other);
-        self.links.cut(other, one);
+        self.hardware.cut(id(one), id(other));
+        self.hardware.cut(id(other), id(one));
     }
 
     /// Connects, starts and repairs everything.
@@ -190,7 +180,7 @@ impl<P: Program> Cluster<P> {
     pub fn repair(&mut self) -> Check {
         self.note(|| "everything is repaired".to_owned());
         (self.conditions, self.slowest_write) = (RELIABLE, QUICK_WRITE);
-        self.links.mend();
+        self.hardware.heal(|_, _| true);
         self.nodes.iter_mut().for_each(|node| node.is_connected = true);
         (0..self.nodes.len()).try_for_each(|at| self.start(at))
     }
@@ -204,7 +194,7 @@ impl<P: Program> Cluster<P> {
 
     /// Returns the current time.
     pub fn now(&self) -> u64 {
-        self.now
+        self.hardware.now()
     }
 
     /// Returns a node's program, if it is running.
@@ -254,32 +244,10 @@ impl<P: Program> Cluster<P> {
         if trail.len() == TRAIL {
             trail.pop_front();
         }
-        trail.push_back(format!("{:.6} s  {}", self.now as f64 / 1e6, event()));
+        trail.push_back(format!("{:.6} s  {}", self.hardware.now() as f64 / 1e6, event()));
     }
 
-    fn schedule(&mut self, after: u64, event: Event) {
-        self.scheduled += 1;
-        self.events.insert((self.now + after, self.scheduled), event);
-    }
-
-    fn handle(&mut self, event: Event) -> Check {
-        match event {
-            Event::Tick(at, incarnation) => {
-                let node = &mut self.nodes[at];
-                if let Some(program) = node.program.as_mut().filter(|_| node.incarnation == incarnation) {
-                    program.tick();
-                    self.schedule(self.tick_every, Event::Tick(at, incarnation));
-                    self.work(at)?;
-                }
-                Ok(())
-            }
-            Event::Written(at, incarnation) if self.nodes[at].incarnation == incarnation => self.complete(at),
-            Event::Written(..) => Ok(()),
-            Event::Arrival { from, to, message } => self.deliver(from, to, message),
-        }
-    }
-
-    fn deliver(&mut self, from: usize, to: usize, message: Message) -> Check {
+    fn deliver(&mut self, (from, to, message): (usize, usize, Message)) -> Check {
         if !self.is_open(from, to) {
             return Ok(());
         }
@@ -293,7 +261,7 @@ impl<P: Program> Cluster<P> {
     }
 
     fn is_open(&self, from: usize, to: usize) -> bool {
-        self.nodes[from].is_connected && self.nodes[to].is_connected && !self.links.is_cut(from, to)
+        self.nodes[from].is_connected && self.nodes[to].is_connected
     }
 
     /// Finishes the oldest write of a node.
@@ -317,9 +285,8 @@ impl<P: Program> Cluster<P> {
         {
             self.send(at, messages)?;
             if let Some(write) = write {
-                let (after, incarnation) = (self.rng.u64(0..=self.slowest_write), self.nodes[at].incarnation);
                 self.nodes[at].pending.push_back(write);
-                self.schedule(after, Event::Written(at, incarnation));
+                self.hardware.write(id(at), self.rng.u64(0..=self.slowest_write));
             }
             self.nodes[at].applied = restored.unwrap_or(self.nodes[at].applied);
             applied.into_iter().try_for_each(|(index, command)| self.apply(at, index, command))?;
@@ -329,7 +296,7 @@ impl<P: Program> Cluster<P> {
 
     fn send(&mut self, from: usize, messages: Vec<Message>) -> Check {
         for message in messages {
-            let to = usize::try_from(message.to.get() - 1).unwrap_or(usize::MAX);
+            let to = place(message.to);
             if to >= self.nodes.len() {
                 return broken(Invariant::Addressing, format!("node {} doesn't exist", message.to));
             }
@@ -345,7 +312,7 @@ impl<P: Program> Cluster<P> {
 
     fn transmit(&mut self, from: usize, to: usize, message: Message) {
         let (delay, _) = self.conditions.delay(&mut self.rng);
-        self.schedule(delay, Event::Arrival { from, to, message });
+        self.hardware.send(Some((id(from), id(to))), delay, (from, to, message));
     }
 
     /// Checks that a node applies the next command, and the same one as the other nodes.
@@ -370,6 +337,11 @@ impl<P: Program> Cluster<P> {
 /// Returns the id of a node.
 fn id(at: usize) -> NodeId {
     NonZeroU64::MIN.saturating_add(at as u64).into()
+}
+
+/// Returns the number of the node with this id.
+fn place(id: NodeId) -> usize {
+    usize::try_from(id.get() - 1).unwrap_or(usize::MAX)
 }
 
 /// Reports the failure of a program.

@@ -4,7 +4,7 @@ use crate::view::EventKind::{Fault, Membership, Transfer};
 use raft_core::RawNode;
 use raft_proto::NodeId;
 
-use super::{Due, World};
+use super::World;
 use crate::lab::intervention::{HIGHEST, Intervention};
 use crate::lab::node::Node;
 use crate::lab::operator::Task;
@@ -30,20 +30,20 @@ impl World {
                 self.nodes.get_mut(&id).into_iter().for_each(Node::wipe);
             }
             Intervention::Cut(from, Some(to)) => {
-                self.network.cut(from, to);
+                self.hardware.cut(from, to);
                 self.event(None, Fault, format!("messages from node {from} to node {to} get lost"));
             }
             Intervention::Cut(id, None) => {
                 let others: Vec<NodeId> = self.nodes.keys().copied().filter(|other| *other != id).collect();
                 for other in others {
-                    self.network.cut(id, other);
-                    self.network.cut(other, id);
+                    self.hardware.cut(id, other);
+                    self.hardware.cut(other, id);
                 }
                 self.event(Some(id), Fault, "is cut off from the others");
             }
             Intervention::Heal(from, to) => self.heal(from, to),
             Intervention::Delay(from, to, by) => {
-                self.network.delay(from, to, by);
+                self.hardware.delay(from, to, by);
                 self.event(
                     None,
                     Fault,
@@ -51,13 +51,12 @@ impl World {
                 );
             }
             Intervention::Drop(message) => {
-                let dropped = self.network.drop(message);
+                let dropped = self.hardware.lose(message);
                 self.event(None, Fault, told(dropped, message, "gets lost"));
             }
             Intervention::Hold(message, by) => {
-                let arrives = self.network.hold(message, by);
-                self.event(None, Fault, told(arrives.is_some(), message, &format!("takes {by} ms longer")));
-                arrives.into_iter().for_each(|at| self.plan(at, Due::Arrival(message)));
+                let held = self.hardware.hold(message, by);
+                self.event(None, Fault, told(held, message, &format!("takes {by} ms longer")));
             }
             Intervention::Timeout(id) => {
                 if self.running(id).is_some() {
@@ -93,6 +92,7 @@ impl World {
     }
 
     fn kill(&mut self, id: NodeId) {
+        self.hardware.crash(id);
         match self.nodes.get_mut(&id) {
             Some(node) => node.kill(),
             None => self.event(Some(id), Fault, "doesn't exist"),
@@ -104,11 +104,11 @@ impl World {
             return self.event(Some(id), Fault, "isn't paused");
         };
         node.paused = false;
-        let (writes, flights) = (std::mem::take(&mut node.held_writes), std::mem::take(&mut node.held));
+        let (writes, messages) = (std::mem::take(&mut node.held_writes), std::mem::take(&mut node.held));
         for _ in 0..writes {
             self.with(id, Node::written);
         }
-        flights.into_iter().for_each(|flight| self.deliver(flight));
+        messages.into_iter().for_each(|cargo| self.deliver(cargo));
     }
 
     fn heal(&mut self, node: Option<NodeId>, to: Option<NodeId>) {
@@ -117,7 +117,7 @@ impl World {
             (Some(node), None) => format!("all links of node {node} work again"),
             (None, _) => "all links work again".to_owned(),
         };
-        self.network.heal(|from, receiver| match (node, to) {
+        self.hardware.heal(|from, receiver| match (node, to) {
             (Some(node), Some(to)) => (from, receiver) == (node, to),
             (Some(node), None) => from == node || receiver == node,
             (None, _) => true,
