@@ -28,6 +28,7 @@ mod proxy;
 mod readme;
 mod recover;
 mod reload;
+mod scenarios;
 mod settings;
 mod snapshots;
 mod status;

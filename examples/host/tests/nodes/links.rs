@@ -1,7 +1,5 @@
 //! Runs nodes in this process that reach each other through proxies with faults.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// The longest time that a test waits for anything.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::LIMIT;
+
 /// The size of a snapshot.
 const SIZE: u64 = 8 << 20;
 /// The number of commands after which the nodes make a snapshot.

@@ -1,9 +1,5 @@
 //! Runs nodes in this process: encrypted, restarted, and beside strangers.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod addresses;
-
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,8 +10,7 @@ use raft_host::{
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
-/// The longest time that a test waits for anything.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::{LIMIT, addresses};
 
 /// The number of commands.
 #[derive(Default)]

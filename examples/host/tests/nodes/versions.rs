@@ -1,9 +1,5 @@
 //! Updates the nodes of a cluster one after the other to a program with a new command.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod addresses;
-
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::Path;
@@ -13,8 +9,7 @@ use bytes::Bytes;
 use raft_host::disk::DiskError;
 use raft_host::{Consistency, Host, Index, NodeId, Options, StartError, StateMachine, WriteSnapshot};
 
-/// The longest time that the test waits for anything.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::{LIMIT, addresses};
 
 /// A sum, in a program that knows these versions of commands. Version 2 brought the subtraction.
 struct Sum<const KNOWN: u32>(i64);

@@ -1,10 +1,6 @@
 //! Runs nodes in this process, and changes who is a member: what the first lines of a program do, and what an
 //! operator gets wrong.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod addresses;
-
 use std::io::{self, Read};
 use std::time::Duration;
 
@@ -17,8 +13,7 @@ use raft_host::{
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
-/// The longest time that a test waits for anything.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::{LIMIT, addresses};
 
 /// The number of commands. Some of them reveal faults of this state machine.
 #[derive(Default)]

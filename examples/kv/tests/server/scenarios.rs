@@ -1,12 +1,11 @@
 //! Runs each scenario as a process and checks its output.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+
+use crate::harness::{signal, wait_until};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 
@@ -210,21 +209,6 @@ fn begin(mut scenario: Command, line: &str) -> (Child, String) {
     (child, stdout)
 }
 
-/// Sends a signal to a process that the test started.
-fn signal(name: &str, process: impl std::fmt::Display) {
-    // `kill` is built into the shell, so no other program needs to be installed.
-    let sent = Command::new("sh").arg("-c").arg(format!("kill -{name} {process}")).status().unwrap();
-    assert!(sent.success());
-}
-
-fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_met() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// A line that is printed when all three servers run and have a leader.
 const WATCHING: &str = "2. Nothing happens";
 
@@ -238,7 +222,7 @@ fn a_failed_check_is_reported() {
     let start =
         stdout.lines().find(|line| line.starts_with(name) && line.contains("starts as process")).unwrap();
     let (_, process) = start.split_once("starts as process ").unwrap();
-    signal("STOP", process.split(',').next().unwrap());
+    signal("STOP", process.split(',').next().unwrap().parse().unwrap());
     let output = child.wait_with_output().unwrap();
     let rest = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{stdout}{rest}");
