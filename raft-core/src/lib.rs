@@ -43,7 +43,7 @@
 //! node.campaign()?; // or call tick() until the node campaigns
 //! while applied.is_empty() {
 //!     // 1. inputs
-//!     if node.leader() == Some(id) && node.last_index() == node.commit_index() {
+//!     if node.leader() == Some(id) && node.inspect().last_index() == node.commit_index() {
 //!         node.propose("hello".into())?;
 //!     }
 //!     // 2. outputs

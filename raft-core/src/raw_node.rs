@@ -490,19 +490,9 @@ impl<S: Storage> RawNode<S> {
         self.raft.common.log.applied()
     }
 
-    /// Returns the index of the last log entry, durable or not.
-    pub fn last_index(&self) -> Index {
-        self.raft.common.log.last().index
-    }
-
     /// Returns the configuration in use: the voters and learners of the cluster.
     pub fn membership(&self) -> &Configuration {
         &self.raft.common.membership
-    }
-
-    /// Returns the configuration in use, in the form in which it is stored. Copies the lists of members.
-    pub fn conf_state(&self) -> ConfState {
-        self.raft.common.membership.to_conf_state()
     }
 
     /// Returns the complete state of this node.

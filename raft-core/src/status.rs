@@ -72,7 +72,7 @@ pub struct BasicStatus {
 /// serialised, the fields of both are on one level.
 ///
 /// Creating it copies the configuration and, on a leader, the progress of each member. If that is too
-/// expensive, call [`basic_status`](crate::Inspect::basic_status), [`conf_state`](crate::RawNode::conf_state)
+/// expensive, call [`basic_status`](crate::Inspect::basic_status), [`conf_state`](crate::Inspect::conf_state)
 /// or [`progress`](crate::Inspect::progress) instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -135,7 +135,7 @@
 //! }
 //! servers.push(Server::start(new, MemoryStorage::joining())?);
 //! run_until(&mut servers, |servers| {
-//!     servers.iter().all(|server| server.count == 2 && server.node.conf_state().voters.len() == 4)
+//!     servers.iter().all(|server| server.count == 2 && server.node.status().conf_state.voters.len() == 4)
 //! })?;
 //! # Ok(())
 //! # }

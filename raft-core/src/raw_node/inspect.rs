@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use raft_proto::{HardState, Index, LogPosition, NodeId, Term};
+use raft_proto::{ConfState, HardState, Index, LogPosition, NodeId, Term};
 
 use super::RawNode;
 use crate::config::Config;
@@ -31,6 +31,16 @@ pub struct Inspect<'a, S> {
 }
 
 impl<'a, S: Storage> Inspect<'a, S> {
+    /// Returns the configuration in use, in the form in which it is stored. Copies the lists of members.
+    pub fn conf_state(&self) -> ConfState {
+        self.raft.common.membership.to_conf_state()
+    }
+
+    /// Returns the index of the last log entry, durable or not.
+    pub fn last_index(&self) -> Index {
+        self.last_position().index
+    }
+
     /// Returns the term and index of the last log entry, durable or not.
     pub fn last_position(&self) -> LogPosition {
         self.raft.common.log.last()
@@ -157,6 +167,8 @@ macro_rules! forward {
 }
 
 forward! {
+    last_index() -> Index;
+    conf_state() -> ConfState;
     last_position() -> LogPosition;
     term_at(index: Index) -> Option<Term>;
     config() -> &Config;

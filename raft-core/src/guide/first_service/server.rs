@@ -61,7 +61,7 @@ impl Server {
 
     /// Stores the counter, with the log position and the members that belong to it.
     fn save_snapshot(&mut self) {
-        let members = self.node.conf_state();
+        let members = self.node.inspect().conf_state();
         let snapshot = Snapshot::new(self.applied, members.clone(), self.count.to_be_bytes().to_vec());
         self.node.storage_mut().set_snapshot(snapshot);
         self.node.storage_mut().set_conf_state(members);
