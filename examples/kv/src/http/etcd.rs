@@ -166,7 +166,7 @@ impl Server {
 
     /// Returns the memory for all requests, with a permit for each byte.
     pub(crate) fn memory(&self) -> Arc<Semaphore> {
-        self.budget.0.clone()
+        self.budget.memory.clone()
     }
 
     /// Reads a body of at most `limit` bytes.
@@ -174,7 +174,8 @@ impl Server {
     /// # Errors
     /// Returns an error if the body is larger or incomplete, or all requests together need too much memory.
     pub(crate) async fn receive(&self, body: Body, limit: usize) -> Result<Held, Error> {
-        self.budget.read(body, limit as u64).await.map_err(|unread| match unread {
+        // In HTTP/2, a request that waits for its turn would hold up the others of its connection.
+        self.budget.read(body, limit as u64, None).await.map_err(|unread| match unread {
             Unread::TooLarge => Error::REQUEST_TOO_LARGE,
             Unread::OverBudget => Error::TOO_MANY_REQUESTS,
             Unread::BrokeOff => Error::new(Code::Cancelled, "the request is incomplete"),

@@ -213,7 +213,9 @@ pub(super) async fn body(body: Body, limit: u64, budget: &Budget, head: &Head) -
     if body.size_hint().lower() > limit {
         return Err(Failure::too_large(limit));
     }
-    match timeout_at(head.deadline, budget.read(body, limit)).await {
+    // A write that begins later might end with an unknown outcome, which is worse than a refusal.
+    let latest = head.deadline - head.left() / 5;
+    match timeout_at(head.deadline, budget.read(body, limit, Some(latest))).await {
         Ok(Ok(held)) => Ok(held),
         Ok(Err(Unread::TooLarge)) => Err(Failure::too_large(limit)),
         Ok(Err(Unread::OverBudget)) => Err(Failure::over_budget()),
