@@ -9,7 +9,8 @@
 //! old. Damage to the very last write may then look like an interrupted write, which is the remaining gap.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -45,8 +46,7 @@ impl LastWrite {
         let mut highest = None;
         for slot in [0, SLOT] {
             let mut bytes = [0; RECORD];
-            self.file.seek(SeekFrom::Start(slot))?;
-            match self.file.read_exact(&mut bytes) {
+            match self.file.read_exact_at(&mut bytes, slot) {
                 Ok(()) => highest = highest.max(parse(&bytes)),
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => return Err(error),
@@ -56,8 +56,7 @@ impl LastWrite {
     }
 
     pub(super) fn set(&mut self, number: u64) -> io::Result<()> {
-        self.file.seek(SeekFrom::Start((number % 2) * SLOT))?;
-        self.file.write_all(&record(number))
+        self.file.write_all_at(&record(number), (number % 2) * SLOT)
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {

@@ -45,12 +45,13 @@ impl Notices {
                 }
             }
         }
+        self.due.take_if(|_| self.waiting.is_empty());
         sent
     }
 
     /// Returns how long the first notice may still wait.
     pub(super) fn left(&self, now: Instant) -> Option<Duration> {
-        self.due.filter(|_| !self.waiting.is_empty()).map(|due| due.saturating_duration_since(now))
+        self.due.map(|due| due.saturating_duration_since(now))
     }
 
     /// Returns all notices if one of them has waited long enough.
@@ -107,6 +108,15 @@ mod tests {
         let due = notices.due(start + MOMENT);
         assert_eq!(due.into_values().collect::<Vec<_>>(), [notice(3, 1)]);
         assert_eq!(notices.left(start), None);
+    }
+
+    #[tokio::test]
+    async fn a_notice_that_was_replaced_does_not_hurry_the_next_one() {
+        let (mut notices, start) = (Notices::default(), Instant::now());
+        notices.pass(GROUP, vec![notice(2, 1), message(2, Body::TimeoutNow)], start);
+        let later = start + MOMENT / 2;
+        notices.pass(GROUP, vec![notice(2, 2)], later);
+        assert_eq!(notices.left(later), Some(MOMENT));
     }
 
     #[tokio::test]
