@@ -384,6 +384,19 @@ fn a_refused_pre_vote_of_an_earlier_term_still_tells_the_commit_index() {
 }
 
 #[test]
+fn a_pre_candidate_that_learns_of_a_change_does_not_campaign_before_it_is_applied() {
+    let disk = disk_with_change(&[1, 2, 3], raft_core::ConfChangeKind::AddVoter, 4);
+    let mut cluster = Cluster::from_disks([(1, disk)], |_| {});
+    cluster.node_mut(1).campaign().unwrap();
+    cluster.pump(1);
+    // The caller takes no `Ready` between these replies.
+    for (from, term, reply) in [(2, 1, VoteReply::Refused { commit: at(1, 2) }), (3, 2, VoteReply::Granted)] {
+        cluster.node_mut(1).step(message(from, 1, term, raft_core::Body::PreVoteReply(reply))).unwrap();
+    }
+    assert_eq!((cluster.commit(1), cluster.term(1)), (2, 1));
+}
+
+#[test]
 fn a_pre_candidate_that_learns_of_its_removal_does_not_campaign() {
     // Found by simulation (seed 2581). Node 2 refuses and reports that the change at index 2, which removes
     // node 1, is committed. Nodes 3 and 4 would vote for node 1.
