@@ -143,17 +143,18 @@ impl Service for Server {
     }
 }
 
-/// Runs seeds until one fails.
-fn first_failure(mistake: Option<Mistake>, seeds: u64) -> Option<Box<Failure>> {
+/// Runs this many seeds, and returns those that fail.
+fn failures(mistake: Option<Mistake>, seeds: u64) -> impl Iterator<Item = Box<Failure>> {
     let ids = || (1..=3).filter_map(NodeId::new);
-    let disk = |id| (Disk::new(id, ConfState::of_voters(ids()), ()), mistake);
-    (1..=seeds)
-        .find_map(|seed| run::<Server, Queue>(seed, 60, || ids().map(disk).collect(), Queue::default).err())
+    let disk = move |id| (Disk::new(id, ConfState::of_voters(ids()), ()), mistake);
+    (1..=seeds).filter_map(move |seed| {
+        run::<Server, Queue>(seed, 60, || ids().map(disk).collect(), Queue::default).err()
+    })
 }
 
 #[test]
 fn a_correct_event_loop_passes() {
-    if let Some(failure) = first_failure(None, 30) {
+    if let Some(failure) = failures(None, 30).next() {
         panic!("{failure}");
     }
 }
@@ -166,8 +167,9 @@ fn mistakes_of_an_event_loop_are_found() {
         (Mistake::LosesMessages, Invariant::Convergence),
     ];
     for (mistake, invariant) in mistakes {
-        let failure = first_failure(Some(mistake), 200).unwrap_or_else(|| panic!("{mistake:?} isn't found"));
-        assert_eq!(failure.violation.invariant, invariant, "{mistake:?}: {failure}");
+        // A mistake can have several consequences.
+        let failure = failures(Some(mistake), 200).find(|failure| failure.violation.invariant == invariant);
+        let failure = failure.unwrap_or_else(|| panic!("{mistake:?} isn't found"));
         assert!(failure.to_string().starts_with(&format!("seed {} at", failure.seed)), "{failure}");
         assert!(!failure.trail.is_empty());
     }

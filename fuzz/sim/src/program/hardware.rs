@@ -92,7 +92,7 @@ impl<C, T> Hardware<C, T> {
         self.scheduled
     }
 
-    /// Advances to the next event and returns it. If there is none up to `end`, advances to that time.
+    /// Advances to the next event and returns it. If nothing happens up to `end`, advances to that time.
     pub fn next_until(&mut self, end: u64) -> Option<Event<C, T>> {
         while let Some(first) = self.due.first_entry().filter(|first| first.key().0 <= end) {
             let ((now, _), due) = first.remove_entry();
