@@ -1,5 +1,4 @@
-//! Runs the simulator with fixed seeds, and checks that a seed determines the whole run. CI runs
-//! thousands of seeds with an optimised build.
+//! Runs the simulator with fixed seeds, and checks that a seed determines the whole run.
 #![allow(missing_docs)]
 
 use raft_sim::coverage::Mark;
@@ -19,13 +18,13 @@ fn all_hold(from: u64, count: u64, nodes: Option<u64>, changes: bool) -> Report 
 
 #[test]
 fn clusters_of_any_size_violate_no_invariant() {
-    let sum = all_hold(1, 20, None, false);
-    assert!(sum.crashes > 160 && sum.terms_led > 80 && sum.reads > 400, "{sum:?}");
+    let sum = all_hold(1, 50, None, false);
+    assert!(sum.crashes > 400 && sum.terms_led > 200 && sum.reads > 1_000, "{sum:?}");
 }
 
 #[test]
 fn clusters_of_three_violate_no_invariant() {
-    all_hold(10_000, 10, Some(3), false);
+    all_hold(10_000, 40, Some(3), false);
 }
 
 #[test]

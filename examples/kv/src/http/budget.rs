@@ -162,11 +162,15 @@ mod tests {
     #[tokio::test]
     async fn large_bodies_wait_for_their_turn_and_small_ones_do_not() {
         let budget = Budget::default();
-        let others = budget.turns.clone().try_acquire_many_owned(TURNS).unwrap();
+        // A complete body keeps its turn until it is dropped.
+        let mut others = Vec::new();
+        for _ in 0..4 {
+            others.push(upload(budget.clone(), PARTS, 60).await.unwrap());
+        }
         assert_eq!(upload(budget.clone(), PARTS, 0).await.err(), Some(Unread::OverBudget));
         let mut waits = pin!(upload(budget.clone(), PARTS, 60));
         assert!(waits.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        assert_eq!(budget.memory.available_permits(), BYTES - LARGE);
+        assert_eq!(budget.memory.available_permits(), BYTES - TURNS as usize - LARGE);
         assert_eq!(budget.read(Body::from("1"), 8, Some(Instant::now())).await.unwrap().bytes, "1");
         drop(others);
         assert_eq!(waits.await.unwrap().bytes.len(), PARTS * LARGE);
