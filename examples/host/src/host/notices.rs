@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_notice_that_was_replaced_does_not_hurry_the_next_one() {
+    async fn a_notice_that_no_longer_waits_does_not_hurry_the_next_one() {
         let (mut notices, start) = (Notices::default(), Instant::now());
         notices.pass(GROUP, vec![notice(2, 1), message(2, Body::TimeoutNow)], start);
         let later = start + MOMENT / 2;

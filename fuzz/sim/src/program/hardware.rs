@@ -34,7 +34,7 @@ pub enum Event<C, T> {
     Tick(NodeId),
     /// A node's oldest disk write is durable.
     Written(NodeId),
-    /// A message has come to the end of its way. Deliver it unless it [is lost](Flight::is_lost).
+    /// A message is due. Deliver it unless it [is lost](Flight::is_lost).
     Arrival(Flight<C>),
     /// A timer expires.
     Timer(T),
@@ -137,7 +137,7 @@ impl<C, T> Hardware<C, T> {
         self.schedule(end, Due::Written(node));
     }
 
-    /// Cancels the ticks and the disk writes of a node.
+    /// Cancels the ticks and the disk writes of a node. Its disk stays busy until they would have finished.
     pub fn crash(&mut self, node: NodeId) {
         self.due.retain(|_, due| !matches!(due, Due::Tick(of) | Due::Written(of) if *of == node));
     }
@@ -190,7 +190,7 @@ impl<C, T> Hardware<C, T> {
         self.slow.insert((from, to), by);
     }
 
-    /// Repairs the links for whose sender and receiver `chosen` returns true.
+    /// Repairs each link for which `chosen(from, to)` returns true.
     pub fn heal(&mut self, chosen: impl Fn(NodeId, NodeId) -> bool) {
         self.cut.retain(|(from, to)| !chosen(*from, *to));
         self.slow.retain(|(from, to), _| !chosen(*from, *to));
