@@ -192,6 +192,13 @@ impl DataDir {
     }
 }
 
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        // Closing the file isn't enough, because a child process has a copy of it while it starts.
+        let _ = self.lock.unlock();
+    }
+}
+
 impl Files for DataDir {
     fn names(&self) -> io::Result<Vec<String>> {
         names(&self.dir)
@@ -373,6 +380,16 @@ fn unescaped(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_child_process_does_not_keep_the_directory_locked() {
+        let dir = tempfile::tempdir().unwrap();
+        let identity = Identity { node: NodeId::new(1).unwrap(), cluster: "one".to_owned() };
+        let (first, _) = DataDir::open(dir.path(), &identity).unwrap();
+        let _inherited = first.lock.try_clone().unwrap();
+        drop(first);
+        DataDir::open(dir.path(), &identity).unwrap();
+    }
 
     #[test]
     fn a_name_survives_its_escaping() {
