@@ -495,7 +495,13 @@ impl<M: StateMachine> Host<M> {
     pub fn links(&self) -> Vec<PeerLink> {
         let mut links = self.transport.links();
         let stranger = self.starter.stranger.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        links.extend(stranger.filter(|stranger| links.iter().all(|link| link.id != stranger.id)));
+        let Some(stranger) = stranger else { return links };
+        match links.iter_mut().find(|link| link.id == stranger.id) {
+            // The transport may still list a node that was refused, without the reason.
+            Some(link) if !link.member && link.error.is_none() => link.error = stranger.error,
+            Some(_) => {}
+            None => links.push(stranger),
+        }
         links
     }
 
