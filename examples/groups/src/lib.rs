@@ -58,6 +58,7 @@ pub struct Cluster {
     dir: PathBuf,
     groups: u64,
     snapshot_every: u64,
+    tick_ms: Option<u64>,
     addrs: BTreeMap<u64, String>,
     /// The running nodes, by id.
     pub nodes: BTreeMap<u64, Node>,
@@ -75,6 +76,20 @@ impl Cluster {
         groups: u64,
         snapshot_every: u64,
     ) -> io::Result<Cluster> {
+        Cluster::start_with_tick(program, dir, groups, snapshot_every, None)
+    }
+
+    /// Like [`start`](Cluster::start), with another length of a tick, in milliseconds.
+    ///
+    /// # Errors
+    /// Returns an error if there is no free port, or if a node can't start.
+    pub fn start_with_tick(
+        program: impl Into<PathBuf>,
+        dir: &Path,
+        groups: u64,
+        snapshot_every: u64,
+        tick_ms: Option<u64>,
+    ) -> io::Result<Cluster> {
         // All are bound at the same time, so that they differ.
         let listeners: Vec<TcpListener> =
             (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
@@ -84,7 +99,8 @@ impl Cluster {
         }
         drop(listeners);
         let (program, dir) = (program.into(), dir.to_path_buf());
-        let mut cluster = Cluster { program, dir, groups, snapshot_every, addrs, nodes: BTreeMap::new() };
+        let mut cluster =
+            Cluster { program, dir, groups, snapshot_every, tick_ms, addrs, nodes: BTreeMap::new() };
         (1..=3).try_for_each(|id| cluster.start_node(id))?;
         for node in cluster.nodes.values_mut() {
             node.answer()?;
@@ -101,6 +117,7 @@ impl Cluster {
             .args(["node", &id.to_string(), &self.groups.to_string(), &self.snapshot_every.to_string()])
             .arg(self.dir.join(id.to_string()))
             .args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")))
+            .envs(self.tick_ms.map(|tick| ("TICK_MS", tick.to_string())))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;

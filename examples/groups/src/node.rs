@@ -131,7 +131,7 @@ fn memory() -> Result<u64, Box<dyn Error>> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
-/// Runs a node until its standard input ends.
+/// Runs a node until its standard input ends. The variable `TICK_MS` sets the length of its ticks.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     let [id, groups, snapshot_every, directory, members @ ..] = arguments else {
         return Err("usage: raft-example-groups node ID GROUPS ENTRIES DIRECTORY ID=ADDRESS...".into());
@@ -144,7 +144,10 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     let id = id.parse()?;
     let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?.1;
     let options = Options::new(id, directory).listen(own).new_cluster(nodes);
-    let options = Options { snapshot_every: snapshot_every.parse()?, ..options };
+    let mut options = Options { snapshot_every: snapshot_every.parse()?, ..options };
+    if let Ok(tick) = std::env::var("TICK_MS") {
+        options.tick = Duration::from_millis(tick.parse().map_err(|_| "TICK_MS must be a number")?);
+    }
 
     let runtime = Runtime::new()?;
     let counters = runtime.block_on(Counters::start(options, groups.parse()?))?;

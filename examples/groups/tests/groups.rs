@@ -29,7 +29,7 @@ impl Test {
     fn start() -> Test {
         let dir = tempfile::tempdir().unwrap();
         let program = env!("CARGO_BIN_EXE_raft-example-groups");
-        let cluster = Cluster::start(program, dir.path(), GROUPS, 100).unwrap();
+        let cluster = Cluster::start_with_tick(program, dir.path(), GROUPS, 100, Some(40)).unwrap();
         Test { cluster, counts: vec![0; GROUPS as usize + 1], _dir: dir }
     }
 

@@ -125,14 +125,14 @@
 //! ```
 //!
 //! `cargo doc -p raft-sim --open` has an example with a machine that recognises repeated commands.
-//! `examples/host/tests/simulated` tests a storage that writes files.
+//! `examples/host/tests/it/simulated` tests a storage that writes files.
 //!
 //! # Your loop
 //!
 //! Both kits have a loop of their own. Three ways to test yours:
 //!
 //! - **Simulated nodes.** `raft_sim::program` runs your loop on simulated networks, disks and clocks, sends
-//!   requests, and checks the answers. `examples/host/tests/simulated/driver.rs` shows it.
+//!   requests, and checks the answers. `examples/host/tests/it/simulated/driver.rs` shows it.
 //! - **Several nodes in one test.** [`first_service`](super::first_service) does it with a `Vec` as the
 //!   network. Lose some messages, and drop a server and start it again from its storage.
 //! - **Real processes.** `examples/counter/tests/kill.rs` kills the leader with `SIGKILL`, writes on, starts

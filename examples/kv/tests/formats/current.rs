@@ -55,7 +55,8 @@ async fn data_directories_of_each_format_can_be_opened() {
             let entry = entry.unwrap();
             fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
         }
-        let options = Options { cluster: "raft-kv".to_owned(), ..Options::new(1, dir.path()) };
+        let tick = Duration::from_millis(10);
+        let options = Options { cluster: "raft-kv".to_owned(), tick, ..Options::new(1, dir.path()) };
         let node = Host::start(options.listen("127.0.0.1:0"), Machine::new()).await.unwrap();
         node.leader_other_than(None).await;
 

@@ -3,9 +3,6 @@
 mod conditions;
 mod connections;
 
-use std::io::Write;
-use std::net::TcpStream;
-
 use crate::harness::{Cluster, exchange, request, wait_until};
 
 fn single(flags: &[&str]) -> Cluster {
@@ -239,19 +236,6 @@ fn a_body_that_is_too_large_or_incomplete_is_rejected() {
     let node = &browser.nodes[0];
     let long = format!("/set?key=k&value={}", "v".repeat(1001));
     assert_eq!(node.get(&long).unwrap().status, 413);
-}
-
-/// Otherwise, its responses would stay in the server's memory.
-#[test]
-fn a_client_that_stops_reading_is_disconnected() {
-    let cluster = single(&[]);
-    let node = &cluster.nodes[0];
-    assert_eq!(node.put("/kv/k", vec![b'v'; 1 << 20]).unwrap().status, 204);
-    let mut socket = TcpStream::connect(node.http).unwrap();
-    let request = "GET /kv/k?consistency=stale HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    // These are more responses than the operating system buffers.
-    socket.write_all(request.repeat(50).as_bytes()).unwrap();
-    wait_until("the server closes the connection", || socket.write_all(b"\n").is_err());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod _long;
 mod access;
 mod batching;
 mod bench;
@@ -32,6 +33,5 @@ mod scenarios;
 mod settings;
 mod snapshots;
 mod status;
-mod torture;
 mod watch;
 mod why;

@@ -1,5 +1,5 @@
-//! Checks what a machine can check of the prose: spelling, the width of comments, and phrases that readers
-//! have to parse twice.
+//! Checks what a machine can check of the prose: the width of comments, and phrases that readers have to
+//! parse twice. `.ci/spelling` checks the spelling.
 //!
 //! It reads comments, Markdown, string literals with more than one word, and the rules that mutants break.
 //! Each failure names the phrase and says what to write instead.
@@ -7,7 +7,6 @@
 use std::fmt::Write as _;
 
 use regex::Regex;
-use unicase::UniCase;
 
 use crate::texts;
 
@@ -169,24 +168,4 @@ fn comments_and_prose_are_no_wider_than_the_code() {
         }
     }
     assert!(wide.is_empty(), "{} lines are wider than {WIDTH} characters:\n{}", wide.len(), wide.join("\n"));
-}
-
-/// Words that the dictionary takes for mistakes.
-const WORDS: &[&str] = &["consistancy", "InForce"];
-
-#[test]
-fn words_are_spelled_correctly() {
-    let mut wrong = Vec::new();
-    for (name, text) in texts() {
-        for (at, line) in text.lines().enumerate() {
-            let words =
-                line.split(|letter: char| !letter.is_ascii_alphabetic()).filter(|word| word.len() > 3);
-            for word in words.filter(|word| !WORDS.contains(word)) {
-                if let Some(correct) = typos_dict::WORD.find(&UniCase::new(word)) {
-                    wrong.push(format!("{name}:{}: {word}, not {correct:?}", at + 1));
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{} misspelled words:\n{}", wrong.len(), wrong.join("\n"));
 }

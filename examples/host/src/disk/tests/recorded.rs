@@ -51,7 +51,8 @@ impl Event {
             Event::Remove(name) => drop(files.remove(name)),
             Event::Write(name, offset, data) => {
                 let Some(file) = files.get_mut(name) else { return };
-                file.resize(file.len().max(offset + data.len()), 0);
+                // Without optimisation, `resize` writes byte by byte.
+                file.append(&mut vec![0; (offset + data.len()).saturating_sub(file.len())]);
                 file[*offset..offset + data.len()].copy_from_slice(data);
             }
             Event::Flush(_) | Event::FailedFlush(_) => {}

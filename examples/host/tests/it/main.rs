@@ -1,0 +1,8 @@
+//! The tests of raft-host. They are one program, so that those which compute run while others wait.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod disk;
+mod nodes;
+mod open_files;
+mod simulated;
