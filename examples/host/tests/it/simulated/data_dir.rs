@@ -53,7 +53,6 @@ fn open(dir: &Path, node: NodeId, bootstrap: ConfState) -> Result<Disk, Failed> 
         log_file_bytes: 4_000,
         // Each crash copies the reserve.
         reserve_bytes: 1,
-        ..Options::default()
     };
     Disk::open(dir, &identity, options).map_err(failed)
 }
