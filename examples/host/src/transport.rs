@@ -18,7 +18,8 @@
 //! * [`frame`]: the framing of packets, and the limit on their size
 //! * [`packet`]: the content of the frames
 //! * [`hello`]: the handshake
-//! * [`outgoing`]: connecting, reconnecting and writing
+//! * [`outgoing`]: connecting and reconnecting
+//! * [`lane`]: the queue of a connection, and writing
 //! * [`incoming`]: accepting connections and reading
 //! * [`members`]: the other nodes and their addresses, which change while the server runs
 //! * [`snapshots`]: sending and receiving snapshots
@@ -35,6 +36,7 @@ mod faults;
 mod frame;
 pub(crate) mod hello;
 mod incoming;
+mod lane;
 mod members;
 mod outgoing;
 mod packet;
@@ -69,6 +71,7 @@ use crate::group::GroupId;
 pub use faults::{LinkFault, LinkFaults, Recording, Sent, Traffic};
 use faults::{Links, Recorder};
 use hello::{Identity, Purpose};
+use lane::Lane;
 use members::Addresses;
 pub(crate) use packet::Packet;
 pub(crate) use tls::Tls;
@@ -112,41 +115,6 @@ pub(crate) enum PeerEvent {
         /// Whether it succeeded.
         ok: bool,
     },
-}
-
-/// One of the two connections for messages to a peer.
-struct Lane {
-    queue: mpsc::Sender<Packet>,
-    connected: AtomicBool,
-    /// The number of connections of this kind that the peer has opened.
-    arrivals: watch::Sender<u64>,
-}
-
-impl Lane {
-    fn new() -> (Lane, mpsc::Receiver<Packet>) {
-        let (queue, messages) = mpsc::channel(QUEUE);
-        (Lane { queue, connected: AtomicBool::new(false), arrivals: watch::Sender::new(0) }, messages)
-    }
-
-    fn is_connected(&self) -> bool {
-        self.connected.load(Ordering::Acquire)
-    }
-
-    /// Counts a new connection from the peer. The returned future completes when the peer opens the next one.
-    /// The earlier connection is then obsolete, even if its end is never noticed (after a power failure or
-    /// with a cut cable), and must be closed.
-    fn arrived(&self) -> impl Future<Output = ()> + use<> {
-        let mut own = 0;
-        self.arrivals.send_modify(|number| {
-            *number = number.wrapping_add(1);
-            own = *number;
-        });
-        let mut arrivals = self.arrivals.subscribe();
-        async move {
-            // An error means that the peer was removed or the server is stopping.
-            let _ = arrivals.wait_for(|number| *number != own).await;
-        }
-    }
 }
 
 /// Another node.
@@ -415,8 +383,8 @@ impl Transport {
         }
     }
 
-    /// Queues each message of a group, or drops it if the queue is full or the peer isn't connected. Never
-    /// waits. Returns the peers for which a message was dropped.
+    /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is
+    /// full or the peer isn't connected. Never waits. Returns the peers for which a message was dropped.
     pub(crate) fn send(
         self: &Arc<Transport>,
         group: GroupId,
@@ -449,7 +417,7 @@ impl Transport {
                 let term = terms.entry(group).or_default();
                 *term = message.term.max(*term);
             }
-            if !lane.is_connected() || lane.queue.try_send(Packet::Message(group, message)).is_err() {
+            if !lane.push(Packet::Message(group, message)) {
                 peer.counters.dropped.fetch_add(1, Ordering::Relaxed);
                 if !lost.contains(&peer.id) {
                     lost.push(peer.id);
@@ -462,12 +430,20 @@ impl Transport {
         lost
     }
 
-    /// Queues a packet for all connected members. Never waits.
+    /// Writes the queued packets to the connections. Never waits for a peer.
+    pub(crate) fn flush(&self) {
+        for peer in self.known() {
+            peer.control.flush(&|packet| peer.is_outdated(packet));
+            peer.appends.flush(&|packet| peer.is_outdated(packet));
+        }
+    }
+
+    /// Queues a packet for all connected members, until the next [`flush`](Transport::flush).
     pub(crate) fn tell_all(&self, packet: &Packet) {
         for peer in self.known() {
-            if peer.control.is_connected() && self.links.admits(self.own.id, peer.id, packet) {
+            if self.links.admits(self.own.id, peer.id, packet) {
                 // If the queue is full, the peer has more urgent things to read.
-                let _ = peer.control.queue.try_send(packet.clone());
+                peer.control.push(packet.clone());
             }
         }
     }

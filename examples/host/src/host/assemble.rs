@@ -1,6 +1,6 @@
 //! Creates the threads of a node and connects them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -76,6 +76,7 @@ pub(super) fn assemble<M: StateMachine>(
     let (jobs, queued) = std::sync::mpsc::channel();
     let disk_thread = DiskThread {
         jobs: queued,
+        next: VecDeque::new(),
         writer,
         snapshots: snapshots.clone(),
         transport: transport.clone(),

@@ -4,9 +4,9 @@
 //! and acknowledgements that depend on the write, and report to the event loop. Of several acknowledgements
 //! to the same peer, it sends only the last.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
@@ -41,7 +41,10 @@ const BYTES_AT_ONCE: u64 = 8 << 20;
 const RETRY: Duration = Duration::from_millis(500);
 
 pub(super) struct DiskThread<M: StateMachine> {
-    pub(super) jobs: Receiver<Job>,
+    /// The jobs of a turn arrive together, so that the first one doesn't wake this thread too early.
+    pub(super) jobs: Receiver<Vec<Job>>,
+    /// The jobs that have arrived, in order.
+    pub(super) next: VecDeque<Job>,
     pub(super) writer: LogWriter,
     pub(super) snapshots: SnapshotStore,
     pub(super) transport: Arc<Transport>,
@@ -132,24 +135,26 @@ impl<M: StateMachine> DiskThread<M> {
 
     /// Waits for a job and returns it with all others in the queue. Returns `None` if the queue is closed.
     pub(super) fn next_jobs(&mut self) -> Option<Jobs> {
-        let mut jobs = Jobs::default();
-        let mut more = jobs.add(self.next_job()?);
-        while more && jobs.batches.len() < AT_ONCE && jobs.bytes < BYTES_AT_ONCE {
-            match self.jobs.try_recv() {
-                Ok(job) => more = jobs.add(job),
-                Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
-            }
+        if self.next.is_empty() {
+            self.next = self.wait_for_jobs()?.into();
         }
+        self.next.extend(self.jobs.try_iter().flatten());
+        let mut jobs = Jobs::default();
+        while let Some(job) = self.next.pop_front()
+            && jobs.add(job)
+            && jobs.batches.len() < AT_ONCE
+            && jobs.bytes < BYTES_AT_ONCE
+        {}
         Some(jobs)
     }
 
-    fn next_job(&mut self) -> Option<Job> {
+    fn wait_for_jobs(&mut self) -> Option<Vec<Job>> {
         while let Some(at) = self.full_at {
             if at.elapsed() >= RETRY {
                 self.look_for_space();
             }
             match self.jobs.recv_timeout(RETRY) {
-                Ok(job) => return Some(job),
+                Ok(jobs) => return Some(jobs),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
@@ -239,11 +244,8 @@ impl<M: StateMachine> DiskThread<M> {
             restored = Some((*group, self.restore(*group, snapshot)?));
             info!(self.log, "restored a snapshot"; "group" => group.0, "index" => snapshot.metadata.index.get());
         }
-        // Sending to the event loop fails only if it has stopped, and then the process is about to end.
-        for (group, message) in jobs.messages {
-            for peer in self.transport.send(group, [message]) {
-                let _ = self.peers.blocking_send(PeerEvent::Dropped(group, peer));
-            }
+        if !jobs.messages.is_empty() {
+            self.send(jobs.messages);
         }
         let persisted = jobs.numbers.into_iter().map(|(group, number)| {
             let restored = restored.take_if(|(restored, _)| *restored == group);
@@ -251,6 +253,7 @@ impl<M: StateMachine> DiskThread<M> {
         });
         let persisted: Vec<Persisted<M>> = persisted.collect();
         if !persisted.is_empty() {
+            // Sending fails only if the event loop has stopped, and then the process is about to end.
             let _ = self.inbox.blocking_send(Input::Persisted(persisted));
         }
         if let Some((group, snapshot, keep_after)) = jobs.record {
@@ -259,6 +262,16 @@ impl<M: StateMachine> DiskThread<M> {
             info!(self.log, "compacted the log"; "group" => group.0, "snapshot" => index);
         }
         Ok(())
+    }
+
+    /// Writes the messages to the connections, and tells the event loop of those that are dropped.
+    fn send(&self, messages: Vec<(GroupId, Message)>) {
+        for (group, message) in messages {
+            for peer in self.transport.send(group, [message]) {
+                let _ = self.peers.blocking_send(PeerEvent::Dropped(group, peer));
+            }
+        }
+        self.transport.flush();
     }
 
     fn trace(&self, jobs: &Jobs) {

@@ -5,8 +5,8 @@
 //! that results. While many requests wait, there is a short [pause](pace) between turns, so that each serves
 //! more of them. A turn looks only at groups that have an input or aren't
 //! [asleep](crate::driver::Driver::is_asleep). It never waits for a disk or a peer: writes go to the
-//! [`disk`](super::disk_thread) thread, messages to the peers' queues. Messages from other nodes have a queue
-//! of their own, so clients can't delay them.
+//! [`disk`](super::disk_thread) thread, and messages that don't fit into a socket stay in the peer's queue.
+//! Messages from other nodes have a queue of their own, so clients can't delay them.
 //!
 //! Between the turns, the same thread serves the [connections](crate::transport) to the other nodes. So a
 //! message wakes no other thread on its way, and a busy program can't delay it.
@@ -23,7 +23,7 @@ use slog::{Logger, debug, info};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::disk_thread::{Job, Persisted};
 use super::group::{Group, Request};
@@ -32,7 +32,7 @@ use super::neighbours::{self, Neighbours};
 use super::notices::Notices;
 use super::ticks::{Ticks, uptime};
 use crate::disk::SnapshotStore;
-use crate::driver::{DiskWrite, SnapshotJob};
+use crate::driver::SnapshotJob;
 use crate::group::GroupId;
 use crate::machine::StateMachine;
 use crate::transport::{Packet, PeerEvent, Transport};
@@ -43,6 +43,9 @@ const AT_ONCE: usize = 4096;
 /// The maximum number of steps of a group in one turn. After a start, the node may apply its log for a
 /// minute. Meanwhile it must vote, answer the other nodes, and be able to stop.
 const STEPS: usize = 4;
+
+/// The precision of tokio's timers.
+const TIMER_STEP: Duration = Duration::from_millis(1);
 
 /// An event for the node, except for those from other nodes.
 pub(super) enum Input<M: StateMachine> {
@@ -78,9 +81,9 @@ pub(super) struct EventLoop<M: StateMachine> {
     /// Receives the result of snapshots.
     pub(super) inbox: mpsc::Sender<Input<M>>,
     pub(super) transport: Arc<Transport>,
-    pub(super) jobs: Sender<Job>,
-    /// Writes for the disk thread, in order.
-    pub(super) writes: Vec<DiskWrite>,
+    pub(super) jobs: Sender<Vec<Job>>,
+    /// Jobs for the disk thread, in order.
+    pub(super) writes: Vec<Job>,
     /// Whether a message or a promise waits for them. The commit index alone can wait for the next tick,
     /// because a node learns it again.
     pub(super) is_write_urgent: bool,
@@ -102,14 +105,20 @@ impl<M: StateMachine> EventLoop<M> {
     pub(super) fn run(mut self, runtime: &Runtime, mut queues: Queues<M>) -> Result<(), String> {
         let (mut events, mut inputs) = (Vec::new(), Vec::new());
         let mut next_turn = Instant::now();
+        let mut timer = {
+            let _entered = runtime.enter();
+            Box::pin(sleep_until(next_turn))
+        };
         loop {
-            let pause = next_turn.saturating_duration_since(Instant::now());
-            if !pause.is_zero() {
-                runtime.block_on(connections());
-                std::thread::sleep(pause);
-            }
+            std::thread::sleep(next_turn.saturating_duration_since(Instant::now()));
             let mut next_input = if self.due.is_empty() { self.ticks.left(uptime()) } else { Duration::ZERO };
             next_input = next_input.min(self.notices.left(Instant::now()).unwrap_or(Duration::MAX));
+            // Setting the timer to an earlier time costs two system calls. One that ends too early only costs
+            // a turn.
+            let due = Instant::now() + next_input;
+            if timer.is_elapsed() || due + TIMER_STEP < timer.deadline() {
+                timer.as_mut().reset(due);
+            }
             runtime.block_on(async {
                 if !(queues.peers.is_empty() && queues.inputs.is_empty()) {
                     connections().await;
@@ -118,7 +127,7 @@ impl<M: StateMachine> EventLoop<M> {
                     biased;
                     _ = queues.peers.recv_many(&mut events, AT_ONCE) => {}
                     _ = queues.inputs.recv_many(&mut inputs, AT_ONCE) => {}
-                    () = sleep(next_input) => {}
+                    () = &mut timer => {}
                 }
             });
             while events.len() < AT_ONCE
@@ -136,10 +145,8 @@ impl<M: StateMachine> EventLoop<M> {
             let ticked = self.count_ticks(uptime());
             let start = Instant::now();
             let stop = self.turn(&mut events, &mut inputs)?;
-            if self.is_write_urgent {
-                // The other nodes can write at the same time, so their messages leave first.
-                runtime.block_on(yield_now());
-            }
+            // The other nodes can write at the same time, so their messages leave first.
+            self.transport.flush();
             self.write(ticked || stop)?;
             next_turn = start + pace(self.waiting);
             self.measured.turn(start.elapsed());
@@ -177,10 +184,8 @@ impl<M: StateMachine> EventLoop<M> {
 
     /// Passes the writes on to the disk thread if one of them is urgent, or on request.
     pub(super) fn write(&mut self, all: bool) -> Result<(), String> {
-        if std::mem::take(&mut self.is_write_urgent) || all {
-            for write in self.writes.drain(..) {
-                self.jobs.send(Job::Write(write)).map_err(|_| "the disk thread has ended")?;
-            }
+        if (std::mem::take(&mut self.is_write_urgent) || all) && !self.writes.is_empty() {
+            self.jobs.send(std::mem::take(&mut self.writes)).map_err(|_| "the disk thread has ended")?;
         }
         Ok(())
     }
@@ -321,7 +326,7 @@ impl<M: StateMachine> EventLoop<M> {
             }
             if let Some(write) = work.write {
                 self.is_write_urgent |= write.sync || !write.messages.is_empty();
-                self.writes.push(write);
+                self.writes.push(Job::Write(write));
             }
             if step == STEPS {
                 mark(group, &mut self.due);
@@ -372,17 +377,16 @@ impl<M: StateMachine> EventLoop<M> {
         let kept_after = group.driver.kept_after();
         mark(group, &mut self.due);
         if let Ok(snapshot) = made {
-            // This fails only if the disk thread has failed, which it has reported.
-            let _ = self.write(true);
-            let _ = self.jobs.send(Job::Record(id, snapshot, kept_after));
+            self.writes.push(Job::Record(id, snapshot, kept_after));
+            self.is_write_urgent = true;
         }
     }
 }
 
-/// Lets the connections send what is queued and read what has arrived. While the thread waits for an input,
-/// they do so anyway.
+/// Lets the connections read what has arrived, and send what didn't fit before. While the thread waits for an
+/// input, they do so anyway.
 async fn connections() {
-    // The first pause ends when the queues are sent and the sockets checked, the second when these are read.
+    // The first pause ends when the sockets are checked, the second when they are served.
     yield_now().await;
     yield_now().await;
 }

@@ -267,7 +267,7 @@ fn the_commit_index_waits_for_the_next_write() {
     leader.event_loop.write(false).unwrap();
     assert!(leader.disk_thread.jobs.try_recv().is_err());
     leader.propose(1);
-    let jobs: Vec<_> = leader.disk_thread.jobs.try_iter().collect();
+    let jobs: Vec<_> = leader.disk_thread.jobs.try_iter().flatten().collect();
     assert_eq!(jobs.len(), 2);
 }
 

@@ -168,12 +168,11 @@ impl Transport {
             return peer.clone();
         }
         let configured = peers.configured.get(&id).cloned();
-        let ((control, small), (appends, large)) = (Lane::new(), Lane::new());
         let peer = Arc::new(Peer {
             id,
             addresses: Mutex::new(Addresses { configured, ..Addresses::default() }),
-            control,
-            appends,
+            control: Lane::default(),
+            appends: Lane::default(),
             terms: Mutex::default(),
             member: AtomicBool::new(member),
             wake: watch::Sender::new(0),
@@ -184,11 +183,11 @@ impl Transport {
             error: Mutex::default(),
             counters: Counters::default(),
         });
-        let run = |purpose, queue| {
+        let run = |purpose| {
             let log = self.log.new(o!("peer" => id.get()));
-            outgoing::run(self.clone(), peer.clone(), purpose, queue, log)
+            outgoing::run(self.clone(), peer.clone(), purpose, log)
         };
-        let (control, appends) = (run(Purpose::Control, small), run(Purpose::Appends, large));
+        let (control, appends) = (run(Purpose::Control), run(Purpose::Appends));
         let dialling = self.spawn(async {
             // If one of them gives up, both must start again once the node is a member.
             tokio::select! {

@@ -1,8 +1,4 @@
-//! Connects to other nodes and writes messages to them.
-//!
-//! Each peer's task encodes its own messages, even if several peers get the same entries. Sharing the
-//! encoding would save at most 0.4 % of the CPU time of a write (measured with `raft-kv bench` on three
-//! nodes).
+//! Connects to other nodes, and connects again after a failure.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
@@ -10,38 +6,28 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
-use slog::{Logger, error, info, warn};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use bytes::BytesMut;
+use slog::{Logger, info, warn};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::frame::{put_frame, read_frame};
 use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Welcome};
+use super::lane::WRITE;
 use super::members::Target;
 use super::signs::{self, Signs};
-use super::{Lane, Packet, Peer, PeerEvent, Stream, Transport};
+use super::{Packet, Peer, PeerEvent, Stream, Transport};
 use crate::connect::connect_from;
 
 /// The shortest timeout for connecting, and for the handshake.
 const CONNECT: Duration = Duration::from_secs(1);
-/// After this time without progress in writing, the peer counts as unresponsive.
-const WRITE: Duration = Duration::from_secs(10);
-/// The approximate number of bytes per write.
-const COALESCE: usize = 1 << 20;
 /// The first and the longest pause before reconnecting. The pause doubles with each attempt.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// Keeps a connection to the peer and writes its queue there. Ends when the connection fails and the peer
 /// isn't a member.
-pub(super) async fn run(
-    transport: Arc<Transport>,
-    peer: Arc<Peer>,
-    purpose: Purpose,
-    mut queue: mpsc::Receiver<Packet>,
-    log: Logger,
-) {
+pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Purpose, log: Logger) {
     let Some(lane) = peer.lane(purpose) else { return };
     let mut wake = peer.wake.subscribe();
     let (mut attempt, mut pause, mut last_error) = (0, BACKOFF.0, String::new());
@@ -59,13 +45,14 @@ pub(super) async fn run(
                 peer.addresses().set_current(target);
                 info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
                 let signs = Signs::agreed(transport.own.silence_ms, identity.silence_ms);
-                let ended = tokio::select! {
-                    ended = serve(stream, signs, &peer, lane, &mut queue, &log) => ended,
-                    refuted = transport.refuted(&identity) => Err(refuted),
+                let (reader, writer) = tokio::io::split(stream);
+                let is_outdated = |packet: &Packet| peer.is_outdated(packet);
+                let reason = tokio::select! {
+                    failed = lane.serve(writer, signs, &is_outdated, &log) => failed,
+                    gone = signs::watch(reader, signs) => gone,
+                    refuted = transport.refuted(&identity) => refuted,
                 };
                 transport.spare.fill();
-                lane.connected.store(false, Ordering::Release);
-                let Err(reason) = ended else { return };
                 info!(log, "lost the connection to a peer"; "reason" => %reason, "lane" => ?purpose);
                 if transport.events.send(PeerEvent::Unreachable(peer.id)).await.is_err() {
                     return;
@@ -157,74 +144,6 @@ pub(super) async fn dial(
     let late =
         |_| io::Error::new(io::ErrorKind::TimedOut, "the connection opened, but the peer didn't respond");
     timeout(limit, handshake).await.map_err(late)?
-}
-
-/// Writes the queue to the connection until that fails. Returns `Ok` if the queue was closed.
-async fn serve(
-    stream: Stream,
-    signs: Signs,
-    peer: &Peer,
-    lane: &Lane,
-    queue: &mut mpsc::Receiver<Packet>,
-    log: &Logger,
-) -> io::Result<()> {
-    // Messages queued for the previous connection are outdated.
-    while queue.try_recv().is_ok() {}
-    lane.connected.store(true, Ordering::Release);
-    let (reader, writer) = tokio::io::split(stream);
-    tokio::select! {
-        ended = pump(writer, signs, peer, queue, log) => ended,
-        gone = signs::watch(reader, signs) => Err(gone),
-    }
-}
-
-async fn pump(
-    mut writer: impl AsyncWrite + Unpin,
-    signs: Signs,
-    peer: &Peer,
-    queue: &mut mpsc::Receiver<Packet>,
-    log: &Logger,
-) -> io::Result<()> {
-    let mut clock = signs.clock();
-    let mut batch: Vec<Packet> = Vec::with_capacity(64);
-    let mut buffer = BytesMut::with_capacity(64 << 10);
-    loop {
-        tokio::select! {
-            received = queue.recv_many(&mut batch, 64) => if received == 0 { return Ok(()) },
-            () = clock.due() => buffer.extend_from_slice(&signs::FRAME),
-        }
-        for packet in batch.drain(..) {
-            if peer.is_outdated(&packet) {
-                continue;
-            }
-            if let Err(length) = put_frame(&mut buffer, |buffer| packet.encode(buffer)) {
-                error!(log, "message too large to send"; "bytes" => length);
-            }
-            if buffer.len() >= COALESCE {
-                write(&mut writer, &mut buffer).await?;
-            }
-        }
-        write(&mut writer, &mut buffer).await?;
-    }
-}
-
-/// Writes and empties the buffer. It may take long, as long as there is progress.
-pub(super) async fn write(
-    writer: &mut (impl AsyncWriteExt + Unpin),
-    buffer: &mut BytesMut,
-) -> io::Result<()> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer stopped reading");
-    while buffer.has_remaining() {
-        if timeout(WRITE, writer.write_buf(buffer)).await.map_err(late)?? == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-    }
-    // An encrypted connection may still hold the end.
-    timeout(WRITE, writer.flush()).await.map_err(late)??;
-    if buffer.capacity() > 4 * COALESCE {
-        *buffer = BytesMut::with_capacity(64 << 10);
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -120,7 +120,9 @@ impl Transport {
             while let Some((due, group, message)) = messages.recv().await {
                 sleep_until(due).await;
                 let Some(transport) = transport.upgrade() else { return };
-                for peer in transport.deliver(group, [message]) {
+                let lost = transport.deliver(group, [message]);
+                transport.flush();
+                for peer in lost {
                     let _ = transport.events.send(PeerEvent::Dropped(group, peer)).await;
                 }
             }
