@@ -141,7 +141,7 @@ async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup)
     let mut servers = Servers::new(options.nodes, dir)?;
     let load = Arc::new(Load::new(servers.addrs()?, servers.client(), read_backup));
     let (mut totals, mut stage) = (Totals::default(), "at the start".to_owned());
-    let rounds = rounds(options, seed, &mut servers, &load, &mut totals, &mut stage);
+    let rounds = rounds(options, seed, dir, &mut servers, &load, &mut totals, &mut stage);
     if let Err(why) = rounds.await {
         report::print(&servers).await;
         return Err(Exit::failed(format!("{stage}: {}", why.message())));
@@ -163,6 +163,7 @@ async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup)
 async fn rounds(
     options: &Options,
     seed: u64,
+    dir: &Path,
     servers: &mut Servers,
     load: &Arc<Load>,
     totals: &mut Totals,
@@ -212,7 +213,7 @@ async fn rounds(
         if let Some((path, file)) = &saved {
             save::append(&histories, file).map_err(|error| failed(path, error))?;
         }
-        check(&histories)?;
+        check(&histories, dir)?;
     }
     Ok(())
 }
@@ -256,10 +257,16 @@ async fn read_all(load: &Load, histories: &mut Histories) -> Result<(), Exit> {
     Ok(())
 }
 
-fn check(histories: &Histories) -> Result<(), Exit> {
+/// Checks that each history is linearizable. Otherwise saves all of them in `dir`.
+fn check(histories: &Histories, dir: &Path) -> Result<(), Exit> {
     for (key, calls) in histories {
         if let Some(calls) = contradiction(calls) {
             calls.iter().skip(calls.len().saturating_sub(CALLS)).for_each(|call| say!("{call:?}"));
+            let path = dir.join("histories.jsonl");
+            match File::create(&path).and_then(|file| save::append(histories, &file)) {
+                Ok(()) => say!("all calls of this round are in {}", path.display()),
+                Err(error) => say!("can't save the calls of this round in {}: {error}", path.display()),
+            }
             return Err(Exit::failed(format!(
                 "the last answer above about key {key} contradicts earlier ones"
             )));

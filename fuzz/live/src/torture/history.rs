@@ -55,13 +55,15 @@ fn step(value: Option<u64>, call: &Call) -> Option<Option<u64>> {
 /// Each call takes effect at one moment between its start and its end. A call with an unknown outcome may
 /// take effect at any moment after its start, or never.
 pub(super) fn is_linearizable(calls: &[Call]) -> bool {
-    // Values are unique. If no call saw the value of a write with an unknown outcome, the write can be
-    // ignored: it may never have taken effect.
+    // Values are unique. If no call saw the value of a write with an unknown outcome, the write can only
+    // explain why a list has the key.
     let met: HashSet<u64> = calls.iter().filter_map(value_met).collect();
-    let matters = |call: &&Call| match (call.outcome, call.operation) {
-        (Outcome::Unknown, Operation::Get) => false,
-        (Outcome::Unknown, Operation::Put(value) | Operation::Swap(_, value)) => met.contains(&value),
-        _ => true,
+    let is_unseen = |call: &Call| match (call.outcome, call.operation) {
+        (Outcome::Unknown, Operation::Put(value) | Operation::Swap(_, value)) => !met.contains(&value),
+        _ => false,
+    };
+    let matters = |call: &&Call| {
+        call.outcome != Outcome::Unknown || !matches!(call.operation, Operation::Get | Operation::Exists)
     };
     let end = |call: &Call| if call.outcome == Outcome::Unknown { u64::MAX } else { call.to };
     let mut calls: Vec<Call> =
@@ -91,13 +93,18 @@ pub(super) fn is_linearizable(calls: &[Call]) -> bool {
         // last.
         next.sort_by_key(|(_, call)| std::cmp::Reverse(call.to));
         let mut deleted = false;
+        let mut needs_key =
+            value.is_none() && next.iter().any(|(_, call)| call.outcome == Outcome::Exists(true));
         for (place, call) in next {
             let Some(after) = step(value, call) else { continue };
             // Skip a call with an unknown outcome that changes nothing here: it may as well never take
-            // effect. Of several such deletes, try only one.
+            // effect. Of several such deletes, try only one, and likewise of the writes that no call saw.
             if call.outcome == Outcome::Unknown {
                 let delete = call.operation == Operation::Delete;
-                if after == value || (delete && deleted) {
+                if after == value
+                    || (delete && deleted)
+                    || (is_unseen(call) && !std::mem::take(&mut needs_key))
+                {
                     continue;
                 }
                 deleted |= delete;
@@ -179,6 +186,23 @@ mod tests {
         let deleted = call(Operation::Delete, Outcome::Done, 2, 3);
         assert!(!is_linearizable(&[put(1, 0, 1), deleted, get(Some(1), 4, 5)]));
         assert!(!is_linearizable(&[put(1, 0, 1), call(Operation::Exists, Outcome::Exists(false), 2, 3)]));
+    }
+
+    #[test]
+    fn a_list_may_be_the_only_call_that_sees_a_write() {
+        let listed = |from| call(Operation::Exists, Outcome::Exists(true), from, from + 1);
+        let deleted = call(Operation::Delete, Outcome::Done, 4, 5);
+        for write in [Operation::Put(1), Operation::Swap(None, 1)] {
+            let unknown = |from| call(write, Outcome::Unknown, from, from + 1);
+            assert!(is_linearizable(&[unknown(0), listed(2), deleted]));
+            assert!(is_linearizable(&[unknown(0), deleted, listed(6)]));
+            assert!(!is_linearizable(&[listed(0), unknown(2)]));
+            // It takes effect only once.
+            assert!(!is_linearizable(&[unknown(0), listed(2), deleted, listed(6)]));
+            let another = call(Operation::Put(2), Outcome::Unknown, 0, 1);
+            assert!(is_linearizable(&[unknown(0), another, listed(2), deleted, listed(6)]));
+        }
+        assert!(!is_linearizable(&[call(Operation::Swap(Some(1), 2), Outcome::Unknown, 0, 1), listed(2)]));
     }
 
     #[test]

@@ -48,22 +48,26 @@ fn judge(saved: &str) -> usize {
             .flat_map(|call| [&call["seen"], &call["expected"]])
             .filter_map(Value::as_u64)
             .collect();
+        let time = |call: &Value, name: &str| call[name].as_i64().unwrap();
+        // Values are unique. A write that may not have happened is left out if no call saw its value.
+        let (calls, unseen): (Vec<Value>, Vec<Value>) = calls.into_iter().partition(|call| {
+            call["outcome"] != "unknown"
+                || call["operation"] == "delete"
+                || call["value"].as_u64().is_some_and(|value| seen.contains(&value))
+        });
+        // So are the lists that may have the key because of it.
+        let writes = unseen.iter().filter(|call| call["value"].is_u64());
+        let first_unseen = writes.map(|call| time(call, "from")).min().unwrap_or(i64::MAX);
         let operations: Vec<_> = calls
             .into_iter()
-            .filter_map(|call| {
-                let is_unknown = call["outcome"] == "unknown";
-                // Values are unique. A write that may not have happened matters only if its value was seen.
-                let matters = call["operation"] == "delete"
-                    || call["value"].as_u64().is_some_and(|value| seen.contains(&value));
-                let time = |name: &str| call[name].as_i64().unwrap();
-                (!is_unknown || matters).then(|| porcupine_rs::Operation {
-                    client_id: None,
-                    call_time: time("from"),
-                    // It may happen at any time, or never.
-                    return_time: if is_unknown { i64::MAX } else { time("to") },
-                    op: call.clone(),
-                    metadata: None,
-                })
+            .filter(|call| call["seen"] != true || time(call, "to") < first_unseen)
+            .map(|call| porcupine_rs::Operation {
+                client_id: None,
+                call_time: time(&call, "from"),
+                // It may happen at any time, or never.
+                return_time: if call["outcome"] == "unknown" { i64::MAX } else { time(&call, "to") },
+                op: call,
+                metadata: None,
             })
             .collect();
         // Many unknown outcomes can take too long.
@@ -112,6 +116,10 @@ fn porcupine_finds_a_lost_write() {
     assert_eq!(judge(&format!("{written}\n{}", call("get", 0, "value", Some(1), 2))), 2);
     let lost = format!("{written}\n{}", call("get", 0, "value", None, 2));
     assert!(std::panic::catch_unwind(|| judge(&lost)).is_err());
+
+    let listed = json!({ "key": "k", "from": 2, "to": 3, "operation": "exists", "seen": true }).to_string();
+    assert!(std::panic::catch_unwind(|| judge(&listed)).is_err());
+    judge(&format!("{}\n{listed}", call("put", 1, "unknown", None, 0)));
 }
 
 /// TCP doubles its pauses while a network is cut. After half a minute it would stay silent for as long again.
