@@ -1,7 +1,7 @@
 //! The packets that wait for a connection.
 //!
-//! The thread that has queued packets also writes them, as far as that is possible without waiting. So a
-//! message wakes no other thread or task on its way out. The connection's task writes only the rest.
+//! The thread that queues packets also writes them, until the socket is full. So sending a message usually
+//! wakes no other thread or task. The connection's task writes only the rest.
 //!
 //! Each lane encodes its own messages, even if several peers get the same entries. Sharing the encoding would
 //! save at most 0.4 % of the CPU time of a write (measured with `raft-kv bench` on three nodes).
@@ -28,7 +28,7 @@ use super::{Packet, QUEUE};
 pub(super) const WRITE: Duration = Duration::from_secs(10);
 /// The approximate number of bytes per write.
 const COALESCE: usize = 1 << 20;
-/// The most writes of a thread that has other things to do.
+/// The maximum number of writes in one flush, because the calling thread has other work.
 const WRITES_AT_ONCE: usize = 4;
 
 /// One of the two connections for messages to a peer.
@@ -47,7 +47,7 @@ struct Connection {
     /// Whole frames, of which the first `written` bytes are written.
     frames: BytesMut,
     written: usize,
-    /// Whether only the task may write. A socket wakes only the last one who tried.
+    /// Whether only the task may write. A full socket keeps only the waker of the latest attempt.
     is_stalled: bool,
     /// The reason why a write failed, until the task takes it.
     error: Option<io::Error>,
@@ -212,8 +212,12 @@ impl Connection {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::Wake;
+
     use slog::{Discard, o};
-    use tokio::io::{DuplexStream, duplex};
+    use tokio::io::{AsyncReadExt, DuplexStream, duplex};
 
     use super::super::frame::{MAX_FRAME, read_frame};
     use super::*;
@@ -276,6 +280,30 @@ mod tests {
             failed = task => panic!("{failed}"),
             () = exchange => {}
         }
+    }
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Woken>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_full_socket_wakes_the_task_although_a_flush_came_later() {
+        let lane = Lane::default();
+        let (mut task, mut peer) = connect(&lane, 1).await;
+        assert!(lane.push(packet(2)));
+        lane.flush(&is_odd);
+        let woken = Arc::new(Woken::default());
+        assert!(task.as_mut().poll(&mut Context::from_waker(&woken.clone().into())).is_pending());
+        assert!(lane.push(packet(4)));
+        lane.flush(&is_odd);
+        assert!(!woken.0.load(Ordering::Relaxed));
+        peer.read_u8().await.unwrap();
+        assert!(woken.0.load(Ordering::Relaxed));
     }
 
     #[tokio::test]
