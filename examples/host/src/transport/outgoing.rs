@@ -25,8 +25,7 @@ const CONNECT: Duration = Duration::from_secs(1);
 /// The first and the longest pause before reconnecting. The pause doubles with each attempt.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// Keeps a connection to the peer and writes its queue there. Ends when the connection fails and the peer
-/// isn't a member.
+/// Keeps a lane connected to the peer. Ends when the connection fails and the peer isn't a member.
 pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Purpose, log: Logger) {
     let Some(lane) = peer.lane(purpose) else { return };
     let mut wake = peer.wake.subscribe();
