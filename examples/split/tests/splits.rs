@@ -315,3 +315,14 @@ fn no_increment_is_lost_or_repeated_when_groups_split() {
         Test::new(seed).run().unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
+
+/// Runs the program, with its threads and files.
+#[test]
+fn both_groups_have_their_counts_after_a_restart() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_raft-example-split")).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    for expected in ["group 1 has apple", "group 1 has fig", "group 2 has pear", "group 2 has plum"] {
+        assert!(text.contains(expected), "{text}");
+    }
+}

@@ -19,10 +19,10 @@ use generated::peer_server::{Peer, PeerServer};
 /// that the leader sends it.
 const MAX_MESSAGE: usize = 64 << 20;
 
-/// Code that the build script generates from `proto/peer.proto`.
+/// The code of `proto/peer.proto`. The function `service` in `fuzz/generate` generates it.
 #[allow(unreachable_pub)]
 mod generated {
-    tonic::include_proto!("peer");
+    include!("generated/peer.rs");
 }
 
 /// Passes incoming messages to the task that drives the node.

@@ -138,7 +138,7 @@ fn a_program_that_hangs_is_killed() {
     let output = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", "echo begun; exec sleep 1000"]);
-    let limits = Limits::of(Duration::from_millis(200));
+    let limits = Limits::of(Duration::from_millis(100));
     let finished = run_limited(&mut command, limits, output.path(), &Stop::default()).unwrap();
     assert!(finished.status.is_none() && !finished.succeeded());
     assert_eq!(finished.output, "begun\n");

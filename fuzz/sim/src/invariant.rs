@@ -170,22 +170,3 @@ impl fmt::Display for Invariant {
         f.write_str(self.name())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_unique_and_texts_fit_into_a_sentence() {
-        for (at, invariant) in Invariant::ALL.iter().enumerate() {
-            let (name, text) = (invariant.name(), invariant.text());
-            assert!(
-                Invariant::ALL[..at].iter().all(|other| other.name() != name),
-                "the name {name} is used twice"
-            );
-            let variant: String = name.chars().filter(|letter| letter.is_alphabetic()).collect();
-            assert_eq!(format!("{invariant:?}"), variant);
-            assert!(!text.ends_with('.') && !text.starts_with(char::is_uppercase), "{name}: {text}");
-        }
-    }
-}

@@ -170,7 +170,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (far, from) = listener.accept().await.unwrap();
-        limit_silence(&near, Duration::from_secs(3)).unwrap();
+        limit_silence(&near, Duration::from_secs(2)).unwrap();
         // The smallest program for a packet filter: it accepts no byte, so every packet is lost.
         const RETURN: u16 = 6;
         SockRef::from(&far).attach_filter(&[SockFilter::new(RETURN, 0, 0, 0)]).unwrap();

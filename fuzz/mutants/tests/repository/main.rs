@@ -2,6 +2,7 @@
 #![allow(missing_docs)]
 
 mod language;
+mod readme;
 mod references;
 mod targets;
 

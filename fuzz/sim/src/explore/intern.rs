@@ -76,18 +76,3 @@ impl<K: Hash + Eq, T> Interner<K, T> {
         self.ids.read().map_or(0, |ids| ids.len())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn equal_values_get_the_same_number() {
-        let interner = Interner::new();
-        let ids: Vec<u32> = (0..10_000_u32).map(|n| interner.intern(n, || n * 2)).collect();
-        assert_eq!(ids, (0..10_000).collect::<Vec<_>>());
-        assert_eq!(interner.intern(77, || unreachable!("the value exists")), 77);
-        assert!(ids.iter().all(|id| *interner.get(*id) == id * 2));
-        assert_eq!(interner.len(), 10_000);
-    }
-}

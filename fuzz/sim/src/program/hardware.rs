@@ -196,23 +196,3 @@ impl<C, T> Hardware<C, T> {
         self.slow.retain(|(from, to), _| !chosen(*from, *to));
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn writes_finish_in_order_unless_their_node_crashes() {
-        let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        let mut hardware = Hardware::<(), ()>::default();
-        for node in [one, two] {
-            hardware.write(node, 5);
-            hardware.write(node, 1);
-            hardware.tick(node, 3);
-        }
-        hardware.crash(one);
-        let events: Vec<_> = std::iter::from_fn(|| hardware.next_until(9)).collect();
-        assert_eq!(events, [Event::Tick(two), Event::Written(two), Event::Written(two)]);
-        assert_eq!(hardware.now(), 9);
-    }
-}

@@ -148,21 +148,3 @@ impl Choices<'_> {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use fastrand::Rng;
-
-    use super::{Report, run_bytes};
-
-    #[test]
-    fn bytes_lead_to_elections_commits_crashes_and_changes() {
-        let mut sum = Report::default();
-        for seed in 0..40 {
-            let mut rng = Rng::with_seed(seed);
-            let data: Vec<u8> = (0..3_000).map(|_| rng.u8(..)).collect();
-            sum.add(&run_bytes(&data).unwrap_or_else(|failure| panic!("{failure}")));
-        }
-        assert!(sum.terms_led > 40 && sum.committed > 100 && sum.crashes > 500 && sum.changes > 5, "{sum:?}");
-    }
-}

@@ -448,48 +448,63 @@ impl Random {
     }
 }
 
+/// Checks that revisions behave like a list of all past maps. Each step has a seed of its own, so a failing
+/// list of steps can be shortened.
+fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
+    let (mut machine, mut model) = (Machine::new(), Model::default());
+    let mut frozen: Vec<(Frozen, Model)> = Vec::new();
+    for (seed, index) in seeds.into_iter().zip(1..) {
+        let now = machine.view().map_or(0, |view| view.revision());
+        let mut random = Random { rng: Rng::with_seed(seed), now };
+        let at = Index::new(index as u64);
+        match random.rng.u8(..20) {
+            0 => frozen.push((machine.freeze(), model.clone())),
+            1 => drop(frozen.pop()),
+            2 => machine = restored(&mut machine),
+            3..6 => {
+                let operation = if random.rng.u8(..4) > 0 {
+                    Operation::Put { key: random.key(), value: random.one_of(["", "1", "2"]) }
+                } else {
+                    Operation::Delete { key: random.key() }
+                };
+                machine.apply(at, &command(operation.clone()));
+                model.apply_http(index, &operation);
+            }
+            _ => {
+                let write = random.write();
+                let Ok(encoded) = command::etcd::encode(write.clone()) else { continue };
+                let answer = command::etcd::answer(machine.apply(at, &encoded));
+                prop_assert_eq!(answer, Some(model.apply(index, &write)));
+            }
+        }
+        model.check_reads(&machine);
+        if let Some(view) = machine.view() {
+            for request in [(); 4].map(|()| random.range()) {
+                let expected = || model.range(&request, &model.latest(), header(model.revision()));
+                prop_assert_eq!(view.range(&request), model.readable(request.revision).map(|()| expected()));
+            }
+        }
+    }
+    for (frozen, model) in frozen {
+        let mut stream = Vec::new();
+        frozen.write_to(&mut stream).unwrap();
+        model.check_reads(&Machine::restore(&stream[..]).unwrap());
+    }
+    Ok(())
+}
+
 proptest! {
-    /// Each step has a seed of its own, so a failing list of steps can be shortened.
+    #![proptest_config(ProptestConfig::with_cases(192))]
     #[test]
-    fn revisions_behave_like_a_list_of_all_past_maps(seeds in prop::collection::vec(any::<u64>(), 0..120)) {
-        let (mut machine, mut model) = (Machine::new(), Model::default());
-        let mut frozen: Vec<(Frozen, Model)> = Vec::new();
-        for (seed, index) in seeds.into_iter().zip(1..) {
-            let now = machine.view().map_or(0, |view| view.revision());
-            let mut random = Random { rng: Rng::with_seed(seed), now };
-            let at = Index::new(index as u64);
-            match random.rng.u8(..20) {
-                0 => frozen.push((machine.freeze(), model.clone())),
-                1 => drop(frozen.pop()),
-                2 => machine = restored(&mut machine),
-                3..6 => {
-                    let operation = if random.rng.u8(..4) > 0 {
-                        Operation::Put { key: random.key(), value: random.one_of(["", "1", "2"]) }
-                    } else {
-                        Operation::Delete { key: random.key() }
-                    };
-                    machine.apply(at, &command(operation.clone()));
-                    model.apply_http(index, &operation);
-                }
-                _ => {
-                    let write = random.write();
-                    let Ok(encoded) = command::etcd::encode(write.clone()) else { continue };
-                    let answer = command::etcd::answer(machine.apply(at, &encoded));
- prop_assert_eq!(answer, Some(model.apply(index, &write)));
-                }
-            }
-            model.check_reads(&machine);
-            if let Some(view) = machine.view() {
-                for request in [(); 4].map(|()| random.range()) {
-                    let expected = || model.range(&request, &model.latest(), header(model.revision()));
-                    prop_assert_eq!(view.range(&request), model.readable(request.revision).map(|()| expected()));
-                }
-            }
-        }
-        for (frozen, model) in frozen {
-            let mut stream = Vec::new();
-            frozen.write_to(&mut stream).unwrap();
-            model.check_reads(&Machine::restore(&stream[..]).unwrap());
-        }
+    fn short_histories_match_the_model(seeds in prop::collection::vec(any::<u64>(), 0..90)) {
+        matches_the_model(seeds)?;
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn long_histories_match_the_model(seeds in prop::collection::vec(any::<u64>(), 90..120)) {
+        matches_the_model(seeds)?;
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! * [`machine`]: connects the state machine to the simulator, as an example of how to test your own
 //! * [`answers`]: simulates whole servers, to check what they tell their clients
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod answers;
 mod machine;

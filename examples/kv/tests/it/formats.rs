@@ -1,6 +1,4 @@
-//! Opens the data of earlier versions.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Opens the data of earlier versions, in `tests/formats`.
 
 #[path = "../../examples/redb_to_backup/convert.rs"]
 mod convert;

@@ -8,3 +8,4 @@ mod program;
 mod seeds;
 mod state_machine;
 mod storage_suite;
+mod units;

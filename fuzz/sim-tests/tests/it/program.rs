@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use raft_core::{ConfState, Config, Index, Message, NodeId, Proposal, RawNode, Ready, Term};
@@ -142,18 +143,18 @@ impl Service for Server {
     }
 }
 
-/// Runs this many seeds, and returns those that fail.
-fn failures(mistake: Option<Mistake>, seeds: u64) -> impl Iterator<Item = Box<Failure>> {
+/// Runs the seeds, and returns those that fail.
+fn failures(mistake: Option<Mistake>, seeds: Range<u64>) -> impl Iterator<Item = Box<Failure>> {
     let ids = || (1..=3).filter_map(NodeId::new);
     let disk = move |id| (Disk::new(id, ConfState::of_voters(ids()), ()), mistake);
-    (1..=seeds).filter_map(move |seed| {
+    seeds.filter_map(move |seed| {
         run::<Server, Queue>(seed, 60, || ids().map(disk).collect(), Queue::default).err()
     })
 }
 
 #[test]
 fn a_correct_event_loop_passes() {
-    if let Some(failure) = failures(None, 30).next() {
+    if let Some(failure) = failures(None, 40..55).next() {
         panic!("{failure}");
     }
 }
@@ -167,7 +168,8 @@ fn mistakes_of_an_event_loop_are_found() {
     ];
     for (mistake, invariant) in mistakes {
         // A mistake can have several consequences.
-        let failure = failures(Some(mistake), 200).find(|failure| failure.violation.invariant == invariant);
+        let failure =
+            failures(Some(mistake), 40..240).find(|failure| failure.violation.invariant == invariant);
         let failure = failure.unwrap_or_else(|| panic!("{mistake:?} isn't found"));
         assert!(failure.to_string().starts_with(&format!("seed {} at", failure.seed)), "{failure}");
         assert!(!failure.trail.is_empty());

@@ -2,8 +2,8 @@
 
 #[test]
 fn the_loop_in_the_readme_is_copied_from_three_rs() {
-    let readme = include_str!("../../../README.md");
-    let source = include_str!("../src/bin/three.rs");
+    let readme = include_str!("../../../../README.md");
+    let source = include_str!("../../../../examples/the-loop/src/bin/three.rs");
     let (_, rest) = readme.split_once("```rust\n").unwrap();
     let (code, _) = rest.split_once("```").unwrap();
     let mut lines = source.lines().map(str::trim);

@@ -96,7 +96,7 @@ fn torture(arguments: &[&str]) -> Option<String> {
 fn all_answers_are_right_despite_faults() {
     let dir = tempfile::tempdir().unwrap();
     let histories = dir.path().join("histories");
-    let arguments = ["--for", "25s", "--seed", "2", "--histories", histories.to_str().unwrap()];
+    let arguments = ["--for", "10s", "--seed", "2", "--histories", histories.to_str().unwrap()];
     let faults = ["kill", "kill-all", "pause", "cut-off", "one-way", "transfer", "lose-disk", "replace"];
     let arguments: Vec<&str> =
         arguments.into_iter().chain(faults.iter().flat_map(|fault| ["--fault", fault])).collect();

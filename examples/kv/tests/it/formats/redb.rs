@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use raft_kv::backup;
 
-use crate::convert::run;
+use super::convert::run;
 
 fn node(id: u64) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/redb/node-{id}"))
@@ -20,7 +20,7 @@ fn node(id: u64) -> PathBuf {
 fn convert(dirs: &[PathBuf]) -> Result<(String, BTreeMap<String, String>), String> {
     let place = tempfile::tempdir().unwrap();
     let to = place.path().join("old.backup");
-    let handbook = include_str!("../../HANDBOOK.md");
+    let handbook = include_str!("../../../HANDBOOK.md");
     let (_, command) =
         handbook.split_once("cargo run --release -p raft-kv --example redb_to_backup -- ").unwrap();
     let (options, _) = command.split_once(" node-1 node-2\n").unwrap();

@@ -1,4 +1,5 @@
-//! Tests the server from the outside, with real processes, sockets and disks.
+//! Tests the server from the outside, with real processes, sockets and disks. Only `simulated` and `formats`
+//! start no server. All are one program, so that they are linked once and run side by side.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -14,6 +15,7 @@ mod data;
 mod etcd;
 mod failures;
 mod faults;
+mod formats;
 mod forwarding;
 mod full_disk;
 mod handbook;
@@ -31,6 +33,7 @@ mod recover;
 mod reload;
 mod scenarios;
 mod settings;
+mod simulated;
 mod snapshots;
 mod status;
 mod watch;
