@@ -36,6 +36,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use raft_core::{ProposeError, ReadError, ReadMode};
 use raft_proto::{ConfState, NodeId};
+use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -154,12 +155,16 @@ impl<M: StateMachine> Host<M> {
     /// Returns a [`StartError`] that says what to do.
     pub async fn start(options: Options, machine: M) -> Result<Host<M>, StartError> {
         let disk = options.open_disk()?;
-        let listener = TcpListener::bind(&options.listen).await;
-        let listener = listener.map_err(|error| StartError::Listen(options.listen.clone(), error))?;
-        Host::start_with(options, disk, listener, machine)
+        let failed = |error| StartError::Listen(options.listen.clone(), error);
+        let listener = TcpListener::bind(&options.listen).await.map_err(failed)?;
+        let copy = SockRef::from(&listener).try_clone().map_err(failed)?;
+        let host = Host::start_with(options, disk, listener, machine)?;
+        host.transport.free_at_stop(copy);
+        Ok(host)
     }
 
-    /// Starts a node with an open data directory and a bound listener.
+    /// Starts a node with an open data directory and a bound listener. Copies of the listener that you keep
+    /// still work after the node has stopped.
     ///
     /// # Errors
     /// Returns a [`StartError`] that says what to do.

@@ -167,8 +167,10 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let options = Options::new(1, dir.path());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
+    let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
     let node = assemble(&options, options.open_disk().unwrap(), listener, Nothing).unwrap();
     let transport = &node.0.transport;
+    transport.free_at_stop(copy);
     transport.stop();
     let ended = async || {
         transport.ended().await;

@@ -1,7 +1,9 @@
 //! The tasks of the connections, which end when the node stops.
 
+use std::net::Shutdown;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
+use socket2::Socket;
 use tokio::sync::RwLock;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -13,6 +15,17 @@ pub(super) struct Tasks {
     /// Each task holds a read lock until it has dropped everything else.
     busy: Arc<RwLock<()>>,
     stopped: bool,
+}
+
+/// A listening socket whose port is free once this is dropped.
+struct Port(Socket);
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        // Closing the socket isn't enough, because a child process has a copy of it while it starts. Some
+        // systems can't shut a listening socket down.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
 }
 
 impl Transport {
@@ -37,6 +50,15 @@ impl Transport {
             drop(busy);
         };
         tasks.running.spawn_on(task, &self.runtime)
+    }
+
+    /// Ends all copies of the listening socket when the node stops. `copy` is one of them.
+    pub(crate) fn free_at_stop(&self, copy: Socket) {
+        let port = Port(copy);
+        self.spawn(async move {
+            let _port = port;
+            std::future::pending().await
+        });
     }
 
     /// Closes all connections, and the listener.

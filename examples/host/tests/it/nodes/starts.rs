@@ -153,6 +153,25 @@ async fn a_stopped_node_can_start_again_in_the_same_process() {
     }
 }
 
+/// A child process has copies of all sockets while it starts.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_child_process_does_not_keep_the_port_of_a_stopped_node() {
+    let (dir, addr) = (tempfile::tempdir().unwrap(), addresses::free(1).remove(0).1);
+    let options = || Options::new(1, dir.path()).listen(&addr);
+    for _ in 0..5 {
+        let node = Host::start(options(), Count::default()).await.unwrap();
+        // The search through these directories delays the start.
+        let path = "/x:".repeat(20_000);
+        let child = std::thread::spawn(|| std::process::Command::new("missing").env("PATH", path).status());
+        node.stop().await.unwrap();
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(addr.parse().unwrap()).unwrap();
+        child.join().unwrap().unwrap_err();
+    }
+}
+
 #[tokio::test]
 async fn plain_text_must_be_asked_for_outside_this_machine() {
     let dir = tempfile::tempdir().unwrap();
