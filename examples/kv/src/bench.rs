@@ -40,7 +40,7 @@ pub(crate) fn run(options: &BenchOptions) -> Result<(), Exit> {
             tuning: options.tuning.clone(),
         };
         say!("raft-kv bench: starting {} nodes in {}", options.nodes, data_dir.path().display());
-        let (servers, _) = Servers::start(&cluster, &mut signals).await?;
+        let (servers, _, _) = Servers::start(&cluster, &mut signals).await?;
         let client = Client::new(None, None).map_err(Exit::Failed)?;
         let measured = measure(&options.load, &client, &servers.hosts(), limit, &mut signals).await;
         let clean = servers.stop().await;

@@ -16,6 +16,7 @@ mod running;
 mod supervisor;
 mod web;
 
+use std::net::TcpListener;
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,8 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Starts all servers and waits until one is ready as the leader. Also returns the leader's id.
+    /// Starts all servers and waits until one is ready as the leader. Also returns the leader's id, and the
+    /// listener for the page.
     ///
     /// # Errors
     /// Returns an error if a server can't be started or ends, if no leader is ready in time, or if a signal
@@ -54,14 +56,14 @@ impl Servers {
     pub(crate) async fn start(
         options: &ClusterOptions,
         signals: &mut Signals,
-    ) -> Result<(Servers, u64), Exit> {
-        let layout = Layout::open(options)?;
+    ) -> Result<(Servers, u64, TcpListener), Exit> {
+        let (layout, page) = Layout::open(options)?;
         let client = Client::for_restarts(None, None).map_err(Exit::Failed)?;
         let (ended, endings) = mpsc::unbounded_channel();
         let supervisor = Arc::new(Supervisor::new(options, layout, client.clone(), ended));
         let mut servers = Servers { supervisor, endings };
         match servers.elect(options, &client, signals).await {
-            Ok(leader) => Ok((servers, leader)),
+            Ok(leader) => Ok((servers, leader, page)),
             Err(exit) => {
                 servers.stop().await;
                 Err(exit)
@@ -102,10 +104,10 @@ impl Servers {
 
 async fn supervise(options: &ClusterOptions) -> Result<(), Exit> {
     let mut signals = Signals::listen()?;
-    let (mut servers, leader) = Servers::start(options, &mut signals).await?;
+    let (mut servers, leader, page) = Servers::start(options, &mut signals).await?;
     let supervisor = servers.supervisor.clone();
     let (stop, stopping) = watch::channel(false);
-    if let Err(exit) = web::start(supervisor.clone(), stopping).await {
+    if let Err(exit) = web::start(supervisor.clone(), page, stopping) {
         servers.stop().await;
         return Err(exit);
     }

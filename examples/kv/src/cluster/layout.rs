@@ -63,12 +63,12 @@ pub(super) fn addresses(dir: &Path) -> Option<Running> {
 
 impl Layout {
     /// Reads the data directory, or creates it. Ports that are in use now are replaced, because the data
-    /// doesn't depend on them.
+    /// doesn't depend on them. Also returns the listener for the page, so that nothing else takes its port.
     ///
     /// # Errors
     /// Returns an error if the directory is in use, if it has a different number of nodes, or if it can't be
     /// read or written.
-    pub(super) fn open(options: &ClusterOptions) -> Result<Layout, Exit> {
+    pub(super) fn open(options: &ClusterOptions) -> Result<(Layout, TcpListener), Exit> {
         let dir = options.data_dir.clone();
         let shown = dir.display().to_string();
         let failed = |error: io::Error| Exit::failed(format!("data directory {shown}: {error}"));
@@ -117,12 +117,13 @@ impl Layout {
             nodes.push(ports.node(id, preferred, join).map_err(failed)?);
         }
         let page = known.as_ref().and_then(|known| known.page).map(|page| page.port());
-        let page = ports.take(page.unwrap_or(options.base_port.saturating_sub(1))).map_err(failed)?;
+        let listener = listen(page.unwrap_or(options.base_port.saturating_sub(1))).map_err(failed)?;
+        let page = listener.local_addr().map_err(failed)?;
         let cluster_id = known.map_or_else(new_name, |known| known.cluster_id);
         let base_port = options.base_port;
         let layout = Layout { dir, cluster_id, nodes, next_id, base_port, page, _lock: lock };
         layout.save().map_err(failed)?;
-        Ok(layout)
+        Ok((layout, listener))
     }
 
     fn save(&self) -> io::Result<()> {
@@ -205,11 +206,16 @@ impl Ports {
     }
 
     fn take(&mut self, preferred: u16) -> io::Result<SocketAddr> {
-        let listener = if preferred == 0 { any_free()? } else { bind(preferred).or_else(|_| any_free())? };
+        let listener = listen(preferred)?;
         let addr = listener.local_addr()?;
         self.0.push(listener);
         Ok(addr)
     }
+}
+
+/// Listens on the preferred port, or on another one if that is zero or in use.
+fn listen(preferred: u16) -> io::Result<TcpListener> {
+    if preferred == 0 { any_free() } else { bind(preferred).or_else(|_| any_free()) }
 }
 
 fn bind(port: u16) -> io::Result<TcpListener> {

@@ -40,10 +40,14 @@ struct Web {
 /// Serves the page until `stopping` becomes true.
 ///
 /// # Errors
-/// Returns an error if the port is taken.
-pub(super) async fn start(supervisor: Arc<Supervisor>, stopping: latest::Receiver<bool>) -> Result<(), Exit> {
+/// Returns an error if the listener can't be used.
+pub(super) fn start(
+    supervisor: Arc<Supervisor>,
+    listener: std::net::TcpListener,
+    stopping: latest::Receiver<bool>,
+) -> Result<(), Exit> {
     let addr = supervisor.page();
-    let listener = TcpListener::bind(addr).await;
+    let listener = listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener));
     let listener = listener.map_err(|error| Exit::failed(format!("can't listen on {addr}: {error}")))?;
     let connector = Connector::new(None).map_err(Exit::Failed)?;
     let client = connector.client();

@@ -23,6 +23,13 @@ impl Command {
 
     /// Starts the cluster of a user whose programs keep their state in `home`.
     fn of_user(home: &Path, dir: &Path) -> Command {
+        let mut command = Command::spawn(home, dir);
+        command.wait_for_line("Ctrl-C stops them all");
+        command
+    }
+
+    /// Starts the cluster, and doesn't wait for it.
+    fn spawn(home: &Path, dir: &Path) -> Command {
         let mut child = program()
             .env("XDG_STATE_HOME", home)
             .args(["cluster", "--base-port", "0", "--tick-ms", "40", "--data-dir"])
@@ -36,9 +43,7 @@ impl Command {
         std::thread::spawn(move || {
             stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        let mut command = Command { child, lines, printed: Vec::new() };
-        command.wait_for_line("Ctrl-C stops them all");
-        command
+        Command { child, lines, printed: Vec::new() }
     }
 
     fn wait_for_line(&mut self, part: &str) -> String {
@@ -85,6 +90,18 @@ fn wait_until_stopped(nodes: &[(u64, SocketAddr, u32)]) {
     for (id, http, _) in nodes {
         wait_until(&format!("node {id} has stopped"), || request(*http, "GET", "/health", &[], b"").is_err());
     }
+}
+
+#[test]
+fn the_port_of_the_page_is_held_while_the_nodes_elect_a_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::spawn(dir.path(), dir.path());
+    let layout = wait_for("the ports are chosen", || std::fs::read(dir.path().join("cluster.json")).ok());
+    let layout: serde_json::Value = serde_json::from_slice(&layout).unwrap();
+    wait_until("a node starts", || dir.path().join("node-1").exists());
+    let taken = std::net::TcpListener::bind(layout["page"].as_str().unwrap()).unwrap_err();
+    assert_eq!(taken.kind(), std::io::ErrorKind::AddrInUse);
+    command.wait_for_line("Ctrl-C stops them all");
 }
 
 #[test]
