@@ -153,6 +153,18 @@ async fn a_stopped_node_can_start_again_in_the_same_process() {
     }
 }
 
+#[tokio::test]
+async fn a_copy_of_the_listener_still_works_after_a_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    let kept = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    kept.set_nonblocking(true).unwrap();
+    let listener = tokio::net::TcpListener::from_std(kept.try_clone().unwrap()).unwrap();
+    let options = Options::new(1, dir.path());
+    let disk = options.open_disk().unwrap();
+    Host::start_with(options, disk, listener, Count::default()).unwrap().stop().await.unwrap();
+    std::net::TcpStream::connect(kept.local_addr().unwrap()).unwrap();
+}
+
 /// A child process has copies of all sockets while it starts.
 #[cfg(target_os = "linux")]
 #[tokio::test]
