@@ -255,6 +255,15 @@ mod tests {
     }
 
     #[test]
+    fn ids_follow_the_order_of_the_reports_not_that_of_sending() {
+        let mut collector = Collector::default();
+        collector.report(&Report { sent: vec![sent(8, 0.9)], ..report(2, 1.0) }, 1.0);
+        collector.report(&Report { sent: vec![sent(6, 0.7), sent(7, 0.8)], ..report(1, 1.0) }, 1.0);
+        let frame = collector.frame(&watched(&[1, 2]), 2.0);
+        assert_eq!(frame.messages.iter().map(|message| message.id).collect::<Vec<_>>(), [2, 3, 1]);
+    }
+
+    #[test]
     fn a_late_message_is_repeated_when_it_arrives() {
         let mut collector = Collector::default();
         collector.report(&Report { sent: vec![sent(7, 1.0), sent(8, 1.0)], ..report(1, 1.0) }, 1.0);

@@ -85,7 +85,7 @@ pub enum NodeState {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Message {
-    /// Identifies the message among those of this source.
+    /// Identifies the message among those of this source. A later message may have a lower id.
     pub id: u64,
     /// The sender.
     pub from: u64,

@@ -95,9 +95,11 @@ fn frames_describe_the_whole_cluster() {
 
     let heartbeat = frames.message("a heartbeat", |message| message.kind == "Heartbeat");
     assert_eq!((heartbeat.from, heartbeat.term), (leads, frame.nodes[leader].status.term));
-    let answer = frames.message("its answer", |message| message.kind == "HeartbeatReply");
+    let answer = frames.message("a later answer of its receiver", |message| {
+        message.kind == "HeartbeatReply" && message.from == heartbeat.to && message.sent >= heartbeat.sent
+    });
     assert_eq!(answer.to, leads);
-    assert!(answer.id > heartbeat.id || answer.sent < heartbeat.sent);
+    assert_ne!(answer.id, heartbeat.id);
 
     cluster.nodes[leader].put("/kv/k", "v").unwrap();
     let append = frames.message("the write", |message| message.kind == "AppendEntries");
