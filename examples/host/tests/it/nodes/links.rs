@@ -207,6 +207,8 @@ impl Cluster {
     async fn begin_transfer(&mut self, fault: Fault) {
         self.write().await;
         let last = self.nodes.pop().unwrap();
+        // Until then it counts as failed, and the cluster couldn't replace its leader.
+        wait(async || last.status().await.unwrap().standing == "full").await;
         let stored = last.status().await.unwrap().last;
         last.stop().await.unwrap();
         drop(last);
