@@ -95,7 +95,7 @@ pub struct Driver<M: StateMachine, S> {
     identities_proposed_in: Term,
     /// The index of the last membership change that this node has proposed.
     change_at: Index,
-    /// The tick at which the last membership change was applied.
+    /// The tick at which the last membership change was proposed or applied.
     changed_tick: u64,
     /// Transfers that wait until the other nodes have applied this change.
     delayed: Vec<Transfer>,

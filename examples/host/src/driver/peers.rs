@@ -57,9 +57,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// time, and a later version of commands once all members know it.
     pub(super) fn complete_address_book(&mut self) {
         let term = self.raft.term();
-        let change_pending =
-            self.change_at > self.applied.index || !self.conf_state.voters_outgoing.is_empty();
-        let busy = change_pending || self.raft.transferee().is_some();
+        let busy = self.is_change_pending() || self.raft.transferee().is_some();
         if !self.raft.has_applied_in_term() || self.identities_proposed_in == term || busy {
             return;
         }
@@ -89,7 +87,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             let Ok(ConfChangeProposal::Appended { index, .. }) = self.raft.propose_conf_change(change) else {
                 return;
             };
-            self.change_at = index;
+            self.on_change_proposed(index);
         }
         self.identities_proposed_in = term;
     }

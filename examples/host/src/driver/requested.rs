@@ -15,10 +15,20 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         match self.missing_majority(&change).or_else(|| self.outdated(&change)).filter(|_| !change.force) {
             Some(why) => drop(change.answer.send(Err(AdminError::Refused(why)))),
             None => {
-                let proposed = self.admin.propose(&mut self.raft, change);
-                self.change_at = proposed.unwrap_or(self.change_at);
+                if let Some(index) = self.admin.propose(&mut self.raft, change) {
+                    self.on_change_proposed(index);
+                }
             }
         }
+    }
+
+    pub(super) fn on_change_proposed(&mut self, index: Index) {
+        (self.change_at, self.changed_tick) = (index, self.ticks);
+    }
+
+    /// Returns whether this node's last membership change isn't applied yet, or the configuration is joint.
+    pub(super) fn is_change_pending(&self) -> bool {
+        self.change_at > self.applied.index || !self.conf_state.voters_outgoing.is_empty()
     }
 
     /// Explains why the voters after this change would be no majority. `None` if they would be one, or if
@@ -58,10 +68,11 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     }
 
     /// Starts a leadership transfer. The next leader must have applied the last membership change, so the
-    /// transfer waits for two heartbeats after it.
+    /// transfer waits for two heartbeats after it. It waits up to an election timeout for a change in progress.
     pub fn transfer(&mut self, transfer: Transfer) {
         self.wake();
-        let pause = u64::from(self.raft.config().heartbeat_ticks).saturating_mul(2);
+        let heartbeats = self.raft.config().heartbeat_ticks.saturating_mul(2);
+        let pause = u64::from(if self.is_change_pending() { self.election_ticks() } else { heartbeats });
         if self.change_at > Index::ZERO && self.ticks <= self.changed_tick.saturating_add(pause) {
             self.delayed.push(transfer);
         } else {

@@ -1,4 +1,6 @@
-//! A leader that has gone is replaced.
+//! A leader that has gone is replaced, or hands over to another.
+
+use raft_proto::{ConfChangeKind, ConfChangeSingle};
 
 use super::*;
 
@@ -129,5 +131,32 @@ fn a_leader_that_works_survives_a_lost_connection() {
         }
         let raft = cluster.nodes[leader].driver.as_ref().unwrap().raft();
         assert_eq!((raft.role(), raft.term()), (RoleKind::Leader, term), "seed {seed}");
+    }
+}
+
+/// A node can't campaign between the commit of a membership change and its application.
+#[test]
+fn a_transfer_succeeds_while_a_membership_change_is_in_progress() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::new(seed);
+        cluster.settle();
+        (0..3).for_each(|_| cluster.whole_tick());
+        let leader = cluster.leader().unwrap();
+        let (own, next) = (cluster.nodes[leader].id, cluster.nodes[(leader + 1) % 3].id);
+        let driver = cluster.nodes[leader].driver.as_mut().unwrap();
+        let ((changed, mut change), (transferred, mut transfer)) = (oneshot::channel(), oneshot::channel());
+        let changes = vec![ConfChangeSingle { kind: ConfChangeKind::Update, node: Some(own) }];
+        driver.change(Change { changes, book: AddressBook::default(), force: false, answer: changed });
+        driver.transfer(Transfer { to: Some(next), answer: transferred });
+        // The nodes work in any order, and each may receive several messages at once.
+        for _ in 0..50 {
+            let at = cluster.rng.usize(0..3);
+            cluster.work(at);
+            cluster.persist(at);
+            std::mem::take(&mut cluster.network).into_iter().for_each(|sent| cluster.deliver(sent));
+        }
+        (0..30).for_each(|_| cluster.whole_tick());
+        assert!(matches!(change.try_recv(), Ok(Ok(_))), "seed {seed}");
+        assert_eq!(transfer.try_recv(), Ok(Ok(())), "seed {seed}");
     }
 }
