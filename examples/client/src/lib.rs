@@ -4,6 +4,7 @@
 //! * [`connect`]: opens the connections, encrypted or not
 //! * [`json_lines`]: reads streams of events
 //! * [`output`]: prints, although the reader may leave
+//! * [`ports`]: reserves ports for servers on this machine
 //! * [`time`]: durations on the command line
 
 pub mod client;
@@ -11,9 +12,12 @@ pub mod connect;
 mod exit;
 pub mod json_lines;
 pub mod output;
+pub mod ports;
 mod program;
 mod signals;
 pub mod time;
+
+use std::pin::Pin;
 
 pub use exit::Exit;
 pub use program::this_program;
@@ -28,5 +32,7 @@ pub fn run<T>(command: impl Future<Output = Result<T, Exit>>) -> Result<T, Exit>
         .enable_all()
         .build()
         .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
+    // With a single type of command, the compiler makes only one copy of tokio's code for it.
+    let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
     runtime.block_on(command)
 }

@@ -1,11 +1,14 @@
 //! The cluster's name and its nodes' addresses, as stored in the data directory.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use raft_kv_client::ports::Reserved;
 use serde::{Deserialize, Serialize};
 
 use super::running::Running;
@@ -25,6 +28,7 @@ pub(super) struct Layout {
     base_port: u16,
     /// The address of this process, which serves the page.
     pub(super) page: SocketAddr,
+    ports: Ports,
     /// Locked while the cluster runs.
     _lock: File,
 }
@@ -117,11 +121,11 @@ impl Layout {
             nodes.push(ports.node(id, preferred, join).map_err(failed)?);
         }
         let page = known.as_ref().and_then(|known| known.page).map(|page| page.port());
-        let listener = listen(page.unwrap_or(options.base_port.saturating_sub(1))).map_err(failed)?;
-        let page = listener.local_addr().map_err(failed)?;
+        let page = ports.take(page.unwrap_or(options.base_port.saturating_sub(1))).map_err(failed)?;
+        let listener = TcpListener::bind(page).map_err(failed)?;
         let cluster_id = known.map_or_else(new_name, |known| known.cluster_id);
         let base_port = options.base_port;
-        let layout = Layout { dir, cluster_id, nodes, next_id, base_port, page, _lock: lock };
+        let layout = Layout { dir, cluster_id, nodes, next_id, base_port, page, ports, _lock: lock };
         layout.save().map_err(failed)?;
         Ok((layout, listener))
     }
@@ -143,7 +147,7 @@ impl Layout {
     /// Adds a node that joins the cluster, and returns it.
     pub(super) fn add(&mut self) -> io::Result<NodeLayout> {
         let id = self.next_id;
-        let node = Ports::default().node(id, preferred_ports(self.base_port, id), true)?;
+        let node = self.ports.node(id, preferred_ports(self.base_port, id), true)?;
         self.next_id += 1;
         self.nodes.push(node.clone());
         self.save()?;
@@ -157,7 +161,7 @@ impl Layout {
     }
 
     pub(super) fn remove(&mut self, id: u64) -> io::Result<()> {
-        self.nodes.retain(|node| node.id != id);
+        self.nodes.extract_if(.., |node| node.id == id).for_each(|node| self.ports.release(&node));
         self.save()
     }
 }
@@ -182,11 +186,7 @@ fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 }
 
 fn new_name() -> String {
-    format!("local-{:016x}", random())
-}
-
-fn random() -> u64 {
-    RandomState::new().build_hasher().finish()
+    format!("local-{:016x}", RandomState::new().build_hasher().finish())
 }
 
 /// Returns the preferred ports of a new node, for HTTP, Raft and etcd's protocol; zero means any.
@@ -195,9 +195,9 @@ fn preferred_ports(base: u16, id: u64) -> [u16; 3] {
     if base == 0 { [0; 3] } else { [0, 100, 200].map(port) }
 }
 
-/// The ports chosen so far. They stay bound until all are chosen, so that none is chosen twice.
+/// The ports chosen so far. They stay reserved while the cluster runs.
 #[derive(Default)]
-struct Ports(Vec<TcpListener>);
+struct Ports(BTreeMap<u16, Reserved>);
 
 impl Ports {
     fn node(&mut self, id: u64, [http, raft, etcd]: [u16; 3], join: bool) -> io::Result<NodeLayout> {
@@ -205,31 +205,20 @@ impl Ports {
         Ok(NodeLayout { id, http, raft, etcd, join })
     }
 
+    /// Reserves the preferred port, or another one if that is zero or in use.
     fn take(&mut self, preferred: u16) -> io::Result<SocketAddr> {
-        let listener = listen(preferred)?;
-        let addr = listener.local_addr()?;
-        self.0.push(listener);
-        Ok(addr)
-    }
-}
-
-/// Listens on the preferred port, or on another one if that is zero or in use.
-fn listen(preferred: u16) -> io::Result<TcpListener> {
-    if preferred == 0 { any_free() } else { bind(preferred).or_else(|_| any_free()) }
-}
-
-fn bind(port: u16) -> io::Result<TcpListener> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-}
-
-/// Returns a port below the usual range of outgoing connections. A port in that range could be taken while
-/// its node is down.
-fn any_free() -> io::Result<TcpListener> {
-    for _ in 0..200 {
-        let port = 10_000 + u16::try_from(random() % 20_000).unwrap_or(0);
-        if let Ok(listener) = bind(port) {
-            return Ok(listener);
+        let mut found = if preferred == 0 { None } else { Reserved::at(preferred).ok() };
+        loop {
+            let reserved = found.take().map_or_else(Reserved::any, Ok)?;
+            if let Entry::Vacant(place) = self.0.entry(reserved.addr.port()) {
+                return Ok(place.insert(reserved).addr);
+            }
         }
     }
-    bind(0)
+
+    fn release(&mut self, node: &NodeLayout) {
+        for addr in [node.http, node.raft].into_iter().chain(node.etcd) {
+            self.0.remove(&addr.port());
+        }
+    }
 }

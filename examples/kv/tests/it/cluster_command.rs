@@ -104,6 +104,22 @@ fn the_port_of_the_page_is_held_while_the_nodes_elect_a_leader() {
     command.wait_for_line("Ctrl-C stops them all");
 }
 
+/// A second cluster chooses its ports with sockets that don't allow the reuse of addresses.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_ports_of_a_node_are_reserved_while_it_is_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::start(dir.path());
+    signal("KILL", command.nodes()[0].2);
+    command.wait_for_line("node 1 was killed");
+    let layout = std::fs::read(dir.path().join("cluster.json")).unwrap();
+    let layout: serde_json::Value = serde_json::from_slice(&layout).unwrap();
+    // This port has had no connections, which would keep it, too.
+    let addr = layout["nodes"][0]["etcd"].as_str().unwrap().parse().unwrap();
+    let taken = tokio::net::TcpSocket::new_v4().unwrap().bind(addr).unwrap_err();
+    assert_eq!(taken.kind(), std::io::ErrorKind::AddrInUse);
+}
+
 #[test]
 fn it_serves_reports_a_killed_node_and_can_be_restarted() {
     let dir = tempfile::tempdir().unwrap();

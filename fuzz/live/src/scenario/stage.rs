@@ -3,14 +3,12 @@
 //! The servers never outlive this process. They are killed when the stage is dropped, even after a failure,
 //! an interruption or a panic. If this process is killed, their standard input closes, and they stop.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use raft_kv_client::ports::Reserved;
 use serde_json::Value;
-use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
 
 use super::checks;
@@ -289,46 +287,4 @@ pub(super) struct NodeStatus {
     pub(super) last: u64,
     pub(super) commit: u64,
     pub(super) applied: u64,
-}
-
-/// A loopback address for a server that starts later, and may stop and start again.
-struct Reserved {
-    addr: SocketAddr,
-    /// Keeps other programs from taking the port, even while its server is down.
-    ///
-    /// Linux lets a server listen on a port to which another socket is only bound, if both allow the reuse of
-    /// addresses. Other systems don't, so there the port is free until its server starts.
-    _socket: Option<TcpSocket>,
-}
-
-impl Reserved {
-    /// Reserves a port below the usual range of outgoing connections. Where nothing keeps the port, one in
-    /// that range could be taken while its server is down.
-    fn any() -> io::Result<Reserved> {
-        let socket = TcpSocket::new_v4()?;
-        let mut bind = || socket.bind((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..30_000)).into());
-        (0..200).find(|_| bind().is_ok()).map_or_else(&mut bind, |_| Ok(()))?;
-        // Only now, because two programs must not reserve the same port.
-        socket.set_reuseaddr(true)?;
-        Ok(Reserved { addr: socket.local_addr()?, _socket: cfg!(target_os = "linux").then_some(socket) })
-    }
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    #[test]
-    fn only_a_server_can_use_a_reserved_port() -> io::Result<()> {
-        let reserved = Reserved::any()?;
-        for _ in 0..2 {
-            let server = TcpListener::bind(reserved.addr)?;
-            std::net::TcpStream::connect(reserved.addr)?;
-            drop(server);
-            assert!(TcpSocket::new_v4()?.bind(reserved.addr).is_err(), "another program can reserve it");
-        }
-        Ok(())
-    }
 }
