@@ -111,6 +111,8 @@ fn each_group_has_its_own_log_and_snapshots() {
     let mut test = Test::start();
     // A new group needs all of its members.
     (0..=GROUPS).for_each(|group| test.increment(group));
+    // So does a group whose members haven't all seen a commit.
+    test.check();
     test.kill(3);
     for _ in 0..250 {
         test.increment(7);

@@ -9,9 +9,14 @@ use std::net::{Ipv4Addr, TcpListener};
 /// one. Then no other test takes a port while its node is down, not even for an outgoing connection.
 pub(crate) fn free(count: u64) -> Vec<(u64, String)> {
     let random = RandomState::new().hash_one(count) as u32 >> 10;
-    let own = Ipv4Addr::from_bits(Ipv4Addr::new(127, 128, 0, 0).to_bits() | random);
-    let listen = |host| TcpListener::bind((host, 0));
-    let listeners: Vec<TcpListener> =
-        (0..count).map(|_| listen(own).or_else(|_| listen(Ipv4Addr::LOCALHOST)).unwrap()).collect();
-    (1..).zip(&listeners).map(|(id, listener)| (id, listener.local_addr().unwrap().to_string())).collect()
+    let host = |net| Ipv4Addr::from_bits(Ipv4Addr::new(127, net, 0, 0).to_bits() | random);
+    // The ports are tried on another address, because a child process has a copy of each socket while it
+    // starts.
+    let (tried, own) = match TcpListener::bind((host(192), 0)) {
+        Ok(_) => (host(192), host(128)),
+        Err(_) => (Ipv4Addr::LOCALHOST, Ipv4Addr::LOCALHOST),
+    };
+    let listeners: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind((tried, 0)).unwrap()).collect();
+    let addr = |listener: &TcpListener| format!("{own}:{}", listener.local_addr().unwrap().port());
+    (1..).zip(listeners.iter().map(addr)).collect()
 }

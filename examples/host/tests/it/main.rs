@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+#[path = "../addresses/mod.rs"]
+mod addresses;
 mod disk;
 mod nodes;
 mod open_files;

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -68,8 +67,7 @@ async fn a_node_without_free_files_still_connects_to_the_others() {
         std::process::exit(0);
     }
     let dir = tempfile::tempdir().unwrap();
-    let addrs = [0; 2].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
-    let addrs = addrs.map(|listener| listener.local_addr().unwrap().to_string()).join(",");
+    let addrs = crate::addresses::free(2).into_iter().map(|(_, addr)| addr).collect::<Vec<_>>().join(",");
     let second = start(dir.path(), 2, &addrs).await;
     let mut first = Command::new("sh")
         .args(["-c", "ulimit -n 100; exec \"$0\" --nocapture open_files::"])

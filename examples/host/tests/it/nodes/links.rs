@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::LIMIT;
+use super::{LIMIT, addresses};
 
 /// The size of a snapshot.
 const SIZE: u64 = 8 << 20;
@@ -71,12 +71,9 @@ struct Proxy {
 
 impl Proxy {
     async fn start() -> (Arc<Proxy>, String) {
-        let [front, back] = [
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        ];
+        let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = Arc::new(Proxy {
-            node: back.local_addr().unwrap().to_string(),
+            node: addresses::free(1).remove(0).1,
             fault: watch::Sender::new(Fault::None),
             met: watch::Sender::new(false),
             passed: AtomicU64::new(0),
