@@ -32,6 +32,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use crate::http::{Right, Server, Tokens};
+use crate::task::spawn;
 
 /// The version of etcd whose protocol this is. Clients test it for features.
 const VERSION: &str = "3.5.13";
@@ -173,10 +174,10 @@ impl Api {
         match method {
             "Watch/Watch" => {
                 let needs_leader = headers.contains_key("hasleader");
-                tokio::spawn(watch::run(self.clone(), requests, sender, needs_leader));
+                spawn(watch::run(self.clone(), requests, sender, needs_leader));
             }
             "Lease/LeaseKeepAlive" => {
-                tokio::spawn(leases::keep_alive(self.clone(), caller, requests, sender));
+                spawn(leases::keep_alive(self.clone(), caller, requests, sender));
             }
             "Maintenance/Snapshot" => cluster::snapshot(self, sender),
             _ => {

@@ -23,6 +23,7 @@
 //! * [`raft_kv_client`]: requests to servers, and what all commands share
 //! * [`lab`]: a simulated cluster to watch and to break
 //! * [`logging`]: the structured log
+//! * [`task`]: starts tasks
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -47,6 +48,7 @@ mod recover;
 mod requests;
 mod serve;
 mod status;
+mod task;
 mod timeline;
 mod watch;
 

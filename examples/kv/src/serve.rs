@@ -25,6 +25,7 @@ use crate::http::{self, App, Server};
 use crate::live::{Credentials, Live, tls_files};
 use crate::logging::{self, LevelSwitch, LogWriter};
 use crate::options::{LogTo, ServeOptions};
+use crate::task::spawn;
 use crate::watch::Monitor;
 use crate::{Exit, output};
 
@@ -222,7 +223,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         // etcd's clients don't repeat writes that fail during an election.
         node.replace_lost_leaders().await;
     }
-    tokio::spawn(obey(node.clone(), lines));
+    spawn(obey(node.clone(), lines));
     let (drain, mut draining) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));
     let app = App {
@@ -243,11 +244,11 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         log: log.clone(),
     };
     let server = Server::new(app);
-    let mut etcd = tokio::spawn(etcd::serve(Api::new(server.clone(), &options.cluster_id), etcd_listener));
+    let mut etcd = spawn(etcd::serve(Api::new(server.clone(), &options.cluster_id), etcd_listener));
     let until = async move {
         let _ = draining.wait_for(|draining| *draining).await;
     };
-    let mut http = tokio::spawn(http::connections::serve(
+    let mut http = spawn(http::connections::serve(
         http_listener,
         http::router(server),
         move || credentials.borrow().tls.clone(),
@@ -256,7 +257,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     ));
     let live =
         Live { options: options.clone(), node: node.clone(), credentials: sender, level, log: log.clone() };
-    tokio::spawn(live.reload_at(hangup));
+    spawn(live.reload_at(hangup));
     announce_ready(options);
 
     tokio::select! {
@@ -336,7 +337,7 @@ fn stop_signals(on_stdin_eof: bool) -> Result<(Stop, mpsc::UnboundedReceiver<Lin
             drop(eof);
         });
     }
-    tokio::spawn(async move {
+    spawn(async move {
         let reason = tokio::select! {
             _ = interrupt.recv() => "interrupted (SIGINT)",
             _ = terminate.recv() => "terminated (SIGTERM)",

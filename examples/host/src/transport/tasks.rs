@@ -1,6 +1,7 @@
 //! The tasks of the connections, which end when the node stops.
 
 use std::net::Shutdown;
+use std::pin::Pin;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use socket2::Socket;
@@ -35,6 +36,11 @@ impl Transport {
 
     /// Runs a task until the node stops. Doesn't run it if the node has stopped.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        // With a single type of task, the compiler makes only one copy of tokio's code for it.
+        self.spawn_boxed(Box::pin(task))
+    }
+
+    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) -> AbortHandle {
         let mut tasks = self.tasks();
         if tasks.stopped {
             // `ended` may no longer wait for it, so it is dropped here, with everything that it uses.

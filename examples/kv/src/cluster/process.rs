@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::Exit;
+use crate::task::spawn;
 use raft_kv_client::this_program;
 
 /// Timeout for a server to stop. After that it is killed.
@@ -76,7 +77,7 @@ impl Process {
         let pid = child.id().unwrap_or(0);
         let (asked, mut asks) = mpsc::unbounded_channel();
         let (end, ended) = watch::channel(None);
-        tokio::spawn(async move {
+        spawn(async move {
             let status = attend(&mut child, &mut asks).await;
             let ended = Ended { id, pid, status };
             end.send_replace(Some(ended));

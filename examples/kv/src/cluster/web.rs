@@ -23,6 +23,7 @@ use tokio::sync::watch as latest;
 use super::supervisor::{Refused, Supervisor};
 use crate::Exit;
 use crate::http::{Failure, Hosts, connections, faults, json_response};
+use crate::task::spawn;
 use crate::watch::{self, Source};
 use crate::{lab, page};
 
@@ -64,7 +65,7 @@ pub(super) fn start(
         .merge(lab::router());
     let mut stop = stopping;
     let until = async move { drop(stop.wait_for(|stopping| *stopping).await) };
-    tokio::spawn(connections::serve(listener, router, || None, until, Logger::root(Discard, o!())));
+    spawn(connections::serve(listener, router, || None, until, Logger::root(Discard, o!())));
     Ok(())
 }
 
@@ -96,7 +97,7 @@ async fn inject(State(web): State<Web>, headers: HeaderMap, body: Body) -> Resul
     let order = faults::order(headers.get(header::CONTENT_TYPE), body).await?;
     // The order is carried out completely even if the client doesn't wait.
     let supervisor = web.supervisor.clone();
-    let happened = tokio::spawn(async move { supervisor.obey(&order).await }).await;
+    let happened = spawn(async move { supervisor.obey(&order).await }).await;
     match happened.map_err(Failure::unavailable)? {
         Ok(happened) => Ok(json_response(StatusCode::OK, &json!({ "happened": happened }))),
         Err(Refused::Invalid(why)) => Err(Failure::bad_request(why)),

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Api;
 use crate::http::{Right, connections};
 use crate::https::right_of;
+use crate::task::spawn;
 
 /// The time after which a connection without a request closes, or an idle one of HTTP/1.1.
 const IDLE: Duration = Duration::from_secs(75);
@@ -63,7 +64,7 @@ pub(super) async fn serve(api: &Arc<Api>, listener: TcpListener) {
             () = api.stopped() => break,
         };
         let (api, builder) = (api.clone(), builder.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(reason) = converse(&api, stream, &builder).await {
                 debug!(api.server.app.log, "client connection failed"; "reason" => reason);
             }

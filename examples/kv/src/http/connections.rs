@@ -40,6 +40,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::Failure;
+use crate::task::spawn;
 use places::{Admission, Phase, Places};
 use socket::Socket;
 
@@ -87,14 +88,7 @@ pub(crate) async fn serve(
                 Ok(stream) => {
                     failed = false;
                     let visit = hall.enter().await;
-                    tokio::spawn(converse(
-                        visit,
-                        stream,
-                        tls(),
-                        builder.clone(),
-                        router.clone(),
-                        log.clone(),
-                    ));
+                    spawn(converse(visit, stream, tls(), builder.clone(), router.clone(), log.clone()));
                 }
                 Err(error) => {
                     // Most likely there are too many open files. Those of idle clients can be spared.

@@ -12,6 +12,7 @@ use tokio::sync::broadcast;
 use tokio::time::MissedTickBehavior;
 
 use super::INTERVAL;
+use crate::task::spawn;
 
 /// The number of reports that a slow receiver may lag behind before it misses some.
 const LAG: usize = 16;
@@ -57,7 +58,7 @@ impl Monitor {
         let receiver = self.reports.subscribe();
         if !self.active.swap(true, Ordering::Relaxed) {
             *meter = Meter::new(Instant::now());
-            tokio::spawn(self.clone().run());
+            spawn(self.clone().run());
         }
         receiver
     }

@@ -23,6 +23,7 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::{INTERVAL, Monitor};
 use crate::http::Chunks;
+use crate::task::spawn;
 
 /// The number of frames that wait for a slow client. It misses those that don't fit.
 const WAITING: usize = 8;
@@ -55,7 +56,7 @@ pub(crate) struct Source {
 pub(crate) fn events(source: Source) -> Response {
     let (sender, frames) = mpsc::channel(WAITING);
     let mut stopping = source.stopping.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             () = send_frames(source, &sender) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
@@ -68,7 +69,7 @@ pub(crate) fn events(source: Source) -> Response {
 pub(crate) fn reports(monitor: &Arc<Monitor>, mut stopping: watch::Receiver<bool>) -> Response {
     let mut reports = monitor.subscribe();
     let (sender, events) = mpsc::channel(WAITING);
-    tokio::spawn(async move {
+    spawn(async move {
         loop {
             let report = tokio::select! {
                 report = reports.recv() => report,
@@ -152,7 +153,7 @@ impl Drop for Follower {
 impl Follower {
     fn of_monitor(monitor: &Arc<Monitor>, reports: mpsc::Sender<Arc<Report>>) -> Follower {
         let mut own = monitor.subscribe();
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             loop {
                 match own.recv().await {
                     Ok(report) => {
@@ -171,7 +172,7 @@ impl Follower {
     fn of_node(source: &Source, addr: &str, reports: mpsc::Sender<Arc<Report>>) -> Follower {
         let (client, token) = (source.client.clone(), source.token.clone());
         let uri = format!("{}://{addr}/watch/node", source.scheme);
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             // The node may be down now and come back.
             while !reports.is_closed() {
                 let _ = receive(&client, &uri, token.as_ref(), &reports).await;
