@@ -246,7 +246,7 @@ impl Cluster {
                 self.tick(n);
             }
         }
-        self.settle();
+        self.deliver_all();
     }
 
     pub fn rounds(&mut self, count: u32) {
@@ -468,9 +468,11 @@ impl Cluster {
             }
             match self.slots[&n].disk {
                 Disk::Immediate if self.held_writes(n) == 0 => self.persist(n, ready),
-                Disk::Immediate | Disk::Held => self.slot_mut(n).writes.push_back(ready),
+                Disk::Immediate | Disk::Held => {
+                    self.slot_mut(n).writes.push_back(ready);
+                    self.check(n);
+                }
             }
-            self.check(n);
         }
 
         assert!(

@@ -10,6 +10,11 @@ impl Cluster {
         for n in self.numbers() {
             self.pump(n);
         }
+        self.deliver_all();
+    }
+
+    /// Like [`settle`](Cluster::settle), for nodes that have no `Ready`.
+    pub(super) fn deliver_all(&mut self) {
         let mut delivered = 0;
         while self.deliver_next() {
             delivered += 1;
