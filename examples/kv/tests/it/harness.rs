@@ -4,6 +4,7 @@
 //! and a server stops when its standard input is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -20,10 +21,18 @@ use crate::proxy::Network;
 /// busy.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// The program under test. It doesn't see the clusters that the user of this machine runs.
+/// The program under test.
 pub(crate) fn program() -> Command {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_raft-kv"));
+    command(env!("CARGO_BIN_EXE_raft-kv"))
+}
+
+/// A program that is or starts the one under test. It doesn't see the clusters that the user of this machine
+/// runs.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut program = Command::new(program);
     program.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
+    // The tests start hundreds of small processes. Each would spend much of its time on clearing huge pages.
+    program.env("MIMALLOC_ALLOW_THP", "0");
     program
 }
 
@@ -35,7 +44,7 @@ pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T 
             return result;
         }
         assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(40));
     }
 }
 
@@ -58,8 +67,12 @@ pub(crate) fn free_addr() -> SocketAddr {
         attempt += 1;
         let port = 10_000 + (random() % 20_000) as u16;
         let [a, b, ..] = random().to_le_bytes();
-        let host = if attempt < 20 { Ipv4Addr::new(127, 2, a, b.clamp(1, 254)) } else { Ipv4Addr::LOCALHOST };
-        let addr = TcpListener::bind((host, port)).ok()?.local_addr().unwrap();
+        let host = |net| {
+            if attempt < 20 { Ipv4Addr::new(127, net, a, b.clamp(1, 254)) } else { Ipv4Addr::LOCALHOST }
+        };
+        // Tries the port on another address, because a child process has a copy of the socket while it starts.
+        TcpListener::bind((host(1), port)).ok()?;
+        let addr = SocketAddr::from((host(2), port));
         let fresh = RETURNED.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).insert(addr);
         fresh.then_some(addr)
     })
@@ -206,7 +219,7 @@ impl Node {
         assert!(self.child.is_none());
         let mut command = program();
         if let [starter, arguments @ ..] = self.starter.as_slice() {
-            let server = std::mem::replace(&mut command, Command::new(starter));
+            let server = std::mem::replace(&mut command, self::command(starter));
             command.args(arguments).arg(server.get_program());
         }
         let child = command
@@ -487,7 +500,10 @@ fn arguments(
     .map(String::from)
     .to_vec();
     if !flags.contains(&"--tick-ms") {
-        arguments.extend(["--tick-ms".to_string(), "40".to_string()]);
+        // Idle servers spend their time on ticks, so the default timeout has few of them.
+        let has_timeout = flags.contains(&"--election-ticks");
+        let pace = if has_timeout { "--tick-ms 40" } else { "--tick-ms 80 --election-ticks 5" };
+        arguments.extend(pace.split(' ').map(String::from));
     }
     arguments.extend(flags.iter().map(|flag| (*flag).to_string()));
     arguments

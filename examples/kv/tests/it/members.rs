@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, Node, Response, program, request, signal, wait_for, wait_until};
 
-/// The minimum election timeout of these clusters: ten ticks of 40 ms, the harness's default. The actual
+/// The minimum election timeout of these clusters: five ticks of 80 ms, the harness's default. The actual
 /// timeout of a node is up to twice as long.
 const ELECTION: Duration = Duration::from_millis(400);
 

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-use crate::harness::{signal, wait_until};
+use crate::harness::{command, signal, wait_until};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 
@@ -14,7 +14,7 @@ fn scenario(arguments: &[&str], temporary: &Path) -> Command {
 }
 
 fn scenario_of(program: &Path, arguments: &[&str], temporary: &Path) -> Command {
-    let mut command = Command::new(program);
+    let mut command = command(program);
     command.arg("scenario").args(arguments).env("TMPDIR", temporary).stdin(Stdio::null());
     command
 }

@@ -79,7 +79,7 @@ fn frames_describe_the_whole_cluster() {
     let first = frames.next();
     assert!(is_complete(&first) || start.elapsed().as_secs_f64() > 1.0, "{first:?}");
     let frame = frames.find("all nodes report", |frame| is_complete(frame).then(|| frame.clone()));
-    assert_eq!(frame.tick_ms, 40);
+    assert_eq!(frame.tick_ms, 80);
     assert_eq!(frame.nodes.iter().map(|node| node.status.id).collect::<Vec<_>>(), [1, 2, 3]);
     for node in &frame.nodes {
         let (status, is_leader) = (&node.status, node.status.id == leads);

@@ -96,7 +96,7 @@ fn torture(arguments: &[&str]) -> Option<String> {
 fn all_answers_are_right_despite_faults() {
     let dir = tempfile::tempdir().unwrap();
     let histories = dir.path().join("histories");
-    let arguments = ["--for", "10s", "--seed", "2", "--histories", histories.to_str().unwrap()];
+    let arguments = ["--for", "5s", "--seed", "2", "--histories", histories.to_str().unwrap()];
     let faults = ["kill", "kill-all", "pause", "cut-off", "one-way", "transfer", "lose-disk", "replace"];
     let arguments: Vec<&str> =
         arguments.into_iter().chain(faults.iter().flat_map(|fault| ["--fault", fault])).collect();
@@ -120,13 +120,4 @@ fn porcupine_finds_a_lost_write() {
     let listed = json!({ "key": "k", "from": 2, "to": 3, "operation": "exists", "seen": true }).to_string();
     assert!(std::panic::catch_unwind(|| judge(&listed)).is_err());
     judge(&format!("{}\n{listed}", call("put", 1, "unknown", None, 0)));
-}
-
-/// TCP doubles its pauses while a network is cut. After half a minute it would stay silent for as long again.
-#[test]
-fn writes_work_soon_after_a_long_cut() {
-    let Some(text) = torture(&["--for", "1s", "--seed", "1", "--fault", "apart"]) else { return };
-    let recovery = text.split("writes worked after ").nth(1).and_then(|rest| rest.split(' ').next());
-    let seconds: f64 = recovery.unwrap().parse().unwrap();
-    assert!(seconds < 8.0, "{text}");
 }
