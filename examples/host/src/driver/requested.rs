@@ -68,7 +68,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     }
 
     /// Starts a leadership transfer. The next leader must have applied the last membership change, so the
-    /// transfer waits for two heartbeats after it. It waits up to an election timeout for a change in progress.
+    /// transfer waits for two heartbeats after it. It waits up to an election timeout for a change in
+    /// progress.
     pub fn transfer(&mut self, transfer: Transfer) {
         self.wake();
         let heartbeats = self.raft.config().heartbeat_ticks.saturating_mul(2);

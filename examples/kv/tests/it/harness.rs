@@ -70,7 +70,7 @@ pub(crate) fn free_addr() -> SocketAddr {
         let host = |net| {
             if attempt < 20 { Ipv4Addr::new(127, net, a, b.clamp(1, 254)) } else { Ipv4Addr::LOCALHOST }
         };
-        // Tries the port on another address, because a child process has a copy of the socket while it starts.
+        // Tries the port on another address, because a starting child process has a copy of the socket.
         TcpListener::bind((host(1), port)).ok()?;
         let addr = SocketAddr::from((host(2), port));
         let fresh = RETURNED.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).insert(addr);

@@ -1,4 +1,4 @@
-//! A leader that has gone is replaced, or hands over to another.
+//! A leader is replaced when it has gone, or when it transfers leadership.
 
 use raft_proto::{ConfChangeKind, ConfChangeSingle};
 
