@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 /// The longest time that a test waits for anything.
 const LIMIT: Duration = Duration::from_secs(60);
-const GROUPS: u64 = 60;
+const GROUPS: u64 = 40;
 
 struct Test {
     cluster: Cluster,

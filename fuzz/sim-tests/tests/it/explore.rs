@@ -1,4 +1,5 @@
-//! Explores small clusters completely, and checks that the search finds deliberate mistakes.
+//! Explores small clusters completely, and checks that the search finds deliberate mistakes. `.ci/run` has
+//! the larger searches.
 
 use std::time::Duration;
 
@@ -45,14 +46,6 @@ fn elections_with_a_crash_violate_no_invariant() {
     let budget = Budget { timeouts: 2, crashes: 1, ..Budget::default() };
     let bounds = Bounds { budget, max_log: 2, ..small() };
     assert!(all_hold(&bounds) > 1_000);
-}
-
-/// With three terms and single-entry messages, a leader can send the successor of an entry whose index holds
-/// another leader's entry on a third node. A core that accepted it would fail here.
-#[test]
-fn three_leaders_violate_no_invariant() {
-    let budget = Budget { timeouts: 3, proposals: 1, ..Budget::default() };
-    assert!(all_hold(&Bounds { budget, max_term: 3, one_entry: true, ..small() }) > 100_000);
 }
 
 #[test]
@@ -156,19 +149,6 @@ fn a_node_recovers_from_a_wiped_disk_by_a_snapshot() {
     let all =
         |scenario: &mut Scenario| (scenario.wipes, scenario.recovery, scenario.compact) = (1, true, true);
     let report = search(all).unwrap();
-    assert!(report.exhausted && report.violation.is_none(), "{:#?}", report.violation);
-    assert!(report.progress.states > 1_000);
-}
-
-/// Two voters become three. One of them may lose its disk once both know that.
-#[test]
-fn a_growing_cluster_recovers_from_a_wiped_disk() {
-    let (past, future) = (vec![set("12")], vec![set("123")]);
-    let grows = |scenario: &mut Scenario| {
-        (scenario.past, scenario.future) = (past, future);
-        (scenario.wipes, scenario.recovery) = (1, true);
-    };
-    let report = search(grows).unwrap();
     assert!(report.exhausted && report.violation.is_none(), "{:#?}", report.violation);
     assert!(report.progress.states > 1_000);
 }

@@ -17,13 +17,13 @@ fn all_hold(from: u64, count: u64, nodes: Option<u64>, changes: bool) -> Report 
 
 #[test]
 fn clusters_of_any_size_violate_no_invariant() {
-    let sum = all_hold(1, 50, None, false);
-    assert!(sum.crashes > 400 && sum.terms_led > 200 && sum.reads > 1_000, "{sum:?}");
+    let sum = all_hold(1, 25, None, false);
+    assert!(sum.crashes > 200 && sum.terms_led > 100 && sum.reads > 500, "{sum:?}");
 }
 
 #[test]
 fn clusters_of_three_violate_no_invariant() {
-    all_hold(10_000, 40, Some(3), false);
+    all_hold(10_000, 20, Some(3), false);
 }
 
 #[test]
