@@ -214,6 +214,7 @@ fn tests(programs: &[PathBuf], first: bool, output: &Path, stop: &Stop) -> Resul
         command
             .args(part)
             .args(["--skip", READS_SOURCES])
+            .env("RAFT_ALL_CASES", "1")
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
         let limits = Limits { until: first.then_some(" ... FAILED\n"), ..Limits::of(HANGS_AFTER) };
         let run = child::run_limited(&mut command, limits, output, stop)?;

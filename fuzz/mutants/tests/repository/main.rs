@@ -1,7 +1,8 @@
-//! Checks the text files of the repository.
+//! Checks the text files of the repository, and its mutants.
 #![allow(missing_docs)]
 
 mod language;
+mod mutants;
 mod readme;
 mod references;
 mod targets;

@@ -493,8 +493,13 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
     Ok(())
 }
 
+/// Tries only the first third of the cases, unless `RAFT_ALL_CASES` is set, as in CI.
+fn with_cases(all: u32) -> ProptestConfig {
+    ProptestConfig::with_cases(if std::env::var_os("RAFT_ALL_CASES").is_some() { all } else { all / 3 })
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(192))]
+    #![proptest_config(with_cases(192))]
     #[test]
     fn short_histories_match_the_model(seeds in prop::collection::vec(any::<u64>(), 0..90)) {
         matches_the_model(seeds)?;
@@ -502,7 +507,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(with_cases(64))]
     #[test]
     fn long_histories_match_the_model(seeds in prop::collection::vec(any::<u64>(), 90..120)) {
         matches_the_model(seeds)?;
