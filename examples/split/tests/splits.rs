@@ -1,5 +1,8 @@
 //! Splits groups in simulated clusters, while clients write, machines crash and messages are lost.
 
+#[path = "../../host/tests/cases/mod.rs"]
+mod cases;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -310,7 +313,7 @@ impl Test {
 #[test]
 fn no_increment_is_lost_or_repeated_when_groups_split() {
     let more = std::env::var("RAFT_SPLIT_SEEDS").ok().and_then(|text| text.parse().ok());
-    for seed in 1..=more.unwrap_or(SEEDS) {
+    for seed in 1..=more.unwrap_or(cases::of(SEEDS)) {
         println!("seed {seed}");
         Test::new(seed).run().unwrap_or_else(|violation| panic!("{violation}"));
     }

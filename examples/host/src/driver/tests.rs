@@ -15,6 +15,8 @@ use tokio::sync::oneshot;
 use super::*;
 use crate::machine::WriteSnapshot;
 
+#[path = "../../tests/cases/mod.rs"]
+mod cases;
 mod succession;
 
 const NODES: u64 = 3;
@@ -500,7 +502,7 @@ fn a_message_can_not_end_all_elections() {
 #[test]
 fn every_answer_to_a_client_is_true() {
     let (mut writes, mut reads) = (0, 0);
-    for seed in 0..40 {
+    for seed in 0..cases::of(40) {
         let mut cluster = Cluster::new(seed);
         for _ in 0..10_000 {
             cluster.step();
@@ -509,7 +511,7 @@ fn every_answer_to_a_client_is_true() {
         writes += cluster.places.len();
         reads += cluster.reads;
     }
-    assert!(writes > 1_000 && reads > 1_000, "{writes} writes, {reads} reads");
+    assert!(writes.min(reads) as u64 > cases::of(1_000), "{writes} writes, {reads} reads");
 }
 
 #[test]

@@ -4,6 +4,8 @@
 
 #[path = "../addresses/mod.rs"]
 mod addresses;
+#[path = "../cases/mod.rs"]
+mod cases;
 mod disk;
 mod nodes;
 mod open_files;

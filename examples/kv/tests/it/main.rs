@@ -7,6 +7,8 @@ mod _long;
 mod access;
 mod batching;
 mod bench;
+#[path = "../../../host/tests/cases/mod.rs"]
+mod cases;
 mod certificates;
 mod cli;
 mod cluster_command;

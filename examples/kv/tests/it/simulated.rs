@@ -12,6 +12,8 @@ use raft_sim::{Options, Report, run_with};
 
 use machine::KeyValue;
 
+use crate::cases;
+
 /// Simulated nodes with the server's state machine. The storage is the simulator's own.
 #[derive(Clone, Copy)]
 struct Server;
@@ -32,8 +34,10 @@ impl Parts for Server {
 #[test]
 fn all_state_machines_agree_and_keep_what_clients_wrote() {
     let mut sum = Report::default();
-    for seed in 1..=24 {
+    for seed in 1..=cases::of(24) {
         sum.add(&run_with(seed, &Options::default(), &Server).unwrap_or_else(|failure| panic!("{failure}")));
     }
-    assert!(sum.crashes > 80 && sum.snapshots > 10 && sum.reads > 80 && sum.committed > 400, "{sum:?}");
+    for (found, least) in [(sum.crashes, 80), (sum.snapshots, 10), (sum.reads, 80), (sum.committed, 400)] {
+        assert!(found > cases::of(least), "{sum:?}");
+    }
 }

@@ -4,6 +4,8 @@ use porcupine_rs::{Model, check_operations};
 use raft_sim::oracle::Operation;
 use raft_sim::{Options, run};
 
+use crate::cases;
+
 /// A register with reads and writes.
 #[derive(Clone, Debug)]
 struct Register;
@@ -55,13 +57,13 @@ fn history(operations: &[Operation]) -> Vec<porcupine_rs::Operation<Register>> {
 #[test]
 fn client_operations_are_linearizable() {
     let mut checked = 0;
-    for seed in 50_000..50_050 {
+    for seed in 50_000..50_000 + cases::of(50) {
         let report = run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
         let history = history(&report.operations);
         checked += history.len();
         assert!(check_operations(&history), "seed {seed}");
     }
-    assert!(checked > 3_000, "{checked}");
+    assert!(checked as u64 > cases::of(3_000), "{checked}");
 }
 
 #[test]
