@@ -113,6 +113,9 @@ struct Args {
     /// Stop after this many seconds
     #[arg(long = "for", default_value_t = 120)]
     seconds: u64,
+    /// Also exit with 1 if the search is incomplete, or has fewer states than this
+    #[arg(long, value_name = "STATES")]
+    at_least: Option<u64>,
     /// Number of threads
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -224,7 +227,13 @@ fn main() -> ExitCode {
         }
     );
     match report.violation {
-        None => ExitCode::SUCCESS,
+        None => match args.at_least {
+            Some(least) if !report.exhausted || progress.states < least => {
+                println!("expected a complete search with at least {least} states");
+                ExitCode::FAILURE
+            }
+            _ => ExitCode::SUCCESS,
+        },
         Some(violation) => {
             println!("violated: {}", violation.broken);
             violation.schedule.iter().for_each(|line| println!("{line}"));
