@@ -5,9 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::view::{Event, Frame, Message, Node, NodeState, Writes, event_of, events_between};
-
 use crate::report::{Report, Sent};
+use crate::view::{Event, EventKind, Frame, Message, Node, NodeState, Writes, event_of, events_between};
 
 /// A node that hasn't reported for so long counts as unreachable. All times are in seconds.
 pub const SILENT: f64 = 1.0;
@@ -180,7 +179,11 @@ impl Collector {
         frame.messages.sort_by(|one, other| one.sent.total_cmp(&other.sent));
         frame.events = std::mem::take(&mut self.events);
         frame.events.iter_mut().for_each(|event| event.at = round(event.at));
-        frame.events.sort_by(|one, other| one.at.total_cmp(&other.at));
+        // A crash and the election that it causes can fall into the same frame.
+        let is_effect = |event: &Event| !matches!(event.kind, EventKind::Crash | EventKind::Fault);
+        frame
+            .events
+            .sort_by(|one, other| one.at.total_cmp(&other.at).then(is_effect(one).cmp(&is_effect(other))));
         frame
     }
 
@@ -214,7 +217,6 @@ fn add(sum: Option<Writes>, more: Writes) -> Writes {
 
 #[cfg(test)]
 mod tests {
-    use crate::view::EventKind;
     use raft_status::Status;
 
     use super::*;
@@ -325,6 +327,19 @@ mod tests {
         let frame = collector.frame(&watched(&[1]), 5.0);
         assert_eq!(states(&frame), [NodeState::Unreachable]);
         assert_eq!(frame.nodes[0].status.term, 1, "the last known status remains");
+    }
+
+    #[test]
+    fn a_crash_comes_before_the_election_in_the_same_frame() {
+        let (mut collector, mut nodes) = (Collector::default(), watched(&[1, 2]));
+        (1..=2).for_each(|id| collector.report(&report(id, 1.0), 1.0));
+        collector.frame(&nodes, 1.0);
+        nodes[1].state = Some(NodeState::Stopped);
+        let mut elected = report(1, 1.1);
+        elected.status.role = "leader".to_owned();
+        collector.report(&elected, 1.1);
+        let kinds: Vec<_> = collector.frame(&nodes, 1.1).events.iter().map(|event| event.kind).collect();
+        assert_eq!(kinds, [EventKind::Crash, EventKind::Leader]);
     }
 
     #[test]

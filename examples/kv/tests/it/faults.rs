@@ -185,9 +185,12 @@ fn the_command_line_injects_faults_and_tells_what_happens() {
     assert_eq!(fault(&["heal"]), (Some(0), "repaired all links\n".to_owned()));
     assert_eq!(fault(&["kill", "--node", &id]).0, Some(0));
     assert_eq!(fault(&[]), (Some(0), format!("node {id} is stopped\n")));
-    let tells = |end: &str| assert!(lines.iter().any(|line| line.contains(end)), "no event: {end}");
-    tells(&format!("node {id} stopped"));
-    tells("became leader in term");
+    // The other nodes may notice the crash before the cluster's process does.
+    let mut told = String::new();
+    wait_until("the crash and the election are told", || {
+        told.extend(lines.try_iter());
+        told.contains(&format!("node {id} stopped")) && told.contains("became leader in term")
+    });
     assert_eq!(fault(&["kill", "--node", "9"]).0, Some(1));
 
     signal("INT", watch.id());
