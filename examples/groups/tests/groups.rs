@@ -109,9 +109,8 @@ fn idle_groups_elect_another_leader_when_a_process_is_killed() {
 #[test]
 fn each_group_has_its_own_log_and_snapshots() {
     let mut test = Test::start();
-    // A new group needs all of its members.
+    // A new group needs all of its members until each has seen a commit. Only then may a node stop.
     (0..=GROUPS).for_each(|group| test.increment(group));
-    // So does a group whose members haven't all seen a commit.
     test.check();
     test.kill(3);
     for _ in 0..250 {
