@@ -70,10 +70,7 @@ pub(crate) async fn serve(
     builder.header_read_timeout(None);
     // A client that has sent its request can close its side before it reads the response.
     builder.half_close(true);
-    let hall = Arc::new(Hall {
-        places: Mutex::new(Places::of_files(open_files().saturating_sub(RESERVED))),
-        freed: Notify::new(),
-    });
+    let hall = Hall::new();
     let accept_all = async {
         let mut stop = pin!(stop);
         let mut failed = false;
@@ -150,6 +147,11 @@ struct Hall {
 }
 
 impl Hall {
+    fn new() -> Arc<Hall> {
+        let places = Places::of_files(open_files().saturating_sub(RESERVED));
+        Arc::new(Hall { places: Mutex::new(places), freed: Notify::new() })
+    }
+
     fn places(&self) -> MutexGuard<'_, Places> {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -411,5 +413,25 @@ mod tests {
             assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("served"), "{response:?}");
             assert!(response.contains("connection: close"), "{response:?}");
         }
+    }
+
+    /// Otherwise, its responses would stay in the server's memory.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_client_that_stops_reading_is_disconnected() {
+        use rustix::net::sockopt::{set_tcp_user_timeout, tcp_user_timeout};
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let stream = accept(&listener).await.unwrap();
+        assert_eq!(tcp_user_timeout(&stream), Ok(30_000));
+        set_tcp_user_timeout(&stream, 100).unwrap();
+        // These are more responses than the operating system buffers.
+        client.write_all(&b"GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(50)).await.unwrap();
+        let router = Router::new().route("/", get(|| async { vec![0; 1 << 20] }));
+        let (hall, log) = (Hall::new(), Logger::root(Discard, o!()));
+        let served = converse(hall.enter().await, stream, None, http1::Builder::new(), router, log);
+        timeout(UNREAD, served).await.expect("the connection stays open");
+        assert!(hall.places().is_empty());
     }
 }

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod _long;
+mod _torture;
 mod access;
 mod batching;
 mod bench;

@@ -1,4 +1,6 @@
 //! Faults on real servers with a network of their own: see `raft_live::torture`.
+//!
+//! Tests start in the order of their names. This one is long, so it starts first.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
