@@ -203,9 +203,11 @@ impl Cluster {
     /// this fault, and waits until the transfer meets the fault.
     async fn begin_transfer(&mut self, fault: Fault) {
         self.write().await;
+        // Until then a node counts as failed, and the cluster couldn't replace its leader.
+        for node in &self.nodes {
+            wait(async || node.status().await.unwrap().standing == "full").await;
+        }
         let last = self.nodes.pop().unwrap();
-        // Until then it counts as failed, and the cluster couldn't replace its leader.
-        wait(async || last.status().await.unwrap().standing == "full").await;
         let stored = last.status().await.unwrap().last;
         last.stop().await.unwrap();
         drop(last);
