@@ -171,7 +171,7 @@ const KEYS = {
 
 document.addEventListener('keydown', (event) => {
   const isTaken = event.ctrlKey || event.metaKey || event.altKey || event.defaultPrevented
-    || event.target.closest('input:not([type=range]), select, textarea, dialog')
+    || event.target.closest('input:not([type=range]), select, textarea, dialog[open]')
     || (event.key === ' ' && event.target.closest('button, a'))
     || (event.key.startsWith('Arrow') && event.target.closest('input, [role=tablist]'));
   if (isTaken) return;
