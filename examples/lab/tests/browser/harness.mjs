@@ -17,10 +17,10 @@ const program = process.env.RAFT_KV ?? path.join(target, 'debug/raft-kv');
 const pictures = path.join(target, 'browser');
 mkdirSync(pictures, { recursive: true });
 
-/** Returns the path of an installed Chromium. */
+/** Returns the path of an installed Chromium. The headless shell comes first, because it takes less processor time. */
 function findBrowser() {
-  const names = ['chromium', 'chromium-browser', 'google-chrome'];
-  const places = process.env.PATH.split(':').flatMap((place) => names.map((name) => path.join(place, name)));
+  const names = ['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome'];
+  const places = names.flatMap((name) => process.env.PATH.split(':').map((place) => path.join(place, name)));
   const found = places.find((place) => {
     try {
       accessSync(place);
