@@ -19,6 +19,7 @@ mod bounds;
 mod calm;
 mod cell;
 mod checks;
+mod hasher;
 mod history;
 mod intern;
 mod node;

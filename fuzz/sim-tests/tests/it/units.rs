@@ -1,5 +1,7 @@
 //! Tests of single modules of raft-sim.
 
+#[path = "../../../sim/src/explore/hasher.rs"]
+mod hasher;
 #[path = "../../../sim/src/explore/intern.rs"]
 mod intern;
 
@@ -15,9 +17,9 @@ use intern::Interner;
 #[test]
 fn equal_values_get_the_same_number() {
     let interner = Interner::new();
-    let ids: Vec<u32> = (0..10_000_u32).map(|n| interner.intern(n, || n * 2)).collect();
+    let ids: Vec<u32> = (0..10_000_u32).map(|n| interner.intern(&n, || n * 2)).collect();
     assert_eq!(ids, (0..10_000).collect::<Vec<_>>());
-    assert_eq!(interner.intern(77, || unreachable!("the value exists")), 77);
+    assert_eq!(interner.intern(&77, || unreachable!("the value exists")), 77);
     assert!(ids.iter().all(|id| *interner.get(*id) == id * 2));
     assert_eq!(interner.len(), 10_000);
 }

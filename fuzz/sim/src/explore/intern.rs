@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{OnceLock, RwLock};
 
+use super::hasher::Words;
+
 /// Size of the first chunk of an arena. Each chunk is twice as large as the one before, so 24 are enough, and
 /// no value ever moves.
 const FIRST: u32 = 256;
@@ -44,24 +46,24 @@ impl<T> Arena<T> {
 /// Gives each distinct value a number. Values are equal if their keys are.
 #[derive(Debug)]
 pub(super) struct Interner<K, T> {
-    ids: RwLock<HashMap<K, u32>>,
+    ids: RwLock<HashMap<K, u32, Words>>,
     values: Arena<T>,
 }
 
-impl<K: Hash + Eq, T> Interner<K, T> {
+impl<K: Clone + Hash + Eq, T> Interner<K, T> {
     pub(super) fn new() -> Interner<K, T> {
-        Interner { ids: RwLock::new(HashMap::new()), values: Arena::new() }
+        Interner { ids: RwLock::new(HashMap::default()), values: Arena::new() }
     }
 
     /// Returns the number of the value with this key. Calls `make` to create the value if the key is new.
-    pub(super) fn intern(&self, key: K, make: impl FnOnce() -> T) -> u32 {
+    pub(super) fn intern(&self, key: &K, make: impl FnOnce() -> T) -> u32 {
         const POISONED: &str = "no thread panics while it holds the lock";
-        if let Some(id) = self.ids.read().expect(POISONED).get(&key) {
+        if let Some(id) = self.ids.read().expect(POISONED).get(key) {
             return *id;
         }
         let mut ids = self.ids.write().expect(POISONED);
         let next = u32::try_from(ids.len()).expect("fewer than 2^32 values");
-        *ids.entry(key).or_insert_with(|| {
+        *ids.entry(key.clone()).or_insert_with(|| {
             self.values.set(next, make());
             next
         })

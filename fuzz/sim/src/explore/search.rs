@@ -5,11 +5,12 @@
 //! that belong to it.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::thread;
 use std::time::Instant;
 
 use super::bounds::Bounds;
+use super::hasher::Words;
 use super::reaction::{Action, Input};
 use super::scenario::{Scenario, Setup};
 use super::world::{Effect, State, World};
@@ -62,38 +63,13 @@ struct Fault {
     last: Step,
 }
 
-/// A hasher for small numbers. Unlike that of the standard library, it needn't resist attacks.
-#[derive(Default)]
-struct WordHasher(u64);
-
-impl Hasher for WordHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.write_u64(u64::from_le_bytes(word));
-        }
-    }
-
-    /// Multiplies, and folds the upper half of the product into the lower one.
-    fn write_u64(&mut self, value: u64) {
-        const FACTOR: u128 = 0x9e37_79b9_7f4a_7c15;
-        let product = u128::from(self.0 ^ value ^ 0x2545_f491_4f6c_dd1d) * FACTOR;
-        self.0 = product as u64 ^ (product >> 64) as u64;
-    }
-}
-
-type Fingerprints = HashSet<u64, BuildHasherDefault<WordHasher>>;
+type Fingerprints = HashSet<u64, Words>;
 
 /// The data of one thread.
 #[derive(Debug, Default)]
 struct Worker {
     /// The reactions of nodes that were computed so far.
-    effects: HashMap<(u32, Input), Option<Effect>, BuildHasherDefault<WordHasher>>,
+    effects: HashMap<(u32, Input), Option<Effect>, Words>,
     /// The fingerprints of its states.
     ///
     /// Two states could share a fingerprint, and the search would skip one of them. With 100 million states,
@@ -218,9 +194,7 @@ fn run_phases(world: &World, workers: &mut [Worker]) {
 }
 
 fn fingerprint(state: &State) -> u64 {
-    let mut hasher = WordHasher::default();
-    state.hash(&mut hasher);
-    hasher.finish()
+    Words::default().hash_one(state)
 }
 
 impl Worker {

@@ -68,18 +68,18 @@ impl World {
     }
 
     fn intern_node(&self, node: Node) -> u32 {
-        self.nodes.intern(node.fingerprint(), || {
+        self.nodes.intern(&node.fingerprint(), || {
             let view = node.view();
             (node, view)
         })
     }
 
     fn intern_message(&self, message: Message) -> u32 {
-        self.messages.intern(message.clone(), || message)
+        self.messages.intern(&message, || message.clone())
     }
 
     fn intern_history(&self, history: History) -> u32 {
-        self.histories.intern(history.clone(), || history)
+        self.histories.intern(&history, || history.clone())
     }
 
     /// Returns the number of nodes, which is the position of the history in a state. The messages follow it.
@@ -172,8 +172,8 @@ impl World {
         }
         let mut history = self.history(state).after(action);
         if let (Some((node, _)), Some(effect)) = (action.input(), effect) {
-            let all = self.views(next);
             for event in &effect.events {
+                let all = self.views(next);
                 let history = history.get_or_insert_with(|| self.history(state).clone());
                 history.record(event, all[node], &all)?;
             }
