@@ -30,12 +30,14 @@ pub use range::Reading;
 pub use revisions::{Lease, MAX_DATA, MIN_HISTORY};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use snapshot::{Frozen, RestoreError};
+pub use txn::MAX_RESPONSE;
 pub use view::View;
 
 use crate::command::{self, Command, CommandError, Operation};
+use history::Change;
 use revisions::Revisions;
 use sessions::Sessions;
-use store::{Record, Store};
+use store::{Record, Store, lease_of};
 
 /// The outcome of a command. A retry of a session's latest serial gets the original outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -151,7 +153,8 @@ impl Machine {
         self.store.settle();
         let outcome = match command::etcd::decode(data) {
             Some(Ok(write)) => {
-                Outcome::NotSwapped { current: Some(WriteOutcome::of(self.apply_etcd(index, write))) }
+                let answer = self.apply_etcd(index, write, command::etcd::is_measured(data));
+                Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) }
             }
             Some(Err(_)) => Outcome::Malformed,
             None => self.apply_command(index, data),
@@ -219,9 +222,19 @@ impl Machine {
     }
 
     fn set(&mut self, key: Bytes, record: Option<Record>) {
-        let lease = record.as_ref().map_or(0, |record| record.revised().lease);
+        let lease = lease_of(record.as_ref());
         let before = self.store.set(key.clone(), record);
         self.revisions.record(key, before, lease);
+    }
+
+    /// Undoes the changes that the present command has made. `revision` is the revision before that command.
+    fn undo(&mut self, revision: i64) {
+        while let Some(Change { key, before, .. }) = self.revisions.history.pop_after(revision) {
+            let lease = lease_of(before.as_ref());
+            let undone = self.store.set(key.clone(), before);
+            self.revisions.reattach(&key, lease_of(undone.as_ref()), lease);
+        }
+        self.revisions.current = revision;
     }
 }
 

@@ -67,7 +67,7 @@ pub struct EnableRequest {}
 /// The outcome of a write: a response or an error.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub struct WriteOutcome {
-    /// The response. `None` if nothing changed because of an error.
+    /// The response. `None` after an error.
     #[prost(message, optional, tag = "1")]
     pub response: Option<WriteResponse>,
     /// The status code of the error.
@@ -104,7 +104,8 @@ impl WriteOutcome {
 }
 
 /// The codes of the state machine's errors.
-const CODES: [Code; 5] = [
+const CODES: [Code; 6] = [
+    Code::Unknown,
     Code::InvalidArgument,
     Code::NotFound,
     Code::ResourceExhausted,

@@ -54,7 +54,7 @@ impl Api {
 
     /// Applies a write wherever the leader is.
     pub(super) async fn write(&self, caller: &Caller, write: Write) -> Result<Written, Error> {
-        let command = etcd::encode(write)?;
+        let command = etcd::encode_for(write, self.server.app.node.command_version())?;
         if command.len() > self.limit() {
             return Err(Error::REQUEST_TOO_LARGE);
         }

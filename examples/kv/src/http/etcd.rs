@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
-use raft_etcd::messages::{WriteOutcome, Written};
+use raft_etcd::messages::{Write, WriteOutcome, Written};
 use raft_etcd::{Code, Error, check};
 use raft_host::MAX_COMMAND;
 use raft_kv::attempts::Attempt;
@@ -43,14 +43,19 @@ const URL: Duration = Duration::from_millis(500);
 pub(super) async fn command(State(server): Shared, head: Head, body: Body) -> Result<Response, Failure> {
     let body = request::body(body, MAX_COMMAND as u64, &server.budget, &head).await?;
     // Nodes stop at a committed command that they don't know.
-    let write = etcd::decode(&body.bytes).and_then(Result::ok);
-    if write.is_none_or(|write| check::write(&write).is_err()) {
-        return Err(Failure::bad_request("the body isn't a write of etcd's protocol"));
-    }
-    if server.app.node.command_version() < etcd::SINCE {
+    let invalid = || Failure::bad_request("the body isn't a write of etcd's protocol");
+    let write = etcd::decode(&body.bytes).and_then(Result::ok).ok_or_else(invalid)?;
+    check::write(&write).map_err(|_| invalid())?;
+    let version = server.app.node.command_version();
+    if version < etcd::SINCE {
         return Err(Failure::write_refused("not all nodes know etcd's protocol yet: update all of them"));
     }
-    server.replicate(&head, body.bytes.clone()).await
+    let command = match write {
+        // The sender may assume another version than the one that all nodes know.
+        Write::Txn(_) => etcd::encode_for(write, version).map_err(|_| invalid())?,
+        _ => body.bytes.clone(),
+    };
+    server.replicate(&head, command).await
 }
 
 /// Handles `GET /etcd/lease/{id}` and `POST /etcd/lease/{id}`.

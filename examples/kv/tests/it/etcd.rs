@@ -172,3 +172,18 @@ fn only_valid_writes_are_replicated() {
     }
     call(addrs[0], "kv/put", &json!({ "key": text("k") }));
 }
+
+#[test]
+fn a_transaction_with_too_large_a_response_is_refused_by_every_node() {
+    let (mut cluster, addrs) = start(3, &[]);
+    cluster.leader();
+    let put = json!({ "request_put": { "key": text("own"), "value": text(&"v".repeat(300 << 10)) } });
+    let mut success = vec![json!({ "request_range": { "key": text("own") } }); 127];
+    success.insert(0, put);
+    for addr in &addrs {
+        let refused = post(*addr, "kv/txn", &json!({ "success": success }));
+        assert_eq!(refused.status, 400);
+        assert!(refused.text().contains("nothing was changed"), "{refused:?}");
+        assert_eq!(get(*addr, "own"), None);
+    }
+}

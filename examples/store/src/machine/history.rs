@@ -85,6 +85,20 @@ impl Log {
         self.end += 1;
     }
 
+    /// Removes the last change, unless it is compacted.
+    fn pop(&mut self) -> Option<Change> {
+        if self.end == self.start {
+            return None;
+        }
+        let change = Arc::make_mut(self.chunks.back_mut()?).pop()?;
+        self.end -= 1;
+        self.size = change.offset;
+        if self.end.is_multiple_of(CHUNK) {
+            self.chunks.pop_back();
+        }
+        Some(change)
+    }
+
     /// Frees the next compacted change.
     fn free(&mut self) -> Option<Change> {
         if self.freed == self.start {
@@ -116,6 +130,14 @@ impl History {
     pub(super) fn push(&mut self, revision: i64, key: Bytes, before: Option<Record>) {
         self.by_key.insert((key.clone(), self.log.end));
         self.log.push(Change { revision, key, before, offset: 0 });
+    }
+
+    /// Removes the last change if it was made after this revision.
+    pub(super) fn pop_after(&mut self, revision: i64) -> Option<Change> {
+        self.log.chunks.back()?.last().filter(|last| last.revision > revision)?;
+        let change = self.log.pop()?;
+        self.by_key.remove(&(change.key.clone(), self.log.end));
+        Some(change)
     }
 
     /// Returns the size of the changes that aren't compacted, in bytes.

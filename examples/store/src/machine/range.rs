@@ -51,6 +51,8 @@ impl<'r> Reading<'r> {
         if let Some(limit) = limit(request) {
             response.more = kvs.len() > limit;
             kvs.truncate(limit);
+            // A transaction keeps many responses, and each may have sorted all keys.
+            kvs.shrink_to_fit();
         }
         if request.keys_only {
             kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());

@@ -9,7 +9,7 @@ use raft_etcd::Error;
 use raft_proto::Index;
 
 use super::history::History;
-use super::store::{Record, Revised, Store};
+use super::store::{Record, Revised, Store, lease_of};
 
 /// The size of the keys and their values at which etcd's protocol accepts no more of them, in bytes. Each key
 /// counts 200 bytes more than it has. All nodes must agree on this number.
@@ -95,16 +95,21 @@ impl Revisions {
         if !self.started() {
             return;
         }
-        let lease_before = before.as_ref().map_or(0, |before| before.revised().lease);
-        if lease != lease_before {
-            if let Some(left) = self.leases.get_mut(&lease_before) {
-                left.keys.remove(&key);
-            }
-            if let Some(joined) = self.leases.get_mut(&lease) {
-                joined.keys.insert(key.clone());
-            }
-        }
+        self.reattach(&key, lease_of(before.as_ref()), lease);
         self.history.push(self.current, key, before);
+    }
+
+    /// Moves a key from one lease to another. 0 stands for no lease.
+    pub(super) fn reattach(&mut self, key: &Bytes, from: i64, to: i64) {
+        if from == to {
+            return;
+        }
+        if let Some(left) = self.leases.get_mut(&from) {
+            left.keys.remove(key);
+        }
+        if let Some(joined) = self.leases.get_mut(&to) {
+            joined.keys.insert(key.clone());
+        }
     }
 
     /// Attaches a key of a snapshot to its lease. Returns false if there is no such lease.

@@ -20,7 +20,7 @@ use super::Versioned;
 const SETTLED_AT_ONCE: usize = 32;
 /// The memory that a key or an earlier value takes in addition to its own bytes. All nodes must agree on this
 /// number.
-const OVERHEAD: usize = 200;
+pub(super) const OVERHEAD: usize = 200;
 
 pub(super) type Map = BTreeMap<Bytes, Record>;
 
@@ -63,6 +63,11 @@ impl Record {
             lease,
         }
     }
+}
+
+/// Returns the lease of a key in this state, or 0 if it has none.
+pub(super) fn lease_of(state: Option<&Record>) -> i64 {
+    state.map_or(0, |record| record.revised().lease)
 }
 
 /// Returns the size of a key of this length in this state, in bytes. It counts towards the limits.

@@ -5,20 +5,20 @@ use raft_etcd::messages::{
     LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, Request, RequestOp,
     Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, Write, Written,
 };
-use raft_etcd::{Error, Keys};
+use raft_etcd::{Code, Error, Keys};
 use raft_proto::Index;
 
 use super::Machine;
 use super::revisions::Lease;
-use super::store::size;
+use super::store::{OVERHEAD, size};
 use super::view::View;
 use crate::command::{MAX_KEY, MAX_VALUE};
 
 /// The shortest lease, in seconds. It must outlast an election.
 const MIN_TTL: i64 = 2;
-/// The limit on the keys and values in the answer to a write, in bytes. All nodes make the answer, and one of
-/// them sends it to another. All nodes must agree on this number.
-const MAX_ANSWER: u64 = 32 << 20;
+/// The limit on the keys and values in the response to a write of etcd's protocol, in bytes. Each key counts
+/// 200 bytes more than it has. All nodes build the response, so all of them must agree on this number.
+pub const MAX_RESPONSE: u64 = 32 << 20;
 /// The longest lease, in seconds, as in etcd.
 const MAX_TTL: i64 = 9_000_000_000;
 
@@ -86,9 +86,28 @@ fn assemble(
     TxnResponse { header: Some(ResponseHeader::default()), succeeded: succeeds, responses }
 }
 
+/// Returns the size of the keys and values in a response, as it counts towards [`MAX_RESPONSE`].
+fn response_size(response: &Response) -> u64 {
+    let kvs = match response {
+        Response::ResponseRange(range) => &range.kvs[..],
+        Response::ResponsePut(put) => put.prev_kv.as_slice(),
+        Response::ResponseDeleteRange(delete) => &delete.prev_kvs[..],
+        // The plan has the operations of nested transactions instead.
+        Response::ResponseTxn(_) => &[],
+    };
+    let bytes: usize = kvs.iter().map(|kv| kv.key.len() + kv.value.len() + OVERHEAD).sum();
+    u64::try_from(bytes).unwrap_or(u64::MAX)
+}
+
 impl Machine {
-    /// Applies a write of etcd's protocol. An error means that nothing changed.
-    pub(super) fn apply_etcd(&mut self, index: Index, write: Write) -> Result<Written, Error> {
+    /// Applies a write of etcd's protocol, which may be a [`measured`](crate::command::etcd::MEASURED_SINCE)
+    /// transaction. An error means that nothing changed, unless its code is [`Code::Unknown`].
+    pub(super) fn apply_etcd(
+        &mut self,
+        index: Index,
+        write: Write,
+        measured: bool,
+    ) -> Result<Written, Error> {
         self.revisions.start(index, &self.store);
         Ok(match write {
             Write::Enable(_) => Written::Enable(self.header()),
@@ -103,7 +122,7 @@ impl Machine {
                 self.check_answer(request.prev_kv.then_some((keys, usize::MAX)))?;
                 Written::DeleteRange(self.delete_range(index, &request))
             }
-            Write::Txn(request) => Written::Txn(self.txn(index, &request)?),
+            Write::Txn(request) => Written::Txn(self.txn(index, &request, measured)?),
             Write::LeaseGrant(request) => Written::LeaseGrant(self.grant(index, request)?),
             Write::LeaseRevoke(LeaseRevokeRequest { id }) => {
                 let lease = self.revisions.leases.remove(&id).ok_or(Error::LEASE_NOT_FOUND)?;
@@ -130,9 +149,9 @@ impl Machine {
         self.current().header()
     }
 
-    fn txn(&mut self, index: Index, txn: &TxnRequest) -> Result<TxnResponse, Error> {
+    fn txn(&mut self, index: Index, txn: &TxnRequest, measured: bool) -> Result<TxnResponse, Error> {
         let plan = Plan::new(txn, &self.current());
-        // All checks come first, so that a transaction is executed as a whole or not at all.
+        // These checks come first, so that a transaction is executed as a whole or not at all.
         // As in etcd, those of puts precede those of reads.
         let puts = plan.requests.iter().map(|request| match request {
             Request::RequestPut(request) => self.check_put(request),
@@ -143,6 +162,58 @@ impl Machine {
             _ => Ok(()),
         });
         puts.chain(reads).collect::<Result<(), Error>>()?;
+        if !measured {
+            self.check_estimate(&plan)?;
+        }
+        // Operations see the changes of earlier ones, so the size is known only by executing them. A response
+        // shares the values with the store until it is encoded.
+        let revision = self.revisions.current;
+        let (mut responses, mut total) = (Vec::with_capacity(plan.requests.len()), 0_u64);
+        let mut requests = plan.requests.iter();
+        while total <= MAX_RESPONSE
+            && let Some(request) = requests.next()
+        {
+            if let Some(response) = self.execute_etcd(index, request)? {
+                total = total.saturating_add(response_size(&response));
+                responses.push(response);
+            }
+        }
+        if total <= MAX_RESPONSE {
+            return Ok(plan.response(txn, responses, self.header()));
+        }
+        let size = format!("has at least {total} bytes (limit {MAX_RESPONSE})");
+        if measured {
+            self.undo(revision);
+            let text = format!(
+                "{}: its response {size}, so nothing was changed; read fewer keys in the transaction",
+                Error::REQUEST_TOO_LARGE
+            );
+            return Err(Error::new(Code::InvalidArgument, text));
+        }
+        // Nodes of an earlier version apply this transaction, or have done so long ago.
+        for request in requests.filter(|request| !matches!(request, Request::RequestRange(_))) {
+            self.execute_etcd(index, request)?;
+        }
+        let text = format!("the transaction was applied, but its response is left out, because it {size}");
+        Err(Error::new(Code::Unknown, text))
+    }
+
+    /// Executes an operation of a plan that was checked.
+    fn execute_etcd(&mut self, index: Index, request: &Request) -> Result<Option<Response>, Error> {
+        Ok(match request {
+            Request::RequestPut(request) => Some(Response::ResponsePut(self.put_etcd(index, request))),
+            Request::RequestRange(request) => Some(Response::ResponseRange(self.current().range(request)?)),
+            Request::RequestDeleteRange(request) => {
+                Some(Response::ResponseDeleteRange(self.delete_range(index, request)))
+            }
+            // The plan has the operations of nested transactions instead.
+            Request::RequestTxn(_) => None,
+        })
+    }
+
+    /// Checks the estimated response to a transaction that isn't measured. This decides the effect of entries
+    /// in existing logs, so it must never change.
+    fn check_estimate(&self, plan: &Plan<'_>) -> Result<(), Error> {
         self.check_answer(plan.requests.iter().filter_map(|request| match request {
             Request::RequestRange(range) if !range.count_only => {
                 let limit = usize::try_from(range.limit).ok().filter(|limit| *limit > 0);
@@ -152,25 +223,12 @@ impl Machine {
                 Some((Keys::new(&delete.key, &delete.range_end), usize::MAX))
             }
             _ => None,
-        }))?;
-        let mut responses = Vec::with_capacity(plan.requests.len());
-        for request in &plan.requests {
-            responses.push(match request {
-                Request::RequestPut(request) => Response::ResponsePut(self.put_etcd(index, request)),
-                Request::RequestRange(request) => Response::ResponseRange(self.current().range(request)?),
-                Request::RequestDeleteRange(request) => {
-                    Response::ResponseDeleteRange(self.delete_range(index, request))
-                }
-                // The plan has the operations of nested transactions instead.
-                Request::RequestTxn(_) => continue,
-            });
-        }
-        Ok(plan.response(txn, responses, self.header()))
+        }))
     }
 
     /// Checks that an answer with these keys, up to a number of each selection, isn't too long.
     fn check_answer<'a>(&self, keys: impl IntoIterator<Item = (Keys<'a>, usize)>) -> Result<(), Error> {
-        let mut left = MAX_ANSWER;
+        let mut left = MAX_RESPONSE;
         for (keys, limit) in keys {
             for (key, record) in self.store.select(keys).take(limit) {
                 left = left.checked_sub(size(key.len(), Some(record))).ok_or(Error::REQUEST_TOO_LARGE)?;

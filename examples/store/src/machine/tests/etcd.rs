@@ -1,5 +1,7 @@
 //! Behaviour that clients of etcd rely on, and the limits.
 
+mod responses;
+
 use raft_etcd::messages::*;
 use raft_etcd::{Code, Error, Keys};
 
@@ -7,7 +9,11 @@ use super::*;
 
 impl At {
     fn write(&mut self, write: Write) -> Result<Written, Error> {
-        command::etcd::answer(self.apply(&command::etcd::encode(write)?)).unwrap()
+        self.write_for(write, command::KNOWN)
+    }
+
+    fn write_for(&mut self, write: Write, version: u32) -> Result<Written, Error> {
+        command::etcd::answer(self.apply(&command::etcd::encode_for(write, version)?)).unwrap()
     }
 
     fn set(&mut self, key: &str, value: &str) -> Result<Written, Error> {
@@ -134,7 +140,8 @@ fn the_answer_to_a_write_is_limited() {
     let read = |limit| Request::RequestRange(RangeRequest { limit, ..all() });
     let delete = DeleteRangeRequest { key: bytes("1"), range_end: bytes("9"), prev_kv: true };
     for write in [txn(vec![set(), read(0)]), Write::DeleteRange(delete.clone())] {
-        assert_eq!(at.write(write), Err(Error::REQUEST_TOO_LARGE));
+        assert_eq!(at.write_for(write.clone(), command::etcd::SINCE), Err(Error::REQUEST_TOO_LARGE));
+        assert!(at.write(write).unwrap_err().text.starts_with("etcdserver: request is too large"));
     }
     assert_eq!(at.view().revision(), revision);
     at.write(txn(vec![set(), read(1)])).unwrap();

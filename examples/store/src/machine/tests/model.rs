@@ -472,7 +472,8 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
             }
             _ => {
                 let write = random.write();
-                let Ok(encoded) = command::etcd::encode(write.clone()) else { continue };
+                let version = random.rng.u32(command::etcd::SINCE..=command::KNOWN);
+                let Ok(encoded) = command::etcd::encode_for(write.clone(), version) else { continue };
                 let answer = command::etcd::answer(machine.apply(at, &encoded));
                 prop_assert_eq!(answer, Some(model.apply(index, &write)));
             }
