@@ -204,13 +204,16 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         std::mem::take(&mut self.delayed).into_iter().for_each(|transfer| self.transfer(transfer));
     }
 
-    /// Returns how many ticks to count at once after the process was suspended. A leader counts them all, so
-    /// that its lease expires in time. Other nodes count only one, because campaigning late is better than
-    /// overlooking a leader whose messages are still waiting.
+    /// Returns how many ticks to count at once after the process was suspended.
+    ///
+    /// A leader counts them all, so that its lease expires in time. So does a candidate: its campaign must end
+    /// before it counts a vote that a node has since forgotten with its disk. Other nodes count only one,
+    /// because campaigning late is better than overlooking a leader whose messages are still waiting.
     pub fn max_missed_ticks(&self) -> u32 {
         match self.raft.role() {
-            RoleKind::Leader => self.election_ticks().saturating_mul(3),
-            RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => 1,
+            // Every timeout has passed after this many.
+            RoleKind::Leader | RoleKind::Candidate => self.election_ticks().saturating_mul(3),
+            RoleKind::Follower | RoleKind::PreCandidate => 1,
         }
     }
 

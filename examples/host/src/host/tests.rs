@@ -308,6 +308,28 @@ fn a_lease_ends_while_the_machine_sleeps() {
     assert_ne!(read(&mut leader).try_recv(), Ok(Ok(())));
 }
 
+/// While the machine sleeps, a node that voted can lose its disk, and help another leader to commit.
+#[test]
+fn a_campaign_ends_while_the_machine_sleeps() {
+    let mut candidate = Leader::start(false);
+    while candidate.driver().view().role != RoleKind::Candidate {
+        candidate.driver().tick();
+    }
+    candidate.turn(vec![]);
+    candidate.write();
+    candidate.event_loop.count_ticks(uptime() + Duration::from_secs(60));
+    candidate.receive(2, Body::RequestVoteReply(VoteReply::Granted));
+    assert_ne!(candidate.driver().view().role, RoleKind::Leader);
+}
+
+#[test]
+fn a_follower_keeps_its_leader_while_the_machine_sleeps() {
+    let mut follower = Leader::start(false);
+    follower.receive(2, Body::Heartbeat(Heartbeat::default()));
+    follower.event_loop.count_ticks(uptime() + Duration::from_secs(60));
+    assert_eq!(follower.driver().view().leader, Some(id(2)));
+}
+
 impl Leader {
     /// Lets an election timeout pass, while the other nodes respond. Returns whether the leader tries to
     /// transfer leadership.
