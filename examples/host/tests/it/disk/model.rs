@@ -241,6 +241,28 @@ fn the_catching_up_flag_is_durable() {
     }
 }
 
+/// The first record of a file is all that is left of a group that has written nothing since.
+#[test]
+fn a_new_log_file_keeps_the_hard_state_of_an_idle_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut disk = open(dir.path()).unwrap();
+    let (idle, state) = (GroupId(7), HardState { catching_up: true, ..hard_state(3, 0) });
+    let batch = WriteBatch { group: idle, hard_state: Some(state), ..WriteBatch::default() };
+    disk.writer.write(&[batch], true).unwrap();
+    let first = log_files(dir.path()).remove(0);
+    for term in 1..1_000 {
+        if !first.exists() {
+            break;
+        }
+        let vote = WriteBatch { hard_state: Some(hard_state(term, 0)), ..WriteBatch::default() };
+        disk.writer.write(&[vote], true).unwrap();
+    }
+    assert!(!first.exists(), "the file with the group's own write is still there");
+    drop(disk);
+    let reader = open(dir.path()).unwrap().reader.group(idle, &members());
+    assert_eq!(Storage::initial_state(&reader).unwrap().hard_state, state);
+}
+
 #[test]
 fn the_files_of_a_regularly_compacted_log_do_not_grow() {
     let dir = tempfile::tempdir().unwrap();
