@@ -64,13 +64,13 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
-use crate::address_book::{AddressBook, Uid};
+use crate::address_book::Uid;
 use crate::disk::SnapshotStore;
 use crate::group::GroupId;
 #[cfg(feature = "faults")]
 pub use faults::{LinkFault, LinkFaults, Recording, Sent, Traffic};
 use faults::{Links, Recorder};
-use hello::{Identity, Purpose};
+use hello::{Identity, Known, Purpose};
 use lane::Lane;
 use members::Addresses;
 pub(crate) use packet::Packet;
@@ -285,7 +285,7 @@ pub(crate) struct Settings {
 pub(crate) struct Transport {
     own: Identity,
     /// The facts about the cluster, as far as this node knows.
-    book: watch::Sender<AddressBook>,
+    cluster: watch::Sender<Known>,
     /// Encrypts new connections, if it is set.
     tls: watch::Sender<Option<Arc<Tls>>>,
     /// The time after which an unresponsive connection is replaced.
@@ -322,7 +322,7 @@ impl Transport {
         let peers = RwLock::new(members::Peers::new(members));
         let transport = Arc::new(Transport {
             own,
-            book: watch::Sender::default(),
+            cluster: watch::Sender::default(),
             tls: watch::Sender::new(tls.map(Arc::new)),
             patience,
             peers,
@@ -366,21 +366,27 @@ impl Transport {
         self.tls()?.expires()
     }
 
-    /// Returns the identity to send in a handshake.
-    fn identity(&self) -> Identity {
-        Identity { cluster_uid: self.book.borrow().cluster, ..self.own.clone() }
+    /// Returns the identity to send in a handshake with this node.
+    fn identity(&self, other: NodeId) -> Identity {
+        self.cluster.borrow().introduce(&self.own, other)
     }
 
-    /// Completes when this node learns that the other one isn't who it said.
+    /// Completes when this node learns that the other one isn't who it said, or belongs to another cluster.
     fn refuted(&self, other: &Identity) -> impl Future<Output = io::Error> + use<> {
-        let (own, other, mut book) = (self.own.clone(), other.clone(), self.book.subscribe());
+        let (own, other, mut cluster) = (self.own.clone(), other.clone(), self.cluster.subscribe());
         async move {
-            let known = book.wait_for(|book| own.check(&other, book).is_err()).await;
-            match known.map(|book| own.check(&other, &book)) {
+            let known = cluster.wait_for(|known| own.check(&other, known).is_err()).await;
+            match known.map(|known| own.check(&other, &known)) {
                 Ok(Err(refusal)) => refusal.into(),
                 Ok(Ok(())) | Err(_) => io::ErrorKind::Interrupted.into(),
             }
         }
+    }
+
+    /// Waits while this node has entries, but doesn't know the identity of their cluster.
+    pub(crate) async fn founded(&self) {
+        // Can't fail, because the transport has the sender.
+        let _ = self.cluster.subscribe().wait_for(|known| !known.is_founding()).await;
     }
 
     /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is

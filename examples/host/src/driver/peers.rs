@@ -62,20 +62,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             return;
         }
         let mut missing = AddressBook::default();
-        if self.book.cluster.is_none() {
-            // The cluster gets the identity of its first leader's data directory.
-            missing.cluster = self.directories.get(&self.raft.id()).copied();
-        }
-        for member in members(&self.conf_state) {
-            let (known, found) = (self.book.directories.get(&member.get()), self.directories.get(&member));
-            if let Some(directory) =
-                found.filter(|found| Some(*found) != known && !self.book.retired.contains(found))
-            {
-                // raft-core protects the cluster from what the old one had promised.
-                missing.renewed.insert(member.get());
-                missing.directories.insert(member.get(), *directory);
-            }
-        }
+        self.add_identities(&mut missing);
         let common = self.versions.common(members(&self.conf_state));
         if common > self.book.command_version() {
             missing.commands = common;
@@ -90,6 +77,34 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             self.on_change_proposed(index);
         }
         self.identities_proposed_in = term;
+    }
+
+    /// Adds the identities that the address book lacks to a change.
+    pub(super) fn add_identities(&self, change: &mut AddressBook) {
+        if self.book.cluster.is_none() {
+            // The cluster gets the identity of its first leader's data directory.
+            change.cluster = self.directories.get(&self.raft.id()).copied();
+        }
+        for member in members(&self.conf_state) {
+            let (known, found) = (self.book.directories.get(&member.get()), self.directories.get(&member));
+            if let Some(directory) =
+                found.filter(|found| Some(*found) != known && !self.book.retired.contains(found))
+            {
+                // raft-core protects the cluster from what the old one had promised.
+                change.renewed.insert(member.get());
+                change.directories.insert(member.get(), *directory);
+            }
+        }
+    }
+
+    /// Returns the nodes from which this node's entries can come, if it has entries and doesn't know the
+    /// identity of their cluster yet. A node that joins has no cluster of its own, so it returns `None`.
+    pub(crate) fn founders(&self) -> Option<impl Iterator<Item = NodeId>> {
+        let is_founding = self.book.cluster.is_none()
+            && !self.conf_state.voters.is_empty()
+            && !self.raft.basic_status().last.is_zero();
+        // After the loss of a disk, the leader may be a member that this node doesn't know yet.
+        is_founding.then(|| members(&self.conf_state).chain(self.raft.leader()))
     }
 
     /// Handles that a message to this peer was dropped, or that its connection failed.

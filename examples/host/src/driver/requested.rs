@@ -10,8 +10,12 @@ use crate::machine::StateMachine;
 impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// Proposes a membership change. Unless it is forced, most of the next voters must respond, because
     /// otherwise the cluster would stop, and new members must know the commands that the others write.
-    pub fn change(&mut self, change: Change) {
+    pub fn change(&mut self, mut change: Change) {
         self.wake();
+        // Only the identity tells a new member from a node of another cluster, so it can't come later.
+        if self.book.cluster.is_none() {
+            self.add_identities(&mut change.book);
+        }
         match self.missing_majority(&change).or_else(|| self.outdated(&change)).filter(|_| !change.force) {
             Some(why) => drop(change.answer.send(Err(AdminError::Refused(why)))),
             None => {

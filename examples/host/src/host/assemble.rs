@@ -54,6 +54,8 @@ pub(super) fn assemble<M: StateMachine>(
     let own = Identity {
         cluster: options.cluster.clone(),
         cluster_uid: None,
+        founding: false,
+        your_directory: None,
         id: node,
         directory,
         process: new_uid(),
@@ -105,9 +107,7 @@ pub(super) fn assemble<M: StateMachine>(
         waiting: 0,
         log: log.clone(),
     };
-    if let Some((state, book)) = first.driver.changed_members() {
-        event_loop.transport.set_members(state, book);
-    }
+    first.tell(&event_loop.transport);
     event_loop.add(first);
     Ok((event_loop, disk_thread, Queues { inputs, peers }, starter))
 }

@@ -335,10 +335,8 @@ impl<M: StateMachine> EventLoop<M> {
         }
         self.waiting += group.driver.waiting();
         // The members of the first group are the nodes of the cluster.
-        if id == GroupId::FIRST
-            && let Some((state, book)) = group.driver.changed_members()
-        {
-            self.transport.set_members(state, book);
+        if id == GroupId::FIRST {
+            group.tell(&self.transport);
         }
         let now = group.driver.view();
         let led_by = now.leader.map(|leader| (leader, now.term));

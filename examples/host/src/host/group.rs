@@ -1,6 +1,6 @@
 //! A group of a node, and how it starts.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use raft_core::Config;
 use raft_proto::{ConfState, NodeId, Term};
@@ -15,7 +15,7 @@ use crate::driver::{
 };
 use crate::group::GroupId;
 use crate::machine::StateMachine;
-use crate::transport::PeerLink;
+use crate::transport::{PeerLink, Transport};
 
 /// A request to a group.
 pub(super) enum Request<M: StateMachine> {
@@ -56,6 +56,16 @@ impl<M: StateMachine> Group<M> {
             Request::Campaign(answer) => drop(answer.send(self.driver.campaign())),
             Request::ReplaceLostLeaders => self.driver.replace_lost_leaders(),
             Request::Status(answer) => drop(answer.send(self.driver.status(self.reader.last_write()))),
+        }
+    }
+
+    /// Tells the transport which nodes belong to the cluster. Only the first group knows that.
+    pub(super) fn tell(&mut self, transport: &Arc<Transport>) {
+        if let Some((state, book)) = self.driver.changed_members() {
+            transport.set_members(state, book);
+        }
+        if let Some(founders) = self.driver.founders() {
+            transport.add_founders(founders);
         }
     }
 

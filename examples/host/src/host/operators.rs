@@ -48,7 +48,11 @@ impl<M: StateMachine> Host<M> {
             if !member.may_be_down && !self.transport.is_member(member.id) {
                 // Leave some time for the change.
                 let patience = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
-                let greeted = self.transport.greet(member.id, addr, Instant::now() + patience).await;
+                let until = Instant::now() + patience;
+                if timeout_at(until, self.transport.founded()).await.is_err() {
+                    return Err(AdminError::NotDone("the cluster is new and has no identity yet".to_owned()));
+                }
+                let greeted = self.transport.greet(member.id, addr, until).await;
                 self.note_stranger(member.id, addr, greeted.as_ref().err());
                 greeted.map_err(|error| match error {
                     NotGreeted::Silent(why) => AdminError::Unreachable(why),

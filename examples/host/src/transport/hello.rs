@@ -7,6 +7,7 @@
 //! Both are JSON after eight fixed bytes and the version. Later versions may add fields.
 
 mod greeting;
+mod known;
 
 use std::fmt;
 use std::io;
@@ -16,9 +17,10 @@ use raft_proto::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::{AddressBook, FIRST_VERSION, Uid};
+use crate::address_book::{FIRST_VERSION, Uid};
 
 pub(crate) use greeting::NotGreeted;
+pub(crate) use known::Known;
 
 const MAGIC: &[u8; 8] = b"rafthost";
 /// The version of the whole protocol between nodes.
@@ -44,6 +46,13 @@ pub(crate) struct Identity {
     pub(crate) cluster: String,
     /// The cluster's identity, unless the node hasn't learned it yet.
     pub(crate) cluster_uid: Option<Uid>,
+    /// Whether the node has entries, but doesn't know the identity of their cluster yet. Early programs don't
+    /// say it.
+    #[serde(default)]
+    pub(crate) founding: bool,
+    /// The data directory that the node's cluster has recorded for the receiver. Early programs don't say it.
+    #[serde(default)]
+    pub(crate) your_directory: Option<Uid>,
     /// The node's id.
     pub(crate) id: NodeId,
     /// The node's data directory.
@@ -96,6 +105,8 @@ pub(crate) enum Refusal {
     OtherCluster { own: (NodeId, String), other: (NodeId, String) },
     /// The nodes have the data of different clusters, which have the same name.
     OtherData { own: (NodeId, Uid), other: (NodeId, Uid) },
+    /// One node has entries of a cluster without an identity, and nothing shows that it is the other's.
+    OwnHistory { founder: NodeId, other: NodeId },
     /// The other node has a data directory that was replaced.
     OtherDirectory(NodeId),
     /// Another process with this id is connected, or has connected since.
@@ -128,6 +139,12 @@ impl fmt::Display for Refusal {
                 f,
                 "the nodes belong to different clusters: node {id} has data of the cluster {own}, and node {other_id} \
                  of the cluster {other}; to let one join the other's cluster, start it with a new data directory"
+            ),
+            Refusal::OwnHistory { founder, other } => write!(
+                f,
+                "the nodes belong to different clusters, as far as they know: node {founder} has data of a new cluster \
+                 that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
+                 with a new data directory"
             ),
             Refusal::OtherDirectory(id) => write!(
                 f,
@@ -179,19 +196,37 @@ impl Identity {
     ///
     /// # Errors
     /// Returns the reason for refusing the other node.
-    pub(crate) fn check(&self, other: &Identity, book: &AddressBook) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
         if self.cluster != other.cluster {
             let (own, other) = ((self.id, self.cluster.clone()), (other.id, other.cluster.clone()));
             return Err(Refusal::OtherCluster { own, other });
         }
-        if let (Some(own), Some(theirs)) = (book.cluster, other.cluster_uid)
+        if let (Some(own), Some(theirs)) = (known.book.cluster, other.cluster_uid)
             && own != theirs
         {
             return Err(Refusal::OtherData { own: (self.id, own), other: (other.id, theirs) });
         }
+        if known.is_founding() && !known.has_founder(other.id) && other.your_directory != Some(self.directory)
+        {
+            return Err(Refusal::OwnHistory { founder: self.id, other: other.id });
+        }
         // This node may not know yet that the other one has a new directory, so refuse only what was
         // replaced.
-        if book.retired.contains(&other.directory) { Err(Refusal::OtherDirectory(other.id)) } else { Ok(()) }
+        if known.book.retired.contains(&other.directory) {
+            return Err(Refusal::OtherDirectory(other.id));
+        }
+        Ok(())
+    }
+
+    /// Checks a node that connects now. Unlike [`check`](Identity::check), this relies on what the other node
+    /// says about its present state.
+    fn admit(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
+        self.check(other, known)?;
+        // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
+        if other.founding && known.book.cluster.is_some() && !known.has_member(other) {
+            return Err(Refusal::OwnHistory { founder: other.id, other: self.id });
+        }
+        Ok(())
     }
 }
 
@@ -201,8 +236,8 @@ impl Hello {
     ///
     /// # Errors
     /// Returns the reason for refusing the connection.
-    pub(crate) fn check(&self, own: &Identity, book: &AddressBook) -> Result<(), Refusal> {
-        own.check(&self.from, book)?;
+    pub(crate) fn check(&self, own: &Identity, known: &Known) -> Result<(), Refusal> {
+        own.admit(&self.from, known)?;
         if self.to != own.id {
             Err(Refusal::WrongNode { wanted: self.to, found: own.id })
         } else if self.from.id == own.id {
@@ -218,19 +253,14 @@ impl Welcome {
     ///
     /// # Errors
     /// Returns the reason if either side refuses the connection.
-    pub(crate) fn check(
-        self,
-        own: &Identity,
-        book: &AddressBook,
-        dialled: NodeId,
-    ) -> Result<Identity, Refusal> {
+    pub(crate) fn check(self, own: &Identity, known: &Known, dialled: NodeId) -> Result<Identity, Refusal> {
         match self {
             Welcome::Refused(reason) => Err(Refusal::ByPeer(reason)),
             Welcome::Accepted(identity) => {
                 if identity.id != dialled {
                     return Err(Refusal::WrongNode { wanted: dialled, found: identity.id });
                 }
-                own.check(&identity, book).map(|()| identity)
+                own.admit(&identity, known).map(|()| identity)
             }
         }
     }
@@ -238,9 +268,12 @@ impl Welcome {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use raft_proto::ConfState;
 
     use super::*;
+    use crate::address_book::AddressBook;
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()
@@ -252,6 +285,8 @@ mod tests {
         Identity {
             cluster: "one".to_owned(),
             cluster_uid: Some(Uid(7)),
+            founding: false,
+            your_directory: None,
             id: node(id),
             directory,
             process,
@@ -263,8 +298,14 @@ mod tests {
     }
 
     /// Node 3 had another data directory before.
-    fn book() -> AddressBook {
-        AddressBook { cluster: Some(Uid(7)), retired: BTreeSet::from([Uid(9)]), ..AddressBook::default() }
+    fn known() -> Known {
+        let (retired, directories) = (BTreeSet::from([Uid(9)]), BTreeMap::from([(5, Uid(5))]));
+        let book = AddressBook { cluster: Some(Uid(7)), retired, directories, ..AddressBook::default() };
+        let state =
+            ConfState { learners: vec![node(4), node(5)], ..ConfState::of_voters([1, 2, 3].map(node)) };
+        let mut known = Known::default();
+        known.set_members(&identity(1), &state, &book);
+        known
     }
 
     fn in_other_cluster(id: u64) -> Identity {
@@ -308,11 +349,11 @@ mod tests {
 
     #[test]
     fn a_hello_from_a_wrong_node_is_refused() {
-        assert_eq!(hello(1, 2).check(&identity(2), &book()), Ok(()));
+        assert_eq!(hello(1, 2).check(&identity(2), &known()), Ok(()));
         let wrong = Refusal::WrongNode { wanted: node(3), found: node(2) };
-        assert_eq!(hello(1, 3).check(&identity(2), &book()), Err(wrong));
-        assert_eq!(hello(2, 2).check(&identity(2), &book()), Err(Refusal::SameId(node(2))));
-        let other = hello(1, 2).check(&in_other_cluster(2), &book()).unwrap_err();
+        assert_eq!(hello(1, 3).check(&identity(2), &known()), Err(wrong));
+        assert_eq!(hello(2, 2).check(&identity(2), &known()), Err(Refusal::SameId(node(2))));
+        let other = hello(1, 2).check(&in_other_cluster(2), &known()).unwrap_err();
         assert_eq!(
             other.to_string(),
             r#"the nodes belong to different clusters: node 2 to "two", and node 1 to "one""#
@@ -321,7 +362,7 @@ mod tests {
 
     #[test]
     fn a_node_with_other_data_is_refused() {
-        let check = |other| identity(1).check(&other, &book());
+        let check = |other| identity(1).check(&other, &known());
         assert_eq!(check(identity(3)), Ok(()));
         assert_eq!(check(Identity { cluster_uid: None, ..identity(4) }), Ok(()));
         let merged = Identity { cluster_uid: Some(Uid(8)), ..identity(3) };
@@ -332,13 +373,44 @@ mod tests {
     }
 
     #[test]
+    fn a_node_with_entries_and_no_identity_must_be_a_voter_or_have_a_recorded_directory() {
+        let admit = |id| {
+            let founder = Identity { cluster_uid: None, founding: true, ..identity(id) };
+            identity(1).admit(&founder, &known())
+        };
+        assert_eq!([3, 5].map(admit), [Ok(()), Ok(())]);
+        for id in [4, 6] {
+            assert_eq!(admit(id), Err(Refusal::OwnHistory { founder: node(id), other: node(1) }));
+        }
+    }
+
+    #[test]
+    fn a_node_with_entries_and_no_identity_accepts_its_founders_and_nodes_that_know_its_directory() {
+        let mut known = Known::default();
+        known.add_founders([1, 2].map(node).into_iter());
+        let check =
+            |id, your_directory| identity(1).check(&Identity { your_directory, ..identity(id) }, &known);
+        assert_eq!([check(2, None), check(3, Some(Uid(1)))], [Ok(()), Ok(())]);
+        for directory in [None, Some(Uid(8))] {
+            assert_eq!(check(3, directory), Err(Refusal::OwnHistory { founder: node(1), other: node(3) }));
+        }
+    }
+
+    #[test]
+    fn a_single_voter_names_its_cluster_from_the_start() {
+        let mut known = Known::default();
+        known.set_members(&identity(4), &ConfState::of_voters([node(4)]), &AddressBook::default());
+        assert_eq!(known.introduce(&identity(4), node(1)).cluster_uid, Some(Uid(4)));
+    }
+
+    #[test]
     fn a_welcome_from_a_wrong_node_is_refused() {
         let accepted =
-            |identity| Welcome::Accepted(identity).check(&super::tests::identity(1), &book(), node(3));
+            |identity| Welcome::Accepted(identity).check(&super::tests::identity(1), &known(), node(3));
         assert_eq!(accepted(identity(3)), Ok(identity(3)));
         assert_eq!(accepted(identity(2)), Err(Refusal::WrongNode { wanted: node(3), found: node(2) }));
         assert!(matches!(accepted(in_other_cluster(3)), Err(Refusal::OtherCluster { .. })));
-        let told = Welcome::Refused("why".to_owned()).check(&identity(1), &book(), node(3));
+        let told = Welcome::Refused("why".to_owned()).check(&identity(1), &known(), node(3));
         assert_eq!(told, Err(Refusal::ByPeer("why".to_owned())));
     }
 }

@@ -88,16 +88,19 @@ async fn serve(
             let signs = Signs::agreed(transport.own.silence_ms, hello.from.silence_ms);
             let (reader, mut writer) = tokio::io::split(stream);
             tokio::select! {
-                ended = read_messages(transport, signs.expect(reader), hello.from.id) => ended,
-                failed = signs::send(&mut writer, signs) => Err(failed),
-                () = replaced => Err(io::Error::other("replaced by a newer connection")),
+                // No further message of a refuted node may be read.
+                biased;
                 refuted = transport.refuted(&hello.from) => Err(refuted),
+                () = replaced => Err(io::Error::other("replaced by a newer connection")),
+                failed = signs::send(&mut writer, signs) => Err(failed),
+                ended = read_messages(transport, signs.expect(reader), hello.from.id) => ended,
             }
         }
         Purpose::Snapshot => tokio::select! {
-            ended = snapshots::receive(transport, stream, &hello.from, &log) => ended,
+            biased;
             // The core would take the snapshot for one of its own cluster.
             refuted = transport.refuted(&hello.from) => Err(refuted),
+            ended = snapshots::receive(transport, stream, &hello.from, &log) => ended,
         },
     };
     drop(present);
@@ -126,7 +129,7 @@ async fn handshake(
         if cert.is_some_and(|cert| !tls::belongs_to(&cert, hello.from.id)) {
             return Err(Refusal::OtherCertificate(hello.from.id));
         }
-        hello.check(&transport.own, &transport.book.borrow()).map(|()| hello)
+        hello.check(&transport.own, &transport.cluster.borrow()).map(|()| hello)
     });
     // Register the connection before responding. The peer may reconnect as soon as it has the response, and
     // that connection must count as the newer one.
@@ -134,7 +137,7 @@ async fn handshake(
     // Don't respond to a client that uses another protocol.
     if !matches!(checked, Err(Refusal::NotThisProtocol)) {
         let welcome = match &checked {
-            Ok(_) => Welcome::Accepted(transport.identity()),
+            Ok((_, hello)) => Welcome::Accepted(transport.identity(hello.from.id)),
             Err(refusal) => Welcome::Refused(refusal.to_string()),
         };
         let mut buffer = BytesMut::new();
@@ -229,6 +232,8 @@ mod tests {
         Identity {
             cluster: "one".to_owned(),
             cluster_uid,
+            founding: false,
+            your_directory: None,
             id: NodeId::new(id).unwrap(),
             directory: Uid(id),
             process: Uid(id),

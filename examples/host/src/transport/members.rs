@@ -109,11 +109,7 @@ impl Transport {
     /// Updates the members. `book` has the addresses from membership changes. A node that is joining has no
     /// configuration yet, so it connects to the nodes in its settings.
     pub(crate) fn set_members(self: &Arc<Transport>, state: &ConfState, book: &AddressBook) {
-        self.book.send_if_modified(|known| {
-            let modified = known != book;
-            known.clone_from(book);
-            modified
-        });
+        self.cluster.send_if_modified(|known| known.set_members(&self.own, state, book));
         let peers = &mut *self.write_peers();
         peers.members = members(state).collect();
         if peers.members.is_empty() {
@@ -138,6 +134,12 @@ impl Transport {
                 peer.wake();
             }
         }
+    }
+
+    /// Notes that this node has entries which came from one of these nodes, in a cluster whose identity it
+    /// doesn't know yet.
+    pub(crate) fn add_founders(&self, founders: impl Iterator<Item = NodeId>) {
+        self.cluster.send_if_modified(|known| known.add_founders(founders));
     }
 
     /// Returns the peer for a node that has connected to this one. Returns `None` if it is unknown and there

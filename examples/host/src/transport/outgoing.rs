@@ -129,14 +129,14 @@ pub(super) async fn dial(
             Some(tls) => tls.connect(stream, peer.id).await?,
             None => Box::new(stream),
         };
-        let hello = Hello { purpose, from: transport.identity(), to: peer.id };
+        let hello = Hello { purpose, from: transport.identity(peer.id), to: peer.id };
         let mut buffer = BytesMut::new();
         put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer))
             .map_err(|_| io::ErrorKind::InvalidData)?;
         stream.write_all(&buffer).await?;
         let welcome = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let welcome = hello::decode::<Welcome>(welcome)?;
-        let identity = welcome.check(&transport.own, &transport.book.borrow(), peer.id)?;
+        let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id)?;
         peer.update_service_addr(&identity);
         Ok((stream, identity))
     };

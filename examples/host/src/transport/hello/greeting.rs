@@ -65,7 +65,7 @@ impl Transport {
         until: Instant,
     ) -> Result<(), NotGreeted> {
         let full = || NotGreeted::Refused("too many nodes that aren't members are connected".to_owned());
-        let peer = self.peer_for(&Identity { id, ..self.identity() }).ok_or_else(full)?;
+        let peer = self.peer_for(&Identity { id, ..self.identity(id) }).ok_or_else(full)?;
         let target = Target { addr: addr.to_owned(), first: 0 };
         let mut why = "the time is up".to_owned();
         let greeting = async {

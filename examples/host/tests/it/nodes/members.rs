@@ -1,6 +1,8 @@
 //! Runs nodes in this process, and changes who is a member: what the first lines of a program do, and what an
 //! operator gets wrong.
 
+mod histories;
+
 use std::io::{self, Read};
 use std::time::Duration;
 

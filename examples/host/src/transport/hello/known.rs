@@ -1,0 +1,76 @@
+//! The facts from which a node decides whether another one belongs to its cluster.
+//!
+//! Raft takes entries with the same index and term for the same entry, which is true only within one cluster.
+//! So a node with entries must never exchange messages with another cluster. The identity of a cluster tells
+//! them apart, but it is itself an entry, and a node has other entries before it has applied that one: in a
+//! new cluster, and after a restart without a snapshot.
+//!
+//! | this node | accepts |
+//! |---|---|
+//! | has no entries, or joins a cluster | every node |
+//! | has entries and no identity: it is *founding* | its founders, and nodes that have its data directory on record |
+//! | has an identity | nodes with the same identity or none; a founding node only if it is a voter or on record |
+//!
+//! Both sides of a connection decide, and decide again when they get their first entry or their identity.
+
+use std::collections::BTreeSet;
+
+use raft_proto::{ConfState, NodeId};
+
+use super::Identity;
+use crate::address_book::AddressBook;
+
+/// The facts about the cluster, as far as this node knows. See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    pub(super) book: AddressBook,
+    voters: BTreeSet<NodeId>,
+    /// The nodes from which the first entries can have come. Empty while there are no entries.
+    founders: BTreeSet<NodeId>,
+}
+
+impl Known {
+    /// Takes over a new configuration or book. Returns whether anything changed.
+    pub(crate) fn set_members(&mut self, own: &Identity, state: &ConfState, book: &AddressBook) -> bool {
+        let voters: BTreeSet<NodeId> = state.voters.iter().chain(&state.voters_outgoing).copied().collect();
+        // A single voter will be the first leader, whose data directory gives the cluster its identity.
+        let foreseen = voters.iter().eq([&own.id]).then_some(own.directory);
+        let book = AddressBook { cluster: book.cluster.or(foreseen), ..book.clone() };
+        let modified = self.book != book || self.voters != voters;
+        (self.book, self.voters) = (book, voters);
+        modified
+    }
+
+    /// Notes that this node has entries from one of these nodes. Returns whether any of them is new.
+    pub(crate) fn add_founders(&mut self, founders: impl Iterator<Item = NodeId>) -> bool {
+        let before = self.founders.len();
+        self.founders.extend(founders);
+        self.founders.len() > before
+    }
+
+    /// Returns whether this node has entries, but doesn't know the identity of their cluster.
+    pub(crate) fn is_founding(&self) -> bool {
+        self.book.cluster.is_none() && !self.founders.is_empty()
+    }
+
+    pub(super) fn has_founder(&self, id: NodeId) -> bool {
+        self.founders.contains(&id)
+    }
+
+    /// Returns whether the entries of a node can be those of this cluster. A node that is added is a learner
+    /// first, and its data directory is recorded only after it has connected.
+    pub(super) fn has_member(&self, other: &Identity) -> bool {
+        self.voters.contains(&other.id)
+            || self.book.directories.get(&other.id.get()) == Some(&other.directory)
+    }
+
+    /// Completes the identity that this node sends to another one.
+    pub(crate) fn introduce(&self, own: &Identity, other: NodeId) -> Identity {
+        Identity {
+            cluster_uid: self.book.cluster,
+            founding: self.is_founding(),
+            your_directory: self.book.directories.get(&other.get()).copied(),
+            ..own.clone()
+        }
+    }
+}
