@@ -206,8 +206,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 
     /// Returns how many ticks to count at once after the process was suspended.
     ///
-    /// A leader counts them all, so that its lease expires in time. So does a candidate: its campaign must end
-    /// before it counts a vote that a node has since forgotten with its disk. Other nodes count only one,
+    /// A leader counts them all, so that its lease expires in time. So does a candidate: its campaign must
+    /// end before it counts a vote that a node has since forgotten with its disk. Other nodes count only one,
     /// because campaigning late is better than overlooking a leader whose messages are still waiting.
     pub fn max_missed_ticks(&self) -> u32 {
         match self.raft.role() {

@@ -19,8 +19,8 @@ pub const MEASURED_SINCE: u32 = 3;
 /// Encodes a write for nodes that know version [`SINCE`]. Prefer [`encode_for`].
 ///
 /// These nodes only estimate the response to a transaction, from the keys that exist before it. The estimate
-/// decides whether the transaction takes effect, on later nodes too, because all nodes must agree. If the real
-/// response is too large, later nodes replace it with an error.
+/// decides whether the transaction takes effect, on later nodes too, because all nodes must agree. If the
+/// real response is too large, later nodes replace it with an error.
 ///
 /// # Errors
 /// Returns etcd's error if the request is invalid, whatever the state of the store.
