@@ -85,6 +85,9 @@ fn each_fault_breaks_the_expected_rule() {
         (RefusesLargeEntries, Rule::Accepts),
         (FetchesReplacedEntries, Rule::Entries),
         (BringsBackTruncatedEntries, Rule::Durable),
+        (BringsBackOverwrittenEntries, Rule::Durable),
+        (BringsBackOverwrittenEntriesLater, Rule::Durable),
+        (BringsBackEntriesAfterASnapshot, Rule::Durable),
         (FetchesForever, Rule::Entries),
     ];
     for (fault, rule) in faults {

@@ -115,6 +115,15 @@ pub(super) fn scenarios() -> Vec<(&'static str, Vec<Step>)> {
             "replacing a suffix by a shorter, an equal and a longer one",
             vec![append(8), SYNC, replace(5, 2), replace(2, 2), SYNC, CRASH, replace(3, 7), SYNC, CRASH],
         ),
+        (
+            // A restart can rewrite files, so the next one may find something else (B019).
+            "restarting twice after entries were overwritten",
+            vec![append(6), SYNC, replace(4, 4), SYNC, CRASH, CRASH, replace(5, 2), SYNC, CRASH, CRASH],
+        ),
+        (
+            "restarting twice after a snapshot replaced a longer log",
+            vec![append(12), SYNC, receive(3, 0), SYNC, CRASH, CRASH, append(1), SYNC, CRASH, CRASH],
+        ),
         ("replacing the whole log", vec![append(4), replace(4, 1), SYNC, CRASH, replace(1, 6)]),
         (
             "votes and commit indexes",

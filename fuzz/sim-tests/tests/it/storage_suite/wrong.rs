@@ -34,6 +34,12 @@ pub enum Fault {
     FetchesForever,
     FetchesReplacedEntries,
     BringsBackTruncatedEntries,
+    /// A restart finds the first version of each entry that was synced (B019).
+    BringsBackOverwrittenEntries,
+    /// The first restart is right, but the next one without a write in between finds the first versions.
+    BringsBackOverwrittenEntriesLater,
+    /// A restart finds the entries that a received snapshot has replaced, beyond its index.
+    BringsBackEntriesAfterASnapshot,
 }
 
 /// The part that the core reads from.
@@ -54,6 +60,10 @@ pub struct Wrong {
     writes: VecDeque<Written>,
     /// The entries after the last one that were truncated.
     truncated: Vec<Entry>,
+    /// The first version of each entry that was synced.
+    first_versions: BTreeMap<Index, Entry>,
+    /// Whether nothing was written since the last restart.
+    restarted: bool,
 }
 
 /// The data of a `Ready`.
@@ -71,12 +81,34 @@ impl Wrong {
             before_that: memory.clone(),
             now: Reader { memory, fault, fetched: RefCell::default() },
             truncated: Vec::new(),
+            first_versions: BTreeMap::new(),
+            restarted: false,
             writes: VecDeque::new(),
         }
     }
 
     fn has(&self, fault: Fault) -> bool {
         self.now.fault == Some(fault)
+    }
+
+    /// Returns the entries of the present log.
+    fn log(&self) -> Result<Vec<Entry>, StorageError> {
+        let memory = &self.now.memory;
+        let all = memory.first_index()?..memory.last_index()?.next();
+        Ok(if all.is_empty() { Vec::new() } else { memory.entries(all, u64::MAX)?.to_vec() })
+    }
+
+    /// Puts the first versions back, as far as they form a log. The log keeps its length.
+    fn bring_back_overwritten(&mut self) -> Result<(), StorageError> {
+        let mut log = self.log()?;
+        let mut term = self.now.memory.term(self.now.memory.first_index()?.prev())?;
+        for entry in &mut log {
+            if let Some(first) = self.first_versions.get(&entry.index).filter(|first| first.term >= term) {
+                *entry = first.clone();
+            }
+            term = entry.term;
+        }
+        self.now.memory.append(&log.into())
     }
 }
 
@@ -101,6 +133,7 @@ impl StorageUnderTest for Wrong {
 
     fn write(&mut self, ready: &Ready) -> Result<(), StorageError> {
         let fault = self.now.fault;
+        self.restarted = false;
         let mut written = Written {
             snapshot: ready.snapshot.clone(),
             entries: ready.entries.to_vec(),
@@ -150,6 +183,9 @@ impl StorageUnderTest for Wrong {
 
     fn sync(&mut self) -> Result<(), StorageError> {
         self.writes.clear();
+        for entry in self.log()? {
+            self.first_versions.entry(entry.index).or_insert(entry);
+        }
         self.before_that = std::mem::replace(&mut self.durable, self.now.memory.clone());
         Ok(())
     }
@@ -180,6 +216,18 @@ impl StorageUnderTest for Wrong {
         {
             self.now.memory.append(&self.truncated.clone().into())?;
         }
+        if self.has(Fault::BringsBackOverwrittenEntries)
+            || (self.has(Fault::BringsBackOverwrittenEntriesLater) && self.restarted)
+        {
+            self.bring_back_overwritten()?;
+        }
+        if self.has(Fault::BringsBackEntriesAfterASnapshot) && self.log()?.is_empty() {
+            let last = self.now.memory.last_index()?;
+            let after: Vec<Entry> =
+                self.first_versions.range(last.next()..).map(|(_, it)| it.clone()).collect();
+            self.now.memory.append(&after.into())?;
+        }
+        self.restarted = true;
         self.durable = self.now.memory.clone();
         self.writes.clear();
         Ok(())
