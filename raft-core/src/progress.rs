@@ -180,11 +180,6 @@ impl Progress {
         self.acked_round
     }
 
-    /// Returns whether the peer is catching up, or was when it last answered a heartbeat round.
-    pub(crate) fn answers_provisionally(&self) -> bool {
-        self.promises == Promises::Provisional || self.acked_provisionally
-    }
-
     /// Returns whether the peer's answers to heartbeat rounds are those of a voter with full standing.
     pub(crate) fn answers_fully(&self) -> bool {
         self.promises == Promises::Full && !self.acked_provisionally

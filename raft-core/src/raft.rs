@@ -13,8 +13,10 @@ mod catch_up;
 mod follower;
 mod leader;
 mod message_kind;
+mod note;
 mod outbox;
 mod receive;
+mod roll_call;
 mod self_acks;
 mod settings;
 mod snapshot;
@@ -139,7 +141,7 @@ impl<S: Storage> Raft<S> {
                 debug!(self.common.trace, "no campaign", "why" => error);
                 match &mut self.role {
                     Role::Follower(follower) => follower.leader_is_silent |= silent,
-                    // A voter that loses its disk may forget its vote now.
+                    // Beside nodes that know no roll calls, votes must not count for longer.
                     Role::Candidate(_) => self.become_next(Next::Follow {
                         term: self.common.term(),
                         leader: None,

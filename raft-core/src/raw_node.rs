@@ -231,7 +231,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// The effect ends with a restart, unless the log contains an entry by then.
     pub fn vouch_for_storage(&mut self) {
-        self.raft_mut().common.regain_full_standing();
+        self.raft_mut().common.vouch();
     }
 }
 

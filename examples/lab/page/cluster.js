@@ -43,11 +43,10 @@ export function standing(frame, faults = []) {
     const present = all.filter((id) => runs(id) && talk(center, id));
     const remember = present.filter((id) => !hasForgotten(id));
     const spares = (nodes, needed) => groups.map((group) => group.filter((id) => nodes.includes(id)).length - needed(group));
-    // Those that remember their votes must be part of each majority. In a new cluster they must be one, or all
-    // voters must agree.
-    const spare = isNew
-      ? Math.max(Math.min(...spares(remember, majority)), present.length - all.length)
-      : Math.min(...spares(present, majority), Math.max(...spares(remember, (group) => group.length - majority(group) + 1)));
+    // Those that remember their votes must be part of each majority. In a new cluster it is also enough that
+    // all voters agree.
+    const byMemory = Math.min(...spares(present, majority), Math.max(...spares(remember, (group) => group.length - majority(group) + 1)));
+    const spare = isNew ? Math.max(byMemory, present.length - all.length) : byMemory;
     if (spare > best.spare) best = { present, spare };
   }
   const [group = []] = groups;

@@ -43,17 +43,28 @@ impl<S: Storage> RaftLog<S> {
         self.find(range, visit).map(|_| ())
     }
 
-    /// Returns the last membership change that is applied, if the log still has it and can be read now.
-    pub(crate) fn last_applied_change(&self) -> Option<(Index, ConfChangeV2)> {
+    /// Returns the last membership change among the last `count` applied entries, as far as the log still has
+    /// them. Searches backwards, in steps that double.
+    pub(crate) fn last_applied_change(
+        &self,
+        count: u64,
+    ) -> Result<Option<(Index, ConfChangeV2)>, StorageError> {
+        let back = |from: Index, by: u64| Index::new(from.get().saturating_sub(by));
+        let (mut end, mut step) = (self.applied.next(), 64_u64);
+        let first = self.first_index()?.max(back(end, count));
         let mut last = None;
-        let visit = |entry: &Entry| {
-            if let Some(change) = entry.payload.as_conf_change() {
-                last = Some((entry.index, change));
-            }
-            false
-        };
-        self.find(self.first_index().ok()?..self.applied.next(), visit).ok()?;
-        last
+        while last.is_none() && first < end {
+            let start = first.max(back(end, step));
+            let visit = |entry: &Entry| {
+                if let Some(change) = entry.payload.as_conf_change() {
+                    last = Some((entry.index, change));
+                }
+                false
+            };
+            self.find(start..end, visit)?;
+            (end, step) = (start, step.saturating_mul(2));
+        }
+        Ok(last)
     }
 
     /// Returns whether the range contains a wanted entry. Reads it page by page.

@@ -16,6 +16,8 @@ pub(crate) struct History {
     present: Configuration,
     /// The voters before the last change, if they are known. After a snapshot or a restart they may not be.
     former: Option<Box<JointQuorum>>,
+    /// Whether `former` is still to be looked up in the log. That is rarely needed, and may read all of it.
+    is_unread: bool,
     /// The configuration at the applied index, while a received snapshot with a later one isn't durable yet.
     /// Until then the caller may still apply entries that were delivered before the snapshot arrived.
     applied: Option<Box<Configuration>>,
@@ -34,11 +36,20 @@ impl Deref for History {
 }
 
 impl History {
-    /// Starts with the stored configuration. `last` is the last change that led to it, if the log still has
-    /// that change, and `applied` is the applied index.
-    pub(crate) fn new(present: Configuration, last: Option<&ConfChangeV2>, applied: Index) -> History {
-        let former = present.voters_before(last).map(Box::new);
-        History { present, former, applied: None, changed_at: applied }
+    /// Starts with the stored configuration, which is that of the index `applied`.
+    pub(crate) fn new(present: Configuration, applied: Index) -> History {
+        History { present, former: None, is_unread: true, applied: None, changed_at: applied }
+    }
+
+    /// Returns whether the log may hold the last change, from which the former voters follow.
+    pub(crate) fn is_unread(&self) -> bool {
+        self.is_unread
+    }
+
+    /// Derives the former voters from the last applied change, or notes that the log no longer has it.
+    pub(crate) fn on_last_change(&mut self, last: Option<&ConfChangeV2>) {
+        self.former = self.present.voters_before(last).map(Box::new);
+        self.is_unread = false;
     }
 
     pub(crate) fn changed_at(&self) -> Index {
@@ -61,16 +72,17 @@ impl History {
         let renewed = self.present.renewed_by(change);
         let before = core::mem::replace(&mut self.present, next);
         self.former = Some(Box::new(before.voters));
+        self.is_unread = false;
         self.changed_at = self.changed_at.max(index);
         Ok((self.present.to_conf_state(), Some(renewed)))
     }
 
     /// Uses the configuration of a received snapshot that ends at this index.
     pub(crate) fn restore(&mut self, snapshot: Configuration, index: Index) {
-        self.former = snapshot.voters_before(None).map(Box::new);
         let before = core::mem::replace(&mut self.present, snapshot);
         self.applied.get_or_insert_with(|| Box::new(before));
         self.changed_at = index;
+        self.on_last_change(None);
     }
 
     /// Returns whether the node uses a configuration from a snapshot that wasn't durable yet.
@@ -85,9 +97,9 @@ impl History {
     }
 
     /// Returns the voters of all configurations that may be in force. `later` are the configurations after
-    /// each change that isn't applied yet, and `is_new` tells whether no entry is known to be committed.
-    pub(crate) fn in_force<'a>(&'a self, later: &'a [Configuration], is_new: bool) -> InForce<'a> {
+    /// each change that isn't applied yet.
+    pub(crate) fn in_force<'a>(&'a self, later: &'a [Configuration]) -> InForce<'a> {
         let later = later.iter().map(Configuration::voters).collect();
-        InForce { present: &self.present.voters, former: self.former.as_deref(), later, is_new }
+        InForce { present: &self.present.voters, former: self.former.as_deref(), later }
     }
 }

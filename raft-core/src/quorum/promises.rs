@@ -73,8 +73,6 @@ pub(crate) struct InForce<'a> {
     pub(crate) former: Option<&'a JointQuorum>,
     /// The voters after each change that the node hasn't applied yet.
     pub(crate) later: Vec<&'a JointQuorum>,
-    /// Whether the node knows of no committed entry.
-    pub(crate) is_new: bool,
 }
 
 impl InForce<'_> {
@@ -86,8 +84,6 @@ impl InForce<'_> {
         let all_agree = self.present.voters().all(&agrees);
         if self.present.is_quorum(fully) {
             true
-        } else if self.is_new {
-            all_agree
         } else {
             self.present.is_quorum(&agrees)
                 && meets(self.present)

@@ -305,8 +305,8 @@ fn voters_with_full_standing_meet_every_quorum_that_may_decide() {
             .iter()
             .flat_map(|voters| sets().filter(|set| voters.is_quorum(|id| meet(*set, bit(id)))))
             .collect();
-        let slow = InForce { present: &old, former: Some(&old), later: Vec::from([&new]), is_new: false };
-        let fast = InForce { present: &new, former: Some(&old), later: Vec::new(), is_new: false };
+        let slow = InForce { present: &old, former: Some(&old), later: Vec::from([&new]) };
+        let fast = InForce { present: &new, former: Some(&old), later: Vec::new() };
         for in_force in [slow, fast] {
             let voters = in_force.present.voters().fold(0, |set, id| set | bit(id));
             for agree in sets().filter(|agree| agree & !voters == 0) {
@@ -326,20 +326,12 @@ fn voters_with_full_standing_meet_every_quorum_that_may_decide() {
     }
 }
 
-#[test]
-fn in_a_new_cluster_all_voters_must_agree() {
-    let founders = joint(&[1, 2, 3], &[]);
-    let in_force = InForce { present: &founders, former: None, later: Vec::new(), is_new: true };
-    assert!(!in_force.decides(|id| id.get() < 3, |id| id.get() == 1));
-    assert!(in_force.decides(|_| true, |_| false));
-}
-
 /// Node 3 was removed, and node 2 lost its disk. Node 3 may be gone for good.
 #[test]
 fn if_all_voters_agree_the_former_ones_are_not_needed() {
     let (former, present) = (joint(&[1, 2, 3], &[]), joint(&[1, 2], &[]));
     for former in [None, Some(&former)] {
-        let in_force = InForce { present: &present, former, later: Vec::new(), is_new: false };
+        let in_force = InForce { present: &present, former, later: Vec::new() };
         assert!(in_force.decides(|_| true, |id| id.get() == 1));
         assert!(!in_force.decides(|_| true, |_| false), "no voter could refuse");
     }
@@ -355,9 +347,9 @@ fn voters_decide_as_in_the_table() {
         let columns: Vec<_> = line.split_whitespace().collect();
         let [voters, outgoing, agree, lost, age, decide] = columns[..] else { panic!("{line}") };
         let present = joint(&nodes(voters), &nodes(outgoing));
-        let in_force =
-            InForce { present: &present, former: Some(&present), later: Vec::new(), is_new: age == "new" };
-        let decided = in_force.decides(|id| has(agree, id), |id| !has(lost, id));
+        let in_force = InForce { present: &present, former: Some(&present), later: Vec::new() };
+        let founds = age == "new" && present.voters().all(|id| has(agree, id));
+        let decided = founds || in_force.decides(|id| has(agree, id), |id| !has(lost, id));
         assert_eq!(decided, decide == "yes", "{line}");
     }
 }

@@ -1,16 +1,18 @@
 //! The candidate and the pre-candidate (§5.2; thesis §9.6).
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use raft_proto::{Body, LogPosition, Message, NodeId, RequestVote, Term, VoteReply};
+use raft_proto::{Body, HeartbeatReply, LogPosition, Message, NodeId, RequestVote, Term, VoteReply};
 
 use super::common::{Common, Next, Timer};
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
+use super::note::{Confirmation, Note};
 use super::outbox;
+use super::roll_call::RollCall;
 use super::self_acks::SelfReply;
 use crate::quorum::VoteResult;
-use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::info;
 
@@ -31,6 +33,8 @@ pub(crate) struct Candidate {
     votes: Vec<(NodeId, Vote)>,
     /// Whether it campaigns because of an election timeout, not at the caller's request.
     pub(crate) timed_out: bool,
+    /// `None` unless the votes are enough, but have to be confirmed.
+    roll_call: Option<Box<RollCall>>,
 }
 
 impl Candidate {
@@ -62,7 +66,7 @@ impl Candidate {
             }
         }
         common.membership = membership;
-        Candidate { ballot, votes: Vec::new(), timed_out: false }
+        Candidate { ballot, votes: Vec::new(), timed_out: false, roll_call: None }
     }
 
     pub(crate) fn ballot(&self) -> Ballot {
@@ -74,7 +78,13 @@ impl Candidate {
         self.votes.iter().find(|(voter, _)| *voter == id).map(|(_, vote)| *vote)
     }
 
-    /// Counts the votes by the rule of [`promises`](crate::quorum::InForce).
+    /// Returns whether a voter has yet to confirm its vote.
+    pub(crate) fn waits_for_confirmation(&self, id: NodeId) -> bool {
+        self.roll_call.as_ref().is_some_and(|roll_call| roll_call.waits_for(id))
+    }
+
+    /// Counts the votes by the rule of [`promises`](crate::quorum::InForce). Provisional votes can only lead
+    /// to a roll call.
     fn result<S: Storage>(&self, common: &mut Common<S>) -> VoteResult {
         let voters = common.membership.voters();
         let full = voters.vote_result(|id| self.vote_of(id).map(|vote| vote == Vote::Granted));
@@ -84,7 +94,8 @@ impl Candidate {
         let all_replied = voters.voters().all(|id| self.vote_of(id).is_some());
         let granted = |id| self.vote_of(id).is_some_and(|vote| vote != Vote::Refused);
         let last = common.log.last().index;
-        if common.decides(last, granted, |id| self.vote_of(id) == Some(Vote::Granted)) {
+        let may_found = common.is_founder() && voters.voters().all(granted);
+        if may_found || common.decides(last, granted, |id| self.vote_of(id) == Some(Vote::Granted)) {
             VoteResult::Won
         } else if all_replied {
             VoteResult::Lost
@@ -95,12 +106,19 @@ impl Candidate {
 
     /// Handles a tick. Returns whether to campaign again, because no quorum has replied in time (§5.2).
     pub(crate) fn tick<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        common.clock.election_due() && common.check_electable().is_ok()
+        let times_out = common.clock.election_due();
+        if let Some(roll_call) = &mut self.roll_call
+            && common.clock.now() >= roll_call.repeat_at()
+            && !times_out
+        {
+            roll_call.repeat(common);
+        }
+        times_out && common.check_electable().is_ok()
     }
 
     /// Returns the first tick at which something may be due.
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
-        common.clock.election_at()
+        common.clock.election_at().min(self.roll_call.as_ref().map_or(u64::MAX, |call| call.repeat_at()))
     }
 
     /// Returns whether the message arrived after the election timeout that waited for it: it is a vote for an
@@ -128,11 +146,11 @@ impl Candidate {
             }
             return Next::Stay;
         }
-        if let VoteReply::Refused { commit } = reply
-            && learn_commit(common, commit)
-            && !keeps_vote(common)
-        {
-            return Next::Follow { term: common.term(), leader: None, timer: Timer::Keep };
+        if let VoteReply::Refused { commit } = reply {
+            tell_commit(common, from, commit);
+            if let next @ Next::Follow { .. } = self.on_commit(common, commit) {
+                return next;
+            }
         }
         if term < common.term() {
             return Next::Stay;
@@ -140,7 +158,9 @@ impl Candidate {
         let vote = match reply {
             VoteReply::Refused { .. } => Vote::Refused,
             // Without full standing, this node's vote for itself is provisional too.
-            VoteReply::Granted if from != common.id() || common.standing() == Standing::Full => Vote::Granted,
+            VoteReply::Granted if from != common.id() || common.votes_fully(common.log.last()) => {
+                Vote::Granted
+            }
             VoteReply::Granted | VoteReply::Provisional => Vote::Provisional,
         };
         if self.vote_of(from).is_none() {
@@ -157,12 +177,49 @@ impl Candidate {
             Ballot::PreVote if won && election::may_campaign(common).is_ok() => {
                 Next::Campaign { by_transfer: false }
             }
-            Ballot::Vote if won && common.membership.is_voter(common.id()) => Next::Lead,
+            Ballot::Vote if won && common.membership.is_voter(common.id()) => self.on_enough_votes(common),
             Ballot::PreVote | Ballot::Vote if result == VoteResult::Pending => Next::Stay,
             Ballot::PreVote | Ballot::Vote => {
                 Next::Follow { term: common.term(), leader: None, timer: Timer::Restart }
             }
         }
+    }
+
+    /// Handles another node's last committed position. The campaign ends if this node loses its vote by it.
+    pub(crate) fn on_commit<S: Storage>(&self, common: &mut Common<S>, commit: LogPosition) -> Next {
+        if election::learn_commit(common, commit) && !keeps_vote(common) {
+            return Next::Follow { term: common.term(), leader: None, timer: Timer::Keep };
+        }
+        Next::Stay
+    }
+
+    /// Leads, or holds a roll call first.
+    fn on_enough_votes<S: Storage>(&mut self, common: &mut Common<S>) -> Next {
+        let is_full = |id| self.vote_of(id) == Some(Vote::Granted);
+        if !common.may_have_lost_a_disk() && common.membership.voters().is_quorum(is_full) {
+            return Next::Lead;
+        }
+        // Late votes can arrive before this node's own is durable.
+        if self.vote_of(common.id()).is_none() {
+            return Next::Stay;
+        }
+        let roll_call = self.roll_call.get_or_insert_with(|| Box::new(RollCall::new(common)));
+        for (voter, _) in self.votes.iter().filter(|(_, vote)| *vote != Vote::Refused) {
+            roll_call.include(common, *voter);
+        }
+        if roll_call.proceed(common) { Next::Lead } else { Next::Stay }
+    }
+
+    /// Handles a reply to the roll call.
+    pub(crate) fn on_confirmation<S: Storage>(
+        &mut self,
+        common: &mut Common<S>,
+        from: NodeId,
+        reply: Confirmation,
+    ) -> Next {
+        let Some(roll_call) = &mut self.roll_call else { return Next::Stay };
+        roll_call.on_confirmation(common, from, reply);
+        if roll_call.proceed(common) { Next::Lead } else { Next::Stay }
     }
 }
 
@@ -176,32 +233,11 @@ fn keeps_vote<S: Storage>(common: &mut Common<S>) -> bool {
     later.last().unwrap_or(&common.membership).is_voter(common.id())
 }
 
-/// Learns the commit index from a refusal, which contains the voter's last committed position. If this log
-/// holds that entry, it is committed here too.
-///
-/// This matters only if a membership change becomes committed, because this node may then win without the
-/// voter that refused. Otherwise a cluster whose leader removed or demoted itself and then disappeared might
-/// never elect another. In all other cases the next leader sends the commit index.
-///
-/// Returns whether a membership change became committed.
-fn learn_commit<S: Storage>(common: &mut Common<S>, commit: LogPosition) -> bool {
-    let known = common.log.committed();
-    if commit.index <= known || commit.term.is_zero() {
-        return false;
-    }
-    let changes = common
-        .log
-        .matches(commit)
-        .and_then(|same| if same { common.log.has_conf_change(known, commit.index) } else { Ok(false) });
-    match changes {
-        Ok(true) => {
-            info!(common.trace, "commit learned from a refusal", "commit" => commit);
-            common.log.commit_to(commit.index)
-        }
-        Ok(false) => false,
-        Err(error) => {
-            common.storage_failed(&error);
-            false
-        }
+/// Tells a voter that has refused how far the log is committed, if the voter may not know of the last
+/// membership change. It may be a promoted learner with the longest log, which is the only node that can win.
+fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, known: LogPosition) {
+    if !known.index.is_zero() && known.index < common.membership.changed_at() && !common.term().is_zero() {
+        let context = Note::Commit(common.last_committed()).encode();
+        common.send(to, Body::HeartbeatReply(HeartbeatReply { context }));
     }
 }

@@ -1,6 +1,6 @@
 //! The rules for campaigning and voting (§5.2, §5.4.1; pre-vote: thesis §9.6).
 
-use raft_proto::{Body, NodeId, RequestVote, Term, VoteReply};
+use raft_proto::{Body, LogPosition, NodeId, RequestVote, Term, VoteReply};
 
 use super::common::{Common, Next};
 use crate::error::CampaignError;
@@ -52,16 +52,7 @@ pub(crate) fn on_request<S: Storage>(
     let yields = request.last > common.log.last()
         || common.config.priority <= request.priority
         || common.check_electable().is_err();
-    // Without full standing, this vote is provisional. It counts only beside votes with full standing, and
-    // those voters compare their logs. This node's own log proves nothing, and must not block the only
-    // node that may campaign. But a node that joins knows that the cluster has a log.
-    let up_to_date = match common.standing() {
-        Standing::Full => common.log.is_up_to_date(request.last),
-        Standing::Blank | Standing::CatchingUp => {
-            !common.membership.is_empty() || !request.last.index.is_zero()
-        }
-    };
-    if !(may_vote && yields && up_to_date) {
+    if !(may_vote && yields && accepts_log(common, request.last)) {
         debug!(common.trace, "vote refused", "to" => from, "term" => term, "their_last" => request.last,
             "our_last" => common.log.last(), "may_vote" => may_vote);
         // A node in term zero has no term to refuse in, and nothing to tell the candidate.
@@ -71,7 +62,7 @@ pub(crate) fn on_request<S: Storage>(
         let commit = common.last_committed();
         return common.send(from, reply(ballot, VoteReply::Refused { commit }));
     }
-    let vote = common.vote_reply();
+    let vote = if common.votes_fully(request.last) { VoteReply::Granted } else { VoteReply::Provisional };
     common.send_in_term(from, term, reply(ballot, vote));
     if ballot == Ballot::Vote {
         info!(common.trace, "vote granted", "to" => from, "term" => term);
@@ -91,11 +82,45 @@ pub(crate) fn on_timeout_now<S: Storage>(common: &mut Common<S>) -> Next {
     }
 }
 
-impl<S: Storage> Common<S> {
-    /// Returns the vote that this node grants. It is provisional without full standing, so that forgotten
-    /// promises can't decide an election.
-    pub(crate) fn vote_reply(&self) -> VoteReply {
-        if self.standing() == Standing::Full { VoteReply::Granted } else { VoteReply::Provisional }
+/// Returns whether this node may vote for a log that ends at `last` (§5.4.1).
+///
+/// Without full standing, the vote is provisional. It counts only beside votes with full standing, and those
+/// voters compare their logs. This node's own log proves nothing, and must not block the only node that may
+/// campaign. But only a founder doesn't know that the cluster has a log.
+pub(crate) fn accepts_log<S: Storage>(common: &Common<S>, last: LogPosition) -> bool {
+    match common.standing() {
+        Standing::Full => common.log.is_up_to_date(last),
+        Standing::Blank | Standing::CatchingUp => common.is_founder() || !last.index.is_zero(),
+    }
+}
+
+/// Learns the commit index from a candidate or from a voter that refuses. If this log holds their last
+/// committed entry, it is committed here too.
+///
+/// This matters only if a membership change becomes committed. A candidate may then win without the voter
+/// that refused, and a promoted learner may campaign. Otherwise a cluster whose leader made a change and then
+/// disappeared might never elect another. In all other cases the next leader sends the commit index.
+///
+/// Returns whether a membership change became committed.
+pub(crate) fn learn_commit<S: Storage>(common: &mut Common<S>, commit: LogPosition) -> bool {
+    let known = common.log.committed();
+    if commit.index <= known || commit.term.is_zero() {
+        return false;
+    }
+    let changes = common
+        .log
+        .matches(commit)
+        .and_then(|same| if same { common.log.has_conf_change(known, commit.index) } else { Ok(false) });
+    match changes {
+        Ok(true) => {
+            info!(common.trace, "commit learned in an election", "commit" => commit);
+            common.log.commit_to(commit.index)
+        }
+        Ok(false) => false,
+        Err(error) => {
+            common.storage_failed(&error);
+            false
+        }
     }
 }
 

@@ -116,7 +116,6 @@ impl Follower {
         self.on_leader_contact(common, from);
         if let Some(acknowledged) = missing {
             common.on_data_loss(acknowledged);
-            self.catch_up.restart();
             return common.send(from, Body::AppendEntriesReply(AppendEntriesReply::LOST));
         }
         // A leader that has compacted the entry at the match index doesn't know its term. If this node lost

@@ -1,10 +1,12 @@
 //! The leader (§5.3, §5.4).
 
+mod catch_up;
 mod read_index;
 mod reconfigure;
 mod replication;
 mod transfer;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -22,6 +24,7 @@ use crate::trace::{Ids, debug, info};
 
 pub(crate) use read_index::{Origin, Read};
 
+use catch_up::CatchUps;
 use read_index::Reads;
 use replication::ReadCache;
 
@@ -35,6 +38,8 @@ pub(crate) struct Leader {
     /// Payload bytes that were appended in this term and aren't applied on this node yet.
     uncommitted: u64,
     reads: Reads,
+    /// `None` until a follower asks to catch up.
+    catch_ups: Option<Box<CatchUps>>,
     /// The quorum needn't be checked before this tick, because one was active recently.
     quorum_until: u64,
     /// The tick at which the next heartbeats are due.
@@ -99,6 +104,7 @@ impl Leader {
             term_start: last.next(),
             uncommitted: 0,
             reads: Reads::default(),
+            catch_ups: None,
             quorum_until: common.clock.now().saturating_add(u64::from(common.clock.election_ticks())),
             heartbeat_at: next_heartbeat(common),
             pending_conf_index: last,
@@ -179,14 +185,21 @@ impl Leader {
         self.pending_conf_index = gate;
         self.uncommitted = self.uncommitted.saturating_add(bytes);
         self.append(common, entries);
+        self.on_appended(common);
+        Ok(Appended { first, last: common.log.last().index, refused })
+    }
+
+    /// Starts to write and to replicate new entries.
+    #[inline(always)]
+    fn on_appended<S: Storage>(&mut self, common: &mut Common<S>) {
         if !common.config.batch_messages {
             queue_self_ack(common);
         }
         self.replicate(common);
-        Ok(Appended { first, last: common.log.last().index, refused })
     }
 
     /// Appends entries to the log, after setting their terms and indexes.
+    #[inline(always)]
     fn append<S: Storage>(&mut self, common: &mut Common<S>, entries: &mut Vec<Entry>) {
         let term = common.term();
         let mut index = common.log.last().index;

@@ -11,6 +11,8 @@ use raft_proto::{
 use super::common::Next;
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
+use super::note::Note;
+use super::roll_call;
 use super::snapshot::{self, SnapshotPlan};
 use super::term_gate::{self, Verdict, View};
 use super::{Raft, Role};
@@ -44,6 +46,11 @@ impl<S: Storage> Raft<S> {
             Body::AppendEntriesReply(_) => {
                 self.step_frequent(message, |body| matches!(body, Body::AppendEntriesReply(_)))
             }
+            Body::Heartbeat(Heartbeat { context, .. }) | Body::HeartbeatReply(HeartbeatReply { context })
+                if Note::may_be(context) =>
+            {
+                self.step_note(message)
+            }
             Body::Heartbeat(_) => self.step_frequent(message, |body| matches!(body, Body::Heartbeat(_))),
             Body::HeartbeatReply(_) => {
                 self.step_frequent(message, |body| matches!(body, Body::HeartbeatReply(_)))
@@ -71,6 +78,41 @@ impl<S: Storage> Raft<S> {
     #[inline(never)]
     fn step_rare(&mut self, message: &mut Message) -> Result<(), StepError> {
         self.process(message)
+    }
+
+    /// Handles a heartbeat or its reply that may carry a [`Note`]. Notes don't pass the gate: their senders
+    /// don't lead, and they change no term.
+    #[cold]
+    fn step_note(&mut self, message: &mut Message) -> Result<(), StepError> {
+        let note = if let Body::Heartbeat(heartbeat) = &message.body {
+            Note::in_heartbeat(&heartbeat.context)
+        } else if let Body::HeartbeatReply(reply) = &message.body {
+            Note::in_reply(&reply.context)
+        } else {
+            None
+        };
+        let Some(note) = note else { return self.step_rare(message) };
+        match term_gate::validate(self.common.id(), &self.common.membership, message) {
+            // The sender may have become a member by the change that it reports.
+            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(_)) => {}
+            Err(error) => return self.refuse(message, error),
+            Ok(()) => {}
+        }
+        let Raft { common, role } = self;
+        let mut next = Next::Stay;
+        match (note, role) {
+            (Note::Call(call), Role::Follower(_)) => {
+                roll_call::on_call(common, message.from, message.term, call)
+            }
+            (Note::Confirmation(reply), Role::Candidate(candidate)) if message.term == common.term() => {
+                next = candidate.on_confirmation(common, message.from, reply);
+            }
+            (Note::Commit(commit), Role::Candidate(candidate)) => next = candidate.on_commit(common, commit),
+            (Note::Commit(commit), Role::Follower(_)) => _ = election::learn_commit(common, commit),
+            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(_), _) => common.count_dropped(),
+        }
+        self.become_next(next);
+        Ok(())
     }
 
     /// Validates and handles a message. Parts that the node keeps are taken out of it.

@@ -3,7 +3,7 @@
 use raft_proto::{Index, LogPosition, Term};
 
 use super::clock::Clock;
-use super::common::{Common, Diagnostics, ElectionState};
+use super::common::{Common, Diagnostics, ElectionState, Provenance};
 use super::follower::Follower;
 use super::outbox::Outbox;
 use super::rng::Rng;
@@ -15,6 +15,10 @@ use crate::membership::{Configuration, History};
 use crate::report::Standing;
 use crate::storage::{Inconsistency, Storage, StorageError};
 use crate::trace::{Trace, info};
+
+/// The number of applied entries in which a starting node looks for a membership change that the stored
+/// configuration lacks. It is fixed, so that a start takes the same time with any log.
+const CHECKED_ENTRIES: u64 = 64;
 
 impl<S: Storage> Raft<S> {
     pub(crate) fn new(config: Config, storage: S, trace: Trace) -> Result<Raft<S>, StartError> {
@@ -29,13 +33,11 @@ impl<S: Storage> Raft<S> {
         if membership.is_empty() && log.lacks_first_configuration()? {
             log.request_snapshot();
         }
-        let last_change = log.last_applied_change();
-        if let Some((index, change)) = &last_change
-            && membership.apply(change).is_ok_and(|next| next != membership)
+        if let Ok(Some((index, change))) = log.last_applied_change(CHECKED_ENTRIES)
+            && membership.apply(&change).is_ok_and(|next| next != membership)
         {
-            return Err(StartError::OutdatedConfState { index: *index });
+            return Err(StartError::OutdatedConfState { index });
         }
-        let last_change = last_change.map(|(_, change)| change);
         let standing = if initial.hard_state.catching_up {
             Standing::CatchingUp
         } else if log.last() == LogPosition::ZERO {
@@ -51,9 +53,10 @@ impl<S: Storage> Raft<S> {
             durable_term: term,
             groups: None,
             lost: None,
+            provenance: Provenance::Unknown,
             next_read: rng.next().max(1),
             election: ElectionState::new(initial.hard_state, standing),
-            membership: History::new(membership, last_change.as_ref(), log.applied()),
+            membership: History::new(membership, log.applied()),
             log,
             outbox: Outbox::default(),
             clock,

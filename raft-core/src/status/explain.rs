@@ -46,7 +46,7 @@ pub enum WhyNotLeader {
         provisional: Vec<NodeId>,
         /// Voters that refused.
         refused: Vec<NodeId>,
-        /// Voters that haven't answered.
+        /// Voters that haven't answered, or haven't confirmed their votes although this node asked for that.
         silent: Vec<NodeId>,
     },
     /// An election is in progress, and this node's own vote isn't acknowledged as durable. It doesn't count
@@ -191,7 +191,8 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
         }
         Role::Candidate(candidate) => {
             let by_vote = |wanted: Option<Vote>| -> Vec<NodeId> {
-                common.membership.voters().voters().filter(|id| candidate.vote_of(*id) == wanted).collect()
+                let vote = |id| candidate.vote_of(id).filter(|_| !candidate.waits_for_confirmation(id));
+                common.membership.voters().voters().filter(|id| vote(*id) == wanted).collect()
             };
             Some(WhyNotLeader::Campaigns {
                 pre_vote: candidate.ballot() == Ballot::PreVote,

@@ -193,6 +193,11 @@ pub fn is_heartbeat(message: &Message) -> bool {
     matches!(message.body, Body::Heartbeat(_))
 }
 
+/// Returns whether a candidate asks a voter to confirm its vote.
+pub fn is_roll_call(message: &Message) -> bool {
+    matches!(&message.body, Body::Heartbeat(heartbeat) if heartbeat.context.starts_with(&[0xff; 8]))
+}
+
 pub fn is_heartbeat_reply(message: &Message) -> bool {
     matches!(message.body, Body::HeartbeatReply(_))
 }

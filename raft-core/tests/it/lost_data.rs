@@ -183,7 +183,7 @@ fn entries_from_a_stale_leader_do_not_hide_a_loss() {
         cluster.tick(1);
         cluster.settle();
     }
-    assert_eq!(cluster.log_terms(3), [1, 1, 1, 1, 1], "longer than the log that node 2 counts on");
+    assert_eq!(cluster.log_terms(3), [1; 6], "longer than the log that node 2 counts on");
     cluster.heal();
     cluster.lose_if(|_| false);
     cluster.cut_link(1, 3);

@@ -291,6 +291,7 @@ fn a_leader_without_a_vote_recomputes_the_commit_index() {
     figure_2(&mut config);
     config.step_down_on_removal = false;
     let mut node = RawNode::new(config, MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
+    node.vouch_for_storage();
     node.campaign().unwrap();
     let _ = persist(&mut node);
     node.step(message(2, 1, 1, granted())).unwrap();
@@ -341,6 +342,7 @@ fn heartbeats_due_before_a_leader_applies_its_removal_are_still_sent() {
         }
         committed
     };
+    node.vouch_for_storage();
     node.campaign().unwrap();
     write(&mut node);
     node.step(message(2, 1, 1, granted())).unwrap();
@@ -498,7 +500,7 @@ fn a_joining_node_gets_a_snapshot_that_includes_it() {
     cluster.rounds(2);
     assert_eq!(cluster.sent.iter().filter(|message| is_snapshot(message)).count(), 1);
     assert_eq!(cluster.conf_state(2), conf_state(&[1], &[2]));
-    assert_eq!((cluster.commit(2), cluster.last(2)), (3, 3));
+    assert_eq!((cluster.commit(2), cluster.last(2)), (4, 4), "with the entry by which it catches up");
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn a_joining_node_still_lacks_the_first_configuration_after_a_restart() {
     assert_ne!(cluster.role(4), RoleKind::Leader);
 }
 
-/// Only the followers have its first entry, and they can't campaign yet.
+/// Only the followers have its first entry.
 #[test]
 fn a_new_cluster_elects_again_if_its_first_leader_lost_its_first_entry() {
     let mut cluster = Cluster::with(3, |config| {
@@ -151,10 +151,11 @@ fn a_new_cluster_elects_again_if_its_first_leader_lost_its_first_entry() {
     cluster.elect_among(&[1, 2, 3]);
 }
 
-/// Returns a new cluster that has just elected node 1, whose disk completes no more writes.
-fn founded_with_a_stuck_disk() -> Cluster {
+/// Returns a cluster that has just elected node 1, whose disk completes no more writes. These nodes start
+/// empty, and the others are vouched for.
+fn founded_with_a_stuck_disk(blank: &[u64]) -> Cluster {
     let mut cluster = Cluster::with(3, asynchronous);
-    cluster.restart_as_new_cluster();
+    blank.iter().for_each(|n| cluster.wipe(*n, founder(&[1, 2, 3])));
     cluster.set_disk(1, Disk::Held);
     cluster.node_mut(1).campaign().unwrap();
     cluster.pump(1);
@@ -167,7 +168,7 @@ fn founded_with_a_stuck_disk() -> Cluster {
 /// The disk of the first leader was stuck until after its term. Only nodes 1 and 2 remember the first entry.
 #[test]
 fn the_first_leader_counts_once_its_first_entry_is_durable() {
-    let mut cluster = founded_with_a_stuck_disk();
+    let mut cluster = founded_with_a_stuck_disk(&[1]);
     cluster.rounds(5);
     assert_eq!((cluster.status(1).standing, cluster.status(2).standing), (Standing::Blank, Standing::Full));
     for n in [2, 3] {
@@ -210,7 +211,7 @@ fn the_first_write_survives_the_loss_of_the_first_leaders_disk() {
 /// remember that they voted for it, but not whether it led.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_lead_the_same_term_again() {
-    let mut cluster = founded_with_a_stuck_disk();
+    let mut cluster = founded_with_a_stuck_disk(&[1, 2, 3]);
     assert_eq!(cluster.term(1), 1);
     cluster.crash(1);
     cluster.take_all();
@@ -367,61 +368,22 @@ fn a_deposed_leader_neither_commits_nor_reads_with_a_wiped_node() {
     assert_eq!(cluster.applied(1), ["x"]);
 }
 
-/// Node 1 gets no replies to its first entry. Then node 3 loses its disk and receives an old vote request. If
-/// nodes 2 and 3 already had full standing, they could have committed a write in term 2, and node 1 could
-/// commit a different one with the wiped node.
-#[test]
-fn founders_get_full_standing_once_the_leader_confirms_the_commit_index() {
-    let mut cluster = Cluster::plain(3);
-    cluster.restart_as_new_cluster();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
-    let late = cluster.take_if(|message| message.to == id(3)).remove(0);
-    cluster.deliver(late.clone());
-    cluster.deliver_if(is_vote_request);
-    cluster.deliver_if(is_vote_reply);
-    assert_eq!(cluster.leader(), Some(1));
-    cluster.settle_without(|message| message.to == id(1));
-    assert_eq!((cluster.last(2), cluster.last(3)), (1, 1));
-    cluster.isolate(1);
-    cluster.rounds(60);
-    assert_eq!((cluster.role(2), cluster.role(3)), (RoleKind::Follower, RoleKind::Follower));
-
-    cluster.wipe(3, founder(&[1, 2, 3]));
-    cluster.heal();
-    cluster.isolate(2);
-    cluster.deliver(late);
-    cluster.propose(1, "x").unwrap();
-    cluster.rounds(10);
-    assert_eq!(
-        cluster.applied(1),
-        Vec::<String>::new(),
-        "node 1 committed with a node that may have forgotten a term"
-    );
-    cluster.heal();
-    cluster.rounds(30);
-    assert_eq!(cluster.applied(1), ["x"]);
-    assert!(cluster.numbers().iter().all(|n| cluster.status(*n).standing == Standing::Full));
-}
-
 /// A node says only once that it has caught up, and the leader has no entry left to send.
 #[test]
 fn a_leader_learns_that_a_node_has_caught_up_although_the_message_was_lost() {
-    let mut cluster = Cluster::plain(3);
-    cluster.restart_as_new_cluster();
-    let answers = |message: &Message| matches!(message.body, Body::ReadIndexReply(_));
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
-    cluster.settle_without(answers);
-    let answers_to_both = cluster.take_lost();
+    let mut cluster = Cluster::plain(2);
+    cluster.elect(1);
+    cluster.wipe(2, founder(&[1, 2]));
+    cluster.tick(1);
+    cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
+    let answers = cluster.take_lost();
     cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!((cluster.peer(1, 2).match_index, cluster.applied(1).len()), (index(2), 0));
+    cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
+    assert_eq!((cluster.peer(1, 2).match_index, cluster.applied(1).len()), (index(3), 0));
 
-    answers_to_both.into_iter().for_each(|answer| cluster.deliver(answer));
-    let accepts = |message: &Message| matches!(message.body, Body::AppendEntriesReply(_));
-    assert_eq!(cluster.take_if(accepts).len(), 2);
-    assert!([2, 3].iter().all(|n| cluster.status(*n).standing == Standing::Full));
+    answers.into_iter().for_each(|answer| cluster.deliver(answer));
+    assert_eq!(cluster.take_if(is_append_reply).len(), 1);
+    assert_eq!(cluster.status(2).standing, Standing::Full);
     cluster.rounds(3);
     assert_eq!(cluster.applied(1), ["x"]);
 }
@@ -469,7 +431,7 @@ fn a_joint_configuration_is_not_left_for_voters_that_could_not_elect_a_leader() 
         cluster.elect(1);
         cluster.rounds(2);
         cluster.crash(3);
-        // Without an answer to its read, node 2 doesn't get full standing. The leader only learns that from
+        // Without an answer to its request, node 2 doesn't get full standing. The leader only learns that from
         // its vote.
         cluster.lose_if(|message| matches!(message.body, Body::ReadIndex(_)) || is_append_reply(message));
         cluster.propose_change(1, change(steps));

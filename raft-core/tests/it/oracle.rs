@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::proto::{AppendEntriesReply, VoteReply};
+
+use crate::helpers::is_roll_call;
 use raft_core::{
     Body, ConfState, Entry, Index, MemoryStorage, Message, NodeId, RoleKind, Status, Storage, Term,
 };
@@ -87,6 +89,13 @@ impl Oracle {
                     let last = disk.last_index().unwrap();
                     assert!(last >= *index, "node {from} acknowledged {index}, but its disk ends at {last}");
                 }
+            }
+            Body::Heartbeat(_) if is_roll_call(message) => {
+                assert_eq!(
+                    self.votes.get(&(from, term)),
+                    Some(&from),
+                    "the sender is no candidate: {message:?}"
+                );
             }
             Body::AppendEntries(_) | Body::Heartbeat(_) | Body::InstallSnapshot(_) => {
                 assert!(

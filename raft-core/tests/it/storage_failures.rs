@@ -341,6 +341,7 @@ fn fetched_entries_are_sent_to_a_peer_at_once() {
     let mut node =
         RawNode::new(config, FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 3), Fault::Fetching))
             .unwrap();
+    node.vouch_for_storage();
     drive(&mut node);
     node.campaign().unwrap();
     drive(&mut node);

@@ -92,6 +92,7 @@ fn leader(configure: impl Fn(&mut Config)) -> RawNode<TestStorage> {
     config.applied = index(10);
     configure(&mut config);
     let mut node = RawNode::new(config, storage).unwrap();
+    node.vouch_for_storage();
     node.campaign().unwrap();
     drive_and_apply(&mut node);
     node.step(message(2, 1, 2, granted())).unwrap();

@@ -251,8 +251,8 @@ fn a_candidate_says_that_a_provisional_vote_is_not_enough() {
     );
 }
 
-/// The founder voted, and stops before the first entry is committed. Node 2 has that entry, but it can't know
-/// whether it lost its disk.
+/// Node 3 stops before the first entry is committed. Node 2 restarts before it has that entry, so it can't
+/// know whether it lost its disk.
 #[test]
 fn a_new_cluster_names_the_founder_that_it_needs() {
     let mut cluster = Cluster::from_disks((1..=3).map(|n| (n, founder(&[1, 2, 3]))), |_| {});
@@ -263,6 +263,8 @@ fn a_new_cluster_names_the_founder_that_it_needs() {
         assert!(cluster.deliver_next());
     }
     cluster.crash(3);
+    cluster.crash(2);
+    cluster.restart(2);
     cluster.rounds(5);
     let waits =
         WhyNotCommitted::VotersCatchingUp { have: ids(&[1]), catching_up: ids(&[2]), lack: ids(&[3]) };

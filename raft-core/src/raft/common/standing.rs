@@ -1,33 +1,84 @@
 //! The standing of a node: whether it remembers every promise that it ever made.
 //!
 //! ```text
-//!                 a leader contacts it                    it holds what a leader confirms to be committed
+//!                 a leader contacts it                  it holds the entry that a leader has secured for it
 //!      Blank  ─────────────────────────▶  CatchingUp  ────────────────────────────────────────────▶  Full
 //!        │                                     ▲                                                      │
 //!        │                                     └──────────────────────────────────────────────────────┘
 //!        │                                         a leader counts on an entry that its log lacks
 //!        └────────────────────────────────────────────────────────────────────────────────────────▶  Full
-//!                    it was elected, and its first entry is durable; or its caller vouches for it
+//!                         all voters found a new cluster with it; or its caller vouches for it
 //! ```
 //!
 //! [`InForce`](crate::quorum::InForce) has the rule for the votes of a node without full standing. Besides:
 //!
-//! * Its acceptances of entries commit nothing. It may have promised a later leader to reject them, and it
-//!   can't defend them in the next election.
+//! * Its acceptances of entries commit nothing, and its heartbeat replies confirm no read. It may have
+//!   promised a later leader to reject them, and it can't defend them in the next election.
 //! * It doesn't campaign while it is catching up, because its configuration may be outdated. A blank node may
 //!   campaign, because it needs the votes of all voters.
 
 use alloc::vec::Vec;
 
-use raft_proto::{AppendEntriesReply, Index, NodeId};
+use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId, Term};
 
 use super::Common;
-use crate::membership::Configuration;
+use crate::membership::{Configuration, History};
+use crate::raft::rng::Rng;
 use crate::report::{DataLoss, Standing};
 use crate::storage::{Storage, StorageError};
 use crate::trace::{info, warn};
 
+/// What a node has learned since its start about the disks that it had before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Provenance {
+    /// It may have lost one, even if it has full standing now. The storage doesn't record that.
+    Unknown,
+    /// It had none, because it has founded the cluster.
+    Founder,
+    /// Its caller has vouched that it has forgotten nothing.
+    Vouched,
+}
+
 impl<S: Storage> Common<S> {
+    /// Returns the number that tells this run of the node from all others. It is never zero.
+    pub(crate) fn incarnation(&self) -> u64 {
+        Rng::new(self.config.seed, self.id()).next().max(1)
+    }
+
+    /// Returns whether this node may be a voter of a new cluster: it knows the members, but no committed
+    /// entry. A node that joins learns the members from what is committed.
+    pub(crate) fn is_founder(&self) -> bool {
+        !self.membership.is_empty() && self.log.committed().is_zero()
+    }
+
+    /// Gives a founder full standing, because all voters have confirmed that the cluster is new.
+    pub(crate) fn found_cluster(&mut self) {
+        if self.standing() != Standing::Full {
+            self.provenance = Provenance::Founder;
+            self.set_standing(Standing::Full);
+        }
+    }
+
+    /// Gives the node full standing, because its caller knows that it has forgotten nothing.
+    pub(crate) fn vouch(&mut self) {
+        self.lost = None;
+        self.provenance = Provenance::Vouched;
+        self.set_standing(Standing::Full);
+    }
+
+    /// Returns whether this node's vote for a log that ends at `last` counts fully. Founders vote
+    /// provisionally for an empty log, so that no entry exists before all of them have full standing.
+    pub(crate) fn votes_fully(&self, last: LogPosition) -> bool {
+        self.standing() == Standing::Full && !(last.index.is_zero() && self.provenance == Provenance::Founder)
+    }
+
+    /// Returns whether this node may have campaigned in its term before, and then lost its disk. A node that
+    /// has caught up knows a committed entry. A blank one may be a founder that was started as new twice.
+    pub(crate) fn may_have_lost_a_disk(&self) -> bool {
+        let is_first = self.standing() == Standing::Full || self.term() == Term::new(1);
+        self.provenance == Provenance::Unknown && !(self.is_founder() && is_first)
+    }
+
     /// Notes that a leader replicates to this node. A blank node then has to catch up, if only with the first
     /// entry of a new cluster.
     #[inline]
@@ -37,8 +88,8 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Gives the first leader of a new cluster full standing once its first entry is durable, even if it no
-    /// longer leads. A blank node has no entries but its own.
+    /// Gives a blank node that voters with full standing have elected the same standing once its first entry
+    /// is durable, even if it no longer leads. A blank node has no entries but its own.
     #[inline]
     pub(crate) fn on_first_entry(&mut self) {
         if self.standing() == Standing::Blank && !self.log.durable().is_zero() {
@@ -71,12 +122,6 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Returns whether the entry at `index` is of the current term. Then the log equals the leader's up to
-    /// there (§5.3, Log Matching).
-    pub(crate) fn holds_own_term(&self, index: Index) -> bool {
-        self.log.term(index).is_ok_and(|term| term == self.term())
-    }
-
     /// Returns whether the voters that agree decide for all, although `is_full` isn't true for all of them.
     /// The log may hold membership changes up to `until` that are in force elsewhere.
     #[cold]
@@ -86,16 +131,32 @@ impl<S: Storage> Common<S> {
         agrees: impl Fn(NodeId) -> bool,
         is_full: impl Fn(NodeId) -> bool,
     ) -> bool {
-        match self.later_configurations(until) {
-            Ok(later) => {
-                let is_new = self.log.committed().is_zero();
-                self.membership.in_force(&later, is_new).decides(agrees, is_full)
-            }
-            Err(error) => {
-                self.storage_failed(&error);
-                false
-            }
+        self.try_decide(until, &agrees, &is_full).unwrap_or_else(|error| {
+            self.storage_failed(&error);
+            false
+        })
+    }
+
+    /// Reads the log only as far as the result depends on it.
+    fn try_decide(
+        &mut self,
+        until: Index,
+        agrees: &dyn Fn(NodeId) -> bool,
+        is_full: &dyn Fn(NodeId) -> bool,
+    ) -> Result<bool, StorageError> {
+        if !self.membership.voters().is_quorum(agrees) {
+            return Ok(false);
         }
+        let later = self.later_configurations(until)?;
+        let decides = |history: &History| history.in_force(&later).decides(agrees, is_full);
+        if !decides(&self.membership)
+            && self.membership.is_unread()
+            && self.membership.voters().is_blocking(|id| agrees(id) && is_full(id))
+        {
+            let last = self.log.last_applied_change(u64::MAX)?;
+            self.membership.on_last_change(last.as_ref().map(|(_, change)| change));
+        }
+        Ok(decides(&self.membership))
     }
 
     /// Returns the configuration after each membership change in the log, up to `until`, that isn't applied
@@ -112,9 +173,13 @@ impl<S: Storage> Common<S> {
         Ok(later)
     }
 
-    /// Gives the node full standing: it holds everything that was committed when it asked its leader.
+    /// Gives the node full standing: it holds the entry that its leader has secured for it.
     pub(crate) fn regain_full_standing(&mut self) {
         self.lost = None;
+        if self.config.lease_reads {
+            // A lease may rely on a promise that this node gave just before it started.
+            self.lease_promise_until = self.lease_promise_until.max(u64::from(self.config.election_ticks));
+        }
         self.set_standing(Standing::Full);
     }
 
@@ -128,11 +193,12 @@ impl<S: Storage> Common<S> {
             self.lost = Some(lost);
             self.outbox.events().data_loss = Some(lost);
         }
+        self.provenance = Provenance::Unknown;
         self.set_standing(Standing::CatchingUp);
     }
 
     /// Changes the standing, which is part of the hard state.
-    pub(crate) fn set_standing(&mut self, standing: Standing) {
+    fn set_standing(&mut self, standing: Standing) {
         if self.election.set_standing(standing) {
             info!(self.trace, "standing", "standing" => standing);
         }

@@ -28,7 +28,8 @@ use bytes::Bytes;
 use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
 
 use super::Leader;
-use crate::progress::{Progress, ProgressTable, Promises};
+use crate::progress::Progress;
+use crate::raft::catch_up::Request;
 use crate::raft::common::{Common, MAX_PENDING_READS, WITHOUT_PROMISE};
 use crate::report::{ReadError, ReadMode, ReadState};
 use crate::storage::Storage;
@@ -129,7 +130,6 @@ impl Leader {
             self.confirm(common, common.log.committed(), [read]);
         } else {
             self.reads.early.push(read);
-            self.release_early_reads(common);
         }
         Ok(())
     }
@@ -145,6 +145,9 @@ impl Leader {
         if from == common.id() {
             return;
         }
+        if let Some(request) = Request::of(&read) {
+            return self.on_catch_up(common, from, read, request);
+        }
         let lease = read.lease && common.config.lease_reads;
         let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
         let read = Read { origin: Origin::Remote { from, id: read.id }, context: read.context, mode };
@@ -153,13 +156,11 @@ impl Leader {
         }
     }
 
-    /// Continues the reads that waited for the first commit of the term. From then on, the commit index
-    /// covers everything that was ever acknowledged.
-    ///
-    /// Peers that are catching up don't wait for that commit, because it may depend on them. They get the
-    /// index of the first entry of the term, which covers the same.
+    /// Continues what waited for a new commit index: requests to catch up, and the reads that waited for the
+    /// first commit of the term. From then on, the commit index covers everything that was ever acknowledged.
     #[inline]
-    pub(super) fn release_early_reads<S: Storage>(&mut self, common: &mut Common<S>) {
+    pub(super) fn on_committed<S: Storage>(&mut self, common: &mut Common<S>) {
+        self.continue_catch_ups(common);
         if !self.reads.early.is_empty() {
             self.continue_early_reads(common);
         }
@@ -168,19 +169,7 @@ impl Leader {
     #[cold]
     fn continue_early_reads<S: Storage>(&mut self, common: &mut Common<S>) {
         let early = core::mem::take(&mut self.reads.early);
-        if self.has_committed_in_term(common) {
-            return self.confirm(common, common.log.committed(), early);
-        }
-        let (released, early): (Vec<_>, _) =
-            early.into_iter().partition(|read| self.is_catching_up(read.origin));
-        self.reads.early = early;
-        self.confirm(common, self.term_start, released);
-    }
-
-    /// Returns whether the read is from a peer whose promises are provisional.
-    fn is_catching_up(&self, origin: Origin) -> bool {
-        let Origin::Remote { from, .. } = origin else { return false };
-        self.progress.get(from).is_some_and(|peer| peer.promises() == Promises::Provisional)
+        self.confirm(common, common.log.committed(), early);
     }
 
     /// Answers reads with this index: at once if that is safe, or after the next round of heartbeats.
@@ -266,16 +255,16 @@ impl Leader {
         self.release_confirmed(common);
     }
 
-    /// Answers the reads whose round was answered by a quorum, and extends the lease.
+    /// Answers the reads whose round was answered by a quorum with full standing, and extends the lease.
     pub(super) fn release_confirmed<S: Storage>(&mut self, common: &mut Common<S>) {
-        let Leader { progress, reads, term_start, .. } = self;
+        let Leader { progress, reads, .. } = self;
         let me = common.id();
         let answered = |id, peer: &Progress| if id == me { reads.round } else { peer.acked_round() };
         let Some(quorum) = progress.answered_round(common.membership.voters(), answered) else {
             return;
         };
         while let Some(pending) = reads.pending.pop_front() {
-            if pending.round > quorum && !is_confirmed(common, progress, *term_start, pending.round) {
+            if pending.round > quorum {
                 reads.pending.push_front(pending);
                 break;
             }
@@ -309,21 +298,6 @@ impl Leader {
         let margin = u64::from(common.config.lease_drift_ticks).saturating_add(1);
         elapsed.saturating_add(margin) < u64::from(common.clock.election_ticks())
     }
-}
-
-/// Returns whether this round is confirmed with the answers of voters that are catching up. Only this leader
-/// could commit the later entries of its term, so no other node acts by the changes among them.
-fn is_confirmed<S: Storage>(
-    common: &mut Common<S>,
-    progress: &ProgressTable,
-    term_start: Index,
-    round: u64,
-) -> bool {
-    let me = common.id();
-    let answered = |id| id == me || progress.get(id).is_some_and(|peer| peer.acked_round() >= round);
-    let is_full = |id| progress.get(id).is_some_and(Progress::answers_fully);
-    let until = common.log.committed().max(term_start);
-    progress.iter().any(|(_, peer)| peer.answers_provisionally()) && common.decides(until, answered, is_full)
 }
 
 /// Answers a read. The state machine may serve it once it has applied `index`.

@@ -77,7 +77,7 @@ fn check_caught_up<S: Storage>(
     let can_commit = voters.is_quorum(|id| leader.is_active(common, id) && progress.is_full(id));
     let stays = |id| next.contains(id) && progress.is_full(id);
     let later = alloc::vec![next];
-    let can_elect = InForce { present: voters, former: None, later, is_new: false }.decides(|_| true, stays);
+    let can_elect = InForce { present: voters, former: None, later }.decides(|_| true, stays);
     if can_commit && can_elect { Ok(()) } else { Err(ConfChangeRefusal::VotersCatchingUp) }
 }
 
@@ -98,7 +98,7 @@ impl Leader {
         }
         let advanced = self.maybe_commit(common);
         if advanced {
-            self.release_early_reads(common);
+            self.on_committed(common);
         }
         // Send entries, but no snapshots. The caller is still applying the change, so a snapshot taken now
         // could combine the old state with the new configuration. A peer that needs one gets it after its

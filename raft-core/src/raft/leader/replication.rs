@@ -248,8 +248,10 @@ impl Leader {
         // Committed entries needn't be counted again.
         let may_commit = peer.match_index() > common.log.committed();
         let advanced = may_commit && self.maybe_commit(common);
-        if advanced || provisional {
-            self.release_early_reads(common);
+        if advanced {
+            self.on_committed(common);
+        } else if may_commit {
+            self.continue_catch_ups(common);
         }
         if advanced && self.sends_commit(common) {
             self.replicate(common);
@@ -380,7 +382,7 @@ impl Leader {
     /// Recomputes the commit index after the rules for a quorum have changed.
     pub(crate) fn recount<S: Storage>(&mut self, common: &mut Common<S>) {
         if self.maybe_commit(common) {
-            self.release_early_reads(common);
+            self.on_committed(common);
             self.replicate(common);
         }
     }

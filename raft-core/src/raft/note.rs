@@ -1,0 +1,126 @@
+//! What nodes tell each other around an election, besides requests and votes.
+//!
+//! A note travels as the context of a heartbeat or of its reply, because every Raft library repeats such a
+//! context, or ignores one that it didn't send. It is six big-endian words:
+//!
+//! | word | contents |
+//! |---|---|
+//! | 0 | all bits set, which is no round of heartbeats and asks for no lease |
+//! | 1 | the text `RAFTNOT`, then the kind in the upper half of a byte and its flags in the lower half |
+//! | 2, 3 | the incarnations of the candidate and of the voter, or zero |
+//! | 4, 5 | the term and the index of a log position, or zero |
+
+use bytes::Bytes;
+use raft_proto::{Index, LogPosition, Term};
+
+const LEN: usize = 48;
+const MARK: u64 = u64::from_be_bytes(*b"RAFTNOT\0");
+const CALL: u64 = 0x10;
+const CONFIRMATION: u64 = 0x20;
+const COMMIT: u64 = 0x30;
+
+/// The contents of a note.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Note {
+    /// A candidate asks a voter to confirm its vote.
+    Call(Call),
+    /// The voter does so.
+    Confirmation(Confirmation),
+    /// The last entry that a candidate knows to be committed.
+    Commit(LogPosition),
+}
+
+/// A request in a [roll call](super::roll_call).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Call {
+    /// The candidate's incarnation.
+    pub(crate) candidate: u64,
+    /// The candidate's last entry.
+    pub(crate) last: LogPosition,
+    /// In the second round, the incarnation of the voter that replied in the first.
+    pub(crate) voter: Option<u64>,
+    /// Whether all voters replied in the first round, and none of them knows of a cluster with a history.
+    pub(crate) founds: bool,
+}
+
+/// The reply to a [`Call`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Confirmation {
+    /// The candidate's incarnation.
+    pub(crate) candidate: u64,
+    /// The voter's incarnation. Zero from a node that knows no roll calls.
+    pub(crate) voter: u64,
+    /// Whether this is a reply in the second round.
+    pub(crate) is_second: bool,
+    /// Whether the vote is that of a voter with full standing.
+    pub(crate) is_full: bool,
+    /// Whether the voter knows the members, but no committed entry.
+    pub(crate) is_founder: bool,
+}
+
+impl Note {
+    /// Returns whether this context may be a note. Nearly no context is.
+    #[inline(always)]
+    pub(crate) fn may_be(context: &[u8]) -> bool {
+        context.len() >= LEN
+    }
+
+    /// Reads the context of a heartbeat.
+    pub(crate) fn in_heartbeat(context: &[u8]) -> Option<Note> {
+        Note::decode(context).filter(|note| matches!(note, Note::Call(_)))
+    }
+
+    /// Reads the context of a heartbeat reply. A node that knows no roll calls repeats the call, and appends
+    /// a byte if it lacks full standing. That counts as a confirmation.
+    pub(crate) fn in_reply(context: &[u8]) -> Option<Note> {
+        Some(match Note::decode(context)? {
+            Note::Call(call) => Note::Confirmation(Confirmation {
+                candidate: call.candidate,
+                voter: 0,
+                is_second: call.voter.is_some(),
+                is_full: context.len() == LEN,
+                is_founder: true,
+            }),
+            note @ (Note::Confirmation(_) | Note::Commit(_)) => note,
+        })
+    }
+
+    fn decode(context: &[u8]) -> Option<Note> {
+        let (words, _) = context.as_chunks::<8>();
+        let [first, kind, candidate, voter, term, index] = words.first_chunk()?.map(u64::from_be_bytes);
+        if first != u64::MAX || kind & !0xff != MARK {
+            return None;
+        }
+        let position = LogPosition::new(Term::new(term), Index::new(index));
+        let [one, two, three] = [1, 2, 4].map(|bit| kind & bit != 0);
+        match kind & 0xf0 {
+            CALL => {
+                Some(Note::Call(Call { candidate, last: position, voter: one.then_some(voter), founds: two }))
+            }
+            CONFIRMATION => Some(Note::Confirmation(Confirmation {
+                candidate,
+                voter,
+                is_second: one,
+                is_full: two,
+                is_founder: three,
+            })),
+            COMMIT => Some(Note::Commit(position)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        let (kind, [one, two, three], candidate, voter, position) = match self {
+            Note::Call(Call { candidate, last, voter, founds }) => {
+                (CALL, [voter.is_some(), founds, false], candidate, voter.unwrap_or(0), last)
+            }
+            Note::Confirmation(Confirmation { candidate, voter, is_second, is_full, is_founder }) => {
+                (CONFIRMATION, [is_second, is_full, is_founder], candidate, voter, LogPosition::ZERO)
+            }
+            Note::Commit(position) => (COMMIT, [false; 3], 0, 0, position),
+        };
+        let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;
+        let words = [u64::MAX, kind, candidate, voter, position.term.get(), position.index.get()];
+        Bytes::copy_from_slice(words.map(u64::to_be_bytes).as_flattened())
+    }
+}
