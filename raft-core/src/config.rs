@@ -58,8 +58,9 @@ pub struct Config {
 
     /// The seed of the random numbers from which the election timeouts are drawn. The node's id is mixed in.
     ///
-    /// Use a new random number at each start. With the old one, a late reply to a read from before a restart
-    /// could be mistaken for the reply to a newer read. In tests, a fixed seed makes runs repeatable.
+    /// Use a new random number at each start. **Safety depends on it**, because it tells this run of the
+    /// node from earlier ones. With the old one, a late reply could confirm a newer read, or give a node that
+    /// lost its disk full standing too early. In tests, fixed seeds make runs repeatable.
     pub seed: u64,
 
     /// The last index that the state machine has applied durably. The entries after it are delivered to

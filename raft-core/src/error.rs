@@ -41,7 +41,8 @@ pub enum StartError {
     },
     /// The stored membership lacks the last change before [`Config::applied`](crate::Config::applied). The node
     /// would act by the configuration of its past: store the membership that
-    /// [`apply_conf_change`](crate::RawNode::apply_conf_change) returns, together with the applied index.
+    /// [`apply_conf_change`](crate::RawNode::apply_conf_change) returns, together with the applied index. A
+    /// node looks for that change only in the last 64 applied entries.
     OutdatedConfState {
         /// The index of the change.
         index: Index,
@@ -90,13 +91,14 @@ pub enum StepError {
     ProposalOfLeadersOwn,
     /// The proposal contains no entries.
     EmptyProposal,
-    /// The message contains another entry than the one that is committed at this index. One of the two logs
-    /// is corrupt.
+    /// The message contains another entry than the one that is committed at this index. The data has
+    /// diverged: [stop this node](crate::guide::network#receiving).
     ConflictsWithCommitted {
         /// The index of the entry.
         index: Index,
     },
-    /// A follower acknowledged an index after the end of this leader's log.
+    /// A follower acknowledged an index after the end of this leader's log. Their data has diverged:
+    /// [stop the follower](crate::guide::network#receiving).
     AckBeyondLog {
         /// The acknowledged index.
         acked: Index,

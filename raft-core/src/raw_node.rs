@@ -223,8 +223,9 @@ impl<S: Storage> RawNode<S> {
     /// Gives this node [full standing](crate::Standing::Full), so that its votes count and it may campaign.
     ///
     /// A node with an empty or damaged disk can't know whether it has forgotten votes or entries. Until a
-    /// leader has brought it up to date, its vote counts only if all voters agree. Call this method to start
-    /// a new cluster while one of its voters is missing.
+    /// leader has brought it up to date, its vote is provisional. Call this method to start a new cluster
+    /// while one of its voters is missing. A node that is vouched for also leads as soon as it has the votes,
+    /// without asking the voters to confirm them, which suits tests that play the other nodes by hand.
     ///
     /// **Call it only if the storage holds every vote that this node ever gave, and every entry that it
     /// acknowledged. Otherwise the cluster can lose acknowledged writes, or elect two leaders in one term.**

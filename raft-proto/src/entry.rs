@@ -32,7 +32,7 @@ pub enum Payload {
     /// A membership change in the newer format.
     ConfChangeV2(Arc<ConfChangeV2>),
     /// Nothing to apply. A leader starts its term with this entry, to find out which entries are committed
-    /// (§8).
+    /// (§8). It appends another one for each node that catches up.
     TermStart,
     /// Nothing to apply. This entry replaces a membership change that wasn't allowed when it was proposed.
     /// (etcd versions that always write an entry's type start their terms with this one.)

@@ -187,7 +187,8 @@ pub struct Heartbeat {
     /// (etcd). Only the term is zero if the leader no longer knows it.
     pub match_position: LogPosition,
     /// Bytes that the reply repeats. This library's leader puts the number of its heartbeat round here.
-    /// The first bit is set if no lease depends on the round.
+    /// The first bit is set if no lease depends on the round. If the first eight bytes have all bits set, the
+    /// sender is a candidate that asks the receiver to confirm its vote.
     pub context: Bytes,
 }
 
@@ -195,7 +196,7 @@ pub struct Heartbeat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HeartbeatReply {
     /// The context of the heartbeat. A raft-core node that may have forgotten its promises appends a zero
-    /// byte.
+    /// byte. If the first eight bytes have all bits set, the message belongs to an election.
     pub context: Bytes,
 }
 

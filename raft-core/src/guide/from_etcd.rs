@@ -46,6 +46,8 @@
 //!   [`on_persisted`] and [`on_applied`] in one call.
 //! - **Vote requests wait for the write.** In etcd's asynchronous mode they leave at once, and a candidate
 //!   that crashes can lead the same term twice.
+//! - **A candidate may send heartbeats**, to have its votes confirmed before it leads. That takes one round
+//!   trip, and protects against lost disks. [`vouch_for_storage`] turns it off.
 //! - **A snapshot must be durable before you call [`on_persisted`]**, so [`must_sync`] is true for it.
 //! - **A new cluster needs all its voters for its first election**, because a node with an empty log may have
 //!   lost its disk. [`vouch_for_storage`] gives you etcd's assumption that the node forgot nothing.
@@ -90,7 +92,7 @@
 //! server don't carry over.
 //!
 //! **Lost disks.** The protection of [nodes that lost their disk](super::membership#a-lost-disk) needs a
-//! leader of raft-core. An etcd candidate reads a provisional vote as a refusal, and an etcd leader counts
+//! leader of raft-core, and has [more premises](super::network#beside-older-nodes). An etcd candidate reads a provisional vote as a refusal, and an etcd leader counts
 //! the acceptances of such a node like any other. So remove it from a mixed cluster before you start it
 //! again. Add a raft-core node as a learner first, and make it a voter once it has caught up. As an empty
 //! second voter beside a single etcd node, it can't elect that node after a restart. To start a new cluster

@@ -41,7 +41,7 @@
 //! | `request_snapshot()` | [`request_snapshot()`], [`cancel_snapshot_request()`]; the follower continues to acknowledge entries |
 //! | `set_priority`, `set_check_quorum`, … | [`reconfigure`] |
 //! | `commit_to_current_term`, `apply_to_current_term` | [`has_committed_in_term`], [`has_applied_in_term`], which are true only on a leader |
-//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index |
+//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index, and the candidate replies with its own if that is newer |
 //! | `Error::ProposalDropped` | a [`ProposeError`] that gives the reason |
 //! | `INVALID_ID` | `Option<NodeId>` |
 //!

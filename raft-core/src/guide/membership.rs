@@ -90,32 +90,28 @@
 //!
 //! # A lost disk
 //!
-//! Elections and commits rely on each voter's memory of its votes and of the entries that it acknowledged. A
-//! node has **full standing** if it remembers all of them. A node with an empty log may be new, or it may
-//! have lost its disk. It can't tell, so it has no full standing until a leader has brought it up to date:
+//! **Start the node again, at once, with its old id and a storage that names no members**
+//! ([`MemoryStorage::joining`]), even if it was one of the first voters. The leader sends it the lost data.
+//! Wait until its [`standing`] is [`Full`] before you take another node down.
 //!
-//! - Its acceptances of entries commit nothing.
-//! - Its votes are *provisional*: they can complete a majority, but they don't replace the votes of nodes
-//!   with full standing. Only in a new cluster do they elect a leader, and there all voters must agree.
+//! A node has *full standing* if it keeps all its promises: its votes, and the entries that it acknowledged.
+//! An empty node can't tell whether it is new or has forgotten some, so it counts as failed until it has
+//! caught up. It commits nothing, confirms no read, and its votes are *provisional*: they can complete a
+//! majority, but don't replace votes with full standing. For each node that catches up, the leader appends an
+//! entry without data.
 //!
-//! So a node that lost its disk can simply be started again. No acknowledged write is lost as long as a
-//! majority has full standing, also after a removal. You have to do the rest:
-//!
-//! 1. Wait for twice the election timeout after the crash. A candidate could still count the forgotten vote.
-//! 2. Start the node with its old id and an empty storage that names no members ([`MemoryStorage::joining`]),
-//!    even if it belonged to the first voters. As a voter of a new cluster, it could elect a leader of its
-//!    own.
-//! 3. Keep messages from before the loss away from the other nodes: see
-//!    [`network`](super::network#after-a-lost-disk).
-//! 4. The node reports the loss in [`Ready::data_loss`], and the leader sends the lost data again. Wait until
-//!    its [`standing`] is [`Full`] before you take another node down. Until then, the node counts as failed.
+//! No acknowledged write is lost while more than half of the voters keep their data. That needs no clocks and
+//! nothing from the network, only a new random [`seed`] at each start, unless the cluster has
+//! [older nodes](super::network#beside-older-nodes). `src/quorum/promises.rs` has the proof, and `fuzz/model`
+//! a model in TLA+.
 //!
 //! **Can I also give it a new id?** Yes. Then it is a replacement, as above.
 //!
 //! **Why does my new cluster elect no leader?** Because one of its voters is missing. All disks are empty, so
 //! each node could also be one that lost its data. Start all voters. If one will never start, and you know
 //! that no disk was lost, call [`vouch_for_storage`] on the others. Never call it automatically: if a node
-//! did forget something, the cluster can lose acknowledged writes.
+//! did forget something, the cluster can lose acknowledged writes. Once the first leader is elected, all
+//! voters have full standing. Only one that restarts before it has stored an entry has to catch up.
 //!
 //! **The majority is gone for good. What now?** No call can repair that, because the survivors can't know
 //! what the others had acknowledged. Export the state of the most up-to-date survivor, and import it into a
@@ -129,20 +125,22 @@
 //! # Never do this
 //!
 //! - **Restore a node's disk from a backup**, a disk image or a virtual machine's snapshot. The node forgets
-//!   votes and entries, and may not notice in time. Start with an empty disk instead.
+//!   votes and entries, and may not notice in time. Start with an empty disk instead. If a node does notice,
+//!   [`step`] returns an error after which [one node must stop](super::network#receiving).
 //! - **Copy a disk to make a new node**, or run two processes with the same id.
 //! - **Give an id to another machine** while the old one may still run.
-//! - **Start a former member with the storage of a new cluster.** If it founded its cluster alone, it elects
-//!   itself and serves clients on its own.
+//! - **Start a former member with the storage of a new cluster.** If the other founders are empty too, or if
+//!   there were none, it founds a second cluster.
 //!
 //! [`ConfChangeProposal::Refused`]: crate::ConfChangeProposal::Refused
 //! [`ConfChangeRefusal::JointPending`]: crate::ConfChangeRefusal::JointPending
 //! [`ConfChangeV2::remove`]: crate::ConfChangeV2::remove
 //! [`Full`]: crate::Standing::Full
 //! [`MemoryStorage::joining`]: crate::MemoryStorage::joining
-//! [`Ready::data_loss`]: crate::Ready::data_loss
 //! [`apply_conf_change`]: crate::RawNode::apply_conf_change
 //! [`propose_conf_change`]: crate::RawNode::propose_conf_change
+//! [`seed`]: crate::Config::seed
 //! [`standing`]: crate::BasicStatus::standing
+//! [`step`]: crate::RawNode::step
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage

@@ -6,8 +6,8 @@
 //! | keep the order | no |
 //! | deliver each message once | no |
 //! | deliver soon | usually: without heartbeats for an election timeout, the followers elect another leader |
-//! | deliver whole, unchanged messages | **yes** |
-//! | drop what a node sent before it lost its disk | **yes**, [before the node runs again](#after-a-lost-disk) |
+//! | deliver whole, unchanged messages, also the contexts of heartbeats | **yes** |
+//! | drop what a node sent before it lost its disk | no, except [beside older nodes](#beside-older-nodes) |
 //! | know who sent a message, and for which cluster | **yes** |
 //!
 //! So any transport with connections will do: TCP, QUIC, gRPC or HTTP. Order and few losses make it faster,
@@ -88,6 +88,10 @@
 //! Pass each message to [`step`]. If it returns an error, nothing has changed. Log the error, and keep the
 //! connection: a few of them are normal, for instance from a node that was just removed.
 //!
+//! **Two errors prove that the nodes' data has diverged**, because disks were restored from copies. After
+//! [`AckBeyondLog`], stop the sender. After [`ConflictsWithCommitted`], stop the receiver. That node has
+//! committed entries which the majority lacks, and would serve them for good. Start it with an empty disk.
+//!
 //! **Authenticate your peers**, for example with TLS and a certificate for each node, and compare the sender
 //! with `message.from`. The core rejects invalid messages, but Raft can't tolerate a node that lies. Anyone
 //! who can send messages can also write to your log.
@@ -99,22 +103,19 @@
 //! [`context`] of the membership change. Each node finds it there when it applies the entry, and stores it
 //! with its state.
 //!
-//! # After a lost disk
+//! # Beside older nodes
 //!
-//! A node acknowledges an entry, loses its disk, and starts again with an empty one. If the old
-//! acknowledgement arrives only then, the leader counts on an entry that is gone, and an acknowledged write
-//! can be lost. The message looks like any other, so the transport has to drop it:
+//! A cluster may include nodes of etcd, or of raft-core up to commit c124a9a9, as during a rolling update.
+//! They know neither roll calls nor the entries by which a node catches up. As long as there is one, a node
+//! that [lost its disk](super::membership#a-lost-disk) is safe only under three more premises:
 //!
-//! - **With connections**: let each process of a node choose a random number, and name it when it connects.
-//!   Refuse the connection of a new process until you have closed those of the previous one, and have passed
-//!   everything that you read from them to [`step`].
-//! - **With datagrams**, such as UDP: put that number into each of them, too. Agree on it in a handshake that
-//!   proves that the sender is running, and drop datagrams with any other number.
-//! - **After a pause** of your own process, for example because its machine was suspended, call
-//!   [`tick`](crate::RawNode::tick) for each missed tick before you pass on messages. A leader that was
-//!   replaced meanwhile then steps down first.
-//!
-//! A node that keeps its disk needs none of this.
+//! - **It starts again after twice the election timeout.** Until then, a candidate could count its forgotten
+//!   vote.
+//! - **Clocks keep running.** After a pause of your process, for example because its machine was suspended,
+//!   call [`tick`](crate::RawNode::tick) for each missed tick before you pass on messages.
+//! - **The transport drops the messages from and to its earlier process.** Let each process choose a random
+//!   number, and name it when it connects, or in each datagram. Accept a new number only when you have passed
+//!   everything of the previous process to [`step`], and drop what still arrives with the old one.
 //!
 //! # Snapshots
 //!
@@ -141,6 +142,8 @@
 //! [`why_not_leader`] and [`status`] show what a node is waiting for. If [`late_messages`] keeps growing on
 //! one node, that node calls `tick` too often, or messages need longer than an election timeout.
 //!
+//! [`AckBeyondLog`]: crate::StepError::AckBeyondLog
+//! [`ConflictsWithCommitted`]: crate::StepError::ConflictsWithCommitted
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
 //! [`context`]: crate::ConfChangeV2::context

@@ -81,7 +81,7 @@ pub enum WhyNotCommitted {
     },
     /// The entry would be durable on a quorum, but some of these voters are catching up: they are new, or
     /// they lost their disks. They count once they have caught up. If that takes long, start the voters that
-    /// lack the entry: a new cluster needs all its voters until its first entry is committed.
+    /// lack the entry.
     VotersCatchingUp {
         /// Voters that have confirmed the entry.
         have: Vec<NodeId>,

@@ -137,3 +137,38 @@ fn an_uncommitted_change_cannot_be_applied() {
         assert_eq!(cluster.role(1), RoleKind::Candidate);
     }
 }
+
+/// Three voters promote learners. The learners get the change and one more write, but not the commit index.
+/// Nodes 2 and 3 get the commit index, but not that write. Then the leader stops, or loses its disk.
+#[test]
+fn a_learner_that_missed_its_promotion_learns_of_it_from_a_candidate() {
+    use raft_core::ConfChangeKind::{AddVoter, Remove};
+    let add: &[_] = &[(AddVoter, 4)];
+    let replace_one: &[_] = &[(AddVoter, 4), (Remove, 3)];
+    let replace_two: &[_] = &[(AddVoter, 4), (AddVoter, 5), (Remove, 2), (Remove, 3)];
+    for (steps, is_wiped) in [(add, false), (replace_one, false), (replace_two, true)] {
+        for configure in [crate::cluster::figure_2, |_: &mut raft_core::Config| {}] {
+            let mut cluster = Cluster::of(&[1, 2, 3], &[4, 5], configure);
+            cluster.elect(1);
+            cluster.propose_change(1, change(steps));
+            cluster.deliver_if(is_append);
+            let acknowledgements = cluster.take_if(is_append_reply);
+            cluster.propose(1, "w").unwrap();
+            cluster.deliver_if(|message| message.to >= id(4));
+            cluster.take_all();
+            acknowledgements.into_iter().for_each(|late| cluster.deliver(late));
+            cluster.tick(1);
+            cluster.deliver_if(|message| is_heartbeat(message) && message.to <= id(3));
+            cluster.take_all();
+            assert!(
+                cluster.conf_state(2).voters.contains(&id(4))
+                    && cluster.conf_state(4).learners.contains(&id(4))
+            );
+            cluster.crash(1);
+            if is_wiped {
+                cluster.wipe(1, raft_core::MemoryStorage::joining());
+            }
+            cluster.elect_among(&[4, 5]);
+        }
+    }
+}

@@ -347,3 +347,56 @@ fn a_leader_lost_before_a_new_voter_caught_up_is_replaced() {
     cluster.rounds(40);
     assert_eq!(cluster.conf_state(2), conf_state(&[1, 2, 4], &[]));
 }
+
+/// As before, but the change is far back in the log, or no longer in it. Then only all voters can elect.
+#[test]
+fn former_voters_are_looked_up_in_the_whole_log_or_unknown() {
+    for compacts in [false, true] {
+        let disks = (1..=3).map(|n| (n, founder(&[1, 2, 3]))).chain([(4, MemoryStorage::joining())]);
+        let mut cluster = Cluster::from_disks(disks, |_| {});
+        cluster.elect(1);
+        cluster.isolate(4);
+        cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, 4)]));
+        (0..300).for_each(|_| _ = cluster.propose(1, "x").unwrap());
+        cluster.rounds(2);
+        cluster.propose(1, "makes the commit index durable").unwrap();
+        cluster.settle();
+        let applied = cluster.status(1).applied;
+        if compacts {
+            (1..=3).for_each(|n| cluster.compact(n));
+        }
+        (1..=4).for_each(|n| cluster.crash(n));
+        cluster.heal();
+        [1, 2].into_iter().for_each(|n| cluster.start(n, |config| config.applied = applied));
+        cluster.restart(4);
+        cluster.rounds(60);
+        assert_eq!(cluster.leader().is_none(), compacts);
+        cluster.start(3, |config| config.applied = applied);
+        cluster.elect_among(&[1, 2, 3]);
+    }
+}
+
+/// Node 1 saw the cluster grow from three voters to four. It learns only from a snapshot that a fifth came
+/// and went. Nodes 1 and 2 are a majority of the three, but not of the five.
+#[test]
+fn a_snapshot_replaces_what_a_node_knew_of_the_former_voters() {
+    let disks = (1..=5).map(|n| (n, founder(&[1, 2, 3])));
+    let mut cluster = Cluster::from_disks(disks, |_| {});
+    cluster.elect(3);
+    cluster.change_and_settle(3, change(&[(ConfChangeKind::AddVoter, 4)]));
+    cluster.rounds(2);
+    cluster.isolate(1);
+    for kind in [ConfChangeKind::AddVoter, ConfChangeKind::Remove] {
+        cluster.change_and_settle(3, change(&[(kind, 5)]));
+        cluster.rounds(2);
+    }
+    cluster.crash(5);
+    cluster.compact(3);
+    cluster.heal();
+    cluster.rounds(3);
+    assert_eq!(cluster.last(1), cluster.last(3));
+    cluster.crash(3);
+    cluster.wipe(4, MemoryStorage::joining());
+    cluster.rounds(100);
+    assert_eq!(cluster.leader(), None);
+}
