@@ -39,8 +39,8 @@ pub enum StartError {
         /// The term of the last entry.
         last: Term,
     },
-    /// The stored membership lacks the last change before [`Config::applied`](crate::Config::applied). The node
-    /// would act by the configuration of its past: store the membership that
+    /// The stored membership lacks the last change before [`Config::applied`](crate::Config::applied). The
+    /// node would act by the configuration of its past: store the membership that
     /// [`apply_conf_change`](crate::RawNode::apply_conf_change) returns, together with the applied index. A
     /// node looks for that change only in the last 64 applied entries.
     OutdatedConfState {
@@ -236,8 +236,8 @@ pub enum AckError {
         index: Index,
     },
     /// An earlier `Ready` delivered the entry at this index, but was dropped without
-    /// [`advance`](crate::RawNode::advance). Its entries weren't applied, and won't be delivered again: restart
-    /// the node from the state that is applied.
+    /// [`advance`](crate::RawNode::advance). Its entries weren't applied, and won't be delivered again:
+    /// restart the node from the state that is applied.
     ReadySkipped {
         /// The index of the first entry that wasn't acknowledged as applied.
         index: Index,

@@ -75,8 +75,8 @@
 //!
 //! Start each voter of a new cluster with the same list of voters, as [`MemoryStorage::new_cluster`] does.
 //! The first election needs the votes of all of them, because a voter with an empty log could also be one
-//! that lost its disk. After that election, more than half of the voters are enough. If a voter of a new
-//! cluster is missing, see [`vouch_for_storage`](RawNode::vouch_for_storage).
+//! that lost its disk. Once the first entry is committed, more than half of the voters are enough. If a voter
+//! of a new cluster is missing, see [`vouch_for_storage`](RawNode::vouch_for_storage).
 //!
 //! Start a node that joins a running cluster without any members, as [`MemoryStorage::joining`] does. Then
 //! add it with [`propose_conf_change`](RawNode::propose_conf_change). A node that lost its disk starts in the

@@ -53,6 +53,8 @@ pub(crate) struct Raft<S> {
 
 /// The role, with the state that only this role needs.
 #[derive(Clone, Debug, Hash)]
+// A tag of its own is quicker to read than one that is hidden in a field.
+#[repr(u8)]
 pub(crate) enum Role {
     Follower(Follower),
     Candidate(Candidate),

@@ -92,12 +92,12 @@
 //! server don't carry over.
 //!
 //! **Lost disks.** The protection of [nodes that lost their disk](super::membership#a-lost-disk) needs a
-//! leader of raft-core, and has [more premises](super::network#beside-older-nodes). An etcd candidate reads a provisional vote as a refusal, and an etcd leader counts
-//! the acceptances of such a node like any other. So remove it from a mixed cluster before you start it
-//! again. Add a raft-core node as a learner first, and make it a voter once it has caught up. As an empty
-//! second voter beside a single etcd node, it can't elect that node after a restart. To start a new cluster
-//! of both kinds, make sure that no node has lost its disk, then call [`vouch_for_storage`] on each raft-core
-//! node.
+//! leader of raft-core, and has [more premises](super::network#beside-older-nodes). An etcd candidate reads a
+//! provisional vote as a refusal, and an etcd leader counts the acceptances of such a node like any other. So
+//! remove it from a mixed cluster before you start it again. Add a raft-core node as a learner first, and
+//! make it a voter once it has caught up. As an empty second voter beside a single etcd node, it can't elect
+//! that node after a restart. To start a new cluster of both kinds, make sure that no node has lost its disk,
+//! then call [`vouch_for_storage`] on each raft-core node.
 //!
 //! [`Config::new(id, seed)`]: crate::Config::new
 //! [`Config::like_etcd`]: crate::Config::like_etcd

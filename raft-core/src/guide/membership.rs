@@ -110,7 +110,7 @@
 //! **Why does my new cluster elect no leader?** Because one of its voters is missing. All disks are empty, so
 //! each node could also be one that lost its data. Start all voters. If one will never start, and you know
 //! that no disk was lost, call [`vouch_for_storage`] on the others. Never call it automatically: if a node
-//! did forget something, the cluster can lose acknowledged writes. Once the first leader is elected, all
+//! did forget something, the cluster can lose acknowledged writes. Once the first entry is committed, all
 //! voters have full standing. Only one that restarts before it has stored an entry has to catch up.
 //!
 //! **The majority is gone for good. What now?** No call can repair that, because the survivors can't know
@@ -118,9 +118,10 @@
 //! new cluster. The latest writes may be lost.
 //!
 //! **What if a disk is lost during a membership change?** The cluster goes on if a majority has full
-//! standing, both of the voters before the change and of those after it. With only half of them, the others
-//! may never elect a leader. For example, two voters become three, and the leader loses its disk before any
-//! other node knows that the change is committed. Then export the state, as above.
+//! standing, both of the voters before the change and of those after it. With only half of them, the last
+//! writes can be lost, or the others may never elect a leader. For example, two voters become three, and the
+//! leader loses its disk before any other node knows that the change is committed. Then export the state, as
+//! above.
 //!
 //! # Never do this
 //!

@@ -14,10 +14,9 @@ use crate::report::ConfChangeError;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct History {
     present: Configuration,
-    /// The voters before the last change, if they are known. After a snapshot or a restart they may not be.
+    /// The voters before the last change. `None` until they are looked up in the log, which is rarely needed.
+    /// Empty if the log no longer has that change.
     former: Option<Box<JointQuorum>>,
-    /// Whether `former` is still to be looked up in the log. That is rarely needed, and may read all of it.
-    is_unread: bool,
     /// The configuration at the applied index, while a received snapshot with a later one isn't durable yet.
     /// Until then the caller may still apply entries that were delivered before the snapshot arrived.
     applied: Option<Box<Configuration>>,
@@ -38,18 +37,17 @@ impl Deref for History {
 impl History {
     /// Starts with the stored configuration, which is that of the index `applied`.
     pub(crate) fn new(present: Configuration, applied: Index) -> History {
-        History { present, former: None, is_unread: true, applied: None, changed_at: applied }
+        History { present, former: None, applied: None, changed_at: applied }
     }
 
     /// Returns whether the log may hold the last change, from which the former voters follow.
     pub(crate) fn is_unread(&self) -> bool {
-        self.is_unread
+        self.former.is_none()
     }
 
     /// Derives the former voters from the last applied change, or notes that the log no longer has it.
     pub(crate) fn on_last_change(&mut self, last: Option<&ConfChangeV2>) {
-        self.former = self.present.voters_before(last).map(Box::new);
-        self.is_unread = false;
+        self.former = Some(Box::new(self.present.voters_before(last).unwrap_or_default()));
     }
 
     pub(crate) fn changed_at(&self) -> Index {
@@ -72,7 +70,6 @@ impl History {
         let renewed = self.present.renewed_by(change);
         let before = core::mem::replace(&mut self.present, next);
         self.former = Some(Box::new(before.voters));
-        self.is_unread = false;
         self.changed_at = self.changed_at.max(index);
         Ok((self.present.to_conf_state(), Some(renewed)))
     }
@@ -100,6 +97,7 @@ impl History {
     /// each change that isn't applied yet.
     pub(crate) fn in_force<'a>(&'a self, later: &'a [Configuration]) -> InForce<'a> {
         let later = later.iter().map(Configuration::voters).collect();
-        InForce { present: &self.present.voters, former: self.former.as_deref(), later }
+        let former = self.former.as_deref().filter(|former| !former.incoming.is_empty());
+        InForce { present: &self.present.voters, former, later }
     }
 }

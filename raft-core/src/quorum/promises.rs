@@ -1,4 +1,4 @@
-//! Decides whether voters agree, although some of them may have lost their disks, and proves that this is safe.
+//! Decides whether voters agree, although some of them may have lost their disks, with the proof.
 //!
 //! Raft relies on two promises. A voter votes once in each term (§5.2), and it refuses a candidate that lacks
 //! an entry which the voter has accepted (§5.4.1). A voter with *full standing* keeps both. A voter that lost
@@ -99,17 +99,18 @@
 //! configuration that a node uses, others may use
 //!
 //! * the *later* ones of its log, which it hasn't applied yet, and
-//! * the *former* one, because a node that doesn't know that the last change is committed, or is slow to apply
-//!   it, still counts the voters before it.
+//! * the *former* one, because a node that doesn't know that the last change is committed, or is slow to
+//!   apply it, still counts the voters before it.
 //!
 //! Quorums of neighbouring configurations meet, so for a quorum with full standing the present one is enough.
+//! A candidate that is two changes behind lacks a change that its own neighbour has committed (thesis §4.1).
 //!
 //! *F* needn't meet the former quorums if *all* present voters agree, because the node that left may be gone
 //! for good, and the former voters aren't always known. Only here does the proof need premise 4. A former
 //! quorum includes half of the present voters. If none of them has full standing, they have all lost their
 //! disks, and their incarnations were running at one moment: when the second round began, or when the fence
 //! was appended. Without this exception, two voters couldn't go on after one of them lost its disk. They do,
-//! but if a third voter had just left them, an entry that only it and the lost disk held is lost.
+//! but after a membership change, an entry is lost if the lost disk was the only one of theirs that held it.
 
 use alloc::vec::Vec;
 

@@ -105,6 +105,7 @@ impl Candidate {
     }
 
     /// Handles a tick. Returns whether to campaign again, because no quorum has replied in time (§5.2).
+    #[inline(never)]
     pub(crate) fn tick<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
         let times_out = common.clock.election_due();
         if let Some(roll_call) = &mut self.roll_call
@@ -147,7 +148,7 @@ impl Candidate {
             return Next::Stay;
         }
         if let VoteReply::Refused { commit } = reply {
-            tell_commit(common, from, commit);
+            tell_commit(common, from, term, commit);
             if let next @ Next::Follow { .. } = self.on_commit(common, commit) {
                 return next;
             }
@@ -235,9 +236,10 @@ fn keeps_vote<S: Storage>(common: &mut Common<S>) -> bool {
 
 /// Tells a voter that has refused how far the log is committed, if the voter may not know of the last
 /// membership change. It may be a promoted learner with the longest log, which is the only node that can win.
-fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, known: LogPosition) {
-    if !known.index.is_zero() && known.index < common.membership.changed_at() && !common.term().is_zero() {
+fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, term: Term, known: LogPosition) {
+    if known.index < common.membership.changed_at() {
         let context = Note::Commit(common.last_committed()).encode();
-        common.send(to, Body::HeartbeatReply(HeartbeatReply { context }));
+        // In the voter's own term, so that a node that knows no notes ignores it.
+        common.send_in_term(to, term, Body::HeartbeatReply(HeartbeatReply { context }));
     }
 }

@@ -30,7 +30,7 @@ struct Pending {
     index: Option<Index>,
 }
 
-/// What a follower reports in a request to catch up. The context of the request is its number, the index and
+/// A follower's report in a request to catch up. The context of the request is its number, the index and
 /// the flag, as three big-endian words.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Request {

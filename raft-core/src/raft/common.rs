@@ -27,7 +27,6 @@ use crate::trace::{Trace, debug, trace};
 
 pub(crate) use diagnostics::{Diagnostics, NoSnapshot};
 pub(crate) use election_state::ElectionState;
-pub(crate) use standing::Provenance;
 
 /// The maximum number of reads that may wait on a node.
 pub(crate) const MAX_PENDING_READS: usize = 65_536;
@@ -57,7 +56,6 @@ pub(crate) struct Common<S> {
     pub(crate) groups: Option<Box<Groups>>,
     /// The data loss that was last reported to the caller. Its consequences are part of the node's standing.
     pub(crate) lost: Option<DataLoss>,
-    pub(crate) provenance: Provenance,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) trace: Trace,
 }
@@ -123,12 +121,11 @@ impl<S> Hash for Common<S> {
             next_read,
             groups,
             lost,
-            provenance,
             diagnostics: _,
             trace: _,
         } = self;
         (election, log, membership, outbox, clock).hash(state);
-        (lease_promise_until, durable_term, next_read, groups, lost, provenance).hash(state);
+        (lease_promise_until, durable_term, next_read, groups, lost).hash(state);
     }
 }
 

@@ -1,4 +1,4 @@
-//! What nodes tell each other around an election, besides requests and votes.
+//! The notes that nodes exchange around an election, besides requests and votes.
 //!
 //! A note travels as the context of a heartbeat or of its reply, because every Raft library repeats such a
 //! context, or ignores one that it didn't send. It is six big-endian words:

@@ -46,15 +46,14 @@ impl<S: Storage> Raft<S> {
             Body::AppendEntriesReply(_) => {
                 self.step_frequent(message, |body| matches!(body, Body::AppendEntriesReply(_)))
             }
-            Body::Heartbeat(Heartbeat { context, .. }) | Body::HeartbeatReply(HeartbeatReply { context })
-                if Note::may_be(context) =>
-            {
-                self.step_note(message)
-            }
-            Body::Heartbeat(_) => self.step_frequent(message, |body| matches!(body, Body::Heartbeat(_))),
-            Body::HeartbeatReply(_) => {
-                self.step_frequent(message, |body| matches!(body, Body::HeartbeatReply(_)))
-            }
+            Body::Heartbeat(_) => self.step_frequent(
+                message,
+                |body| matches!(body, Body::Heartbeat(heartbeat) if !Note::may_be(&heartbeat.context)),
+            ),
+            Body::HeartbeatReply(_) => self.step_frequent(
+                message,
+                |body| matches!(body, Body::HeartbeatReply(reply) if !Note::may_be(&reply.context)),
+            ),
             Body::RequestVote(_)
             | Body::RequestVoteReply(_)
             | Body::PreVote(_)
@@ -72,7 +71,7 @@ impl<S: Storage> Raft<S> {
     /// own, without the code for the others.
     #[inline(never)]
     fn step_frequent(&mut self, message: &mut Message, is: impl Fn(&Body) -> bool) -> Result<(), StepError> {
-        if is(&message.body) { self.process(message) } else { self.step_rare(message) }
+        if is(&message.body) { self.process(message) } else { self.step_note(message) }
     }
 
     #[inline(never)]

@@ -80,6 +80,7 @@ impl RollCall {
     }
 
     /// Sends all calls that aren't answered yet.
+    #[cold]
     pub(crate) fn repeat<S: Storage>(&mut self, common: &mut Common<S>) {
         self.repeat_at = common.clock.now().saturating_add(u64::from(common.config.heartbeat_ticks));
         for (voter, stage) in &self.voters {
@@ -116,6 +117,7 @@ impl RollCall {
     }
 
     /// Returns whether the candidate has won. Starts the second round if the first isn't enough.
+    #[cold]
     pub(crate) fn proceed<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
         let (me, own) = (common.id(), confirmation(common, common.incarnation(), common.log.last(), false));
         let reply = |id| if id == me { Some(own) } else { self.confirmation_of(id) };

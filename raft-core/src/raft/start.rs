@@ -3,7 +3,7 @@
 use raft_proto::{Index, LogPosition, Term};
 
 use super::clock::Clock;
-use super::common::{Common, Diagnostics, ElectionState, Provenance};
+use super::common::{Common, Diagnostics, ElectionState};
 use super::follower::Follower;
 use super::outbox::Outbox;
 use super::rng::Rng;
@@ -53,7 +53,6 @@ impl<S: Storage> Raft<S> {
             durable_term: term,
             groups: None,
             lost: None,
-            provenance: Provenance::Unknown,
             next_read: rng.next().max(1),
             election: ElectionState::new(initial.hard_state, standing),
             membership: History::new(membership, log.applied()),

@@ -431,8 +431,8 @@ fn a_joint_configuration_is_not_left_for_voters_that_could_not_elect_a_leader() 
         cluster.elect(1);
         cluster.rounds(2);
         cluster.crash(3);
-        // Without an answer to its request, node 2 doesn't get full standing. The leader only learns that from
-        // its vote.
+        // Without an answer to its request, node 2 doesn't get full standing. The leader only learns that
+        // from its vote.
         cluster.lose_if(|message| matches!(message.body, Body::ReadIndex(_)) || is_append_reply(message));
         cluster.propose_change(1, change(steps));
         cluster.rounds(5);

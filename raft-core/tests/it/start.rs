@@ -1,4 +1,4 @@
-//! What a node reads when it starts.
+//! The cost of starting a node.
 
 use std::cell::Cell;
 use std::ops::Range;

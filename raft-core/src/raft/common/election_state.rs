@@ -6,6 +6,17 @@ use raft_proto::{HardState, NodeId, Term};
 
 use crate::report::Standing;
 
+/// The knowledge that a node has gained since its start about the disks that it had before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Provenance {
+    /// It may have lost one, even if it has full standing now. The storage doesn't record that.
+    Unknown,
+    /// It had none, because it has founded the cluster.
+    Founder,
+    /// Its caller has vouched that it has forgotten nothing.
+    Vouched,
+}
+
 /// The term, the vote and the standing. Every change is noted, so that the next [`Ready`](crate::Ready)
 /// reports it.
 #[derive(Clone, Copy, Debug)]
@@ -15,21 +26,22 @@ pub(crate) struct ElectionState {
     /// votedFor (§5.2).
     vote: Option<NodeId>,
     standing: Standing,
+    pub(super) provenance: Provenance,
     changed: bool,
 }
 
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState { term, vote, standing, changed: _ } = self;
-        (term, vote, standing).hash(state);
+        let ElectionState { term, vote, standing, provenance, changed: _ } = self;
+        (term, vote, standing, provenance).hash(state);
     }
 }
 
 impl ElectionState {
     /// Restores the state from storage.
     pub(crate) fn new(HardState { term, vote, .. }: HardState, standing: Standing) -> ElectionState {
-        ElectionState { term, vote, standing, changed: false }
+        ElectionState { term, vote, standing, provenance: Provenance::Unknown, changed: false }
     }
 
     #[inline(always)]
@@ -49,7 +61,7 @@ impl ElectionState {
 
     /// Enters a later term, in which the node hasn't voted.
     pub(crate) fn enter(&mut self, term: Term) {
-        *self = ElectionState { term, vote: None, standing: self.standing, changed: true };
+        *self = ElectionState { term, vote: None, changed: true, ..*self };
     }
 
     /// Records the vote of this term.

@@ -22,22 +22,12 @@ use alloc::vec::Vec;
 use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId, Term};
 
 use super::Common;
+use super::election_state::Provenance;
 use crate::membership::{Configuration, History};
 use crate::raft::rng::Rng;
 use crate::report::{DataLoss, Standing};
 use crate::storage::{Storage, StorageError};
 use crate::trace::{info, warn};
-
-/// What a node has learned since its start about the disks that it had before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Provenance {
-    /// It may have lost one, even if it has full standing now. The storage doesn't record that.
-    Unknown,
-    /// It had none, because it has founded the cluster.
-    Founder,
-    /// Its caller has vouched that it has forgotten nothing.
-    Vouched,
-}
 
 impl<S: Storage> Common<S> {
     /// Returns the number that tells this run of the node from all others. It is never zero.
@@ -54,7 +44,7 @@ impl<S: Storage> Common<S> {
     /// Gives a founder full standing, because all voters have confirmed that the cluster is new.
     pub(crate) fn found_cluster(&mut self) {
         if self.standing() != Standing::Full {
-            self.provenance = Provenance::Founder;
+            self.election.provenance = Provenance::Founder;
             self.set_standing(Standing::Full);
         }
     }
@@ -62,21 +52,22 @@ impl<S: Storage> Common<S> {
     /// Gives the node full standing, because its caller knows that it has forgotten nothing.
     pub(crate) fn vouch(&mut self) {
         self.lost = None;
-        self.provenance = Provenance::Vouched;
+        self.election.provenance = Provenance::Vouched;
         self.set_standing(Standing::Full);
     }
 
     /// Returns whether this node's vote for a log that ends at `last` counts fully. Founders vote
     /// provisionally for an empty log, so that no entry exists before all of them have full standing.
     pub(crate) fn votes_fully(&self, last: LogPosition) -> bool {
-        self.standing() == Standing::Full && !(last.index.is_zero() && self.provenance == Provenance::Founder)
+        self.standing() == Standing::Full
+            && !(last.index.is_zero() && self.election.provenance == Provenance::Founder)
     }
 
     /// Returns whether this node may have campaigned in its term before, and then lost its disk. A node that
     /// has caught up knows a committed entry. A blank one may be a founder that was started as new twice.
     pub(crate) fn may_have_lost_a_disk(&self) -> bool {
         let is_first = self.standing() == Standing::Full || self.term() == Term::new(1);
-        self.provenance == Provenance::Unknown && !(self.is_founder() && is_first)
+        self.election.provenance == Provenance::Unknown && !(self.is_founder() && is_first)
     }
 
     /// Notes that a leader replicates to this node. A blank node then has to catch up, if only with the first
@@ -193,7 +184,7 @@ impl<S: Storage> Common<S> {
             self.lost = Some(lost);
             self.outbox.events().data_loss = Some(lost);
         }
-        self.provenance = Provenance::Unknown;
+        self.election.provenance = Provenance::Unknown;
         self.set_standing(Standing::CatchingUp);
     }
 
