@@ -26,6 +26,7 @@ mod error;
 mod index;
 mod indexed_deque;
 mod last_write;
+mod quarantine;
 mod reader;
 mod record;
 mod reserve;

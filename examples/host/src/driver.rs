@@ -16,6 +16,7 @@ mod admin;
 mod apply;
 mod catch_up;
 mod disk_health;
+mod divergence;
 mod founding;
 mod membership;
 mod peers;
@@ -47,6 +48,7 @@ use crate::group::GroupId;
 use crate::machine::StateMachine;
 use catch_up::CatchUp;
 use disk_health::DiskHealth;
+use divergence::Divergence;
 use sleep::Clock;
 use snapshots::Snapshots;
 use succession::LostLeader;
@@ -122,6 +124,7 @@ pub struct Driver<M: StateMachine, S> {
     clock: Clock,
     /// The last reason for refusing a message, for each peer.
     refusals: BTreeMap<NodeId, String>,
+    divergence: Divergence,
     trace: WriteTrace,
     log: Logger,
 }
@@ -173,6 +176,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             ticks: 0,
             clock: Clock::new(!raft.config().lease_reads),
             refusals: BTreeMap::new(),
+            divergence: Divergence::default(),
             trace: WriteTrace::new(log.clone(), raft.commit_index()),
             raft,
             log,
@@ -250,13 +254,19 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         if !matches!(message.body, Body::HeartbeatReply(_)) {
             self.wake();
         }
+        if self.raft.role() == RoleKind::Leader && self.divergence.challenges(&message, self.raft.term()) {
+            return;
+        }
         let from = message.from;
         self.last_active.insert(from, self.ticks);
         let (now, new) = (self.raft.term().get(), message.term.get());
         let refused = if new.saturating_sub(now) > LONGEST_LEAP {
             Err(format!("it has term {new}, which can't follow term {now}"))
         } else {
-            self.raft.step(message).map_err(|error| error.to_string())
+            let result = self.raft.step(message);
+            result
+                .inspect_err(|error| self.divergence.on_refusal(from, error))
+                .map_err(|error| error.to_string())
         };
         // The answer had consequences after all.
         if self.is_asleep() && self.raft.has_ready() {
@@ -426,6 +436,9 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// # Errors
     /// Returns the reason if the node can't continue.
     pub fn work(&mut self) -> Result<Option<Work>, Fatal> {
+        if let Some(messages) = self.divergence.work()? {
+            return Ok(Some(Work { messages, write: None }));
+        }
         self.apply()?;
         self.continue_members();
         if !self.raft.has_ready() {

@@ -49,6 +49,12 @@ pub enum DiskError {
         /// The data directory.
         dir: PathBuf,
     },
+    /// The directory has committed entries that the cluster lacks: see
+    /// [`Fatal::Diverged`](crate::Fatal::Diverged).
+    Diverged {
+        /// The data directory.
+        dir: PathBuf,
+    },
     /// The directory belongs to another node.
     WrongNode {
         /// The data directory.
@@ -254,6 +260,12 @@ impl fmt::Display for DiskError {
             DiskError::Deleted { dir } => write!(
                 f,
                 "{} was deleted while the node was running; start the node as one that joins",
+                dir.display()
+            ),
+            DiskError::Diverged { dir } => write!(
+                f,
+                "{} has diverged from its cluster; keep it until you are sure that its last writes aren't needed, \
+                 and start the node as one that joins, with an empty directory",
                 dir.display()
             ),
             DiskError::WrongNode { dir, found, expected } => write!(

@@ -21,6 +21,7 @@ use raft_proto::{Index, LogPosition, Snapshot, SnapshotMetadata, Term};
 
 use super::data_dir::{DataDir, SNAPSHOT_PREFIX, TEMPORARY, needs_open_files, restrict};
 use super::directory::close_elsewhere;
+use super::quarantine::Quarantine;
 use super::wal::Files;
 use super::{Corruption, DiskError};
 use crate::group::GroupId;
@@ -154,6 +155,11 @@ pub struct SnapshotStore {
 impl SnapshotStore {
     pub(super) fn new(data_dir: Arc<DataDir>) -> SnapshotStore {
         SnapshotStore { group: GroupId::FIRST, data_dir, begun: Arc::default(), complete: Arc::default() }
+    }
+
+    /// Returns the quarantine of the whole data directory.
+    pub(crate) fn quarantine(&self) -> Quarantine {
+        Quarantine(Arc::clone(&self.data_dir))
     }
 
     /// Returns the snapshot files of another group in the same directory.

@@ -107,12 +107,24 @@ pub enum Fatal {
         /// The state machine's explanation.
         reason: String,
     },
+    /// This node has committed an entry that its leader lacks, because disks were restored from copies. It
+    /// must not start again with this data.
+    Diverged {
+        /// The index of the entry.
+        index: Index,
+    },
 }
 
 impl fmt::Display for Fatal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Fatal::Ack(error) => error.fmt(f),
+            Fatal::Diverged { index } => write!(
+                f,
+                "this node has diverged from its cluster: the leader lacks the entry that is committed here at index \
+                 {index}, as after disks were restored from copies; start the node as one that joins, with an empty \
+                 directory"
+            ),
             Fatal::UnknownCommand { index, reason } => write!(
                 f,
                 "the command at index {index} needs a later version of this program ({reason}): update this node, \

@@ -39,6 +39,7 @@ pub(super) fn assemble<M: StateMachine>(
 ) -> Result<Assembled<M>, StartError> {
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
+    snapshots.quarantine().check().map_err(StartError::Disk)?;
     let starter = Starter {
         options: options.clone(),
         node,

@@ -32,7 +32,7 @@ use super::neighbours::{self, Neighbours};
 use super::notices::Notices;
 use super::ticks::{Ticks, uptime};
 use crate::disk::SnapshotStore;
-use crate::driver::SnapshotJob;
+use crate::driver::{Fatal, SnapshotJob};
 use crate::group::GroupId;
 use crate::machine::StateMachine;
 use crate::transport::{Packet, PeerEvent, Transport};
@@ -95,6 +95,18 @@ pub(super) struct EventLoop<M: StateMachine> {
     /// The number of requests that wait for an answer, in the groups of this turn.
     pub(super) waiting: usize,
     pub(super) log: Logger,
+}
+
+/// Returns why the node stops. If its data has diverged, keeps it from starting again, because the next
+/// leader might not notice.
+fn explain(error: &Fatal, disk: &SnapshotStore) -> String {
+    let reason = error.to_string();
+    if matches!(error, Fatal::Diverged { .. })
+        && let Err(unmarked) = disk.quarantine().impose(&reason)
+    {
+        return format!("{reason} (and {unmarked})");
+    }
+    reason
 }
 
 impl<M: StateMachine> EventLoop<M> {
@@ -319,7 +331,9 @@ impl<M: StateMachine> EventLoop<M> {
         group.is_due = false;
         group.pass_on();
         for step in 1.. {
-            let Some(work) = group.driver.work().map_err(|error| error.to_string())? else { break };
+            let Some(work) = group.driver.work().map_err(|error| explain(&error, &self.snapshots))? else {
+                break;
+            };
             let messages = self.notices.pass(id, work.messages, Instant::now());
             for peer in self.transport.send(id, messages) {
                 group.driver.unreachable(peer);

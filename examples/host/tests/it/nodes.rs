@@ -1,5 +1,6 @@
 //! Runs whole nodes in this process.
 
+mod copies;
 mod links;
 mod members;
 mod starts;

@@ -14,7 +14,7 @@ use super::{LIMIT, addresses};
 
 /// The number of commands.
 #[derive(Default)]
-struct Count(u64);
+pub(super) struct Count(pub(super) u64);
 
 impl StateMachine for Count {
     type Output = u64;
