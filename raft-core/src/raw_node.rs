@@ -189,7 +189,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # Errors
     /// Returns [`TransferError::NotLeader`] if this node doesn't lead, and [`TransferError::NobodyFit`] if no
-    /// other voter is active.
+    /// other voter is active and has caught up.
     pub fn transfer_leader_to_best(&mut self) -> Result<NodeId, TransferError> {
         self.raft_mut().transfer_to_best()
     }

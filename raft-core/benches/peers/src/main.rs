@@ -22,28 +22,6 @@ const ROUNDS: usize = 14;
 /// The prefix of a workload that runs on the other core.
 const THEIRS: &str = "theirs:";
 
-/// The targets: the ratio of the times, our instructions, and our allocations.
-const TARGETS: [(&str, &str); 18] = [
-    ("W1", "4.5×, 6500, 5"),
-    ("W2", "3× (6×), 1400 (600), 2.1 (1.1)"),
-    ("W2s", "6.5×, 2100, 2.1"),
-    ("W3", "1.4×, 6200, 2.1"),
-    ("W4", "3.5×, 1600, 2.1"),
-    ("W5", "4.3× (15×), 4500, 2.3"),
-    ("W6", "4.5×, 4200, 4"),
-    ("W7a", "5×, 450, 0"),
-    ("W7b", "5×, 380, 0"),
-    ("W7c", "5×, 25, 0"),
-    ("W7d", "5×, 650, 0"),
-    ("W9", "3.8×, 400, 0.05"),
-    ("W10", "12×, 700, 1.2"),
-    ("W13a", "–, 25, –"),
-    ("W15", "–, 20, –"),
-    ("W11a", "3×, –, 2"),
-    ("W11b", "3×, –, 2"),
-    ("W11d", "3.5×, –, 2"),
-];
-
 fn ours() -> Vec<Spec> {
     harness::all::<Ours>().into_iter().chain(codec::all::<OurCodec>()).collect()
 }
@@ -85,17 +63,16 @@ fn main() {
         println!("valgrind isn't installed: instructions are not counted\n");
     }
     println!(
-        "|  | per | ns ours | ns theirs | ratio | target | instructions ours | theirs | allocations ours | theirs |"
+        "|  | per | ns ours | ns theirs | ratio | instructions ours | theirs | allocations ours | theirs |"
     );
-    println!("|---|---|---|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|---|---|");
     let name = |spec: &Spec| spec.name;
     for (ours, theirs) in chosen(ours(), name).iter().zip(&chosen(theirs(), name)) {
         let (our_time, their_time, ratio) = times(ours, theirs);
-        let target = TARGETS.iter().find(|(name, _)| *name == ours.name).map_or("–", |(_, target)| target);
         let instructions =
             |name: &str| if counts { format!("{:.0}", valgrind::count(name, None)) } else { "–".into() };
         println!(
-            "| {} | {} | {our_time:.1} | {their_time:.1} | {ratio:.2} | {target} | {} | {} | {:.3} | {:.3} |",
+            "| {} | {} | {our_time:.1} | {their_time:.1} | {ratio:.2} | {} | {} | {:.3} | {:.3} |",
             ours.name,
             ours.unit,
             instructions(ours.name),
