@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use super::disk_thread::DiskThread;
 use super::event_loop::{EventLoop, Input, Queues, pace};
 use super::group::Request;
+use super::notices::Notices;
 use super::ticks::uptime;
 use super::{Options, assemble};
 use crate::disk::{DiskError, LogReader};
@@ -83,6 +84,8 @@ impl Leader {
         for peer in [2, 3] {
             leader.acknowledge(peer, 1);
         }
+        // The real clock decides when notices are sent, which would disturb tests that count messages.
+        leader.event_loop.notices = Notices::default();
         leader
     }
 
