@@ -36,7 +36,41 @@ impl fmt::Display for Severity {
     }
 }
 
-/// A patch that puts a fault into the core, and its header.
+/// The crate whose own tests must notice a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Package {
+    /// raft-core. The scripts and the simulator test it, too.
+    Core,
+    /// raft-host, the runtime.
+    Host,
+    /// raft-kv-store, the state machine of raft-kv.
+    Store,
+}
+
+impl Package {
+    /// Returns the crate that a patch of this file is meant for.
+    fn of(file: &Path) -> Package {
+        if file.starts_with("examples/host") {
+            Package::Host
+        } else if file.starts_with("examples/store") {
+            Package::Store
+        } else {
+            Package::Core
+        }
+    }
+}
+
+impl fmt::Display for Package {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Package::Core => "raft-core",
+            Package::Host => "raft-host",
+            Package::Store => "raft-kv-store",
+        })
+    }
+}
+
+/// A patch that puts a fault into a crate, and its header.
 #[derive(Clone, Debug)]
 pub struct Mutant {
     /// The name. The patch is `NAME.patch`.
@@ -49,6 +83,8 @@ pub struct Mutant {
     pub class: String,
     /// The rule that the fault breaks.
     pub breaks: String,
+    /// The crate that has the fault. It follows from the files that the patch changes.
+    pub package: Package,
     /// The only kind of test that can notice the fault, if it isn't in the core.
     pub only: Option<TestKind>,
     /// The reason why no test can notice the fault, if that is so.
@@ -67,7 +103,8 @@ impl Mutant {
 /// Returns all mutants in a directory, sorted by name.
 ///
 /// # Errors
-/// Returns an error if a file can't be read, or if a header lacks a field or has an invalid one.
+/// Returns an error if a file can't be read, if a header lacks a field or has an invalid one, or if a patch
+/// changes several crates.
 pub fn catalogue(directory: &Path) -> Result<Vec<Mutant>, String> {
     let unreadable = |error: std::io::Error| format!("{}: {error}", directory.display());
     let mut mutants = Vec::new();
@@ -99,6 +136,17 @@ fn read(patch: PathBuf) -> Result<Mutant, String> {
             TestKind::named(&kind).ok_or_else(|| wrong("'only:' must be tests, scenarios or simulator"))?,
         ),
     };
+    let files = text.lines().filter_map(|line| line.strip_prefix("+++ b/"));
+    let mut packages = files.map(|file| Package::of(Path::new(file)));
+    let package = packages.next().unwrap_or(Package::Core);
+    if packages.any(|other| other != package) {
+        return Err(wrong("the patch changes several crates: split it"));
+    }
+    let only = match (package, only) {
+        (Package::Core, only) => only,
+        (_, None | Some(TestKind::Tests)) => Some(TestKind::Tests),
+        (_, Some(kind)) => return Err(wrong(&format!("'only: {kind}' can't notice a fault in {package}"))),
+    };
     Ok(Mutant {
         name: patch.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
         number: needed("number")?,
@@ -106,6 +154,7 @@ fn read(patch: PathBuf) -> Result<Mutant, String> {
             .ok_or_else(|| wrong("'severity:' must be S0 to S4"))?,
         class: needed("class")?,
         breaks: needed("breaks")?,
+        package,
         only,
         explained: field("explained"),
         patch,

@@ -4,6 +4,9 @@
 //! variation. A scratch copy of the sources holds nearly all of them, and a running program uses one. The
 //! core's own tests, the conformance scripts and the simulator run against each. A mutant that survives shows
 //! that a check is missing, unless its patch explains why the change is harmless.
+//!
+//! Some patches put a fault into raft-host or into the store of raft-kv instead. The tests of that
+//! [crate](Package) must notice it.
 
 mod catalogue;
 mod child;
@@ -14,7 +17,7 @@ mod scratch;
 mod suite;
 mod switched;
 
-pub use catalogue::{Mutant, Severity, catalogue, listing};
+pub use catalogue::{Mutant, Package, Severity, catalogue, listing};
 pub use child::{Finished, Limits, Stop, run_limited};
 pub use cover::{Catches, candidates, measure};
 pub use explorer::{Search, explore_all, searches};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::child::{self, Finished, Limits, Stop};
 use super::switched::Switched;
-use super::{Mutant, TestKind, catalogue};
+use super::{Mutant, Package, TestKind, catalogue};
 
 /// A copy of the sources with its own target directory, so that only the changes of a mutant are compiled.
 #[derive(Debug)]
@@ -153,7 +153,10 @@ impl Scratch {
             self.current().mutant = Some(*number);
             return Ok(());
         }
-        self.switched.keys().try_for_each(|file| self.write_original(file))?;
+        // Other crates can use the core as it is, so it needn't be compiled again.
+        if mutant.package == Package::Core {
+            self.switched.keys().try_for_each(|file| self.write_original(file))?;
+        }
         self.current().built.clear();
         git_apply(&self.tree, &mutant.patch, &[])
     }
@@ -171,6 +174,24 @@ impl Scratch {
         let found = self.programs(what, stop)?;
         if found.len() != programs {
             return Err(format!("cargo built {} programs for the {kind}, not {programs}", found.len()));
+        }
+        Ok(found)
+    }
+
+    /// Builds the tests of a crate, and returns their paths.
+    ///
+    /// # Errors
+    /// As [`build`](Scratch::build).
+    pub fn build_tests(&self, package: Package, stop: &Stop) -> Result<Vec<PathBuf>, String> {
+        let targets: &[&str] = match package {
+            Package::Core => return self.build(TestKind::Tests, stop),
+            Package::Host => &["--lib", "--test", "it"],
+            Package::Store => &["--lib"],
+        };
+        let found =
+            self.programs(&[&["test", "--no-run", "-p", &package.to_string()], targets].concat(), stop)?;
+        if found.is_empty() {
+            return Err(format!("cargo built no tests of {package}"));
         }
         Ok(found)
     }

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use super::Package;
 use super::child::{self, Finished, Limits, Stop};
 use raft_conformance::scripts;
 
 /// A kind of test that can notice a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestKind {
-    /// The core's unit tests, and those of its public interface.
+    /// The unit tests of the crate that has the fault, and those of its public interface.
     Tests,
     /// The conformance scripts, whose expected output came from etcd's code.
     Scenarios,
@@ -87,6 +88,10 @@ pub struct Suite {
 /// The tests and the scripts take about a second each. After this time, they count as hanging.
 const HANGS_AFTER: Duration = Duration::from_secs(60);
 
+/// The limits for the tests of raft-host and the store. They take longer than those of the core, and each of
+/// their many threads reserves address space.
+const RUNTIME: Limits = Limits { time: Duration::from_secs(300), memory: 32 << 20, until: None };
+
 impl Suite {
     /// Runs one kind of test, with the programs that were built for it.
     ///
@@ -101,10 +106,25 @@ impl Suite {
         stop: &Stop,
     ) -> Result<Verdict, String> {
         match kind {
-            TestKind::Tests => tests(programs, self.first, output, stop),
+            TestKind::Tests => self.run_tests(Package::Core, programs, output, stop),
             TestKind::Scenarios => self.scenarios(programs, output, stop),
             TestKind::Simulator => self.simulator(programs, output, stop),
         }
+    }
+
+    /// Runs the tests of a crate, with the programs that were built for them.
+    ///
+    /// # Errors
+    /// Returns an error if a program can't be started, or if the run was interrupted.
+    pub fn run_tests(
+        &self,
+        package: Package,
+        programs: &[PathBuf],
+        output: &Path,
+        stop: &Stop,
+    ) -> Result<Verdict, String> {
+        let limits = if package == Package::Core { Limits::of(HANGS_AFTER) } else { RUNTIME };
+        tests(programs, self.first, limits, output, stop)
     }
 
     fn scenarios(&self, programs: &[PathBuf], output: &Path, stop: &Stop) -> Result<Verdict, String> {
@@ -205,7 +225,13 @@ const READS_SOURCES: &str = "layering::";
 /// These tests try many schedules, and take most of the time. If one failing test is enough, they run last.
 const LONG: [&str; 3] = ["sync_async::", "disruption::", "hostile::"];
 
-fn tests(programs: &[PathBuf], first: bool, output: &Path, stop: &Stop) -> Result<Verdict, String> {
+fn tests(
+    programs: &[PathBuf],
+    first: bool,
+    limits: Limits,
+    output: &Path,
+    stop: &Stop,
+) -> Result<Verdict, String> {
     let (mut failed, mut passed, mut cpu) = (Vec::new(), 0, Duration::ZERO);
     let short = LONG.iter().flat_map(|test| ["--skip", test]).collect();
     let parts = if first { vec![short, LONG.to_vec()] } else { vec![Vec::new()] };
@@ -216,7 +242,7 @@ fn tests(programs: &[PathBuf], first: bool, output: &Path, stop: &Stop) -> Resul
             .args(["--skip", READS_SOURCES])
             .env("RAFT_ALL_CASES", "1")
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
-        let limits = Limits { until: first.then_some(" ... FAILED\n"), ..Limits::of(HANGS_AFTER) };
+        let limits = Limits { until: first.then_some(" ... FAILED\n"), ..limits };
         let run = child::run_limited(&mut command, limits, output, stop)?;
         cpu += run.cpu;
         let results = run.output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));

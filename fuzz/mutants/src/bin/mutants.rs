@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use raft_conformance::{own_scripts, scripts};
 use raft_mutants::{
-    Catches, Mutant, Scratch, Severity, Stop, Suite, TestKind, Trial, Verdict, candidates, catalogue,
-    explore_all, listing, measure, name_of, searches, summary, table,
+    Catches, Mutant, Package, Scratch, Severity, Stop, Suite, TestKind, Trial, Verdict, candidates,
+    catalogue, explore_all, listing, measure, name_of, searches, summary, table,
 };
 
-/// Puts one fault after another into the core and shows which tests, scripts and simulations notice. Exits
-/// with 1 if a mutant survives without an explanation, and with 2 if one can't be tested
+/// Puts one fault after another into the core, raft-host or the store, and shows which tests, scripts and
+/// simulations notice. Exits with 1 if a mutant survives without an explanation, and with 2 if one can't be
+/// tested
 #[derive(Debug, Parser)]
 struct Args {
     /// Test only this mutant (repeatable)
@@ -23,6 +24,9 @@ struct Args {
     /// Test only mutants of this severity, S0 to S4 (repeatable)
     #[arg(long, value_parser = |name: &str| Severity::named(name).ok_or("expected S0 to S4"))]
     severity: Vec<Severity>,
+    /// Test only mutants of this crate: raft-core, raft-host or raft-kv-store (repeatable)
+    #[arg(long, value_parser = package)]
+    package: Vec<Package>,
     /// Time that the simulator has to find each fault, in seconds ("60" or "60s")
     #[arg(long, default_value = "60s", value_parser = seconds)]
     budget: Duration,
@@ -55,6 +59,13 @@ fn seconds(text: &str) -> Result<Duration, std::num::ParseIntError> {
     text.trim_end_matches('s').parse().map(Duration::from_secs)
 }
 
+fn package(name: &str) -> Result<Package, &'static str> {
+    let all = [Package::Core, Package::Host, Package::Store];
+    all.into_iter()
+        .find(|package| package.to_string() == name)
+        .ok_or("expected raft-core, raft-host or raft-kv-store")
+}
+
 fn test_kind(name: &str) -> Result<Option<TestKind>, String> {
     match name {
         "all" => Ok(None),
@@ -68,6 +79,7 @@ impl Args {
     fn wants(&self, mutant: &Mutant) -> bool {
         (self.only.is_empty() || self.only.contains(&mutant.name))
             && (self.severity.is_empty() || self.severity.contains(&mutant.severity))
+            && (self.package.is_empty() || self.package.contains(&mutant.package))
     }
 
     fn runs(&self, kind: TestKind) -> bool {
@@ -231,7 +243,7 @@ fn try_mutants(
             left.extend(now);
             continue;
         }
-        let suite = check_sound(args, kinds, directory, trees, stop)?;
+        let suite = check_sound(args, kinds, &now, directory, trees, stop)?;
         println!("the unmodified sources pass, {:.0} s", start.elapsed().as_secs_f64());
         let (open, done): (Vec<Trial>, Vec<Trial>) =
             try_all(kinds, now, trees, &suite, stop).into_iter().partition(Trial::is_open);
@@ -243,12 +255,13 @@ fn try_mutants(
     Ok(trials)
 }
 
-/// Builds the unmodified sources in each scratch copy and tests them.
+/// Builds the unmodified sources in each scratch copy, and runs the tests that these trials need.
 ///
 /// If they failed, every mutant would seem to be caught.
 fn check_sound(
     args: &Args,
     kinds: &[TestKind],
+    trials: &[Trial],
     directory: &Path,
     trees: &[Scratch],
     stop: &Stop,
@@ -258,6 +271,17 @@ fn check_sound(
         Suite { scripts, budget: SOUND, first: args.first, sound: directory.join("sound-simulate") };
     for tree in trees {
         for &kind in kinds {
+            let mutants = trials.iter().map(|trial| &trial.mutant).filter(|mutant| mutant.is_for(kind));
+            let mut packages: BTreeSet<Package> = mutants.map(|mutant| mutant.package).collect();
+            let has_core = packages.remove(&Package::Core);
+            for package in packages {
+                if let Verdict::Caught { by, .. } = test_package(package, tree, &suite, stop)? {
+                    return Err(format!("the unmodified sources fail too, in the tests of {package}: {by}"));
+                }
+            }
+            if !has_core {
+                continue;
+            }
             let programs = tree.build(kind, stop)?;
             if let (TestKind::Simulator, [simulate]) = (kind, programs.as_slice()) {
                 // Building a mutant overwrites this program.
@@ -321,9 +345,17 @@ fn try_one(
     tree.apply(&trial.mutant)?;
     for &kind in kinds {
         if trial.mutant.is_for(kind) {
-            let programs = tree.build(kind, stop)?;
-            trial.add(kind, suite.run(kind, &programs, tree.output(), stop)?);
+            let verdict = match kind {
+                TestKind::Tests => test_package(trial.mutant.package, tree, suite, stop)?,
+                _ => suite.run(kind, &tree.build(kind, stop)?, tree.output(), stop)?,
+            };
+            trial.add(kind, verdict);
         }
     }
     tree.restore()
+}
+
+/// Builds the tests of a crate and runs them.
+fn test_package(package: Package, tree: &Scratch, suite: &Suite, stop: &Stop) -> Result<Verdict, String> {
+    suite.run_tests(package, &tree.build_tests(package, stop)?, tree.output(), stop)
 }

@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use raft_mutants::{
-    Limits, Mutant, Scratch, Severity, Stop, Trial, Verdict, catalogue, checks_out, run_limited, searches,
-    summary, table,
+    Limits, Mutant, Package, Scratch, Severity, Stop, TestKind, Trial, Verdict, catalogue, checks_out,
+    run_limited, searches, summary, table,
 };
 
 fn root() -> PathBuf {
@@ -96,6 +96,24 @@ fn a_patch_that_does_not_apply_is_named() {
     assert!(wrong.contains("'severity:' is missing"), "{wrong}");
 }
 
+#[test]
+fn the_files_of_a_patch_decide_which_tests_judge_it() {
+    let of = |file: &str| patch("1 + 1 = 2").replace("sum.txt", file);
+    let read = |text: String| catalogue(&repository(&[("one", text)]).path().join("mutants"));
+    for (file, package, kinds) in [
+        ("raft-core/src/lib.rs", Package::Core, &TestKind::ALL[..]),
+        ("examples/host/src/lib.rs", Package::Host, &[TestKind::Tests]),
+        ("examples/store/src/lib.rs", Package::Store, &[TestKind::Tests]),
+    ] {
+        let mutant = read(of(file)).unwrap().remove(0);
+        let judges: Vec<_> = TestKind::ALL.into_iter().filter(|kind| mutant.is_for(*kind)).collect();
+        assert_eq!((mutant.package, &judges[..]), (package, kinds));
+    }
+    let host = || of("examples/host/src/lib.rs");
+    assert!(read(host() + &of("raft-core/src/lib.rs")).unwrap_err().contains("several crates"));
+    assert!(read(format!("only: simulator\n{}", host())).unwrap_err().contains("can't notice"));
+}
+
 /// Returns a mutant with this name and these results.
 fn trial(name: &str, verdicts: [Verdict; 3], explained: Option<&str>) -> Trial {
     let mutant = Mutant {
@@ -104,6 +122,7 @@ fn trial(name: &str, verdicts: [Verdict; 3], explained: Option<&str>) -> Trial {
         severity: Severity::S0,
         class: "EL".to_owned(),
         breaks: "a rule".to_owned(),
+        package: Package::Core,
         only: None,
         explained: explained.map(str::to_owned),
         patch: PathBuf::new(),
