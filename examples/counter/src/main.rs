@@ -1,9 +1,9 @@
 //! A counter that three processes replicate. Start each in a terminal of its own:
 //!
 //! ```text
-//! cargo run -p raft-example-counter -- 1 counter-data 127.0.0.1:7101 127.0.0.1:7102 127.0.0.1:7103
-//! cargo run -p raft-example-counter -- 2 counter-data 127.0.0.1:7101 127.0.0.1:7102 127.0.0.1:7103
-//! cargo run -p raft-example-counter -- 3 counter-data 127.0.0.1:7101 127.0.0.1:7102 127.0.0.1:7103
+//! cargo run -p raft-example-counter -- 1 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! cargo run -p raft-example-counter -- 2 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
+//! cargo run -p raft-example-counter -- 3 counter-data 127.0.0.1:7401 127.0.0.1:7402 127.0.0.1:7403
 //! ```
 //!
 //! Type `+1` or `get`. Kill any process with `kill -9`, continue on the other two, and start it again.

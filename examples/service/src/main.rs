@@ -1,13 +1,13 @@
 //! A replicated counter. Start each node in a terminal of its own:
 //!
 //! ```text
-//! cargo run -p raft-example-service -- 1 data/1 1=127.0.0.1:7201 2=127.0.0.1:7202 3=127.0.0.1:7203
-//! cargo run -p raft-example-service -- 2 data/2 1=127.0.0.1:7201 2=127.0.0.1:7202 3=127.0.0.1:7203
-//! cargo run -p raft-example-service -- 3 data/3 1=127.0.0.1:7201 2=127.0.0.1:7202 3=127.0.0.1:7203
+//! cargo run -p raft-example-service -- 1 data/1 1=127.0.0.1:7301 2=127.0.0.1:7302 3=127.0.0.1:7303
+//! cargo run -p raft-example-service -- 2 data/2 1=127.0.0.1:7301 2=127.0.0.1:7302 3=127.0.0.1:7303
+//! cargo run -p raft-example-service -- 3 data/3 1=127.0.0.1:7301 2=127.0.0.1:7302 3=127.0.0.1:7303
 //! ```
 //!
 //! Type `+1`, `get` or `status`. To replace a machine, start the new node with `--join` after its id, then
-//! type `add 4 127.0.0.1:7204` and `remove 2` on the leader.
+//! type `add 4 127.0.0.1:7304` and `remove 2` on the leader.
 
 use std::error::Error;
 use std::io::{self, Read, stdin};
