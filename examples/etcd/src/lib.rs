@@ -1,4 +1,11 @@
-//! The messages and errors of etcd's protocol, version 3.
+//! The parts of etcd's protocol, version 3, that need neither a store nor a connection.
+//!
+//! * [`messages`], [`error`]: requests, responses and errors
+//! * [`wire`]: their framing in HTTP bodies
+//! * [`json`]: their JSON form
+//! * [`check`]: the validation of requests
+//! * [`watches`]: the watches of a stream, and the events that each has seen
+//! * [`lessor`]: the deadlines of leases
 
 pub mod check;
 pub mod error;

@@ -1,54 +1,10 @@
 //! The HTTP API for clients. Every node accepts every request.
 //!
-//! | request | response |
-//! |---|---|
-//! | `PUT /kv/{key}` | 204 when the key is set to the body |
-//! | `PUT /kv/{key}?expect=VALUE`, `?expect-absent` | 204 if the key had that state and is now set; else 412 with the current value |
-//! | `PUT /kv/{key}` with `If-None-Match: *` or `If-Match: TAG` | like `?expect-absent`, or 204 if the value had this `ETag`; else 412 with the current value |
-//! | `DELETE /kv/{key}`, also with `?expect=VALUE` or `If-Match` | 204; 404 if the key didn't exist; 412 as above |
-//! | `GET /kv/{key}?consistency=linearizable\|lease\|stale` | 200 with the value and its `ETag`, or 404; 304 if `If-None-Match` has this tag |
-//! | `GET /kv?prefix=P&after=K&limit=N` | 200 with the keys, sorted, as JSON. `next` is the value of `after` for the next page |
-//! | `GET /set?key=K&value=V`, `GET /get?key=K` | like PUT and GET, but in plain text, for a browser's address bar. `/set` needs `--browser-writes`, and HTTPS or a loopback address |
-//! | `GET /members` | the members, their roles and addresses, as JSON |
-//! | `POST /members` with `{"id": 4, "raft_addr": "IP:PORT", "role": "learner"\|"voter"}` | 200 when the change is applied; 202 if a new voter is still a learner because it hasn't caught up in time: `responds` says whether it responds |
-//! | `POST /members` with `"replaces": 2` as well | 200 when the new voter has replaced the other one, in one joint change |
-//! | `POST /members?if-reachable` | as above, but 503 if a new node doesn't respond: nothing was changed |
-//! | `DELETE /members/{id}` | 200 when the node is removed; 409 if too few voters would respond, unless `?force` is given |
-//! | `POST /transfer` with `{"to": 2}` | 200 when that node leads; 409 if another node took over |
-//! | `GET /log-level`, `PUT /log-level` with `debug` as the body | the level of this node's log |
-//! | `GET /status` | the node's state as JSON |
-//! | `GET /health` | 200 if the node does its part: it is a member, knows a leader and has all of its data; else 503 |
-//! | `GET /ready` | 200 if the node can serve clients: a majority has just confirmed a read; else 503 |
-//! | `GET /metrics` | metrics for Prometheus |
-//! | `GET /` | the page that shows the cluster at work: see [`page`] |
-//! | `GET /watch` | the whole cluster as server-sent events, about ten per second: see [`raft_lab::view`] |
-//! | `GET /faults`, `POST /faults` | the injected faults, and another one: see [`crate::faults`] |
-//! | `/etcd/command`, `/etcd/lease/{id}`, `/etcd/url` | requests of other nodes: see [`etcd`] |
-//! | `GET /backup?consistency=linearizable\|stale` | 200 with all keys and values: see [`raft_kv::backup`] |
-//!
-//! The key is everything after `/kv/`, percent-decoded. It can contain any bytes, including slashes, but
-//! can't be empty. Clients resolve the segments `.` and `..` of a path before they send it, so slashes next
-//! to them must be written as `%2F`, as in lists of keys. In queries a plus is a space. An expected value
-//! must fit into the request line, which is limited to 64 KiB.
-//!
-//! A write is answered once it is committed and applied. The response gives its position in the log
-//! (`X-Raft-Index`, `X-Raft-Term`). To make retries safe, send `X-Client-Id` (1 to 64 bytes that the client
-//! chooses) and `X-Serial` (a number that grows with each new request). A retry of the client's latest
-//! request is then applied once and gets the original response, as long as the server remembers the client:
-//! see [`raft_kv::machine::MAX_SESSIONS`].
-//!
-//! | status | meaning |
-//! |---|---|
-//! | 400, 405, 408, 413, 414, 415 | the request is invalid; nothing was done |
-//! | 401, 403 | the token is missing or insufficient, or a web page of another origin made the request; nothing was done |
-//! | 409 | the serial is older than the client's latest, so its outcome is no longer known; or the key changed while a request with a serial compared its `ETag`, and nothing was done; or a membership change or transfer was refused |
-//! | 412 | the current value isn't the expected one; nothing was changed |
-//! | 503 | no leader, or too many requests: nothing was done and nothing will be |
-//! | 504 | the outcome is unknown: the write may still take effect |
-//! | 507 | the disk is full: nothing was done and nothing will be |
+//! The section "HTTP API" of this crate's `README.md` is the reference for routes, headers and statuses.
+//! [`router`] maps the routes to their handlers, and [`etcd`] has those that nodes use among themselves.
 //!
 //! A node that doesn't lead forwards writes and lease reads to the leader, once (`X-Raft-Forwarded-By`). If
-//! no leader is known, it waits for one until the request's deadline (`X-Raft-Timeout-Ms`).
+//! no leader is known, it waits for one until the request's deadline: see [`leader`].
 
 mod backup;
 mod budget;

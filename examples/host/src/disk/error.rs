@@ -82,7 +82,7 @@ pub enum DiskError {
         /// The supported format version.
         supported: u32,
     },
-    /// The directory has data of an early program, which kept its log in the database redb.
+    /// The directory has its log in the database redb, which this version can't read.
     Redb {
         /// The data directory.
         dir: PathBuf,

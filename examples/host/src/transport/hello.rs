@@ -46,11 +46,11 @@ pub(crate) struct Identity {
     pub(crate) cluster: String,
     /// The cluster's identity, unless the node hasn't learned it yet.
     pub(crate) cluster_uid: Option<Uid>,
-    /// Whether the node has entries, but doesn't know the identity of their cluster yet. Early programs don't
-    /// say it.
+    /// Whether the node has entries, but doesn't know the identity of their cluster yet. False if a peer
+    /// omits it.
     #[serde(default)]
     pub(crate) founding: bool,
-    /// The data directory that the node's cluster has recorded for the receiver. Early programs don't say it.
+    /// The data directory that the node's cluster has recorded for the receiver. A peer may omit it.
     #[serde(default)]
     pub(crate) your_directory: Option<Uid>,
     /// The node's id.
@@ -63,11 +63,11 @@ pub(crate) struct Identity {
     pub(crate) addr: String,
     /// The address at which clients reach it.
     pub(crate) service_addr: String,
-    /// The latest version of commands that the node knows. Early programs don't say it.
+    /// The latest version of commands that the node knows. The first version if a peer omits it.
     #[serde(default = "first_version")]
     pub(crate) commands: u32,
-    /// The time in milliseconds after which the node closes a connection on which nothing arrives. Early
-    /// programs don't say it.
+    /// The time in milliseconds after which the node closes a connection on which nothing arrives. A peer
+    /// that omits it uses no keepalives.
     #[serde(default)]
     pub(crate) silence_ms: Option<u64>,
 }

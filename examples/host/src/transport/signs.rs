@@ -3,8 +3,8 @@
 //! The operating system notices when a machine is gone, but not when a proxy on the way holds a dead
 //! connection open. So on each connection for messages, both ends send a small frame from time to time,
 //! whatever else they send, and close the connection when nothing arrives any more. In the handshake, each
-//! end tells after which time it does that. Early programs tell nothing. They get no signs, and their silence
-//! means nothing.
+//! end announces this timeout. A peer that announces none gets no such frames, and its connection never
+//! times out for lack of them.
 
 use std::io;
 use std::pin::Pin;

@@ -1,9 +1,13 @@
 //! Snapshot transfer. Snapshots use separate connections, so that a large one doesn't delay heartbeats.
 //!
 //! ```text
-//! sender                          receiver hello (snapshot)           → ←    welcome group, InstallSnapshot
-//! → ←    continue after this many bytes | already present | refused, with the reason chunk, chunk, …, empty
-//! →    into a file ←    complete and verified | refused, with the reason
+//! sender                          receiver
+//! hello (snapshot)           →
+//!                            ←    welcome
+//! group, InstallSnapshot     →
+//!                            ←    continue after N bytes | already present | refused, with the reason
+//! chunk, chunk, …, empty     →    into a file
+//!                            ←    complete and verified | refused, with the reason
 //! ```
 //!
 //! The receiver's core gets the message only after the file is complete, verified and flushed. Both sides
@@ -207,7 +211,7 @@ async fn answer(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Answer> {
             continue;
         }
         return match frame.split_first() {
-            // Early programs say nothing more.
+            // A receiver that can't resume transfers sends no offset.
             Some((&CONTINUE, mut rest)) => Ok(Answer::Continue(rest.try_get_u64().unwrap_or(0))),
             Some((&ALREADY_PRESENT, _)) => Ok(Answer::AlreadyPresent),
             Some((&REFUSED, reason)) => Err(io::Error::other(format!(
@@ -291,7 +295,7 @@ pub(super) async fn receive(
         if inbox.restoring().get(&group).is_some_and(|since| since.elapsed() < RESTORE) {
             return reply(&mut writer, Err("an earlier snapshot is being restored")).await;
         }
-        // Early programs always begin at the start.
+        // A sender whose handshake lacks `silence_ms` can't resume, and begins at the start.
         let continues = |(of, file): &(GroupId, SnapshotReceiver)| {
             *of == group && *file.descriptor() == descriptor && from.silence_ms.is_some()
         };

@@ -1,5 +1,5 @@
-//! Measures raft-kv beside etcd, and prints a table: three servers of each on the same disk, the same
-//! clients, in turn.
+//! Measures raft-kv beside etcd, and prints a table: three servers of each on the same disk, under the same
+//! workload, in turn.
 //!
 //! ```text
 //! cargo bench -p raft-kv --bench beside_etcd [-- DIR]

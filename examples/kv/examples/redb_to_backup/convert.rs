@@ -19,7 +19,7 @@ const WARNING: &str = "\
 ACKNOWLEDGED WRITES CAN BE MISSING, because these aren't intact directories of a majority of the voters. Name
 those of the other nodes, too, if they still exist.";
 
-/// Turns data directories from before December 19, 2026 into a backup for `raft-kv restore`.
+/// Turns data directories whose log is in the database redb into a backup for `raft-kv restore`.
 ///
 /// Stop the nodes first. The directories stay as they are.
 #[derive(Parser)]

@@ -1,5 +1,4 @@
-//! Turns data directories from before December 19, 2026 into a backup. Until then, the server kept its log in
-//! the database redb.
+//! Turns data directories whose log is in the database redb into a backup. The server can't read them.
 //!
 //! ```sh
 //! cargo run --release -p raft-kv --example redb_to_backup -- --to old.backup node-1 node-2 node-3

@@ -8,8 +8,8 @@
 //! 'e' u64 sessions, u64 keys                     the end
 //! ```
 //!
-//! Once revisions are counted, the version is 4, and there are more records. Until then, earlier programs can
-//! read the stream.
+//! Once revisions are counted, the version is 4, and there are more records. Until then it is 3, so that
+//! nodes without etcd's protocol can read the stream.
 //!
 //! ```text
 //! 'r' i64 revision, i64 compacted                the revisions; before all other records of this kind
@@ -19,7 +19,7 @@
 //! 'c' i64 revision, then 'k' or 'v', or 'a' key  a change, and the key before it ('a' if it was absent)
 //! ```
 //!
-//! Versions 1 and 2, from before December 19, 2026, can also have addresses of nodes: 'p' u64 id, address.
+//! Versions 1 and 2 can also have addresses of nodes: 'p' u64 id, address.
 //!
 //! Numbers are little-endian. Byte strings start with their length as a `u32`. The file that contains the
 //! stream adds the checksums ([`raft_host::disk::snapshot`]).

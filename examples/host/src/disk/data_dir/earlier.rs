@@ -1,13 +1,13 @@
-//! Recognises the data of early programs, which looks damaged otherwise.
+//! Recognises data directories whose log is in the database redb. They would look corrupt otherwise.
 
 use std::path::Path;
 
 use crate::disk::DiskError;
 
-/// The log of programs from before December 19, 2026.
+/// The file that contains such a log.
 const REDB_LOG: &str = "log.redb";
 
-/// Checks that the directory isn't that of an early program.
+/// Checks that the directory has no log in redb.
 pub(super) fn refuse(dir: &Path) -> Result<(), DiskError> {
     if dir.join(REDB_LOG).exists() { Err(DiskError::Redb { dir: dir.to_path_buf() }) } else { Ok(()) }
 }

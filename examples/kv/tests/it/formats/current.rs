@@ -1,4 +1,4 @@
-//! Opens the data directories and backups that `make` has kept, one for each format since December 23, 2026.
+//! Opens the data directories and backups that `make` has kept, one for each format from 3 on.
 
 use std::collections::BTreeSet;
 use std::fs;

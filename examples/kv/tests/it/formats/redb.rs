@@ -1,4 +1,4 @@
-//! Turns data from before December 19, 2026 into a backup. `redb/` has the directories of two nodes of three.
+//! Turns data in the database redb into a backup. `redb/` has the directories of two nodes of three.
 //! Commit 9afcf16 wrote them: 50 keys, a session, a snapshot at index 30, and on node 1, an entry that the
 //! others never got.
 
