@@ -93,6 +93,12 @@ fn the_answer_to_an_earlier_incarnation_gives_no_full_standing() {
         cluster.take_all();
     }
     assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 2));
+
+    // Its own request needs a new entry.
+    let own = cluster.sent.iter().rfind(|message| is_request(message)).unwrap().clone();
+    cluster.deliver(own);
+    cluster.settle_without(|message| is_append(message) && message.to == id(2));
+    assert_eq!((cluster.status(2).standing, cluster.last(1)), (Standing::CatchingUp, 4));
 }
 
 /// The leader's commit index is old, because only the wiped node receives its entries.
