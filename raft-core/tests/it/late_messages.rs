@@ -138,7 +138,7 @@ fn a_paused_candidate_does_not_win_with_a_forgotten_vote() {
 /// The vote of node 2 is late. Both nodes lose their disks, and node 5 campaigns in the same term again.
 #[test]
 fn a_vote_for_an_earlier_incarnation_of_the_candidate_elects_no_leader() {
-    for restarts in [false, true] {
+    for (restarts, writes) in [(false, true), (true, true), (false, false)] {
         let mut cluster = led(5, figure_2);
         let requests = campaign(&mut cluster, 5);
         let late = vote_of(&mut cluster, 2, &requests);
@@ -150,9 +150,11 @@ fn a_vote_for_an_earlier_incarnation_of_the_candidate_elects_no_leader() {
             cluster.crash(5);
             cluster.restart(5);
         }
-        cluster.propose(1, "x").unwrap();
-        cluster.settle_without(|message| message.to >= id(4));
-        assert_eq!(cluster.applied(1), ["x"]);
+        if writes {
+            cluster.propose(1, "x").unwrap();
+            cluster.settle_without(|message| message.to >= id(4));
+            assert_eq!(cluster.applied(1), ["x"]);
+        }
 
         let requests = campaign(&mut cluster, 5);
         assert_eq!(requests[0].term, late.term);
@@ -160,7 +162,7 @@ fn a_vote_for_an_earlier_incarnation_of_the_candidate_elects_no_leader() {
         cluster.deliver(vote);
         cluster.deliver(late);
         cluster.settle();
-        assert_eq!(cluster.role(5), RoleKind::Candidate, "it lacks a committed write");
+        assert_eq!(cluster.role(5), RoleKind::Candidate, "node 2 still helps node 1 to commit");
     }
 }
 
