@@ -3,7 +3,7 @@
 
 use raft_core::{
     Body, ConfChangeKind, ConfChangeProposal, ConfChangeRefusal, ConfChangeV2, ConfState, MemoryStorage,
-    Message, ReadMode, RoleKind, Standing,
+    ReadMode, RoleKind, Standing,
 };
 
 use crate::cluster::{Cluster, Disk, asynchronous, figure_2};
