@@ -80,22 +80,22 @@ pub struct Node<P: Parts = Own> {
     pub to_apply: VecDeque<Entries>,
     /// The number of starts and crashes. Pending writes and timers of an earlier incarnation are void.
     pub incarnation: u32,
-    /// The number of times that its disk was replaced. Messages sent before that are no longer delivered.
+    /// The number of times that its disk was replaced.
     pub disks: u32,
     /// The point in the handling of the next `Ready` at which the node crashes.
     pub crash_point: Option<CrashPoint>,
-    /// Whether its disk is corrupt. The node then stays down until no configuration contains it, and starts
+    /// Whether its disk is corrupt. The node then stays down until it is removed, and starts
     /// again with an empty disk.
     pub corrupt: bool,
     /// Whether its caller won't look for a `Ready` after the next tick or request, if the node leads.
     pub busy: bool,
     /// Whether its state machine is damaged and waits for a snapshot.
     pub damaged: bool,
-    /// The time before which the node doesn't start, because its disk was wiped.
+    /// The time at which its disk was last wiped, or 0. The node may start again from then on.
     pub empty_until: u64,
     /// Whether its operator vouches that the disk holds everything that the node ever promised.
     pub vouched: bool,
-    /// Whether its disk was wiped while the other nodes relied on it.
+    /// Whether its disk was ever wiped while the other nodes relied on it.
     pub lossy: bool,
     /// The largest inflight limits since its start, in messages and bytes.
     pub windows: (u32, u64),
@@ -215,6 +215,12 @@ impl<P: Parts> Node<P> {
         acts || began && self.disk.synced().commit < removed_at
     }
 
+    /// Returns the index up to which the node applies its log before it campaigns, even if it restarts now.
+    pub(crate) fn applied_after_restart(&self) -> Index {
+        let applied = self.machine.index();
+        if self.keeps_machine() { applied } else { applied.min(self.disk.synced().commit) }
+    }
+
     /// Makes a snapshot with the complete state: the simulator's state machine, then the tested one.
     fn snapshot(&mut self) -> Snapshot {
         let mut snapshot = self.machine.snapshot();
@@ -292,7 +298,7 @@ impl<P: Parts> Node<P> {
         }
     }
 
-    /// Gives the node a new, empty disk, after all other nodes have stopped relying on the old one.
+    /// Gives the node a new, empty disk that names no members.
     ///
     /// # Errors
     /// Returns a violation if the storage can't be made.
@@ -323,8 +329,8 @@ impl<P: Parts> Node<P> {
     }
 
     /// Empties the node's disk, though other nodes rely on it. The node restarts from its first
-    /// configuration, not before `empty_until`. It joins instead if no other node of that configuration
-    /// `remembers` the cluster: together they would found a new one.
+    /// configuration. It joins instead if no other node of that configuration `remembers` the cluster:
+    /// together they would found a new one. `empty_until` is the current time.
     ///
     /// # Errors
     /// Returns a violation if the storage can't be made.
@@ -342,7 +348,7 @@ impl<P: Parts> Node<P> {
 
     /// Returns whether its disk was wiped, and it doesn't have everything again yet.
     pub fn is_recovering(&self) -> bool {
-        self.empty_until > 0 && !self.has_full_standing()
+        self.lossy && !self.has_full_standing()
     }
 
     /// Returns whether the node writes in the background.

@@ -132,6 +132,11 @@ impl Members {
             && (self.outgoing.is_empty() || self.outgoing.has_majority(some))
     }
 
+    /// Returns whether these nodes meet every quorum of each half: they are at least half of its voters.
+    pub(crate) fn is_blocking(&self, some: Set) -> bool {
+        [self.voters, self.outgoing].iter().all(|half| (half.0 & some.0).count_ones() * 2 >= half.len())
+    }
+
     /// Returns whether the two configurations have quorums that don't overlap.
     pub fn is_apart_from(&self, other: &Members) -> bool {
         let all = self.all().or(other.all()).0;

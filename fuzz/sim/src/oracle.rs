@@ -153,6 +153,27 @@ impl Oracle {
         self.configurations.changed_at()
     }
 
+    /// Returns the configuration with which the cluster began.
+    pub(crate) fn first_members(&self) -> Members {
+        self.members_since(Index::ZERO)[0]
+    }
+
+    /// Returns whether the cluster still has its first configuration, and no change is in progress.
+    pub(crate) fn has_first_members(&self) -> bool {
+        self.members_since(Index::ZERO).windows(2).all(|pair| pair[0] == pair[1])
+    }
+
+    /// Returns whether a change has removed or demoted a voter, or is about to.
+    pub(crate) fn has_removed_voter(&self) -> bool {
+        let all = self.members_since(Index::ZERO);
+        all.windows(2).any(|pair| pair[0].voters.or(pair[1].voters) != pair[1].voters)
+    }
+
+    /// Returns the configuration at an index, all later ones, and those that changes in progress may create.
+    pub(crate) fn members_since(&self, index: Index) -> Vec<Members> {
+        self.configurations.since(index, &self.history)
+    }
+
     /// Returns the number of membership changes that took effect.
     pub fn changes_made(&self) -> u64 {
         self.configurations.made()
@@ -318,6 +339,7 @@ impl Oracle {
         logs::on_entries(cx, raw, &ready.entries, elections, history, &mut logs[cx.at])?;
         if raw.role() == RoleKind::Leader && ready.entries.iter().any(|entry| entry.payload.is_conf_change())
         {
+            self.configurations.on_appended(Members::of(raw.membership()), &ready.entries);
             self.configurations.check_single(cx, raw, &self.logs[cx.at])?;
         }
         logs::check_end(cx, raw, &self.logs[cx.at])

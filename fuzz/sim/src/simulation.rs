@@ -2,6 +2,7 @@
 
 mod action;
 mod clients;
+mod delays;
 mod driver;
 mod failure;
 mod fault;
@@ -11,6 +12,7 @@ mod handle;
 mod lease_race;
 mod liveness;
 mod observe;
+mod premises;
 pub(crate) mod random;
 mod replay;
 mod report;
@@ -19,6 +21,7 @@ mod run;
 mod script;
 mod setup;
 mod trail;
+mod triggers;
 mod world;
 
 pub use self::action::MessageId;

@@ -165,7 +165,7 @@ impl Recorder {
         let due = self.frames.last().map_or(0.0, |frame| frame.at) + FRAME as f64 / 1e6;
         if self.frames.is_empty() || at >= due || moment.micros.saturating_add(LAST) >= self.end {
             let messages = std::mem::take(&mut self.messages);
-            let nodes = moment.nodes.iter().map(|node| self.node(node, moment.micros)).collect();
+            let nodes = moment.nodes.iter().map(|node| self.node(node)).collect();
             let mut frame = Frame { at, tick_ms: 100, nodes, messages, ..Frame::default() };
             let before = self.frames.last().map_or(&[][..], |frame| &frame.nodes);
             frame.events =
@@ -175,7 +175,7 @@ impl Recorder {
     }
 
     /// Describes a node. One that is down keeps its latest status.
-    fn node(&self, node: &Node, now: u64) -> view::Node {
+    fn node(&self, node: &Node) -> view::Node {
         let latest = || {
             let nodes = self.frames.last().map(|frame| &frame.nodes);
             let latest =
@@ -187,7 +187,7 @@ impl Recorder {
         };
         let state = match &node.raw {
             Some(_) => NodeState::Running,
-            None if node.corrupt || node.empty_until > now => NodeState::Wiped,
+            None if node.corrupt || node.is_recovering() => NodeState::Wiped,
             None => NodeState::Stopped,
         };
         view::Node { state, status: node.raw.as_ref().map_or_else(latest, Status::of) }

@@ -121,7 +121,7 @@ pub(super) fn on_heartbeat(raw: &RawNode<impl Storage>, message: &Message, heart
 }
 
 /// Checks that a peer durably holds the entries up to its match index (`MatchAccuracy`). Leaders of earlier
-/// terms may be mistaken.
+/// terms may be mistaken. A peer that lost its disk must hold them again when it regains full standing.
 pub(super) fn check_row<P: Parts>(
     cx: &Context<P>,
     raw: &Raw<P>,
@@ -140,7 +140,8 @@ pub(super) fn check_row<P: Parts>(
     // The leader's own match index covers its whole log from its election on, before the log is durable. That
     // is harmless, because it commits only entries of its own term by counting.
     let own_tail = id == cx.node().id && there != Some(term);
-    if index.is_zero() || own_tail || node.lossy || there.is_some_and(|there| node.disk.holds(index, there)) {
+    let holds = there.is_some_and(|there| node.disk.holds(index, there));
+    if index.is_zero() || own_tail || holds || node.is_forgetful() {
         return Ok(());
     }
     broken(

@@ -1,7 +1,8 @@
 //! Checks membership changes (`SingleChange`, `QuorumOverlap`, `ConfigurationAgreement`, `VotingLeader`).
 
-use raft_core::{ConfChangeV2, ConfState, Index, RoleKind};
+use raft_core::{ConfChangeV2, ConfState, EntryBatches, Index, LogPosition, RoleKind};
 
+use super::history::History;
 use super::{Check, Context, broken};
 use crate::cluster::{LogModel, Raw};
 use crate::coverage::Mark;
@@ -18,17 +19,43 @@ struct Configured {
     members: Members,
 }
 
-/// The applied changes and the configurations after them, ordered by index.
+/// The configurations of the cluster.
 #[derive(Debug)]
-pub(super) struct Configurations(Vec<Configured>);
+pub(super) struct Configurations {
+    /// The applied changes and the configurations after them, ordered by index.
+    applied: Vec<Configured>,
+    /// The changes that leaders have appended, with the configurations that they would create.
+    appended: Vec<(LogPosition, Members)>,
+}
 
 impl Configurations {
     pub(super) fn new(at: Index, members: Members) -> Configurations {
-        Configurations(vec![Configured { at, made: true, members }])
+        Configurations { applied: vec![Configured { at, made: true, members }], appended: Vec::new() }
+    }
+
+    /// Records the changes among a leader's new entries.
+    pub(super) fn on_appended(&mut self, members: Members, entries: &EntryBatches) {
+        for entry in entries {
+            let after = entry.payload.as_conf_change().and_then(|change| members.after(&change));
+            self.appended.extend(after.map(|after| (entry.position(), after)));
+        }
+    }
+
+    /// Returns the configuration at an index, all later ones, and those that may still follow.
+    pub(super) fn since(&self, index: Index, history: &History) -> Vec<Members> {
+        let first = self.applied.iter().rposition(|configured| configured.at <= index).unwrap_or(0);
+        let last_term = history.committed(history.last_committed()).map(|last| last.record.term);
+        let may_follow = |position: &LogPosition| match history.committed(position.index) {
+            Some(committed) => committed.record.term == position.term && position.index > self.changed_at(),
+            None => Some(position.term) >= last_term,
+        };
+        let pending = self.appended.iter().filter(|(position, _)| may_follow(position));
+        let applied = self.applied[first..].iter().map(|configured| configured.members);
+        applied.chain(pending.map(|(_, members)| *members)).collect()
     }
 
     fn last_at(&self, index: Index) -> Option<&Configured> {
-        self.0.iter().rev().find(|configured| configured.at <= index)
+        self.applied.iter().rev().find(|configured| configured.at <= index)
     }
 
     /// Returns the configuration at an index. It is empty if the cluster hadn't begun by then.
@@ -37,16 +64,16 @@ impl Configurations {
     }
 
     pub(super) fn newest(&self) -> Members {
-        self.0.last().map_or(Members::default(), |configured| configured.members)
+        self.applied.last().map_or(Members::default(), |configured| configured.members)
     }
 
     /// Returns the number of changes that took effect.
     pub(super) fn made(&self) -> u64 {
-        self.0.iter().skip(1).filter(|configured| configured.made).count() as u64
+        self.applied.iter().skip(1).filter(|configured| configured.made).count() as u64
     }
 
     pub(super) fn changed_at(&self) -> Index {
-        self.0.last().map_or(Index::ZERO, |configured| configured.at)
+        self.applied.last().map_or(Index::ZERO, |configured| configured.at)
     }
 
     /// Checks that a change had the expected result, and the same result on every node (`QuorumOverlap`,
@@ -76,7 +103,7 @@ impl Configurations {
                         ),
                     );
                 }
-                self.0.push(configured);
+                self.applied.push(configured);
                 count(cx, &before, &configured.members, change, configured.made);
                 configured
             }

@@ -20,12 +20,10 @@ pub struct MessageId {
     pub number: u32,
 }
 
-/// A message in flight, and the number of disks that its sender and receiver had used when it was sent. A
-/// node with a new disk counts as another node.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     pub(super) id: MessageId,
-    pub(super) disks: (u32, u32),
     pub(super) message: Message,
 }
 
@@ -94,9 +92,9 @@ pub enum Action {
     CorruptDisk(usize),
     /// Starts a node whose disk was corrupt with an empty one.
     Replace(usize),
-    /// Wipes a node's disk, though other nodes rely on it. The node will start again from its first
-    /// configuration.
-    Wipe(usize),
+    /// Wipes a node's disk, though other nodes rely on it. The new disk names no members, or the first ones
+    /// if `as_founder` is set and they are unchanged.
+    Wipe { at: usize, as_founder: bool },
     /// Makes a corrupt disk readable again and starts its node.
     Repair(usize),
     /// Removes the vote from the disk of a node that isn't running.
@@ -163,7 +161,7 @@ impl Action {
             | Action::Start(at)
             | Action::CorruptDisk(at)
             | Action::Replace(at)
-            | Action::Wipe(at)
+            | Action::Wipe { at, .. }
             | Action::Repair(at)
             | Action::LoseVote(at)
             | Action::Fetched(at)

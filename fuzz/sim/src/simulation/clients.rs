@@ -6,6 +6,7 @@ use super::action::{Action, Change, Limits};
 use super::driver::{Driver, Due};
 use super::random::AnyIndex;
 use super::world::World;
+use crate::members::Set;
 use crate::oracle::Request;
 use crate::parts::Parts;
 use crate::violation::Check;
@@ -73,8 +74,7 @@ impl Driver {
         let action = match self.rng.u32(0..22) {
             8 if self.plan.changes && other != at => {
                 let changes = [self.any_change(world), self.any_change(world)];
-                // A separate generator decides this, so that older seeds keep their meaning.
-                let ahead = self.rng.clone().u32(0..4);
+                let ahead = self.rng.u32(0..4);
                 Action::Changes { at, from: other, ahead, changes }
             }
             0..9 if self.plan.changes => {
@@ -119,17 +119,18 @@ impl Driver {
     }
 
     /// Draws a membership change of one or more nodes, sensible or not. A change that leaves no voters is
-    /// rejected when it is applied. While a disk is corrupt, the only change is to remove its node. While a
-    /// voter recovers from the loss of its disk, no other may be removed: those that remember could become a
-    /// minority.
+    /// rejected when it is applied. While a disk is corrupt, most changes remove its node.
     pub(super) fn any_change<P: Parts>(&mut self, world: &World<P>) -> Change {
-        if let Some(corrupt) = world.nodes.iter().find(|node| node.corrupt) {
-            let joint = world.oracle.newest_members().is_joint();
+        let members = world.oracle.newest_members();
+        let corrupt = world.nodes.iter().find(|node| node.corrupt && members.contains(node.id));
+        if let Some(corrupt) = corrupt.filter(|_| self.rng.u32(0..4) > 0) {
+            let joint = members.is_joint();
             return if joint { Change::LEAVE } else { Change::of(ConfChangeKind::Remove, corrupt.id) };
         }
-        let voters = world.oracle.newest_members().voters;
-        let recovers = world.nodes.iter().any(|node| voters.contains(node.id) && node.is_recovering());
-        if recovers || self.rng.u32(0..4) == 0 {
+        if self.plan.orderly && self.rng.u32(0..8) > 0 {
+            return self.any_orderly_change(world);
+        }
+        if self.rng.u32(0..4) == 0 {
             return Change::LEAVE;
         }
         if self.rng.u32(0..8) == 0 {
@@ -153,6 +154,29 @@ impl Driver {
             *step = Some((kind, id));
         }
         Change { transition, steps }
+    }
+
+    /// Draws a change as the guide advises: it adds a learner, promotes one, replaces a voter by one, or removes
+    /// a voter from a large cluster.
+    fn any_orderly_change<P: Parts>(&mut self, world: &World<P>) -> Change {
+        let members = world.oracle.newest_members();
+        let mut any_of = |set: Set| set.iter().nth(self.rng.index(0..set.len().max(1) as usize));
+        let stranger = any_of(world.nodes_that(|node| !members.contains(node.id)));
+        let (learner, voter) = (any_of(members.learners), any_of(members.voters));
+        match (learner, stranger, voter) {
+            _ if members.is_joint() => Change::LEAVE,
+            (_, _, Some(voter)) if members.voters.len() > 5 => Change::of(ConfChangeKind::Remove, voter),
+            (Some(learner), _, Some(voter)) if self.rng.u32(0..4) == 0 => {
+                let (add, remove) = ((ConfChangeKind::AddVoter, learner), (ConfChangeKind::Remove, voter));
+                Change {
+                    transition: ConfChangeTransition::Auto,
+                    steps: [Some(add), Some(remove), None, None],
+                }
+            }
+            (Some(learner), _, _) => Change::of(ConfChangeKind::AddVoter, learner),
+            (None, Some(stranger), _) => Change::of(ConfChangeKind::AddLearner, stranger),
+            (None, None, _) => Change::LEAVE,
+        }
     }
 
     /// Draws a change that removes a node and adds it again, as after replacing its disk. Prefers learners.

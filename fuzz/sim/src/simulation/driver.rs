@@ -5,10 +5,12 @@ use std::collections::BinaryHeap;
 
 use fastrand::Rng;
 
-use super::action::{Action, Sent};
+use super::action::{Action, MessageId, Sent};
+use super::delays::{Archive, Holds};
 use super::fault::Fault;
 use super::random::AnyIndex;
-use super::setup::Plan;
+use super::setup::{Ending, Plan};
+use super::triggers::Trigger;
 use super::world::World;
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
@@ -22,6 +24,8 @@ use crate::violation::{Check, broken};
 pub(super) enum Due {
     Tick(usize, u32),
     Arrival(usize),
+    /// An arrival that no hold delays any further.
+    LateArrival(usize),
     Write(usize, u32),
     Apply(usize, u32),
     Start(usize),
@@ -29,13 +33,26 @@ pub(super) enum Due {
     Campaign(usize),
     Operator,
     Fault,
-    Report { at: usize, peer: usize, finished: bool },
+    Report {
+        at: usize,
+        peer: usize,
+        finished: bool,
+    },
     Fetched(usize),
     Rescue(usize),
     Damage(usize),
     Withdraw(usize, u32),
     LeaseRead(usize),
     LeaseRace(usize),
+    Wipe(usize),
+    Return(usize),
+    Trigger {
+        trigger: Trigger,
+        from: usize,
+        to: usize,
+    },
+    /// The early end of the faults.
+    End,
 }
 
 /// The driver's state for a node.
@@ -48,6 +65,8 @@ struct Watch {
     asleep_until: u64,
     /// The time until which its disk is stuck.
     stuck_until: u64,
+    /// The time until which its clock is skewed, and the time between two ticks until then.
+    skew: (u64, u64),
 }
 
 /// Draws events from the seed and performs them in the order of simulated time.
@@ -57,6 +76,9 @@ pub(super) struct Driver {
     pub(super) plan: Plan,
     pub(super) conditions: NetworkConditions,
     pub(super) links: Links,
+    pub(super) holds: Holds,
+    /// The faults that wait for an event.
+    pub(super) armed: Vec<Trigger>,
     pub(super) chaos: bool,
     /// The time at which each client repeats its request at another node, and how often it has done so.
     pub(super) patience: [(u64, u32); CLIENTS],
@@ -66,12 +88,11 @@ pub(super) struct Driver {
     free: Vec<usize>,
     watches: Vec<Watch>,
     outgoing: Vec<Sent>,
-    /// Messages that may be delivered again much later.
-    old_messages: Vec<Sent>,
+    archive: Archive,
 }
 
-/// The largest number of such messages.
-const OLD_MESSAGES: usize = 64;
+/// The largest number of old messages that arrive together.
+const ECHOES: usize = 64;
 
 impl Driver {
     pub(super) fn new(mut rng: Rng, plan: Plan, nodes: usize) -> Driver {
@@ -80,6 +101,8 @@ impl Driver {
             rng,
             plan,
             links: Links::default(),
+            holds: Holds::default(),
+            armed: Vec::new(),
             chaos: true,
             patience: [(0, 0); CLIENTS],
             due: BinaryHeap::new(),
@@ -88,7 +111,7 @@ impl Driver {
             free: Vec::new(),
             watches: vec![Watch::default(); nodes],
             outgoing: Vec::new(),
-            old_messages: Vec::new(),
+            archive: Archive::new(nodes),
         }
     }
 
@@ -104,7 +127,8 @@ impl Driver {
         self.links.mend();
         self.due.clear();
         self.in_flight.clear();
-        self.old_messages.clear();
+        self.holds = Holds::default();
+        self.armed.clear();
         self.free.clear();
         self.watches.fill(Watch::default());
     }
@@ -116,6 +140,14 @@ impl Driver {
         }
         self.schedule(self.plan.operator.0, Due::Operator);
         self.schedule(self.plan.fault.0, Due::Fault);
+        match self.plan.ending {
+            Ending::AfterFirstElection => self.arm(Trigger::EndAfterElection),
+            Ending::AfterFirstWrite => self.arm(Trigger::EndAfterWrite),
+            Ending::OnTime | Ending::InChange { .. } => {}
+        }
+        if self.plan.has(Fault::Crash) && self.rng.u32(0..if self.plan.changes { 2 } else { 8 }) == 0 {
+            self.arm(Trigger::StopAfterAcknowledgement);
+        }
     }
 
     /// Schedules the first tick of a node that has started.
@@ -126,10 +158,13 @@ impl Driver {
     }
 
     /// With a chance of one in `one_in`, keeps the node's caller from looking for a `Ready` after the next
-    /// event. A separate generator decides this, so that older seeds keep their meaning.
+    /// event.
     pub(super) fn keep_busy<P: Parts>(&mut self, world: &mut World<P>, at: usize, one_in: u32) -> Check {
-        let mut aside = Rng::with_seed(self.rng.clone().u64(..));
-        if self.chaos && aside.u32(0..one_in) == 0 { self.perform(world, Action::Busy(at)) } else { Ok(()) }
+        if self.chaos && self.rng.u32(0..one_in) == 0 {
+            self.perform(world, Action::Busy(at))
+        } else {
+            Ok(())
+        }
     }
 
     /// Performs an action and schedules what follows from it.
@@ -166,7 +201,9 @@ impl Driver {
 
     fn send<P: Parts>(&mut self, world: &mut World<P>, sent: Sent) {
         let (from, to) = (sent.id.from, sent.id.to);
-        self.remember(&sent);
+        if self.chaos {
+            self.watch(world, &sent);
+        }
         let NetworkConditions { loss, repetition, .. } = self.conditions;
         let lost = self.links.is_cut(from, to) || (loss > 0 && self.rng.u32(0..1000) < loss);
         if lost {
@@ -187,12 +224,13 @@ impl Driver {
     fn transmit<P: Parts>(&mut self, world: &World<P>, sent: Sent) {
         let (delay, straggles) = self.conditions.delay(&mut self.rng);
         world.coverage.hit_if(straggles, Mark::Straggler);
-        self.schedule_arrival(world.now + delay, sent);
+        let slot = self.store(sent);
+        self.schedule(world.now + delay, Due::Arrival(slot));
     }
 
-    /// Schedules the arrival of a message.
-    fn schedule_arrival(&mut self, at: u64, sent: Sent) {
-        let slot = match self.free.pop() {
+    /// Stores a message in flight, and returns its slot.
+    fn store(&mut self, sent: Sent) -> usize {
+        match self.free.pop() {
             Some(slot) => {
                 self.in_flight[slot] = Some(sent);
                 slot
@@ -201,33 +239,47 @@ impl Driver {
                 self.in_flight.push(Some(sent));
                 self.in_flight.len() - 1
             }
-        };
-        self.schedule(at, Due::Arrival(slot));
-    }
-
-    /// Remembers some messages, to repeat them later: many of the rare types, and few of the frequent ones.
-    fn remember(&mut self, sent: &Sent) {
-        let one_in = match sent.id.kind {
-            Kind::Append | Kind::Heartbeat | Kind::HeartbeatReply | Kind::AppendReply => 32,
-            _ => 2,
-        };
-        if !self.chaos || self.rng.u32(0..one_in) > 0 {
-            return;
-        }
-        if self.old_messages.len() < OLD_MESSAGES {
-            self.old_messages.push(sent.clone());
-        } else {
-            let slot = self.rng.index(0..OLD_MESSAGES);
-            self.old_messages[slot] = sent.clone();
         }
     }
 
-    /// Delivers the remembered messages soon and in any order. Some arrive for the second time, others after
-    /// they seemed lost.
+    /// Archives an outgoing message, and trips the triggers that wait for it.
+    fn watch<P: Parts>(&mut self, world: &World<P>, sent: &Sent) {
+        let MessageId { from, to, kind, .. } = sent.id;
+        self.archive.note(sent, &mut self.rng);
+        while let Some(place) = self.armed.iter().position(|trigger| trigger.is_due(world, sent)) {
+            let trigger = self.armed.remove(place);
+            self.schedule(world.now, Due::Trigger { trigger, from, to });
+        }
+        // A node that lost its disk may repeat a request that it made before, and take an old reply for the
+        // new one.
+        let reply = match kind {
+            Kind::Vote => Kind::VoteReply,
+            Kind::ReadIndex => Kind::ReadIndexReply,
+            _ => return,
+        };
+        if world.nodes[from].disks > 0 && self.plan.has(Fault::Echo) && self.rng.bool() {
+            self.repeat(2, |id| (id.from, id.to, id.kind) == (to, from, reply), world.now, 20_000);
+        }
+    }
+
+    /// Delivers old messages soon and in any order. Some arrive for the second time, others after they seemed
+    /// lost.
     pub(super) fn echo<P: Parts>(&mut self, world: &World<P>) {
-        for sent in std::mem::take(&mut self.old_messages) {
-            let delay = self.rng.u64(0..300_000);
-            self.schedule_arrival(world.now + delay, sent);
+        self.repeat(ECHOES, |_| true, world.now, 300_000);
+    }
+
+    /// Delivers old messages from and to one node, from the time `start` on.
+    pub(super) fn echo_around(&mut self, at: usize, start: u64) {
+        let spread = [100_000, 1_000_000, 4_000_000][self.rng.index(0..3)];
+        self.repeat(ECHOES / 2, |id| id.to == at, start, spread);
+        self.repeat(ECHOES / 4, |id| id.from == at, start, spread);
+    }
+
+    /// Delivers up to `count` old messages that are `wanted`, within `spread` microseconds after `start`.
+    fn repeat(&mut self, count: usize, wanted: impl Fn(MessageId) -> bool, start: u64, spread: u64) {
+        for sent in self.archive.draw(count, wanted, &mut self.rng) {
+            let (delay, slot) = (self.rng.u64(0..spread), self.store(sent));
+            self.schedule(start + delay, Due::LateArrival(slot));
         }
     }
 
@@ -275,7 +327,7 @@ impl Driver {
         if snapshot && self.rng.u32(0..8) == 0 {
             if self.rng.bool() {
                 self.schedule(soon, Due::Campaign(at));
-            } else if self.plan.faults.contains(&Fault::Damage) {
+            } else if self.plan.has(Fault::Damage) {
                 // Leave enough time for another snapshot to arrive.
                 let micros = self.rng.u64(500_000..3_000_000);
                 self.stick(world, at, micros);
@@ -287,7 +339,7 @@ impl Driver {
         }
     }
 
-    /// Performs the scheduled events up to `end`, in simulated microseconds.
+    /// Performs the scheduled events up to `end`, in simulated microseconds, or until the faults end early.
     pub(super) fn run_until<P: Parts>(&mut self, world: &mut World<P>, end: u64) -> Check {
         while let Some(Reverse((at, _, due))) = self.due.peek().copied() {
             if at >= end {
@@ -295,6 +347,9 @@ impl Driver {
             }
             self.due.pop();
             world.now = at;
+            if due == Due::End {
+                return Ok(());
+            }
             self.fire(world, due)?;
         }
         if self.due.is_empty() {
@@ -311,7 +366,9 @@ impl Driver {
         match due {
             Due::Tick(at, incarnation) => {
                 if world.nodes[at].incarnation == incarnation && world.nodes[at].raw.is_some() {
-                    let next = world.now + world.nodes[at].options.tick_every;
+                    let (until, skewed) = self.watches[at].skew;
+                    let usual = world.now + world.nodes[at].options.tick_every;
+                    let next = if world.now < until { (world.now + skewed).min(until) } else { usual };
                     self.schedule(next, Due::Tick(at, incarnation));
                     world.report.ticks += 1;
                     self.keep_busy(world, at, 16)?;
@@ -320,10 +377,15 @@ impl Driver {
                 Ok(())
             }
             Due::Arrival(slot) => {
-                self.free.push(slot);
-                let mut sent = self.in_flight[slot].take();
-                self.arrive(world, &mut sent)
+                let id = self.in_flight[slot].as_ref().map(|sent| sent.id);
+                let Some(release) = id.and_then(|id| self.holds.release_of(id, world.now)) else {
+                    return self.arrive(world, slot);
+                };
+                let delay = self.rng.u64(0..100_000);
+                self.schedule(release + delay, Due::LateArrival(slot));
+                Ok(())
             }
+            Due::LateArrival(slot) => self.arrive(world, slot),
             Due::Write(at, incarnation) => {
                 if self.watches[at].write_due == Some(incarnation) {
                     self.watches[at].write_due = None;
@@ -358,6 +420,10 @@ impl Driver {
             Due::Withdraw(..) => Ok(()),
             Due::LeaseRead(at) => self.read_by_lease(world, at),
             Due::LeaseRace(at) => self.race_lease(world, at),
+            Due::Return(at) => self.bring_back(world, at),
+            Due::Wipe(at) => self.wipe(world, at).map(|_| ()),
+            Due::Trigger { trigger, from, to } => self.trip(world, trigger, from, to),
+            Due::End => Ok(()),
         }
     }
 
@@ -365,7 +431,9 @@ impl Driver {
     fn is_asleep<P: Parts>(&mut self, world: &World<P>, due: Due) -> bool {
         let at = match due {
             Due::Tick(at, _) | Due::Write(at, _) | Due::Apply(at, _) | Due::Fetched(at) => at,
-            Due::Arrival(slot) => self.in_flight[slot].as_ref().map_or(0, |sent| sent.id.to),
+            Due::Arrival(slot) | Due::LateArrival(slot) => {
+                self.in_flight[slot].as_ref().map_or(0, |sent| sent.id.to)
+            }
             Due::Report { at, .. } => at,
             Due::Start(_)
             | Due::Client(_)
@@ -376,7 +444,11 @@ impl Driver {
             | Due::Damage(_)
             | Due::Withdraw(..)
             | Due::LeaseRead(_)
-            | Due::LeaseRace(_) => return false,
+            | Due::LeaseRace(_)
+            | Due::Wipe(_)
+            | Due::Return(_)
+            | Due::Trigger { .. }
+            | Due::End => return false,
         };
         let until = self.watches[at].asleep_until;
         if until > world.now {
@@ -385,7 +457,9 @@ impl Driver {
         until > world.now
     }
 
-    fn arrive<P: Parts>(&mut self, world: &mut World<P>, sent: &mut Option<Sent>) -> Check {
+    fn arrive<P: Parts>(&mut self, world: &mut World<P>, slot: usize) -> Check {
+        self.free.push(slot);
+        let sent = &mut self.in_flight[slot].take();
         let Some(id) = sent.as_ref().map(|sent| sent.id) else { return Ok(()) };
         if id.kind == Kind::Snapshot && self.plan.reports {
             let finished = world.nodes[id.to].raw.is_some();
@@ -404,11 +478,6 @@ impl Driver {
             // The node was meant to crash while it handled a `Ready`, but there was none. Crash it now.
             self.perform(world, Action::Crash { at, keep: 0, torn: false })?;
         }
-        if world.nodes[at].empty_until > world.now {
-            let until = world.nodes[at].empty_until;
-            self.schedule(until, Due::Start(at));
-            return Ok(());
-        }
         if world.nodes[at].corrupt {
             return self.replace_if_out(world, at);
         }
@@ -417,10 +486,9 @@ impl Driver {
         Ok(())
     }
 
-    /// Starts a node with an empty disk in place of a corrupt one, or tries again later if other nodes still
-    /// rely on it.
-    pub(super) fn replace_if_out<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
-        if world.is_forgotten(at) {
+    /// Starts a node with an empty disk in place of a corrupt one once it is removed, or tries again later.
+    fn replace_if_out<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
+        if !world.oracle.newest_members().contains(world.nodes[at].id) && world.may_lose_disk(at) {
             self.perform(world, Action::Replace(at))?;
             self.start_clock(world, at);
             return Ok(());
@@ -428,6 +496,16 @@ impl Driver {
         let again = self.rng.u64(500_000..2_000_000);
         self.schedule(world.now + again, Due::Start(at));
         Ok(())
+    }
+
+    /// Returns whether clocks may stand still or run at any rate. Only leases rely on them.
+    pub(super) fn may_disturb_clocks(&self) -> bool {
+        self.plan.has(Fault::Pause) && !self.plan.leases
+    }
+
+    /// Makes a node's clock tick every `tick_every` microseconds for a while.
+    pub(super) fn skew<P: Parts>(&mut self, world: &World<P>, at: usize, micros: u64, tick_every: u64) {
+        self.watches[at].skew = (world.now + micros, tick_every);
     }
 
     /// Pauses a node.

@@ -4,10 +4,13 @@ use super::action::Action;
 use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
+use super::setup::Ending;
+use super::triggers::Trigger;
 use super::world::World;
 use crate::cluster::CrashPoint;
 use crate::coverage::Mark;
 use crate::disk::ReadFault;
+use crate::members::Set;
 use crate::network::NetworkConditions;
 use crate::parts::Parts;
 use crate::violation::Check;
@@ -20,21 +23,27 @@ impl Driver {
         }
         let after = self.rng.u64(self.plan.fault.0..self.plan.fault.1);
         self.schedule(world.now + after, Due::Fault);
-        // A separate generator decides this, so that older seeds without leases keep their meaning.
-        if self.plan.leases && self.rng.clone().u32(0..4) == 0 {
+        if matches!(self.plan.ending, Ending::InChange { from } if from <= world.now) {
+            self.arm(Trigger::FadeAfterChange);
+        }
+        if self.plan.loses_disks && self.rng.u32(0..3) > 0 {
+            self.links.mend();
+            return self.fault_of(world, Fault::Wiped);
+        }
+        if self.plan.leases && self.rng.u32(0..4) == 0 {
             return self.fault_of(world, Fault::LeaseRace);
         }
-        let fault = match self.rng.u32(0..28) {
-            0..8 if self.plan.faults.contains(&Fault::Lie) => Fault::Lie,
+        let fault = match self.rng.u32(0..31) {
+            0..8 if self.plan.has(Fault::Lie) => Fault::Lie,
             0..8 => Fault::Crash,
             8 => Fault::Outage,
             9..11 => Fault::Mend,
             11..13 => Fault::CutOff,
-            13 => Fault::Partition,
+            13 | 26 | 27 => Fault::Partition,
             14 => Fault::NetworkConditions,
             15..17 => Fault::Reads,
             17 => Fault::Stuck,
-            18 => Fault::Pause,
+            18 | 28 => Fault::Pause,
             19 => Fault::CorruptDisk,
             20 => Fault::Echo,
             21 | 22 => Fault::Rivals,
@@ -47,7 +56,7 @@ impl Driver {
 
     /// Causes a fault on a random node, unless this run has no such faults.
     fn fault_of<P: Parts>(&mut self, world: &mut World<P>, fault: Fault) -> Check {
-        if !self.plan.faults.contains(&fault) {
+        if !self.plan.has(fault) {
             return Ok(());
         }
         let at = self.rng.index(0..world.nodes.len());
@@ -61,6 +70,7 @@ impl Driver {
     fn inflict<P: Parts>(&mut self, world: &mut World<P>, fault: Fault, at: usize) -> Check<bool> {
         let all = 0..world.nodes.len();
         match fault {
+            Fault::Crash if self.rng.u32(0..32) == 0 => self.arm(Trigger::StopAfterAcknowledgement),
             Fault::Crash => return self.crash_node(world, at),
             Fault::Outage => {
                 for at in all {
@@ -84,6 +94,10 @@ impl Driver {
                     }
                 }
             }
+            Fault::Partition if self.rng.bool() => self.hold_any(world, at),
+            Fault::Partition if self.plan.changes && self.rng.u32(0..3) == 0 => {
+                self.arm(Trigger::FadeAfterChange)
+            }
             Fault::Partition => {
                 for from in all.clone() {
                     for to in all.clone() {
@@ -104,14 +118,17 @@ impl Driver {
                 let micros = self.rng.u64(100_000..5_000_000);
                 self.stick(world, at, micros);
             }
+            Fault::Pause if !self.may_disturb_clocks() => return Ok(false),
             Fault::Pause => {
-                // Leases rely on clocks that don't stand still.
-                if self.plan.leases {
-                    return Ok(false);
-                }
-                world.coverage.hit(Mark::Paused);
                 let micros = self.rng.u64(100_000..5_000_000);
-                self.pause(world, at, micros);
+                if self.rng.bool() {
+                    world.coverage.hit(Mark::Paused);
+                    self.pause(world, at, micros);
+                } else {
+                    // The clock runs ten times too fast, too slowly, or not at all, while the node works.
+                    let tick_every = [10_000, 40_000, 400_000, 2 * micros][self.rng.index(0..4)];
+                    self.skew(world, at, 2 * micros, tick_every);
+                }
             }
             Fault::Echo => {
                 world.coverage.hit(Mark::Echo);
@@ -127,22 +144,33 @@ impl Driver {
                 let after = self.rng.u64(10_000..200_000);
                 self.schedule(world.now + after, Due::Start(at));
             }
-            Fault::Wiped => {
-                self.perform(world, Action::Wipe(at))?;
-                if world.nodes[at].empty_until <= world.now {
-                    return Ok(false);
-                }
-                self.schedule(world.nodes[at].empty_until, Due::Start(at));
-            }
+            Fault::Wiped => return self.lose_disks(world, at),
             Fault::CorruptDisk => {
-                if !self.plan.changes {
+                // The node stays down until the others have removed it.
+                let id = world.nodes[at].id;
+                let is_member = world.oracle.newest_members().contains(id);
+                if !self.plan.changes || !is_member || !world.can_spare(Set::EMPTY.with(id)) {
                     return Ok(false);
                 }
                 self.perform(world, Action::CorruptDisk(at))?;
-                if !world.nodes[at].corrupt {
-                    return Ok(false);
-                }
                 self.schedule(world.now + 1_000_000, Due::Start(at));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Wipes one disk or as many as possible, now or when a node has just made a promise.
+    fn lose_disks<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check<bool> {
+        match self.rng.u32(0..8) {
+            0 => return self.wipe(world, at),
+            1 | 2 => return self.wipe_many(world, at),
+            3 | 4 => self.arm(Trigger::WipeAfterAcknowledgement),
+            _ => {
+                self.arm(Trigger::WipeAfterVote);
+                match world.leader().filter(|_| self.plan.changes) {
+                    Some(leader) => self.perform(world, Action::Transfer { at: leader, to: Some(at) })?,
+                    None => self.perform(world, Action::Campaign(at))?,
+                }
             }
         }
         Ok(true)
@@ -163,7 +191,7 @@ impl Driver {
                 self.perform(world, Action::SetElectionTimeout { at, ticks })?;
             }
         }
-        if self.rng.bool() && self.plan.faults.contains(&Fault::Echo) {
+        if self.rng.bool() && self.plan.has(Fault::Echo) {
             self.echo(world);
         }
         Ok(())

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use raft_core::{ConfState, Entry, Index, ReadError, Ready, RoleKind, Snapshot, TransferEnd};
 
 use super::world::World;
-use crate::cluster::{CrashPoint, Node, Raw};
+use crate::cluster::{CrashPoint, Raw};
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
-use crate::members::Members;
 use crate::oracle::{Cause, Outcome};
 use crate::parts::{Command, Parts, StateMachine};
 use crate::store::Store;
@@ -355,7 +354,6 @@ impl<P: Parts> World<P> {
             return Ok(None);
         };
         let before = raw.status();
-        let leads = raw.role() == RoleKind::Leader;
         let asked = node.disk.snapshots_asked();
         let result = raw.apply_conf_change(&change);
         if node.disk.snapshots_asked() > asked {
@@ -374,11 +372,6 @@ impl<P: Parts> World<P> {
             );
         }
         let state = result.ok();
-        if let Some(members) = state.as_ref().map(Members::of_state).filter(|_| leads) {
-            let out = |node: &&mut Node<P>| !members.contains(node.id);
-            self.nodes.iter_mut().filter(out).for_each(|node| node.lossy = false);
-        }
-        let node = &mut self.nodes[at];
         if let Some(state) = &state {
             node.machine.conf_state = state.clone();
             self.report.changes_applied += 1;

@@ -8,6 +8,8 @@ use raft_core::{ConfChangeKind, ConfChangeProposal, NodeId, PeerState, RoleKind,
 use super::action::{Action, Change};
 use super::driver::{Driver, Due};
 use super::random::AnyIndex;
+use super::setup::Ending;
+use super::trail::state_of;
 use super::world::World;
 use crate::cluster::Node;
 use crate::disk::ReadFault;
@@ -38,7 +40,7 @@ impl Driver {
         for at in sound.into_iter().chain(corrupt) {
             world.nodes[at].crash_point = None;
             world.nodes[at].disk.fail_reads(0, ReadFault::Fetching);
-            if world.nodes[at].corrupt && !self.can_spare(world, Set::EMPTY.with(world.nodes[at].id)) {
+            if world.nodes[at].corrupt && !world.can_spare(Set::EMPTY) {
                 // The node can't be removed, so its disk must become readable again.
                 self.perform(world, Action::Repair(at))?;
             }
@@ -55,10 +57,18 @@ impl Driver {
         if self.plan.reports {
             self.report_snapshots(world);
         }
-        let dead = self.rng.index(0..world.nodes.len());
-        let corrupt = world.nodes.iter().any(|node| node.corrupt);
-        if self.rng.bool() && !corrupt && self.can_spare(world, Set::EMPTY.with(world.nodes[dead].id)) {
-            self.perform(world, Action::Crash { at: dead, keep: 0, torn: false })?;
+        self.stop_some(world)
+    }
+
+    /// Often stops the leader, other nodes or both, as far as the cluster can spare them.
+    fn stop_some<P: Parts>(&mut self, world: &mut World<P>) -> Check {
+        let (count, is_early) = (world.nodes.len(), self.plan.ending != Ending::OnTime);
+        let leader = world.leader().filter(|_| is_early || self.rng.bool());
+        let (first, others) = (self.rng.index(0..count), [0, 1, count, count][self.rng.index(0..4)]);
+        for at in leader.into_iter().chain((first..first + others).map(|at| at % count)) {
+            if world.can_spare(Set::EMPTY.with(world.nodes[at].id)) {
+                self.perform(world, Action::Crash { at, keep: 0, torn: false })?;
+            }
         }
         Ok(())
     }
@@ -77,34 +87,19 @@ impl Driver {
         }
     }
 
-    /// Returns whether the cluster can do without these nodes: all running nodes use the newest
-    /// configuration, and the other nodes form a quorum in it.
-    fn can_spare<P: Parts>(&self, world: &World<P>, dead: Set) -> bool {
-        let newest = world.oracle.newest_members();
-        let up = world.nodes.iter().enumerate().filter_map(|(at, node)| Some((at, node, node.raw.as_ref()?)));
-        let settled = |(at, node, raw): (usize, &Node<P>, &raft_core::RawNode<_>)| {
-            let members = Members::of(raw.membership());
-            let unapplied =
-                world.oracle.log(at).after(node.machine.index()).any(|(_, record)| record.is_change);
-            !unapplied && (members == newest || members.voters.is_empty())
-        };
-        // Only nodes with full standing count, because provisional votes don't replace theirs.
-        let full = |id: NodeId| {
-            let node = world.nodes.iter().find(|node| node.id == id);
-            let raw = node.and_then(|node| node.raw.as_ref());
-            raw.is_some_and(|raw| raw.basic_status().standing == Standing::Full)
-        };
-        let others =
-            newest.all().iter().filter(|id| !dead.contains(*id) && full(*id)).fold(Set::EMPTY, Set::with);
-        newest.is_quorum(others) && up.into_iter().all(settled)
-    }
-
     /// Checks that the cluster settles: it has a leader, all logs are equal and nothing is pending. It must
     /// do so after the repair, after a proposal, with all nodes running, after a membership change and after
     /// a leadership transfer.
     pub(super) fn check_liveness<P: Parts>(&mut self, world: &mut World<P>) -> Check {
         let slowest = world.nodes.iter().map(|node| node.options.tick_every).max().unwrap_or(1);
         let election = u64::from(world.nodes[0].options.config.election_ticks) * slowest;
+        if !world.must_progress() {
+            // Too few voters have full standing. Safety must hold anyway, and more may regain it.
+            self.run_until(world, world.now + STABLE * election)?;
+            if !world.must_progress() {
+                return Ok(());
+            }
+        }
         for round in ["after the repair", "after a proposal"] {
             let leader = self.settle(world, election, round)?;
             self.propose(world, leader)?;
@@ -236,7 +231,8 @@ impl Driver {
             || members.is_joint()
             || !members.voters.contains(id)
             || world.nodes[at].raw.is_none()
-            || !world.is_expendable(at)
+            || !world.can_spare(Set::EMPTY.with(id))
+            || !world.may_lose_disk(at)
         {
             return Ok(());
         }
@@ -315,11 +311,8 @@ impl Driver {
     }
 
     fn empty_disk<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
-        world.nodes[at].lossy = true;
-        self.perform(world, Action::CorruptDisk(at))?;
-        self.perform(world, Action::Replace(at))?;
-        self.start_clock(world, at);
-        Ok(())
+        self.perform(world, Action::Wipe { at, as_founder: false })?;
+        self.start(world, at)
     }
 
     /// Lets a stale leader fill the replaced disk of node `at`, so that its entries take the place of those
@@ -503,13 +496,16 @@ fn is_equal(status: &Status, leader: &Status) -> bool {
         && status.conf_state == leader.conf_state
 }
 
+/// Describes each node in a line, and the peers that its leader still sends to.
 fn describe_cluster<P: Parts>(world: &World<P>) -> String {
-    let mut describe_cluster = format!("{} reads pending", world.oracle.clients.pending_reads());
+    let mut text = format!("{} reads pending", world.oracle.clients.pending_reads());
     for node in &world.nodes {
-        match &node.raw {
-            Some(raw) => describe_cluster.push_str(&format!("\n    {:?}", raw.status())),
-            None => describe_cluster.push_str(&format!("\n    node {} is down", node.id)),
+        text.push_str(&format!("\n    {}, {} disks lost", state_of(node), node.disks));
+        let Some(raw) = &node.raw else { continue };
+        text.push_str(&format!(", {}", Members::of(raw.membership())));
+        for peer in raw.progress().iter().filter(|peer| peer.match_index < raw.last_index()) {
+            text.push_str(&format!("\n        {peer:?}"));
         }
     }
-    describe_cluster
+    text
 }

@@ -165,7 +165,8 @@ impl fmt::Display for Action {
             Action::Start(at) => write!(f, "start {}", at + 1),
             Action::CorruptDisk(at) => write!(f, "spoil {}", at + 1),
             Action::Replace(at) => write!(f, "replace {}", at + 1),
-            Action::Wipe(at) => write!(f, "wipe {}", at + 1),
+            Action::Wipe { at, as_founder: true } => write!(f, "wipe {}", at + 1),
+            Action::Wipe { at, as_founder: false } => write!(f, "wipe-to-join {}", at + 1),
             Action::Repair(at) => write!(f, "repair {}", at + 1),
             Action::LoseVote(at) => write!(f, "lose-vote {}", at + 1),
             Action::FailReads { at, count, fault } => {
@@ -278,7 +279,8 @@ impl<'a> Words<'a> {
             "start" => Action::Start(self.at()?),
             "spoil" => Action::CorruptDisk(self.at()?),
             "replace" => Action::Replace(self.at()?),
-            "wipe" => Action::Wipe(self.at()?),
+            "wipe" => Action::Wipe { at: self.at()?, as_founder: true },
+            "wipe-to-join" => Action::Wipe { at: self.at()?, as_founder: false },
             "repair" => Action::Repair(self.at()?),
             "lose-vote" => Action::LoseVote(self.at()?),
             "fail-reads" => {

@@ -24,12 +24,30 @@ const LARGE_ONE_IN: u32 = 50;
 /// The largest number of voters.
 const LARGE: u64 = 12;
 
+/// The moment at which the faults of a run end, and the checks of liveness begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// When the time is up.
+    OnTime,
+    /// When the first leader is elected.
+    AfterFirstElection,
+    /// When the first write is applied.
+    AfterFirstWrite,
+    /// During the first membership change from this time on.
+    InChange { from: u64 },
+}
+
 /// The plan of a run. Times are in simulated microseconds. Pairs are ranges.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) faults: Vec<Fault>,
     /// Whether the membership changes and leadership is transferred.
     pub(super) changes: bool,
+    /// Whether most changes follow the guide: they add a learner, promote it, or replace a voter by it.
+    pub(super) orderly: bool,
+    /// Whether most faults are lost disks.
+    pub(super) loses_disks: bool,
+    pub(super) ending: Ending,
     /// Whether some reads use leases.
     pub(super) leases: bool,
     /// Whether commit groups are used at times.
@@ -50,6 +68,13 @@ pub(super) struct Plan {
     pub(super) apply: u64,
 }
 
+impl Plan {
+    /// Returns whether a fault may occur in this run.
+    pub(super) fn has(&self, fault: Fault) -> bool {
+        self.faults.contains(&fault)
+    }
+}
+
 /// Draws the cluster and the plan.
 pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> Check<(World<P>, Plan)> {
     let changes = options.changes.unwrap_or_else(|| rng.bool());
@@ -57,6 +82,9 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
     let plan = Plan {
         faults: options.faults.clone(),
         changes,
+        orderly: rng.bool(),
+        loses_disks: options.faults.contains(&Fault::Wiped) && rng.u32(0..3) == 0,
+        ending: any_ending(rng, options, changes),
         leases: shared.lease_reads,
         groups: rng.u32(0..8) == 0,
         reports: rng.u32(0..3) > 0,
@@ -72,12 +100,24 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
     Ok((world, plan))
 }
 
-/// Draws the number of voters.
+/// Draws the ending. An early one is for leaders that stop at a bad moment, so it needs crashes.
+fn any_ending(rng: &mut Rng, options: &Options, changes: bool) -> Ending {
+    match rng.u32(0..32) {
+        _ if !options.faults.contains(&Fault::Crash) => Ending::OnTime,
+        0 => Ending::AfterFirstElection,
+        1 | 2 => Ending::AfterFirstWrite,
+        3..13 if changes => Ending::InChange { from: rng.u64(0..=options.seconds * 1_000_000) },
+        _ => Ending::OnTime,
+    }
+}
+
+/// Draws the number of voters. Three to five are the most frequent.
 fn any_count(rng: &mut Rng) -> u64 {
-    // A separate generator decides about large clusters, so that older seeds keep their meaning.
-    let mut aside = rng.clone();
-    let count = rng.u64(1..=NODES);
-    if aside.u32(0..LARGE_ONE_IN) == 0 { aside.u64(NODES + 1..=LARGE) } else { count }
+    match rng.u32(0..LARGE_ONE_IN) {
+        0 => rng.u64(NODES + 1..=LARGE),
+        other if other % 2 == 0 => [3, 3, 4, 5, 5][rng.index(0..5)],
+        _ => rng.u64(1..=NODES),
+    }
 }
 
 /// Makes the nodes. Some clusters whose membership changes begin with a snapshot. Nodes that aren't members
@@ -103,7 +143,7 @@ fn any_world<P: Parts>(
         if with_snapshot { LogPosition::new(Term::new(1), Index::new(1)) } else { LogPosition::ZERO };
     let founding = Machine { applied: founded, ..Machine::new(conf_state.clone()) };
     let all = if changes { NODES.max(count + learners) } else { count + learners };
-    let vouched = Rng::with_seed(rng.clone().u64(..)).u32(0..3) > 0;
+    let vouched = rng.bool();
     let mut nodes = Vec::new();
     for id in (1..=all).filter_map(NodeId::new) {
         let options = any_options(rng, id, shared);
@@ -130,8 +170,7 @@ fn any_config(rng: &mut Rng, changes: bool) -> Config {
     config.check_quorum = rng.bool();
     config.check_quorum_each_tick = rng.bool();
     config.lease_reads = config.check_quorum && rng.u32(0..3) > 0;
-    // A separate generator draws the drift, so that older seeds without leases keep their meaning.
-    config.lease_drift_ticks = rng.clone().u32(1..=config.election_ticks / 3);
+    config.lease_drift_ticks = rng.u32(1..=config.election_ticks / 3);
     // Without pre-vote and check-quorum, a node with a higher term and an old configuration ignores the
     // leader, and its own campaigns don't reach a leader that was added later. As in etcd, nothing ends that.
     config.pre_vote |= changes && !config.check_quorum;

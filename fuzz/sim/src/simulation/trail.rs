@@ -52,18 +52,19 @@ impl Trail {
 }
 
 /// Describes the state of a node in one line.
-fn state_of<P: Parts>(node: &Node<P>) -> String {
+pub(super) fn state_of<P: Parts>(node: &Node<P>) -> String {
     let Some(raw) = &node.raw else { return format!("{} is down", node.id) };
     let hard = raw.hard_state();
     let vote = hard.vote.map_or("none".to_owned(), |vote| vote.to_string());
     format!(
-        "{} {:<13} term {:<3} vote {vote:<6} log {:<8} durable {:<4} commit {:<4} applied {}",
+        "{} {:<13} term {:<3} vote {vote:<6} log {:<8} durable {:<4} commit {:<4} applied {:<4} {}",
         node.id,
         raw.role().to_string(),
         hard.term.get(),
         raw.last_position().to_string(),
         node.disk.last().get(),
         hard.commit.get(),
-        raw.applied_index()
+        raw.applied_index(),
+        raw.basic_status().standing
     )
 }

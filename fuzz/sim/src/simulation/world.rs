@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Body, Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
+use raft_core::{Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
 
 use super::action::{Action, Limits, MessageId, Sent};
 use super::observe::{Moment, Observer};
@@ -104,7 +104,7 @@ impl<P: Parts> World<P> {
             Action::Start(at) => self.start(at),
             Action::CorruptDisk(at) => self.corrupt_disk(at),
             Action::Replace(at) => self.replace(at),
-            Action::Wipe(at) => self.wipe(at),
+            Action::Wipe { at, as_founder } => self.wipe(at, as_founder),
             Action::Repair(at) => {
                 self.nodes[at].corrupt = false;
                 self.start(at)
@@ -207,12 +207,9 @@ impl<P: Parts> World<P> {
     }
 
     fn deliver(&mut self, sent: &mut Option<Sent>) -> Check {
-        let Some(Sent { id: MessageId { from, to: at, .. }, disks, message }) = sent else { return Ok(()) };
+        let Some(Sent { id: MessageId { to: at, .. }, message }) = sent else { return Ok(()) };
         let at = *at;
-        // A delayed vote request may reach a node whose disk was replaced, and which has forgotten its vote.
-        let is_request = matches!(message.body, Body::RequestVote(_) | Body::PreVote(_));
-        let same_ends = disks.0 == self.nodes[*from].disks && (is_request || disks.1 == self.nodes[at].disks);
-        if !same_ends || self.nodes[at].raw.is_none() {
+        if self.nodes[at].raw.is_none() || self.proposes_too_much(message) {
             return Ok(());
         }
         self.report.delivered += 1;
@@ -314,47 +311,16 @@ impl<P: Parts> World<P> {
         self.drain(at, Cause::Other)
     }
 
-    /// Corrupts a node's disk and stops the node, unless the cluster needs it.
+    /// Corrupts a node's disk and stops the node.
     fn corrupt_disk(&mut self, at: usize) -> Check {
-        if !self.nodes[at].lossy && !self.is_dispensable(at) {
-            return Ok(());
-        }
         self.coverage.hit(Mark::DiskCorrupt);
         self.nodes[at].corrupt = true;
         self.crash(at, usize::MAX, false)
     }
 
-    /// Returns whether the cluster can do without this node: it is a follower and one of at least three
-    /// voters, no disk is corrupt, and no membership change is in progress after which the others might need
-    /// it.
-    fn is_dispensable(&self, at: usize) -> bool {
-        let (node, newest) = (&self.nodes[at], self.oracle.newest_members());
-        let unapplied = |(at, node): (usize, &Node<P>)| {
-            self.oracle.log(at).after(node.machine.index()).any(|(_, record)| record.is_change)
-        };
-        let follows = node.raw.as_ref().is_some_and(|raw| raw.role() == RoleKind::Follower);
-        follows
-            && newest.voters.contains(node.id)
-            && newest.voters.len() >= 3
-            && !newest.is_joint()
-            && self.nodes.iter().all(|node| !node.corrupt)
-            && !self.nodes.iter().enumerate().any(unapplied)
-    }
-
-    /// Returns whether the node was removed and every other node knows that. Its id may be used again only
-    /// then. Otherwise a node that was away and still uses an old configuration could win with the new node's
-    /// vote, although the new node doesn't know what the old one had acknowledged.
-    pub(super) fn is_forgotten(&self, at: usize) -> bool {
-        let (id, removed_at) = (self.nodes[at].id, self.oracle.changed_at());
-        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
-        !self.oracle.newest_members().contains(id)
-            && !others.into_iter().any(|(_, node)| node.may_count_on(id, removed_at))
-    }
-
-    /// Starts a node with an empty disk in place of a corrupt one, if no other node relies on it any more.
+    /// Starts a node with an empty disk in place of a corrupt one, unless too many disks are lost already.
     fn replace(&mut self, at: usize) -> Check {
-        let node = &self.nodes[at];
-        if !node.corrupt || !(node.lossy || self.is_forgotten(at)) {
+        if !self.nodes[at].corrupt || !self.may_lose_disk(at) {
             return Ok(());
         }
         self.coverage.hit(Mark::DiskReplaced);
@@ -363,35 +329,16 @@ impl<P: Parts> World<P> {
         self.start(at)
     }
 
-    /// Returns whether a majority of the voters, this node not counted, still holds everything.
-    pub(super) fn is_expendable(&self, at: usize) -> bool {
-        let voters = self.oracle.newest_members().voters;
-        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
-        let remembers = |(_, node): &(usize, &Node<P>)| voters.contains(node.id) && node.remembers();
-        others.filter(remembers).count() * 2 > voters.iter().count()
-    }
-
-    /// Wipes a voter's disk, unless too many other voters may have forgotten something too. The node stays
-    /// down until no candidate can still be counting the votes that it forgot.
-    fn wipe(&mut self, at: usize) -> Check {
-        const CAMPAIGN: u64 = 6_000_000;
-        let members = self.oracle.newest_members();
-        let unapplied = |(at, node): (usize, &Node<P>)| {
-            self.oracle.log(at).after(node.machine.index()).any(|(_, record)| record.is_change)
-        };
-        if members.is_joint()
-            || !members.voters.contains(self.nodes[at].id)
-            || !self.is_expendable(at)
-            || self.nodes[at].corrupt
-            || self.nodes.iter().enumerate().any(unapplied)
-        {
+    /// Stops a node and wipes its disk, unless too many disks are lost already.
+    fn wipe(&mut self, at: usize, as_founder: bool) -> Check {
+        if !self.may_lose_disk(at) {
             return Ok(());
         }
-        self.coverage.hit(Mark::VoterWiped);
+        self.coverage.hit_if(self.oracle.newest_members().is_voter(self.nodes[at].id), Mark::VoterWiped);
         self.crash(at, usize::MAX, false)?;
-        let remember = self.nodes.iter().filter(|node| node.remembers());
-        let remember = remember.fold(Set::EMPTY, |set, node| set.with(node.id));
-        self.nodes[at].wipe_disk(&self.parts, self.now + CAMPAIGN, remember)?;
+        let as_founder = as_founder && self.oracle.has_first_members();
+        let remember = if as_founder { self.nodes_that(Node::remembers) } else { Set::EMPTY };
+        self.nodes[at].wipe_disk(&self.parts, self.now, remember)?;
         self.oracle.on_replaced(at);
         Ok(())
     }
@@ -485,7 +432,7 @@ impl<P: Parts> World<P> {
         oracle.on_send(&cx, &message)?;
         let kind = Kind::of(&message.body);
         let to = usize::try_from(message.to.get() - 1).unwrap_or(usize::MAX);
-        let Some(receiver) = self.nodes.get(to) else {
+        if to >= self.nodes.len() {
             return broken(
                 Invariant::Addressing,
                 format!(
@@ -493,13 +440,12 @@ impl<P: Parts> World<P> {
                     self.nodes[at].id, message.to
                 ),
             );
-        };
-        let disks = (self.nodes[at].disks, receiver.disks);
+        }
         let slot = (at * self.nodes.len() + to) * Kind::ALL.len() + kind as usize;
         let number = self.numbers[slot];
         self.numbers[slot] += 1;
         self.report.snapshots_sent += u64::from(kind == Kind::Snapshot);
-        self.sent.push(Sent { id: MessageId { from: at, to, kind, number }, disks, message });
+        self.sent.push(Sent { id: MessageId { from: at, to, kind, number }, message });
         Ok(())
     }
 
