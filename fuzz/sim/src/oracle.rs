@@ -115,6 +115,8 @@ pub struct Oracle {
     append: Index,
     /// The entry that the sender of the current heartbeat relies on but that this node lost.
     missing: Option<losses::Missing>,
+    /// Whether the current message is a candidate's roll call, which has the form of a heartbeat.
+    is_roll_call: bool,
 }
 
 impl Oracle {
@@ -135,6 +137,7 @@ impl Oracle {
             vouched: acknowledgements::Vouched::new(nodes),
             append: Index::ZERO,
             missing: None,
+            is_roll_call: false,
         }
     }
 
@@ -217,6 +220,7 @@ impl Oracle {
     /// Records the state before the core handles a message.
     pub fn before_step<P: Parts>(&mut self, cx: &Context<P>, summary: &Summary, message: &Message) {
         let Some(raw) = cx.raw() else { return };
+        self.is_roll_call = elections::is_roll_call(&message.body);
         self.elections.on_arrival(cx, raw, summary);
         if let Body::InstallSnapshot(install) = &message.body {
             flow::count_snapshot(cx, &install.snapshot, &self.logs[cx.at]);
@@ -258,7 +262,7 @@ impl Oracle {
         if let Some(before) = self.before_step.take() {
             self.elections.after_step(cx, raw, summary, before)?;
         }
-        self.elections.on_stepped(cx, raw, summary, result.is_ok());
+        self.elections.on_stepped(cx, raw, summary, result.is_ok() && !self.is_roll_call);
         let (before, now) = (self.seen[cx.at].hard.commit, raw.commit_index());
         if summary.kind == Kind::Append && now > before.max(self.append) {
             let id = cx.node().id;

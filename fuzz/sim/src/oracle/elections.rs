@@ -219,12 +219,13 @@ impl Elections {
         }
         let voted = hard.vote == Some(summary.from) && hard.term == summary.term;
         let granted = voted && (hard.term, hard.vote) != (before.hard.term, before.hard.vote);
-        // Without full standing a node doesn't compare logs. But one that joins knows that the cluster has
-        // one.
+        // Without full standing a node doesn't compare logs. But only a founder doesn't know that the
+        // cluster has one.
         let may = match raw.basic_status().standing {
             Standing::Full => before.request.last >= before.last,
             Standing::Blank | Standing::CatchingUp => {
-                !raw.membership().is_empty() || !before.request.last.index.is_zero()
+                let is_founder = !raw.membership().is_empty() && raw.commit_index().is_zero();
+                is_founder || !before.request.last.index.is_zero()
             }
         };
         if granted {
@@ -491,6 +492,12 @@ impl Elections {
         }
         Ok(())
     }
+}
+
+/// Returns whether a message is a candidate's request to confirm a vote. Its context begins with eight bytes
+/// that are no round of a leader's heartbeats.
+pub(super) fn is_roll_call(body: &Body) -> bool {
+    matches!(body, Body::Heartbeat(heartbeat) if heartbeat.context.len() > 16 && heartbeat.context.starts_with(&[0xff; 8]))
 }
 
 /// Returns the position of a node among all.

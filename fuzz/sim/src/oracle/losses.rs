@@ -40,7 +40,8 @@ pub(super) fn check_noticed<P: Parts>(cx: &Context<P>, raw: &Raw<P>, missing: Op
     )
 }
 
-/// Checks that a node doesn't campaign while it catches up, and has entries when it is done.
+/// Checks that a node doesn't campaign while it catches up, and has entries when it is done. Only the
+/// founders of a new cluster get full standing without any.
 pub(super) fn check_stillness<P: Parts>(cx: &Context<P>, raw: &Raw<P>, before: &Seen, now: &Seen) -> Check {
     let id = cx.node().id;
     if before.standing != Some(Standing::CatchingUp) {
@@ -51,7 +52,7 @@ pub(super) fn check_stillness<P: Parts>(cx: &Context<P>, raw: &Raw<P>, before: &
             Invariant::DataLoss,
             format!("node {id} changes from {before:?} to {now:?} while it catches up"),
         ),
-        Some(Standing::Full) if raw.last_index().is_zero() => {
+        Some(Standing::Full) if raw.last_index().is_zero() && raw.membership().is_empty() => {
             broken(Invariant::DataLoss, format!("node {id} has full standing with an empty log"))
         }
         _ => Ok(()),

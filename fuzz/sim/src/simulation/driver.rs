@@ -141,7 +141,7 @@ impl Driver {
         self.schedule(self.plan.operator.0, Due::Operator);
         self.schedule(self.plan.fault.0, Due::Fault);
         match self.plan.ending {
-            Ending::AfterFirstElection => self.arm(Trigger::EndAfterElection),
+            Ending::AfterFirstEntry => self.arm(Trigger::EndAfterFirstEntry),
             Ending::AfterFirstWrite => self.arm(Trigger::EndAfterWrite),
             Ending::OnTime | Ending::InChange { .. } => {}
         }

@@ -77,11 +77,18 @@ impl<P: Parts> World<P> {
     }
 
     /// Returns whether progress is promised without these nodes: in each configuration, a majority runs and
-    /// has full standing.
+    /// has full standing. A new cluster needs all voters until one of that majority holds an entry, unless the
+    /// operator vouches for them.
     pub(super) fn can_spare(&self, down: Set) -> bool {
         let reliable = self.reliable();
         let others = self.nodes_that(|node| reliable.contains(node.id) && !down.contains(node.id));
-        self.configurations(|node| node.machine.index()).iter().all(|members| members.is_quorum(others))
+        let all = self.configurations(|node| node.machine.index());
+        let has_begun = |node: &Node<P>| {
+            all[0].is_voter(node.id)
+                && others.contains(node.id)
+                && (node.vouched || !node.disk.last().is_zero())
+        };
+        self.nodes.iter().any(has_begun) && all.iter().all(|members| members.is_quorum(others))
     }
 
     /// Returns whether progress is promised. If all nodes run, a majority with full standing is needed only

@@ -29,8 +29,8 @@ const LARGE: u64 = 12;
 pub(super) enum Ending {
     /// When the time is up.
     OnTime,
-    /// When the first leader is elected.
-    AfterFirstElection,
+    /// When the first entry has reached a follower.
+    AfterFirstEntry,
     /// When the first write is applied.
     AfterFirstWrite,
     /// During the first membership change from this time on.
@@ -104,7 +104,7 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
 fn any_ending(rng: &mut Rng, options: &Options, changes: bool) -> Ending {
     match rng.u32(0..32) {
         _ if !options.faults.contains(&Fault::Crash) => Ending::OnTime,
-        0 => Ending::AfterFirstElection,
+        0 => Ending::AfterFirstEntry,
         1 | 2 => Ending::AfterFirstWrite,
         3..13 if changes => Ending::InChange { from: rng.u64(0..=options.seconds * 1_000_000) },
         _ => Ending::OnTime,

@@ -31,8 +31,8 @@ pub(super) enum Trigger {
     StopAfterAcknowledgement,
     /// A leader's links fail one by one after it has sent a change of the voters.
     FadeAfterChange,
-    /// The faults end after the first election.
-    EndAfterElection,
+    /// The faults end after the first entry has reached a follower.
+    EndAfterFirstEntry,
     /// The faults end after the first write of a client is applied.
     EndAfterWrite,
 }
@@ -54,7 +54,7 @@ impl Trigger {
                 let mut after = new.filter_map(|entry| members.after(&entry.payload.as_conf_change()?));
                 after.any(|after| (after.voters, after.outgoing) != (members.voters, members.outgoing))
             }
-            (Trigger::EndAfterElection, Body::AppendEntries(_)) => true,
+            (Trigger::EndAfterFirstEntry, Body::AppendEntriesReply(_)) => true,
             (Trigger::EndAfterWrite, _) => world.nodes[sent.id.from].machine.register != 0,
             _ => false,
         }
@@ -95,7 +95,7 @@ impl Driver {
                 self.schedule(world.now + after, Due::Return(from));
             }
             Trigger::FadeAfterChange => self.fade(world, from)?,
-            Trigger::EndAfterElection | Trigger::EndAfterWrite => self.schedule(world.now, Due::End),
+            Trigger::EndAfterFirstEntry | Trigger::EndAfterWrite => self.schedule(world.now, Due::End),
         }
         Ok(())
     }
