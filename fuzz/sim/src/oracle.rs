@@ -166,10 +166,9 @@ impl Oracle {
         self.members_since(Index::ZERO).windows(2).all(|pair| pair[0] == pair[1])
     }
 
-    /// Returns whether a change has removed or demoted a voter, or is about to.
-    pub(crate) fn has_removed_voter(&self) -> bool {
-        let all = self.members_since(Index::ZERO);
-        all.windows(2).any(|pair| pair[0].voters.or(pair[1].voters) != pair[1].voters)
+    /// Returns whether a node was ever elected with an empty log.
+    pub(crate) fn was_first_leader(&self, at: usize) -> bool {
+        self.elections.was_first_leader(at)
     }
 
     /// Returns the configuration at an index, all later ones, and those that changes in progress may create.

@@ -84,6 +84,14 @@ impl Elections {
         self.leadership(term).map(|leadership| leadership.at)
     }
 
+    /// Returns whether a node was ever elected with an empty log.
+    pub(super) fn was_first_leader(&self, at: usize) -> bool {
+        self.leaderships
+            .iter()
+            .flatten()
+            .any(|leadership| leadership.at == at && leadership.start == Index::new(1))
+    }
+
     /// Returns the newest term that had a leader.
     pub(super) fn newest_term(&self) -> Term {
         Term::new(self.leaderships.len().saturating_sub(1) as u64)

@@ -93,7 +93,7 @@ pub enum Action {
     /// Starts a node whose disk was corrupt with an empty one.
     Replace(usize),
     /// Wipes a node's disk, though other nodes rely on it. The new disk names no members, or the first ones
-    /// if `as_founder` is set and they are unchanged.
+    /// if `as_founder` is set and that is safe.
     Wipe { at: usize, as_founder: bool },
     /// Makes a corrupt disk readable again and starts its node.
     Repair(usize),

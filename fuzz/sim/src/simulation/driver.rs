@@ -44,6 +44,7 @@ pub(super) enum Due {
     Withdraw(usize, u32),
     LeaseRead(usize),
     LeaseRace(usize),
+    Tear(usize),
     Wipe(usize),
     Return(usize),
     Trigger {
@@ -319,11 +320,13 @@ impl Driver {
 
     /// Sometimes disturbs a node while writes are pending, because bugs are likely then. While a snapshot is
     /// being written, the node campaigns or needs another snapshot. While entries are being written, any node
-    /// campaigns.
+    /// campaigns. While a new term is written together with its first entries, the node crashes.
     fn make_trouble<P: Parts>(&mut self, world: &World<P>, at: usize) {
         let disk = &world.nodes[at].disk;
         let (queued, snapshot) = (disk.queued(), disk.queued_snapshot().is_some());
         let soon = world.now + 1_000;
+        let last_term = || world.nodes[at].raw.as_ref().map(|raw| raw.last_position().term);
+        let writes_new_term = || last_term() > Some(disk.synced().term);
         if snapshot && self.rng.u32(0..8) == 0 {
             if self.rng.bool() {
                 self.schedule(soon, Due::Campaign(at));
@@ -333,6 +336,9 @@ impl Driver {
                 self.stick(world, at, micros);
                 self.schedule(soon, Due::Damage(at));
             }
+        } else if queued == 1 && self.plan.has(Fault::Crash) && writes_new_term() && self.rng.u32(0..16) == 0
+        {
+            self.schedule(world.now, Due::Tear(at));
         } else if queued > 2 && self.rng.u32(0..64) == 0 {
             let other = self.rng.index(0..world.nodes.len());
             self.schedule(soon, Due::Campaign(other));
@@ -421,6 +427,7 @@ impl Driver {
             Due::LeaseRead(at) => self.read_by_lease(world, at),
             Due::LeaseRace(at) => self.race_lease(world, at),
             Due::Return(at) => self.bring_back(world, at),
+            Due::Tear(at) => self.tear(world, at),
             Due::Wipe(at) => self.wipe(world, at).map(|_| ()),
             Due::Trigger { trigger, from, to } => self.trip(world, trigger, from, to),
             Due::End => Ok(()),
@@ -445,6 +452,7 @@ impl Driver {
             | Due::Withdraw(..)
             | Due::LeaseRead(_)
             | Due::LeaseRace(_)
+            | Due::Tear(_)
             | Due::Wipe(_)
             | Due::Return(_)
             | Due::Trigger { .. }

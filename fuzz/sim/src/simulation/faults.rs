@@ -122,6 +122,9 @@ impl Driver {
             Fault::Pause => {
                 let micros = self.rng.u64(100_000..5_000_000);
                 if self.rng.bool() {
+                    // Replies that wait for a paused leader may commit entries after its term has ended.
+                    let at = world.leader().filter(|_| self.rng.bool()).unwrap_or(at);
+                    self.perform(world, Action::Propose { at, count: 1, bytes: 1 })?;
                     world.coverage.hit(Mark::Paused);
                     self.pause(world, at, micros);
                 } else {
@@ -245,6 +248,14 @@ impl Driver {
             _ => {}
         }
         Ok(world.nodes[at].damaged)
+    }
+
+    /// Crashes a node in the middle of its oldest pending write.
+    pub(super) fn tear<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
+        self.perform(world, Action::Crash { at, keep: 0, torn: true })?;
+        let after = self.rng.u64(10_000..500_000);
+        self.schedule(world.now + after, Due::Start(at));
+        Ok(())
     }
 
     fn crash_node<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check<bool> {

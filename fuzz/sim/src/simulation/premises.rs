@@ -35,13 +35,20 @@ impl<P: Parts> World<P> {
     }
 
     /// Returns whether safety is still promised if this node loses its disk: in each configuration, a majority
-    /// hasn't lost its disk or has regained full standing. Half is enough until a voter is removed.
+    /// hasn't lost its disk or has regained full standing. Half is enough while the members are unchanged.
     pub(super) fn may_lose_disk(&self, at: usize) -> bool {
         let lost = self.forgetful().with(self.nodes[at].id);
         let intact = self.nodes_that(|node| !lost.contains(node.id));
         let all = self.configurations(Node::applied_after_restart);
-        let half_is_enough = !self.oracle.has_removed_voter();
+        let half_is_enough = self.oracle.has_first_members();
         all.iter().all(|members| members.is_quorum(intact) || half_is_enough && members.is_blocking(intact))
+    }
+
+    /// Returns whether a node that lost its disk may start with the storage of a new cluster. The guide forbids
+    /// that, but it is safe while the members are unchanged. The exception is a node that was elected with an
+    /// empty log, because copies of its votes would elect it in the same term again.
+    pub(super) fn may_found_again(&self, at: usize) -> bool {
+        self.oracle.has_first_members() && !self.oracle.was_first_leader(at)
     }
 
     /// Returns whether safety is still promised after these changes, or after any of them.
@@ -92,7 +99,7 @@ impl<P: Parts> World<P> {
     }
 
     /// Returns whether progress is promised. If all nodes run, a majority with full standing is needed only
-    /// after a voter has lost its disk, and half is enough while the voters are unchanged.
+    /// after a voter has lost its disk, and half is enough while the members are unchanged.
     pub(super) fn must_progress(&self) -> bool {
         let (forgetful, all) = (self.forgetful(), self.configurations(|node| node.machine.index()));
         let is_intact = |members: &Members| forgetful.iter().all(|id| !members.is_voter(id));

@@ -336,7 +336,7 @@ impl<P: Parts> World<P> {
         }
         self.coverage.hit_if(self.oracle.newest_members().is_voter(self.nodes[at].id), Mark::VoterWiped);
         self.crash(at, usize::MAX, false)?;
-        let as_founder = as_founder && self.oracle.has_first_members();
+        let as_founder = as_founder && self.may_found_again(at);
         let remember = if as_founder { self.nodes_that(Node::remembers) } else { Set::EMPTY };
         self.nodes[at].wipe_disk(&self.parts, self.now, remember)?;
         self.oracle.on_replaced(at);
