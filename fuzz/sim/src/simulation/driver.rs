@@ -95,6 +95,9 @@ pub(super) struct Driver {
 /// The largest number of old messages that arrive together.
 const ECHOES: usize = 64;
 
+/// More messages than this are in flight only if they multiply. The run would never end then.
+const MAX_IN_FLIGHT: usize = 50_000;
+
 impl Driver {
     pub(super) fn new(mut rng: Rng, plan: Plan, nodes: usize) -> Driver {
         Driver {
@@ -181,6 +184,12 @@ impl Driver {
     ) -> Check {
         world.perform(action, sent)?;
         self.send_all(world);
+        if self.in_flight.len() > MAX_IN_FLIGHT {
+            return broken(
+                Invariant::MessageBound,
+                format!("more than {MAX_IN_FLIGHT} messages are in flight"),
+            );
+        }
         if let Some(at) = action.node() {
             self.schedule_work(world, at);
         }
@@ -258,7 +267,8 @@ impl Driver {
             Kind::ReadIndex => Kind::ReadIndexReply,
             _ => return,
         };
-        if world.nodes[from].disks > 0 && self.plan.has(Fault::Echo) && self.rng.bool() {
+        let node = &world.nodes[from];
+        if node.disks > 0 && sent.message.from == node.id && self.plan.has(Fault::Echo) && self.rng.bool() {
             self.repeat(2, |id| (id.from, id.to, id.kind) == (to, from, reply), world.now, 20_000);
         }
     }
