@@ -18,7 +18,7 @@ use super::term_gate::{self, Verdict, View};
 use super::{Raft, Role};
 use crate::error::StepError;
 use crate::log::{AppendError, AppendPlan};
-use crate::report::SoftState;
+use crate::report::{SoftState, Standing};
 use crate::storage::Storage;
 use crate::trace::{debug, trace};
 
@@ -260,6 +260,13 @@ impl<S: Storage> Raft<S> {
             (Prepared::Plain(Body::TimeoutNow), Role::Follower(_)) => {
                 let next = election::on_timeout_now(common);
                 self.become_next(next);
+            }
+            // After a lost disk, this node may follow an old leader that now follows this node. The two would
+            // pass the requests of others back and forth.
+            (Prepared::Plain(Body::Propose(_) | Body::ReadIndex(_)), Role::Follower(_))
+                if common.standing() == Standing::CatchingUp =>
+            {
+                common.count_dropped();
             }
             (Prepared::Plain(Body::Propose(propose)), _) => {
                 self.propose(from, &mut propose.entries.to_vec())?;
