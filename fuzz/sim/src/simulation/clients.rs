@@ -127,8 +127,8 @@ impl Driver {
             let joint = members.is_joint();
             return if joint { Change::LEAVE } else { Change::of(ConfChangeKind::Remove, corrupt.id) };
         }
-        if self.plan.orderly && self.rng.u32(0..8) > 0 {
-            return self.any_orderly_change(world);
+        if let Some(wanted) = self.plan.wanted_voters.filter(|_| self.rng.u32(0..8) > 0) {
+            return self.any_orderly_change(world, wanted);
         }
         if self.rng.u32(0..4) == 0 {
             return Change::LEAVE;
@@ -157,15 +157,15 @@ impl Driver {
     }
 
     /// Draws a change as the guide advises: it adds a learner, promotes one, replaces a voter by one, or removes
-    /// a voter from a large cluster.
-    fn any_orderly_change<P: Parts>(&mut self, world: &World<P>) -> Change {
+    /// a voter if there are more than `wanted`.
+    fn any_orderly_change<P: Parts>(&mut self, world: &World<P>, wanted: u32) -> Change {
         let members = world.oracle.newest_members();
         let mut any_of = |set: Set| set.iter().nth(self.rng.index(0..set.len().max(1) as usize));
         let stranger = any_of(world.nodes_that(|node| !members.contains(node.id)));
         let (learner, voter) = (any_of(members.learners), any_of(members.voters));
         match (learner, stranger, voter) {
             _ if members.is_joint() => Change::LEAVE,
-            (_, _, Some(voter)) if members.voters.len() > 5 => Change::of(ConfChangeKind::Remove, voter),
+            (_, _, Some(voter)) if members.voters.len() > wanted => Change::of(ConfChangeKind::Remove, voter),
             (Some(learner), _, Some(voter)) if self.rng.u32(0..4) == 0 => {
                 let (add, remove) = ((ConfChangeKind::AddVoter, learner), (ConfChangeKind::Remove, voter));
                 Change {

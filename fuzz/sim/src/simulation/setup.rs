@@ -43,8 +43,9 @@ pub(super) struct Plan {
     pub(super) faults: Vec<Fault>,
     /// Whether the membership changes and leadership is transferred.
     pub(super) changes: bool,
-    /// Whether most changes follow the guide: they add a learner, promote it, or replace a voter by it.
-    pub(super) orderly: bool,
+    /// If set, the operator makes many changes, mostly as the guide advises, and removes a voter whenever there
+    /// are more than this.
+    pub(super) wanted_voters: Option<u32>,
     /// Whether most faults are lost disks.
     pub(super) loses_disks: bool,
     pub(super) ending: Ending,
@@ -79,10 +80,11 @@ impl Plan {
 pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> Check<(World<P>, Plan)> {
     let changes = options.changes.unwrap_or_else(|| rng.bool());
     let shared = any_config(rng, changes);
+    let wanted_voters = (changes && rng.bool()).then(|| rng.u32(3..=5));
     let plan = Plan {
         faults: options.faults.clone(),
         changes,
-        orderly: rng.bool(),
+        wanted_voters,
         loses_disks: options.faults.contains(&Fault::Wiped) && rng.u32(0..3) == 0,
         ending: any_ending(rng, options, changes),
         leases: shared.lease_reads,
@@ -90,7 +92,7 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         reports: rng.u32(0..3) > 0,
         clients: rng.index(1..=CLIENTS),
         think: [(50_000, 600_000), (20_000, 150_000), (300_000, 3_000_000)][rng.index(0..3)],
-        operator: (100_000, [1_000_000, 5_000_000][rng.index(0..2)]),
+        operator: (100_000, if wanted_voters.is_some() || rng.bool() { 1_000_000 } else { 5_000_000 }),
         fault: (100_000, [2_000_000, 8_000_000][rng.index(0..2)]),
         down: [1_000_000, 20_000_000][rng.index(0..2)],
         write: (1_000, [10_000, 30_000, 200_000][rng.index(0..3)]),
