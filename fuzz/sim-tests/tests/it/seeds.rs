@@ -1,8 +1,12 @@
 //! Runs the simulator with fixed seeds, and checks that a seed determines the whole run.
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
 use raft_sim::coverage::Mark;
 use raft_sim::invariant::Invariant;
-use raft_sim::simulation::{Schedule, replay, with_remarks};
+use raft_sim::simulation::{Moment, Schedule, observe, replay, with_remarks};
 use raft_sim::{Fault, Options, Report, run};
 
 /// Runs `count` seeds, starting with `from`, and returns their combined report.
@@ -38,6 +42,37 @@ fn membership_changes_violate_no_invariant_and_reach_most_coverage_marks() {
     assert!(sum.changes > 200 && sum.transfers > 50, "{sum:?}");
     let missing: Vec<_> = sum.coverage.missing().map(|mark| mark.text()).collect();
     assert!(missing.len() < Mark::ALL.len() / 5, "not reached: {missing:#?}");
+}
+
+/// The guide sets no conditions for a lost disk, so the simulator must not keep any either.
+#[test]
+fn disks_are_lost_without_regard_to_time_or_messages_in_flight() {
+    let options = Options { nodes: Some(5), changes: Some(false), ..Options::default() };
+    let seen = Rc::new(RefCell::new(BTreeSet::new()));
+    for seed in 40_000..40_012 {
+        let (seen, mut disks_then) = (Rc::clone(&seen), BTreeMap::new());
+        let observer = move |moment: &Moment<'_>| {
+            let (nodes, mut seen) = (moment.nodes, seen.borrow_mut());
+            disks_then.extend(moment.sent().map(|(id, _)| (id, (nodes[id.from].disks, nodes[id.to].disks))));
+            let late = moment.arrived.filter(|id| nodes[id.to].raw.is_some()).map(|id| {
+                let (from, to) = disks_then[&id];
+                (from < nodes[id.from].disks, to < nodes[id.to].disks)
+            });
+            let recovering = || nodes.iter().take(5).filter(|node| node.is_recovering());
+            let at_once =
+                recovering().any(|node| node.raw.is_some() && moment.micros < node.empty_until + 10_000);
+            let situations = [
+                ("a message from a lost disk", late.is_some_and(|(from, _)| from)),
+                ("a message to a lost disk", late.is_some_and(|(_, to)| to)),
+                ("a restart at once", at_once),
+                ("two lost voters", recovering().count() == 2),
+            ];
+            seen.extend(situations.iter().filter(|(_, is_met)| *is_met).map(|(name, _)| *name));
+            assert!(recovering().count() <= 2, "a majority has lost its disks");
+        };
+        observe(seed, &options, observer).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+    assert_eq!(seen.borrow().len(), 4, "{seen:?}");
 }
 
 #[test]

@@ -108,8 +108,6 @@ struct Request {
 
 impl<P: Service, M: StateMachine> Run<P, M> {
     fn all(&mut self, micros: u64) -> Check {
-        // A new cluster needs all its nodes.
-        self.wait_for_answers()?;
         let end = self.cluster.now() + micros;
         while self.cluster.now() < end {
             self.make_trouble()?;

@@ -5,6 +5,7 @@ use raft_core::{ConfChangeKind, ConfChangeTransition};
 use super::action::{Action, Change, Limits};
 use super::driver::{Driver, Due};
 use super::random::AnyIndex;
+use super::triggers::Trigger;
 use super::world::World;
 use crate::members::Set;
 use crate::oracle::Request;
@@ -69,6 +70,9 @@ impl Driver {
         }
         let after = self.rng.u64(self.plan.operator.0..self.plan.operator.1);
         self.schedule(world.now + after, Due::Operator);
+        if self.plan.ends_in_change(world.now) {
+            self.arm(Trigger::FadeAfterChange);
+        }
         let at = self.any_node(world);
         let other = self.rng.index(0..world.nodes.len());
         let action = match self.rng.u32(0..22) {

@@ -4,7 +4,6 @@ use super::action::Action;
 use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
-use super::setup::Ending;
 use super::triggers::Trigger;
 use super::world::World;
 use crate::cluster::CrashPoint;
@@ -23,9 +22,6 @@ impl Driver {
         }
         let after = self.rng.u64(self.plan.fault.0..self.plan.fault.1);
         self.schedule(world.now + after, Due::Fault);
-        if matches!(self.plan.ending, Ending::InChange { from } if from <= world.now) {
-            self.arm(Trigger::FadeAfterChange);
-        }
         if self.plan.loses_disks && self.rng.u32(0..3) > 0 {
             self.links.mend();
             return self.fault_of(world, Fault::Wiped);
@@ -125,6 +121,7 @@ impl Driver {
                     // Replies that wait for a paused leader may commit entries after its term has ended.
                     let at = world.leader().filter(|_| self.rng.bool()).unwrap_or(at);
                     self.perform(world, Action::Propose { at, count: 1, bytes: 1 })?;
+                    self.arm(Trigger::StallAfterElection);
                     world.coverage.hit(Mark::Paused);
                     self.pause(world, at, micros);
                 } else {

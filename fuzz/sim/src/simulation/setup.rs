@@ -74,13 +74,20 @@ impl Plan {
     pub(super) fn has(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }
+
+    /// Returns whether a change of the voters at the time `now` ends the faults.
+    pub(super) fn ends_in_change(&self, now: u64) -> bool {
+        matches!(self.ending, Ending::InChange { from } if from <= now)
+    }
 }
 
 /// Draws the cluster and the plan.
 pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> Check<(World<P>, Plan)> {
     let changes = options.changes.unwrap_or_else(|| rng.bool());
     let shared = any_config(rng, changes);
-    let wanted_voters = (changes && rng.bool()).then(|| rng.u32(3..=5));
+    let wanted_voters = (changes && rng.bool()).then(|| [3, 4, 5, 5][rng.index(0..4)]);
+    // Between rare faults, such an operator gets far.
+    let is_quiet = wanted_voters.is_some() && rng.bool();
     let plan = Plan {
         faults: options.faults.clone(),
         changes,
@@ -93,12 +100,17 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         clients: rng.index(1..=CLIENTS),
         think: [(50_000, 600_000), (20_000, 150_000), (300_000, 3_000_000)][rng.index(0..3)],
         operator: (100_000, if wanted_voters.is_some() || rng.bool() { 1_000_000 } else { 5_000_000 }),
-        fault: (100_000, [2_000_000, 8_000_000][rng.index(0..2)]),
+        fault: if is_quiet {
+            (5_000_000, 30_000_000)
+        } else {
+            (100_000, [2_000_000, 8_000_000][rng.index(0..2)])
+        },
         down: [1_000_000, 20_000_000][rng.index(0..2)],
         write: (1_000, [10_000, 30_000, 200_000][rng.index(0..3)]),
         apply: [1_000, 50_000, 500_000][rng.index(0..3)],
     };
-    let world = any_world(rng, options.nodes, changes, &shared, parts)?;
+    let voters = options.nodes.or_else(|| (is_quiet && rng.bool()).then_some(3));
+    let world = any_world(rng, voters, changes, &shared, parts)?;
     Ok((world, plan))
 }
 

@@ -8,7 +8,6 @@ use super::delays::{ALL, Hold, of_kind, only};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
-use super::setup::Ending;
 use super::world::World;
 use crate::members::{Members, Set};
 use crate::network::Kind;
@@ -31,6 +30,8 @@ pub(super) enum Trigger {
     StopAfterAcknowledgement,
     /// A leader's links fail one by one after it has sent a change of the voters.
     FadeAfterChange,
+    /// The acknowledgements for a new leader are held back, so that it commits nothing for a while.
+    StallAfterElection,
     /// The faults end after the first entry has reached a follower.
     EndAfterFirstEntry,
     /// The faults end after the first write of a client is applied.
@@ -53,6 +54,9 @@ impl Trigger {
                 let members = world.oracle.newest_members();
                 let mut after = new.filter_map(|entry| members.after(&entry.payload.as_conf_change()?));
                 after.any(|after| (after.voters, after.outgoing) != (members.voters, members.outgoing))
+            }
+            (Trigger::StallAfterElection, Body::AppendEntries(_)) => {
+                world.nodes[sent.id.from].raw.as_ref().is_some_and(|raw| !raw.has_committed_in_term())
             }
             (Trigger::EndAfterFirstEntry, Body::AppendEntriesReply(_)) => true,
             (Trigger::EndAfterWrite, _) => world.nodes[sent.id.from].machine.register != 0,
@@ -91,8 +95,12 @@ impl Driver {
             }
             Trigger::StopAfterAcknowledgement => {
                 self.perform(world, Action::Crash { at: from, keep: usize::MAX, torn: false })?;
-                let after = self.rng.u64(5_000_000..40_000_000);
+                let after = self.rng.u64(10_000_000..45_000_000);
                 self.schedule(world.now + after, Due::Return(from));
+            }
+            Trigger::StallAfterElection => {
+                let until = self.any_end(world.now);
+                self.hold(Hold::new(ALL, only(from), of_kind(Kind::AppendReply), until));
             }
             Trigger::FadeAfterChange => self.fade(world, from)?,
             Trigger::EndAfterFirstEntry | Trigger::EndAfterWrite => self.schedule(world.now, Due::End),
@@ -202,7 +210,7 @@ impl Driver {
             }
         }
         self.perform(world, Action::Propose { at, count: 1, bytes: 0 })?;
-        if matches!(self.plan.ending, Ending::InChange { from } if from <= world.now) {
+        if self.plan.ends_in_change(world.now) {
             let after = self.rng.u64(0..1_000_000);
             self.schedule(world.now + after, Due::End);
         }
