@@ -206,9 +206,10 @@ impl Oracle {
         Ok(())
     }
 
-    /// Forgets the durable votes of a node whose disk was replaced.
+    /// Forgets the durable votes and the log of a node whose disk was replaced.
     pub fn on_replaced(&mut self, at: usize) {
         self.votes.on_replaced(at);
+        self.logs[at] = LogModel::default();
     }
 
     /// Notes that a node's clock has ticked, before the core's reaction is checked.
