@@ -64,11 +64,15 @@ fn clusters_keep_all_guarantees() {
 
 #[test]
 fn clusters_keep_all_guarantees_during_membership_changes() {
-    let sum = simulate(1_000, 16, true);
-    assert!(sum.crashes > 80 && sum.snapshots > 10 && sum.changes > 20, "{sum:?}");
     use Mark::{CommitLost, DiskStuck, Fetched, SnapshotRestored, WriteTorn};
-    let missing: Vec<_> = sum.coverage.missing().collect();
+    let mut sum = simulate(1_000, 16, true);
+    assert!(sum.crashes > 80 && sum.snapshots > 10 && sum.changes > 20, "{sum:?}");
+    // Some marks are rare, so more seeds run until each is reached.
+    let mut seeds = 2_000..2_100;
     for mark in [CommitLost, DiskStuck, Fetched, SnapshotRestored, WriteTorn] {
-        assert!(!missing.contains(&mark), "never met: {}", mark.text());
+        while sum.coverage.missing().any(|missing| missing == mark) {
+            let seed = seeds.next().unwrap_or_else(|| panic!("never met: {}", mark.text()));
+            sum.add(&simulate(seed, 1, true));
+        }
     }
 }
