@@ -505,7 +505,8 @@ impl Elections {
 /// Returns whether a message is a candidate's request to confirm a vote. Its context begins with eight bytes
 /// that are no round of a leader's heartbeats.
 pub(super) fn is_roll_call(body: &Body) -> bool {
-    matches!(body, Body::Heartbeat(heartbeat) if heartbeat.context.len() > 16 && heartbeat.context.starts_with(&[0xff; 8]))
+    let Body::Heartbeat(heartbeat) = body else { return false };
+    heartbeat.context.len() > 16 && heartbeat.context.starts_with(&[0xff; 8])
 }
 
 /// Returns the position of a node among all.

@@ -34,8 +34,9 @@ impl<P: Parts> World<P> {
         self.nodes_that(Node::is_forgetful)
     }
 
-    /// Returns whether safety is still promised if this node loses its disk: in each configuration, a majority
-    /// hasn't lost its disk or has regained full standing. Half is enough while the members are unchanged.
+    /// Returns whether safety is still promised if this node loses its disk: in each configuration, a
+    /// majority hasn't lost its disk or has regained full standing. Half is enough while the members are
+    /// unchanged.
     pub(super) fn may_lose_disk(&self, at: usize) -> bool {
         let lost = self.forgetful().with(self.nodes[at].id);
         let intact = self.nodes_that(|node| !lost.contains(node.id));
@@ -44,9 +45,9 @@ impl<P: Parts> World<P> {
         all.iter().all(|members| members.is_quorum(intact) || half_is_enough && members.is_blocking(intact))
     }
 
-    /// Returns whether a node that lost its disk may start with the storage of a new cluster. The guide forbids
-    /// that, but it is safe while the members are unchanged. The exception is a node that was elected with an
-    /// empty log, because copies of its votes would elect it in the same term again.
+    /// Returns whether a node that lost its disk may start with the storage of a new cluster. The guide
+    /// forbids that, but it is safe while the members are unchanged. The exception is a node that was elected
+    /// with an empty log, because copies of its votes would elect it in the same term again.
     pub(super) fn may_found_again(&self, at: usize) -> bool {
         self.oracle.has_first_members() && !self.oracle.was_first_leader(at)
     }
@@ -84,8 +85,8 @@ impl<P: Parts> World<P> {
     }
 
     /// Returns whether progress is promised without these nodes: in each configuration, a majority runs and
-    /// has full standing. A new cluster needs all voters until one of that majority holds an entry, unless the
-    /// operator vouches for them.
+    /// has full standing. A new cluster needs all voters until one of that majority holds an entry, unless
+    /// the operator vouches for them.
     pub(super) fn can_spare(&self, down: Set) -> bool {
         let reliable = self.reliable();
         let others = self.nodes_that(|node| reliable.contains(node.id) && !down.contains(node.id));

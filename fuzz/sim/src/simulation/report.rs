@@ -7,8 +7,8 @@ use crate::oracle::Operation;
 /// The length and size of a run, and its faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Simulated seconds during which faults occur. Some runs with crashes end them earlier, to check progress
-    /// right after the first entry, the first write or a membership change.
+    /// Simulated seconds during which faults occur. Some runs with crashes end them earlier, to check
+    /// progress right after the first entry, the first write or a membership change.
     pub seconds: u64,
     /// The number of voters. `None` lets the seed choose: 1 to 7, and rarely up to 12.
     pub nodes: Option<u64>,

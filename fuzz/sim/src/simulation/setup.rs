@@ -43,8 +43,8 @@ pub(super) struct Plan {
     pub(super) faults: Vec<Fault>,
     /// Whether the membership changes and leadership is transferred.
     pub(super) changes: bool,
-    /// If set, the operator makes many changes, mostly as the guide advises, and removes a voter whenever there
-    /// are more than this.
+    /// If set, the operator makes many changes, mostly as the guide advises, and removes a voter whenever
+    /// there are more than this.
     pub(super) wanted_voters: Option<u32>,
     /// Whether most faults are lost disks.
     pub(super) loses_disks: bool,

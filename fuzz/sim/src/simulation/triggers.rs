@@ -108,8 +108,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Starts a node that was down for long. Often it campaigns at once, and others have just lost their disks:
-    /// their votes are the ones that an outdated node can get.
+    /// Starts a node that was down for long. Often it campaigns at once, and others have just lost their
+    /// disks: their votes are the ones that an outdated node can get.
     pub(super) fn bring_back<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
         if self.plan.has(Fault::Wiped) && self.rng.u32(0..4) > 0 {
             self.wipe_many(world, 0)?;
@@ -121,7 +121,8 @@ impl Driver {
         self.start(world, at)
     }
 
-    /// Wipes the disks of as many running nodes as possible, from node `first` on. Returns whether it wiped any.
+    /// Wipes the disks of as many running nodes as possible, from node `first` on. Returns whether it wiped
+    /// any.
     pub(super) fn wipe_many<P: Parts>(&mut self, world: &mut World<P>, first: usize) -> Check<bool> {
         let (count, mut any) = (world.nodes.len(), false);
         for at in (first..first + count).map(|at| at % count) {
