@@ -19,6 +19,9 @@ stop() {
     rm "$ROOT/pid"
 }
 start() {
+    for path in "$ROOT"/etc/raft-kv/* "$ROOT/var/lib/raft-kv/recovered"; do
+        [ ! -e "$path" ] || grep -qxF "$path" "$ROOT/owned" || { echo "$path belongs to root"; exit 1; }
+    done
     command=$(sed -n 's/^ExecStart=//p' "$ROOT/etc/systemd/system/raft-kv.service")
     env -i RAFT_KV_STOP_ON_STDIN_EOF=true $command <"$HOLD" >>"$ROOT/output" 2>&1 &
     echo $! >"$ROOT/pid"
@@ -29,6 +32,22 @@ case "$1" in
     restart) stop && start ;;
     reload) kill -HUP "$(cat "$ROOT/pid")" ;;
 esac
+"#;
+
+/// Records that the server's user exists. The test itself runs everything as one user.
+const USERADD: &str = r#"#!/bin/sh
+for user; do :; done
+grep -qx "User=$user" "$ROOT/etc/systemd/system/raft-kv.service" && touch "$ROOT/user-$user:"
+"#;
+
+/// Records the files that `chown -R USER:` gives to the server's user.
+const CHOWN: &str = r#"#!/bin/sh
+[ -e "$ROOT/user-$2" ] && find "$3" >>"$ROOT/owned"
+"#;
+
+/// Runs the command after `runuser -u USER --`.
+const RUNUSER: &str = r#"#!/bin/sh
+[ -e "$ROOT/user-$2:" ] && shift 3 && exec "$@"
 "#;
 
 /// Runs a command on another machine.
@@ -64,7 +83,8 @@ impl Machines {
         let dir = tempfile::tempdir().unwrap();
         let tools = dir.path().join("tools");
         fs::create_dir(&tools).unwrap();
-        for (name, script) in [("systemctl", SYSTEMCTL), ("ssh", SSH), ("scp", SCP)] {
+        let for_users = [("useradd", USERADD), ("chown", CHOWN), ("runuser", RUNUSER)];
+        for (name, script) in [for_users, [("systemctl", SYSTEMCTL), ("ssh", SSH), ("scp", SCP)]].concat() {
             fs::write(tools.join(name), script).unwrap();
             fs::set_permissions(tools.join(name), fs::Permissions::from_mode(0o700)).unwrap();
         }
@@ -84,17 +104,23 @@ impl Machines {
         self.dir.path().join(machine.to_string())
     }
 
+    /// Returns a script or a unit with the addresses and paths that a machine has in this test.
+    fn localise(&self, machine: u8, text: &str) -> String {
+        let place = self.root(machine).display().to_string();
+        let mut text = text
+            .replace("10.0.0.", &self.network)
+            .replace("/usr/local/bin/raft-kv", program().get_program().to_str().unwrap())
+            .replace("cd /root", &format!("cd {place}/root"));
+        for system in ["/etc/", "/var/lib/"] {
+            text = text.replace(system, &format!("{place}{system}"));
+        }
+        text
+    }
+
     /// Runs a script on a machine and returns its output.
     fn run(&self, machine: u8, script: &str) -> String {
         let (root, program) = (self.root(machine), program().get_program().to_owned());
-        let place = root.display().to_string();
-        let mut script = script
-            .replace("10.0.0.", &self.network)
-            .replace("/usr/local/bin/raft-kv", program.to_str().unwrap())
-            .replace("cd /root", &format!("cd {place}/root"));
-        for system in ["/etc/", "/var/lib/"] {
-            script = script.replace(system, &format!("{place}{system}"));
-        }
+        let script = self.localise(machine, script);
         let env = root.join("env");
         let env = env.display();
         let script = format!("if [ -e {env} ]; then . {env}; fi\n{script}\nexport -p >{env}\n");
@@ -157,8 +183,10 @@ fn scripts(text: &str) -> Vec<(String, String)> {
 #[test]
 fn every_procedure_works_as_written() {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("HANDBOOK.md")).unwrap();
-    assert!(text.contains("\nWants=network-online.target\nAfter=network-online.target\n"));
+    let unit = include_str!("../../deploy/raft-kv.service");
+    assert!(unit.contains("\nWants=network-online.target\nAfter=network-online.target\n"));
     let machines = Machines::new();
+    fs::write(machines.root(1).join("root/raft-kv.service"), machines.localise(1, unit)).unwrap();
     if TcpListener::bind(format!("{}1:7001", machines.network)).is_err() {
         eprintln!("SKIPPED: this system has only one loopback address");
         return;
