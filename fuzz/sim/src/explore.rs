@@ -8,7 +8,8 @@
 //!
 //! A [`Scenario`] adds wiped disks and membership changes. It begins with a cluster that has elected a
 //! leader, so that the interesting states are only a few steps away. It can also check in each state that the
-//! cluster recovers if no fault follows.
+//! cluster recovers if no fault follows, also while a node stays down. A node that lost its disk starts again
+//! at once, and the messages from and to it stay in flight.
 //!
 //! The state of a cluster is small: a number for the state of each node, the numbers of the messages in
 //! flight, and a number for the part of the past that the checks need. A node's reaction depends only on its
@@ -23,6 +24,7 @@ mod hasher;
 mod history;
 mod intern;
 mod node;
+mod premises;
 mod reaction;
 mod scenario;
 mod schedule;

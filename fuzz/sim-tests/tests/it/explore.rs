@@ -154,6 +154,19 @@ fn a_node_recovers_from_a_wiped_disk_by_a_snapshot() {
 }
 
 #[test]
+fn old_messages_after_a_wiped_disk_violate_no_invariant() {
+    let bounds = Bounds { budget: Budget { proposals: 1, ..Budget::default() }, ..small() };
+    let [with, without] = [1, 0].map(|echoes| {
+        let mut scenario = Scenario::default();
+        (scenario.wipes, scenario.echoes) = (1, echoes);
+        let report = explore_scenario(&bounds, &scenario, ALL, |_| {}).unwrap();
+        assert!(report.exhausted && report.violation.is_none(), "{:#?}", report.violation);
+        report.progress.states
+    });
+    assert!(with > 2 * without, "{with} states with old messages, {without} without");
+}
+
+#[test]
 fn vouching_for_a_wiped_disk_is_found() {
     let report = search(|scenario| (scenario.wipes, scenario.vouched) = (1, true)).unwrap();
     let violation = report.violation.expect("the disk's entries are lost");

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use raft_core::{AppendEntriesReply, Body, Message, NodeId, RoleKind};
 
 use super::history::History;
-use super::node::{Node, View};
+use super::node::{ELECTION_TICKS, Node, View};
 use super::reaction::{self, Input};
 use super::scenario::Setup;
 use crate::invariant::Invariant;
@@ -21,13 +21,22 @@ pub(super) struct Calm<'a> {
     accepted: BTreeMap<NodeId, Message>,
     /// The node that applies nothing.
     behind: Option<usize>,
+    /// The node that neither ticks nor receives anything.
+    down: Option<NodeId>,
+    /// The messages so far, if they may arrive again.
+    pub(super) delivered: Vec<Message>,
 }
 
 impl Calm<'_> {
     /// Continues from a state in which the network has lost all messages.
     pub(super) fn new(setup: &Setup, nodes: Vec<Node>, history: History) -> Calm<'_> {
         let (in_flight, accepted) = (VecDeque::new(), BTreeMap::new());
-        Calm { setup, nodes, history, in_flight, accepted, behind: None }
+        Calm { setup, nodes, history, in_flight, accepted, behind: None, down: None, delivered: Vec::new() }
+    }
+
+    /// Stops this node for good.
+    pub(super) fn without(self, down: Option<NodeId>) -> Self {
+        Calm { down, ..self }
     }
 
     /// Makes the changes of the past. Returns the acceptances that may arrive once more.
@@ -53,31 +62,37 @@ impl Calm<'_> {
     /// Returns the violated invariant.
     pub(super) fn settle(&mut self, changes: usize) -> Check<usize> {
         const PATIENCE: usize = 16;
-        let count = self.nodes.len();
-        (0..count).try_for_each(|at| self.finish_work(at))?;
+        let running: Vec<usize> =
+            (0..self.nodes.len()).filter(|at| Some(self.nodes[*at].id) != self.down).collect();
+        running.iter().try_for_each(|at| self.finish_work(*at))?;
         for round in 0..PATIENCE * (changes + 1) {
-            let views: Vec<View> = self.nodes.iter().map(Node::view).collect();
+            let views: Vec<View> = running.iter().map(|at| self.nodes[*at].view()).collect();
             let newest = View::newest_members(&views);
             if let Some(leader) = settled(&views) {
                 if View::changes(&views[leader].applied) >= changes {
-                    return Ok(leader);
+                    return Ok(running[leader]);
                 }
-                self.input(leader, Input::Change)?;
+                self.input(running[leader], Input::Change)?;
             }
             // Leaders send their heartbeats before others time out, and another node is the first to time out
             // in each round. Removed nodes are switched off.
-            let mut order: Vec<usize> = (0..count).map(|at| (round + at) % count).collect();
+            let mut order: Vec<usize> = (0..views.len()).map(|at| (round + at) % views.len()).collect();
             order.sort_by_key(|at| views[*at].role != RoleKind::Leader);
             for at in order.into_iter().filter(|at| newest.contains(views[*at].id)) {
-                self.input(at, Input::Tick)?;
+                self.input(running[at], Input::Tick)?;
+            }
+            // Real timeouts are random. Without pre-vote, a node that others don't know as a voter yet may have
+            // to time out twice in a row: once to learn their term, and once to win.
+            let lucky = round % views.len();
+            let is_leaderless = views.iter().all(|view| view.role != RoleKind::Leader);
+            if round >= PATIENCE / 2 && is_leaderless && newest.contains(views[lucky].id) {
+                (0..2 * ELECTION_TICKS).try_for_each(|_| self.input(running[lucky], Input::Tick))?;
             }
         }
         let nodes: Vec<String> =
             self.nodes.iter().map(|node| format!("{}: {}", node.id, node.view())).collect();
-        broken(
-            Invariant::Convergence,
-            format!("without faults the cluster doesn't settle. {}", nodes.join("; ")),
-        )
+        let case = self.down.map_or("without faults".to_owned(), |down| format!("while node {down} is down"));
+        broken(Invariant::Convergence, format!("{case} the cluster doesn't settle. {}", nodes.join("; ")))
     }
 
     /// Gives a node an input, and delivers all messages that result from it.
@@ -87,8 +102,12 @@ impl Calm<'_> {
         self.step(at, input, None)?;
         for _ in 0..MOST {
             let Some(message) = self.in_flight.pop_front() else { return Ok(()) };
-            if let Some(to) = self.nodes.iter().position(|node| node.id == message.to) {
+            let to = self.nodes.iter().position(|node| node.id == message.to);
+            if let Some(to) = to.filter(|_| self.down != Some(message.to)) {
                 self.step(to, Input::Deliver(0), Some(&message))?;
+            }
+            if self.setup.echoes > 0 {
+                self.delivered.push(message.clone());
             }
             if matches!(message.body, Body::AppendEntriesReply(AppendEntriesReply::Accepted { .. })) {
                 self.accepted.insert(message.from, message);

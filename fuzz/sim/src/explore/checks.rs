@@ -11,8 +11,8 @@ use crate::members::Members;
 use crate::violation::{Check, broken};
 
 /// Checks a node after an input: its log is the one that it wrote, and a leader only appended to it. `led` is
-/// the term that it led before.
-pub(super) fn step(before: &Node, node: &Node, led: Option<Term>) -> Check {
+/// the term that it led before. A read of its disk may only have failed if it `needs_snapshot`.
+pub(super) fn step(before: &Node, node: &Node, led: Option<Term>, needs_snapshot: bool) -> Check {
     let id = node.id;
     let consistent = node.raw.check_invariants();
     consistent.or_else(|why| broken(Invariant::InternalConsistency, format!("node {id}: {why}")))?;
@@ -31,7 +31,8 @@ pub(super) fn step(before: &Node, node: &Node, led: Option<Term>) -> Check {
             format!("node {id} believes that its log is durable up to {durable}, but it isn't"),
         );
     }
-    if now.counters.storage_failures > 0 {
+    if now.counters.storage_failures > before.raw.basic_status().counters.storage_failures && !needs_snapshot
+    {
         return broken(
             Invariant::ContiguousLog,
             format!("node {id} reads entries that its disk doesn't have"),

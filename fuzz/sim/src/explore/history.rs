@@ -21,6 +21,8 @@ pub(super) struct History {
     pub(super) budget: Budget,
     /// How many disks may still be wiped.
     pub(super) wipes: u8,
+    /// How many messages from before the search may still arrive again.
+    pub(super) echoes: u8,
     /// The leader of each term (`ElectionSafety`).
     leaders: BTreeMap<Term, NodeId>,
     /// The vote of each node in each term (`VoteOnce`).
@@ -35,13 +37,13 @@ impl History {
     /// Returns the history of a new cluster.
     pub(super) fn new(setup: &Setup) -> History {
         let budget = Budget { changes: setup.changes(), ..setup.bounds.budget };
-        History { budget, wipes: setup.wipes, ..History::default() }
+        History { budget, wipes: setup.wipes, echoes: setup.echoes, ..History::default() }
     }
 
     /// Returns this history with the budget of a new one.
     pub(super) fn renewed(&self, setup: &Setup) -> History {
-        let History { budget, wipes, .. } = History::new(setup);
-        History { budget, wipes, ..self.clone() }
+        let History { budget, wipes, echoes, .. } = History::new(setup);
+        History { budget, wipes, echoes, ..self.clone() }
     }
 
     /// Returns the history with what a step costs taken from the budget, or `None` if the step costs nothing.
@@ -50,6 +52,7 @@ impl History {
             Action::Begin | Action::At(_, Input::Deliver(_) | Input::Persist | Input::Apply) => return None,
             Action::Drop(_) => |history| &mut history.budget.drops,
             Action::DeliverAgain(..) => |history| &mut history.budget.duplicates,
+            Action::Echo(..) => |history| &mut history.echoes,
             Action::At(_, Input::Timeout) => |history| &mut history.budget.timeouts,
             Action::At(_, Input::Tick) => |history| &mut history.budget.ticks,
             Action::At(_, Input::Heartbeat) => |history| &mut history.budget.heartbeats,
@@ -72,9 +75,9 @@ impl History {
         self.committed.len()
     }
 
-    /// Returns whether `candidate` may still count a vote of `voter`.
-    pub(super) fn may_count_vote(&self, voter: NodeId, candidate: &View) -> bool {
-        candidate.role == RoleKind::Candidate && self.has_voted(voter, candidate.term, candidate.id)
+    /// Returns the number of committed membership changes.
+    pub(super) fn changes(&self) -> usize {
+        self.committed.iter().filter(|(cell, _)| cell.is_change).count()
     }
 
     fn has_voted(&self, voter: NodeId, term: Term, candidate: NodeId) -> bool {

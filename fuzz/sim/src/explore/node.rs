@@ -59,8 +59,7 @@ pub(super) struct Node {
     pub(super) batches: VecDeque<Entries>,
     /// The entries that its state machine has applied. A restart returns to the snapshot before the log.
     pub(super) applied: Vec<Cell>,
-    /// Number of restarts. Counted only if nodes read from their leader, because only then does it make a
-    /// difference.
+    /// Number of restarts, which is also the seed. So each start has a new one.
     restarts: u64,
     /// Whether its disk was wiped.
     pub(super) was_wiped: bool,
@@ -87,6 +86,7 @@ pub(super) struct View {
     pub(super) batches: usize,
     /// Whether the node remembers all its promises.
     pub(super) remembers: bool,
+    pub(super) has_restarted: bool,
     pub(super) was_wiped: bool,
 }
 
@@ -154,7 +154,7 @@ impl Node {
         };
         let mut raw = RawNode::new(config, storage)
             .or_else(|error| broken(Invariant::FaithfulRestart, format!("node {id} can't start: {error}")))?;
-        if setup.vouches() {
+        if setup.vouches() && raw.last_position().index.is_zero() {
             raw.vouch_for_storage();
         }
         raw.set_election_timeout(ELECTION_TICKS);
@@ -224,6 +224,7 @@ impl Node {
             writes: self.writes.len(),
             batches: self.batches.len(),
             remembers: status.standing == Standing::Full,
+            has_restarted: self.restarts > 0,
             was_wiped: self.was_wiped,
         }
     }
@@ -245,9 +246,7 @@ impl Node {
             Some(Mistake::ForgetCommit | Mistake::SendEarly | Mistake::AcknowledgeEarly) | None => {}
         }
         let durable = storage.hard_state();
-        // The seed must differ after each restart, so that old answers don't match the numbers of new reads.
-        let reads = setup.bounds.budget.reads > 0 || !setup.vouches();
-        let node = Node::start(self.id, storage, self.restarts + u64::from(reads), setup)?;
+        let node = Node::start(self.id, storage, self.restarts + 1, setup)?;
         let status = node.raw.status();
         if (status.term, status.vote) != (durable.term, durable.vote) || status.commit < durable.commit {
             return broken(

@@ -59,6 +59,8 @@ pub(super) enum Action {
     At(u8, Input),
     /// Delivers a message and keeps it in flight.
     DeliverAgain(u8, u32),
+    /// Delivers a copy of a message from before the search.
+    Echo(u8, u32),
     Drop(u32),
 }
 
@@ -67,7 +69,9 @@ impl Action {
     pub(super) fn input(self) -> Option<(usize, Input)> {
         match self {
             Action::At(node, input) => Some((usize::from(node), input)),
-            Action::DeliverAgain(node, message) => Some((usize::from(node), Input::Deliver(message))),
+            Action::DeliverAgain(node, message) | Action::Echo(node, message) => {
+                Some((usize::from(node), Input::Deliver(message)))
+            }
             Action::Begin | Action::Drop(_) => None,
         }
     }
@@ -202,14 +206,16 @@ impl<'a> Running<'a> {
 
     /// Handles every `Ready` that is due, then checks the node.
     fn finish(mut self) -> Check<Reaction> {
+        let mut needs_snapshot = false;
         while self.node.raw.has_ready() {
             let ready = self.raw().ready();
+            needs_snapshot |= ready.snapshot_needed.is_some();
             self.take(ready)?;
         }
         // The random election timeout must not make equal states differ.
         self.raw().set_election_timeout(ELECTION_TICKS);
         let led = (self.first.role == RoleKind::Leader).then_some(self.first.term);
-        checks::step(self.before, &self.node, led)?;
+        checks::step(self.before, &self.node, led, needs_snapshot)?;
         Ok(Reaction { after: self.node, sent: self.sent, events: self.events })
     }
 

@@ -17,10 +17,10 @@ pub struct Scenario {
     /// The voters after each membership change that may happen during the search. A change of more than one
     /// voter passes through a joint configuration.
     pub future: Vec<Set>,
-    /// How many disks may be wiped. The node then starts again with an empty disk.
+    /// How many disks may be wiped. The node then starts again at once, with a storage that names no members.
     ///
-    /// A disk is only wiped while the cluster can afford it: a majority of the voters must remember
-    /// everything, the wiped ones not counted, and no candidate may still count the vote of the wiped node.
+    /// A disk is only wiped while the cluster can afford it: a majority of the voters must have kept their
+    /// disks or have caught up since. Half is enough if the voters never change.
     pub wipes: u8,
     /// The operator breaks the rules: vouches that a wiped disk holds everything that its node ever promised.
     /// The search must find the consequences.
@@ -28,7 +28,8 @@ pub struct Scenario {
     /// The operator breaks another rule: the first node whose disk is wiped starts as a founder of a new
     /// cluster. No harm may come of that, as long as the others join.
     pub refounded: bool,
-    /// Also checks in each state that the cluster recovers if no fault follows.
+    /// Also checks in each state that the cluster recovers if no fault follows: with all nodes, and without any
+    /// one that a majority with full standing can spare.
     pub recovery: bool,
     /// Nodes remove entries from their logs as soon as they have applied them, so others may need snapshots.
     pub compact: bool,
@@ -42,6 +43,8 @@ pub struct Scenario {
     pub late: bool,
     /// The leader hasn't applied the last of the `past` changes when the search begins, but all others have.
     pub behind: bool,
+    /// How many of the messages that were sent before the search may arrive once more.
+    pub echoes: u8,
 }
 
 /// Everything that determines a search.
@@ -58,6 +61,7 @@ pub(super) struct Setup {
     cut: Vec<Set>,
     pub(super) late: bool,
     pub(super) behind: bool,
+    pub(super) echoes: u8,
     /// The configurations that the cluster passes through, each with the change that the operator proposes
     /// in it.
     stages: Vec<(Members, Option<ConfChangeV2>)>,
@@ -66,6 +70,7 @@ pub(super) struct Setup {
     pub(super) past: usize,
     /// Whether the voters of the past are given, even if they never changed.
     has_past: bool,
+    has_future: bool,
 }
 
 impl Setup {
@@ -106,9 +111,11 @@ impl Setup {
             cut: scenario.cut.clone(),
             late: scenario.late,
             behind: scenario.behind,
+            echoes: scenario.echoes,
             stages: vec![(founders, None)],
             past: 0,
             has_past: !scenario.past.is_empty(),
+            has_future: !scenario.future.is_empty(),
         };
         for voters in scenario.past.iter().skip(1) {
             setup.plan(*voters, ConfChangeTransition::Auto)?;
@@ -174,15 +181,21 @@ impl Setup {
         self.stages.get(changes)?.1.as_ref()
     }
 
-    /// Returns whether nodes are presumed to remember everything when they start, although their disks are
-    /// empty. A cluster whose disks are wiped forms like a real one instead.
+    /// Returns whether nodes are presumed to remember everything when they start with an empty log.
+    /// A cluster whose disks are wiped forms like a real one instead.
     pub(super) fn vouches(&self) -> bool {
         !self.bounds.new_cluster && !self.forms_first()
     }
 
     /// Returns whether the cluster elects a leader and makes its past changes before the search begins.
     pub(super) fn forms_first(&self) -> bool {
-        !self.bounds.new_cluster && (self.wipes > 0 || self.has_past)
+        !self.bounds.new_cluster && (self.wipes > 0 || self.echoes > 0 || self.has_past)
+    }
+
+    /// Returns whether the nodes differ only in their ids at first, so that node 1 may as well act first. A node
+    /// that isn't a member yet could act first too, but no other node would notice.
+    pub(super) fn is_symmetric(&self) -> bool {
+        !self.forms_first() && !self.has_past && self.cut.is_empty() && !self.has_future
     }
 
     /// Returns whether two nodes can't reach each other.

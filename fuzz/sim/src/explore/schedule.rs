@@ -41,6 +41,7 @@ fn describe(world: &World, action: Action) -> String {
         Action::Begin => "start".to_owned(),
         Action::Drop(id) => format!("lost: {}", message(id)),
         Action::DeliverAgain(_, id) => format!("delivered, and duplicated: {}", message(id)),
+        Action::Echo(_, id) => format!("delivered again, from the past: {}", message(id)),
         Action::At(_, Input::Deliver(id)) => format!("delivered: {}", message(id)),
         Action::At(node, input) => {
             let what = match input {

@@ -119,7 +119,7 @@ pub fn explore_scenario(
     mut watch: impl FnMut(&Progress),
 ) -> Result<Report, String> {
     let begin = Instant::now();
-    let world = World::new(Setup::new(bounds, scenario)?);
+    let mut world = World::new(Setup::new(bounds, scenario)?);
     let threads = effort.threads.clamp(1, 64);
     let mut workers: Vec<Worker> = (0..threads).map(|_| Worker::new(threads)).collect();
     let start = world.start().map_err(|violation| violation.to_string())?;

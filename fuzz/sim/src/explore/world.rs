@@ -1,15 +1,17 @@
 //! The states of the cluster, and the steps between them.
 
-use raft_core::{Message, RoleKind};
+use std::collections::BTreeSet;
+
+use raft_core::{AppendEntriesReply, Body, Message, NodeId, RoleKind};
 
 use super::bounds::Budget;
 use super::calm::Calm;
 use super::history::History;
 use super::intern::Interner;
 use super::node::{Node, View};
+use super::premises::Operator;
 use super::reaction::{self, Action, Event, Input};
 use super::scenario::Setup;
-use crate::members::{Members, Set};
 use crate::violation::Check;
 
 /// The interned values, shared by all threads.
@@ -19,16 +21,13 @@ pub(super) struct World {
     nodes: Interner<u64, (Node, View)>,
     messages: Interner<Message, Message>,
     histories: Interner<History, History>,
+    /// The messages that were sent before the search, if they may arrive again.
+    past: Vec<u32>,
 }
 
 /// A state of the cluster: the numbers of the nodes' states, the number of the history, and the numbers of
 /// the messages in flight in ascending order.
 pub(super) type State = [u32];
-
-/// Marks the number of a message whose sender has lost its disk since.
-///
-/// The transport must not deliver such a message once the sender has caught up again.
-const OUTDATED: u32 = 1 << 31;
 
 /// A node's reaction to an input. All values are interned.
 #[derive(Debug)]
@@ -40,14 +39,20 @@ pub(super) struct Effect {
 
 impl World {
     pub(super) fn new(setup: Setup) -> World {
-        World { setup, nodes: Interner::new(), messages: Interner::new(), histories: Interner::new() }
+        World {
+            setup,
+            nodes: Interner::new(),
+            messages: Interner::new(),
+            histories: Interner::new(),
+            past: Vec::new(),
+        }
     }
 
     /// Returns the state in which the search begins.
     ///
     /// # Errors
     /// Returns a violation if the core doesn't start, or if the cluster doesn't form.
-    pub(super) fn start(&self) -> Check<Vec<u32>> {
+    pub(super) fn start(&mut self) -> Check<Vec<u32>> {
         let nodes = self.setup.ids().map(|id| Node::new(id, &self.setup)).collect::<Check<Vec<Node>>>()?;
         let mut calm = Calm::new(&self.setup, nodes, History::new(&self.setup));
         let late = if self.setup.forms_first() { calm.form()? } else { Vec::new() };
@@ -55,16 +60,26 @@ impl World {
         let nodes = calm.nodes.into_iter().map(|node| self.intern_node(node));
         let mut late: Vec<u32> = late.into_iter().map(|message| self.intern_message(message)).collect();
         late.sort_unstable();
-        Ok(nodes.chain([self.intern_history(history)]).chain(late).collect())
+        let start = nodes.chain([self.intern_history(history)]).chain(late).collect();
+        let reaches = |message: &Message| !self.setup.is_cut(message.from, message.to);
+        let past = calm.delivered.into_iter().filter(reaches).map(|message| self.intern_message(message));
+        self.past = past.collect::<BTreeSet<u32>>().into_iter().collect();
+        Ok(start)
     }
 
-    /// Checks that the cluster recovers if the network loses all messages in flight and no fault follows.
+    /// Checks that the cluster recovers if the network loses all messages in flight and no fault follows: with
+    /// all nodes, and without each one that it can spare.
     ///
     /// # Errors
     /// Returns the violated invariant.
     pub(super) fn recover(&self, state: &State) -> Check {
-        let nodes = self.nodes_of(state).iter().map(|node| self.nodes.get(*node).0.clone());
-        Calm::new(&self.setup, nodes.collect(), self.history(state).clone()).settle(0).map(drop)
+        let (history, views) = (self.history(state), self.views(state));
+        let operator = Operator { setup: &self.setup, history, all: &views };
+        let spare = views.iter().filter(|view| operator.can_spare(view)).map(|view| Some(view.id));
+        [None].into_iter().chain(spare).try_for_each(|down| {
+            let nodes = self.nodes_of(state).iter().map(|node| self.nodes.get(*node).0.clone());
+            Calm::new(&self.setup, nodes.collect(), history.clone()).without(down).settle(0).map(drop)
+        })
     }
 
     fn intern_node(&self, node: Node) -> u32 {
@@ -100,7 +115,7 @@ impl World {
     }
 
     pub(super) fn message(&self, number: u32) -> &Message {
-        self.messages.get(number & !OUTDATED)
+        self.messages.get(number)
     }
 
     /// Returns the position of the node to which a message is addressed.
@@ -194,23 +209,8 @@ impl World {
         {
             next.remove(first + at);
         }
-        let (Some((node, input)), Some(effect)) = (action.input(), effect) else { return };
-        let before = std::mem::replace(&mut next[node], effect.after);
-        let (before, after) = (self.view(before), self.view(effect.after));
-        let is_old = |message: u32| self.message(message).from == after.id;
-        if matches!(input, Input::Wipe { .. }) && self.setup.recovery {
-            // A cluster recovers only if its transport discards these messages.
-            let others = next.split_off(first);
-            next.extend(others.into_iter().filter(|message| !is_old(*message)));
-        } else if matches!(input, Input::Wipe { .. }) {
-            next[first..]
-                .iter_mut()
-                .filter(|message| is_old(**message))
-                .for_each(|message| *message |= OUTDATED);
-        } else if after.remembers && !before.remembers {
-            let gone = next.split_off(first);
-            next.extend(gone.into_iter().filter(|message| message & OUTDATED == 0 || !is_old(*message)));
-        }
+        let (Some((node, _)), Some(effect)) = (action.input(), effect) else { return };
+        next[node] = effect.after;
         next.extend_from_slice(&effect.sent);
         next[first..].sort_unstable();
     }
@@ -220,22 +220,26 @@ impl World {
         into.clear();
         let history = self.history(state);
         let views = self.views(state);
+        let operator = Operator { setup: &self.setup, history, all: &views };
         for (at, view) in views.iter().enumerate() {
             let node = u8::try_from(at).unwrap_or(u8::MAX);
             self.node_inputs(view, history, |input| into.push(Action::At(node, input)));
-            if view.role == RoleKind::Leader && history.budget.changes > 0 && self.may_change(view, &views) {
+            if view.role == RoleKind::Leader
+                && history.budget.changes > 0
+                && operator.may_change(view, |id| self.may_acknowledge(state, id))
+            {
                 into.push(Action::At(node, Input::Change));
             }
-            if history.wipes > 0 && self.may_wipe(view, &views, history) {
+            if history.wipes > 0 && operator.may_wipe(view) {
                 let refounded = self.setup.refounded && history.wipes == self.setup.wipes;
-                let joins = history.committed() > 0 && !refounded;
-                into.push(Action::At(node, Input::Wipe { joins }));
+                into.push(Action::At(node, Input::Wipe { joins: !refounded }));
             }
-            // In a new cluster the nodes differ only in their ids, so we may assume that node 1 acts first. A
-            // node that isn't a member yet could act first too, but no other node would notice.
-            if is_start && !self.setup.forms_first() {
+            if is_start && self.setup.is_symmetric() {
                 return;
             }
+        }
+        if history.echoes > 0 {
+            into.extend(self.past.iter().map(|message| Action::Echo(self.receiver(*message), *message)));
         }
         let mut last = None;
         for message in &state[self.size() + 1..] {
@@ -250,6 +254,17 @@ impl World {
                 into.push(Action::Drop(*message));
             }
         }
+    }
+
+    /// Returns whether an acknowledgement that this node sent with full standing can still arrive.
+    fn may_acknowledge(&self, state: &State, id: NodeId) -> bool {
+        let past = self.past.iter().filter(|_| self.history(state).echoes > 0);
+        state[self.size() + 1..].iter().chain(past).map(|number| self.message(*number)).any(|message| {
+            let Body::AppendEntriesReply(AppendEntriesReply::Accepted { index }) = message.body else {
+                return false;
+            };
+            message.from == id && !index.is_zero()
+        })
     }
 
     /// Lists the inputs that a node may receive, apart from messages.
@@ -271,36 +286,5 @@ impl World {
             (0..=view.writes)
                 .for_each(|survive| push(Input::Crash { survive: u8::try_from(survive).unwrap_or(u8::MAX) }));
         }
-    }
-
-    /// Returns whether the operator may change the membership. A cluster may not recover if its leader counts
-    /// on a new voter that has just lost its disk.
-    fn may_change(&self, leader: &View, all: &[&View]) -> bool {
-        let counts_on = |lost: &View| leader.matches.iter().any(|(id, known)| *id == lost.id && *known > 0);
-        !self.setup.recovery || !all.iter().any(|view| view.has_forgotten() && counts_on(view))
-    }
-
-    /// Returns whether the cluster can afford to lose a node's disk. A voter that hasn't caught up since it
-    /// lost its disk counts as failed, and a majority must not have failed. To recover, the cluster also
-    /// needs a majority in each earlier configuration that a node still uses. A node that was removed is no
-    /// longer needed once all others know that.
-    fn may_wipe(&self, view: &View, all: &[&View], history: &History) -> bool {
-        let others = || all.iter().filter(|other| other.id != view.id);
-        let newest = View::newest_members(all.iter().copied());
-        if !newest.is_voter(view.id) {
-            let is_changing = |view: &&View| View::changes(&view.log) > View::changes(&view.applied);
-            if self.setup.recovery && all.iter().any(is_changing) {
-                return false;
-            }
-            return others().all(|other| other.has_forgotten() || !other.members.is_voter(view.id));
-        }
-        // Before the first commit, there is nothing to remember.
-        let is_sound =
-            |other: &&&View| if history.committed() == 0 { !other.was_wiped } else { other.remembers };
-        let sound: Set = others().filter(is_sound).map(|other| &other.id).collect();
-        let suffices = |members: Members| members == Members::default() || members.is_quorum(sound);
-        newest.is_quorum(sound)
-            && (!self.setup.recovery || others().all(|other| suffices(other.members)))
-            && !others().any(|other| history.may_count_vote(view.id, other))
     }
 }

@@ -77,7 +77,7 @@ struct Args {
     /// Start the first node whose disk is wiped as a founder of a new cluster
     #[arg(long)]
     refounded: bool,
-    /// Check in each state that the cluster recovers if no fault follows
+    /// Check in each state that the cluster recovers if no fault follows, also while a node is down
     #[arg(long)]
     recovery: bool,
     /// Compact each log as far as it is applied, so that nodes need snapshots
@@ -95,6 +95,9 @@ struct Args {
     /// Let the last acceptance that each follower sent before the run arrive once more
     #[arg(long)]
     late: bool,
+    /// Messages from before the run that may arrive once more
+    #[arg(long, default_value_t = 0)]
+    echoes: u8,
     /// Start before the leader has applied the last change in --past (use it with --apply-late)
     #[arg(long)]
     behind: bool,
@@ -176,7 +179,7 @@ impl Args {
         (scenario.wipes, scenario.vouched, scenario.recovery) = (self.wipes, self.vouched, self.recovery);
         (scenario.compact, scenario.unvalidated, scenario.lead_on) =
             (self.compact, self.unvalidated, self.lead_on);
-        scenario.refounded = self.refounded;
+        (scenario.refounded, scenario.echoes) = (self.refounded, self.echoes);
         (scenario.cut, scenario.late, scenario.behind) = (self.cut.clone(), self.late, self.behind);
         scenario
     }
