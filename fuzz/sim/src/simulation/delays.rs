@@ -30,13 +30,20 @@ pub(super) struct Hold {
     kinds: Bits,
     /// The number of these messages that still pass.
     passing: u32,
+    /// The time until which it catches messages, and the time at which it releases them.
     until: u64,
+    release: u64,
 }
 
 impl Hold {
     /// Returns a hold that starts at once and ends at the time `until`.
     pub(super) fn new(from: Bits, to: Bits, kinds: Bits, until: u64) -> Hold {
-        Hold { from, to, kinds, passing: 0, until }
+        Hold { from, to, kinds, passing: 0, until, release: until }
+    }
+
+    /// Keeps the messages that it has caught until this later time.
+    pub(super) fn released_at(self, release: u64) -> Hold {
+        Hold { release, ..self }
     }
 
     /// Lets this many messages pass first.
@@ -67,7 +74,7 @@ impl Holds {
             }
             match hold.passing.checked_sub(1) {
                 Some(rest) => hold.passing = rest,
-                None => release = release.max(Some(hold.until)),
+                None => release = release.max(Some(hold.release)),
             }
         }
         release

@@ -80,6 +80,8 @@ pub(super) struct Driver {
     pub(super) holds: Holds,
     /// The faults that wait for an event.
     pub(super) armed: Vec<Trigger>,
+    /// The time before which no fault is drawn, because an earlier one needs a while to take effect.
+    pub(super) no_faults_until: u64,
     pub(super) chaos: bool,
     /// The time at which each client repeats its request at another node, and how often it has done so.
     pub(super) patience: [(u64, u32); CLIENTS],
@@ -107,6 +109,7 @@ impl Driver {
             links: Links::default(),
             holds: Holds::default(),
             armed: Vec::new(),
+            no_faults_until: 0,
             chaos: true,
             patience: [(0, 0); CLIENTS],
             due: BinaryHeap::new(),
@@ -135,6 +138,18 @@ impl Driver {
         self.armed.clear();
         self.free.clear();
         self.watches.fill(Watch::default());
+    }
+
+    /// Draws no faults before the time `until`. Ends all holds, and drops the late messages in flight.
+    pub(super) fn suspend_faults(&mut self, until: u64) {
+        self.no_faults_until = until;
+        self.holds = Holds::default();
+        self.due.retain(|Reverse((_, _, due))| {
+            let Due::LateArrival(slot) = *due else { return true };
+            self.in_flight[slot] = None;
+            self.free.push(slot);
+            false
+        });
     }
 
     /// Schedules the clients, the operator and the faults.
@@ -287,7 +302,13 @@ impl Driver {
     }
 
     /// Delivers up to `count` old messages that are `wanted`, within `spread` microseconds after `start`.
-    fn repeat(&mut self, count: usize, wanted: impl Fn(MessageId) -> bool, start: u64, spread: u64) {
+    pub(super) fn repeat(
+        &mut self,
+        count: usize,
+        wanted: impl Fn(MessageId) -> bool,
+        start: u64,
+        spread: u64,
+    ) {
         for sent in self.archive.draw(count, wanted, &mut self.rng) {
             let (delay, slot) = (self.rng.u64(0..spread), self.store(sent));
             self.schedule(start + delay, Due::LateArrival(slot));

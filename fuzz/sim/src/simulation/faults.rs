@@ -22,6 +22,9 @@ impl Driver {
         }
         let after = self.rng.u64(self.plan.fault.0..self.plan.fault.1);
         self.schedule(world.now + after, Due::Fault);
+        if world.now < self.no_faults_until {
+            return Ok(());
+        }
         if self.plan.loses_disks && self.rng.u32(0..3) > 0 {
             self.links.mend();
             return self.fault_of(world, Fault::Wiped);

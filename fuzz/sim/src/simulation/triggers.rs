@@ -3,7 +3,7 @@
 
 use raft_core::{AppendEntriesReply, Body, VoteReply};
 
-use super::action::{Action, Sent};
+use super::action::{Action, MessageId, Sent};
 use super::delays::{ALL, Hold, of_kind, only};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
@@ -151,6 +151,9 @@ impl Driver {
         let longest = [10_000, 10_000, 500_000, self.plan.down][self.rng.index(0..4)];
         let start = world.now + self.rng.u64(0..longest);
         self.schedule(start, Due::Start(at));
+        if world.now < self.no_faults_until {
+            return Ok(true);
+        }
         if self.plan.has(Fault::Echo) && self.rng.u32(0..4) > 0 {
             self.echo_around(at, start);
         }
@@ -177,17 +180,27 @@ impl Driver {
     /// its disk too.
     fn hinder_candidate<P: Parts>(&mut self, world: &World<P>, at: usize) {
         let until = self.any_end(world.now);
-        self.hold(Hold::new(only(at), ALL, ALL, until));
-        if self.rng.u32(0..3) == 0 {
-            let when = self.rng.u64(world.now..until);
-            self.schedule(when, Due::Wipe(at));
-            for _ in 0..3 {
-                let (rival, when) = (self.rng.index(0..world.nodes.len()), self.any_end(until));
-                self.schedule(when, Due::Campaign(at));
-                self.schedule(when, Due::Campaign(rival));
+        if self.rng.u32(0..3) > 0 {
+            self.hold(Hold::new(only(at), ALL, ALL, until));
+            if self.may_disturb_clocks() {
+                self.pause(world, at, until - world.now);
             }
-        } else if self.may_disturb_clocks() {
-            self.pause(world, at, until - world.now);
+            return;
+        }
+        // No other node learns of its term, so it may campaign in that term again.
+        self.suspend_faults(until + 4_000_000);
+        let lost_at = world.now + self.rng.u64(0..self.conditions.max_delay);
+        let sent = Hold::new(only(at), ALL, ALL, lost_at + self.conditions.max_delay);
+        self.hold(sent.released_at(until + 5_000_000));
+        self.schedule(lost_at, Due::Wipe(at));
+        for _ in 0..3 {
+            let (rival, when) = (self.rng.index(0..world.nodes.len()), self.any_end(until));
+            self.schedule(when, Due::Campaign(at));
+            self.schedule(when, Due::Campaign(rival));
+            if self.plan.has(Fault::Echo) {
+                let is_vote = |id: MessageId| (id.to, id.kind) == (at, Kind::VoteReply);
+                self.repeat(16, is_vote, when, 4 * self.conditions.max_delay);
+            }
         }
     }
 
