@@ -17,6 +17,7 @@ use crate::machine::WriteSnapshot;
 
 #[path = "../../tests/cases/mod.rs"]
 mod cases;
+mod copies;
 mod succession;
 
 const NODES: u64 = 3;
@@ -140,6 +141,8 @@ struct Cluster {
     cut_off: Option<NodeId>,
     /// The snapshots in flight, if they must be late.
     late: Option<Vec<Message>>,
+    /// The nodes that have stopped because their data has diverged, if that may happen.
+    diverged: Option<Vec<NodeId>>,
     calls: Vec<Call>,
     /// The place of each acknowledged command.
     places: BTreeMap<usize, u64>,
@@ -181,6 +184,7 @@ impl Cluster {
             news: VecDeque::new(),
             cut_off: None,
             late: None,
+            diverged: None,
             calls: Vec::new(),
             places: BTreeMap::new(),
             commands: 0,
@@ -250,7 +254,13 @@ impl Cluster {
     fn work(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let Some(driver) = &mut node.driver else { return };
-        while let Some(work) = driver.work().unwrap() {
+        loop {
+            let work = driver.work();
+            if let (Err(Fatal::Diverged { .. }), Some(diverged)) = (&work, &mut self.diverged) {
+                diverged.push(node.id);
+                return self.crash(at);
+            }
+            let Some(work) = work.unwrap() else { break };
             self.network.extend(work.messages.into_iter().map(Sent::Message));
             node.pending.extend(work.write);
         }
