@@ -56,6 +56,9 @@ fn a_follower_that_is_ahead_of_its_leader_stops() {
                 (0..3).for_each(|at| cluster.report(at));
             }
             cluster.round();
+            for at in 0..3 {
+                (0..cluster.nodes[at].pending.len()).for_each(|_| cluster.persist(at));
+            }
             ahead = cluster.is_ahead_of_leader();
             if ahead.is_some() || cluster.diverged != Some(Vec::new()) {
                 break;
