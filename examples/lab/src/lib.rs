@@ -7,7 +7,7 @@
 //! * [`Lab`]: a simulated cluster to break, and to take back in time
 //!
 //! Nothing here uses the network or the clock: raft-kv serves the page and the lab, and sends the frames.
-//! `examples/lab-web` makes a page of them that needs no server.
+//! `examples/lab/web` makes a page of them that needs no server.
 
 pub mod collector;
 mod lab;

@@ -19,7 +19,7 @@ use generated::peer_server::{Peer, PeerServer};
 /// that the leader sends it.
 const MAX_MESSAGE: usize = 64 << 20;
 
-/// The code of `proto/peer.proto`. The function `service` in `fuzz/generate` generates it.
+/// The code of `proto/peer.proto`. The function `service` in `raft-proto/generate` generates it.
 #[allow(unreachable_pub)]
 mod generated {
     include!("generated/peer.rs");

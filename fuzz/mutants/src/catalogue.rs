@@ -52,7 +52,7 @@ impl Package {
     fn of(file: &Path) -> Package {
         if file.starts_with("examples/host") {
             Package::Host
-        } else if file.starts_with("examples/store") {
+        } else if file.starts_with("examples/kv/store") {
             Package::Store
         } else {
             Package::Core

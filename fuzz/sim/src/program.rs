@@ -5,11 +5,11 @@
 //! ```
 //!
 //! Implement [`Program`] for your node. A [`Cluster`] then runs several of them on a simulated network with
-//! simulated disks and clocks. Tests decide what happens, as in `fuzz/sim-tests/tests/it/course`, and the
+//! simulated disks and clocks. Tests decide what happens, as in `fuzz/sim/testsuite/tests/it/course`, and the
 //! cluster checks that all nodes apply the same commands in the same order.
 //!
 //! If you also implement [`Service`], [`run`] sends requests to the nodes, makes random faults, and checks
-//! the answers. `fuzz/sim-tests/tests/it/program.rs` has a small event loop to copy.
+//! the answers. `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
 //! `examples/host/tests/it/simulated/driver.rs` tests the one of raft-host.
 
 mod cluster;

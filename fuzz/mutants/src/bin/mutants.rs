@@ -101,7 +101,7 @@ fn main() -> ExitCode {
 fn run(args: &Args) -> Result<ExitCode, String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let root = root.canonicalize().map_err(|error| format!("{}: {error}", root.display()))?;
-    let mut mutants = catalogue(&root.join("fuzz/mutants"))?;
+    let mut mutants = catalogue(&root.join("fuzz/mutants/patches"))?;
     if args.list {
         print!("{}", listing(&mutants));
         return Ok(ExitCode::SUCCESS);

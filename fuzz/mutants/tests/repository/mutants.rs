@@ -15,7 +15,7 @@ fn root() -> PathBuf {
 
 #[test]
 fn every_mutant_applies() {
-    let directory = root().join("fuzz/mutants");
+    let directory = root().join("fuzz/mutants/patches");
     if let Err(wrong) = checks_out(&root(), &directory) {
         panic!("fuzz/mutants/README.md explains how to refresh a patch\n{wrong}");
     }
@@ -24,7 +24,7 @@ fn every_mutant_applies() {
 #[test]
 fn the_model_checker_searches_for_existing_mutants() {
     let directory = root().join("fuzz/mutants");
-    let mutants = catalogue(&directory).unwrap();
+    let mutants = catalogue(&directory.join("patches")).unwrap();
     let searches = searches(&directory.join("explorer.txt")).unwrap();
     let unknown = searches.iter().find(|search| !mutants.iter().any(|mutant| mutant.name == search.mutant));
     assert_eq!(unknown, None);
@@ -103,7 +103,7 @@ fn the_files_of_a_patch_decide_which_tests_judge_it() {
     for (file, package, kinds) in [
         ("raft-core/src/lib.rs", Package::Core, &TestKind::ALL[..]),
         ("examples/host/src/lib.rs", Package::Host, &[TestKind::Tests]),
-        ("examples/store/src/lib.rs", Package::Store, &[TestKind::Tests]),
+        ("examples/kv/store/src/lib.rs", Package::Store, &[TestKind::Tests]),
     ] {
         let mutant = read(of(file)).unwrap().remove(0);
         let judges: Vec<_> = TestKind::ALL.into_iter().filter(|kind| mutant.is_for(*kind)).collect();
