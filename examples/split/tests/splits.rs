@@ -1,8 +1,5 @@
 //! Splits groups in simulated clusters, while clients write, machines crash and messages are lost.
 
-#[path = "../../host/tests/cases/mod.rs"]
-mod cases;
-
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -223,7 +223,6 @@ pub fn is_pre_vote(message: &Message) -> bool {
 }
 
 /// Checks a property for generated inputs, which are the same in each run. Set `RAFT_SEED=n` to try others.
-/// Tries only the first third of the cases, unless `RAFT_ALL_CASES` is set, as in CI and for mutants.
 pub fn for_all<S: Strategy>(
     cases: u32,
     strategy: &S,
@@ -232,7 +231,7 @@ pub fn for_all<S: Strategy>(
     let number: u64 = std::env::var("RAFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(0);
     let mut seed = [7; 32];
     seed[..8].copy_from_slice(&number.to_be_bytes());
-    let cases = if std::env::var_os("RAFT_ALL_CASES").is_some() { cases } else { cases.div_ceil(3) };
+    let cases = cases::of(cases.into()).max(1).try_into().unwrap();
     let config = Config { cases, failure_persistence: None, max_shrink_iters: 500, ..Config::default() };
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
     if let Err(error) = TestRunner::new_with_rng(config, rng).run(strategy, property) {

@@ -15,8 +15,6 @@ use tokio::sync::oneshot;
 use super::*;
 use crate::machine::WriteSnapshot;
 
-#[path = "../../tests/cases/mod.rs"]
-mod cases;
 mod copies;
 mod succession;
 

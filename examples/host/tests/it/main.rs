@@ -4,8 +4,6 @@
 
 #[path = "../addresses/mod.rs"]
 mod addresses;
-#[path = "../cases/mod.rs"]
-mod cases;
 mod disk;
 mod nodes;
 mod open_files;

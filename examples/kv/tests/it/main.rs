@@ -3,12 +3,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod _torture;
 mod access;
 mod batching;
 mod bench;
-#[path = "../../../host/tests/cases/mod.rs"]
-mod cases;
 mod certificates;
 mod cli;
 mod cluster_command;
@@ -38,5 +35,6 @@ mod settings;
 mod simulated;
 mod snapshots;
 mod status;
+mod torture;
 mod watch;
 mod why;

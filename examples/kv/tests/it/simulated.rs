@@ -12,8 +12,6 @@ use raft_sim::{Options, Report, run_with};
 
 use machine::KeyValue;
 
-use crate::cases;
-
 /// Simulated nodes with the server's state machine. The storage is the simulator's own.
 #[derive(Clone, Copy)]
 struct Server;

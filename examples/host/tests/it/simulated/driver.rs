@@ -234,7 +234,7 @@ impl Service for Server {
 fn clients_of_the_driver_get_the_right_answers() {
     let ids = || (1..=3).filter_map(NodeId::new);
     let disks = || ids().map(|id| Disk::new(id, ConfState::of_voters(ids()), ())).collect();
-    for seed in 1..=crate::cases::of(20) {
+    for seed in 1..=cases::of(20) {
         let answers = run::<Server, Sum>(seed, 60, disks, Sum::default);
         let answers = answers.unwrap_or_else(|failure| panic!("{failure}"));
         assert!(answers > 200, "{answers} answers");

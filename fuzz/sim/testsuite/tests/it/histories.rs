@@ -4,8 +4,6 @@ use porcupine_rs::{Model, check_operations};
 use raft_sim::oracle::Operation;
 use raft_sim::{Options, run};
 
-use crate::cases;
-
 /// A register with reads and writes.
 #[derive(Clone, Debug)]
 struct Register;

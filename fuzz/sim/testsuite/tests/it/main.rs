@@ -1,7 +1,5 @@
 //! The tests of raft-sim. They are one program, so that they are linked once and run side by side.
 
-#[path = "../../../../../examples/host/tests/cases/mod.rs"]
-mod cases;
 mod course;
 mod explore;
 mod histories;

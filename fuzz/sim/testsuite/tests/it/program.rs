@@ -154,7 +154,7 @@ fn failures(mistake: Option<Mistake>, seeds: Range<u64>) -> impl Iterator<Item =
 
 #[test]
 fn a_correct_event_loop_passes() {
-    if let Some(failure) = failures(None, 40..40 + crate::cases::of(15)).next() {
+    if let Some(failure) = failures(None, 40..40 + cases::of(15)).next() {
         panic!("{failure}");
     }
 }

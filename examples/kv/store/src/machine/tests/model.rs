@@ -494,9 +494,8 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// Tries only the first third of the cases, unless `RAFT_ALL_CASES` is set, as in CI.
-fn with_cases(all: u32) -> ProptestConfig {
-    ProptestConfig::with_cases(if std::env::var_os("RAFT_ALL_CASES").is_some() { all } else { all / 3 })
+fn with_cases(all: u64) -> ProptestConfig {
+    ProptestConfig::with_cases(cases::of(all).try_into().unwrap())
 }
 
 proptest! {

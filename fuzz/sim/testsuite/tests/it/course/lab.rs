@@ -28,7 +28,7 @@ pub struct Lab {
 
 /// Runs a test with several seeds.
 pub fn lab(servers: u64, test: impl Fn(&mut Lab)) {
-    for seed in 1..=crate::cases::of(10) {
+    for seed in 1..=cases::of(10) {
         println!("seed {seed}");
         let conf_state = ConfState::of_voters((1..=servers).filter_map(NodeId::new));
         let disks = (1..=servers).filter_map(NodeId::new).map(|id| Disk::new(id, conf_state.clone(), ()));

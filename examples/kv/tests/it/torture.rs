@@ -1,6 +1,4 @@
 //! Faults on real servers with a network of their own: see `raft_live::torture`.
-//!
-//! Tests start in the order of their names. The first one here is long, so it starts before all others.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
