@@ -67,6 +67,12 @@ pub async fn measure(
         Some(_) | None => hosts.to_vec(),
     };
     say!("raft-kv bench: {}", plan(options, client, &targets));
+    if is_unoptimised(client, hosts).await {
+        say!(
+            "raft-kv bench: warning: the servers aren't optimised, and write about a third as much as they could; \
+             start them with `cargo run --release -p raft-kv --`, or install them"
+        );
+    }
     let outcome = Load::new(options, client, targets, limit)?.run(signals).await;
     // If a node is gone by now, still report what the clients measured.
     let after = counts(client, hosts).await;
@@ -77,6 +83,19 @@ pub async fn measure(
         return Err(Exit::failed("no request succeeded"));
     }
     Ok(())
+}
+
+/// Returns whether a server says that it was built without optimisation, as by `cargo kv`.
+async fn is_unoptimised(client: &Client, hosts: &[String]) -> bool {
+    for host in hosts {
+        let metrics = client.send(host, &Ask::get("/metrics").within(STATUS)).await;
+        if metrics
+            .is_ok_and(|metrics| String::from_utf8_lossy(&metrics.body).contains("\nraft_kv_optimised 0"))
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// Describes the benchmark in one sentence.

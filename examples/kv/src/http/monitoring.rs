@@ -112,6 +112,12 @@ pub(super) async fn metrics(State(server): Shared) -> Result<Response, Failure> 
     let (keys, sessions) = server.app.node.read_stale(|machine| (machine.len(), machine.sessions()));
     all.register("raft_kv_keys", "Keys", ConstGauge::new(keys as u64));
     all.register("raft_kv_sessions", "Remembered clients", ConstGauge::new(sessions as u64));
+    let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
+    all.register(
+        "raft_kv_optimised",
+        "Whether the build is optimised",
+        ConstGauge::new(u64::from(is_optimised)),
+    );
     let mut text = String::new();
     // Writing to a string can't fail.
     let _ = prometheus_text::encode(&mut text, &all);

@@ -26,6 +26,7 @@ fn it_starts_its_own_cluster_and_removes_it_afterwards() {
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(text.contains("the servers aren't optimised"), env!("RAFT_KV_OPT_LEVEL") == "0", "{text}");
     let writes = words(&text, "writes");
     assert_eq!((number(&writes, 1), number(&writes, 3)), (200, 0), "{text}");
     // Each client alternates between reads and writes, and may end with either.
