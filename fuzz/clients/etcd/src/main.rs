@@ -1,7 +1,7 @@
 //! Sends the same random requests to raft-kv and to etcd, and compares every answer and every event.
 //!
-//! Only the ids of the cluster and its members may differ, and the term. Run it with `fuzz/clients/etcd/run`, which
-//! installs etcd. A failure prints the shortest list of requests that it finds with different answers.
+//! Only the ids of the cluster and its members may differ, and the term. Run it with `fuzz/clients/etcd/run`,
+//! which installs etcd. A failure prints the shortest list of requests that it finds with different answers.
 
 mod client;
 mod servers;

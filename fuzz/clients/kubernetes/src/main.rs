@@ -1,6 +1,7 @@
-//! Creates, updates, watches and deletes objects through Kubernetes' API server, while `fuzz/clients/kubernetes/run`
-//! breaks the store behind it. Checks that no object is lost, that a watch misses no event, and that no
-//! update is applied twice. Prints the number of writes per second, their latency, and the longest pause.
+//! Creates, updates, watches and deletes objects through Kubernetes' API server, while
+//! `fuzz/clients/kubernetes/run` breaks the store behind it. Checks that no object is lost, that a watch
+//! misses no event, and that no update is applied twice. Prints the number of writes per second, their
+//! latency, and the longest pause.
 
 mod api;
 mod events;

@@ -81,8 +81,8 @@ impl Calm<'_> {
             for at in order.into_iter().filter(|at| newest.contains(views[*at].id)) {
                 self.input(running[at], Input::Tick)?;
             }
-            // Real timeouts are random. Without pre-vote, a node that others don't know as a voter yet may have
-            // to time out twice in a row: once to learn their term, and once to win.
+            // Real timeouts are random. Without pre-vote, a node that others don't know as a voter yet may
+            // have to time out twice in a row: once to learn their term, and once to win.
             let lucky = round % views.len();
             let is_leaderless = views.iter().all(|view| view.role != RoleKind::Leader);
             if round >= PATIENCE / 2 && is_leaderless && newest.contains(views[lucky].id) {

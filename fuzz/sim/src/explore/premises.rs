@@ -40,9 +40,9 @@ impl Operator<'_> {
 
     /// Returns whether the cluster can afford to lose this node's disk.
     ///
-    /// Safety needs a majority of the voters that has kept its disks or has caught up since. Half is enough if
-    /// the voters never change, and is tried for the other configurations in force. Recovery needs a majority
-    /// with full standing in all of them, and a commit, without which no node can join.
+    /// Safety needs a majority of the voters that has kept its disks or has caught up since. Half is enough
+    /// if the voters never change, and is tried for the other configurations in force. Recovery needs a
+    /// majority with full standing in all of them, and a commit, without which no node can join.
     pub(super) fn may_wipe(&self, lost: &View) -> bool {
         let Setup { recovery, .. } = *self.setup;
         let keeps =
@@ -58,9 +58,9 @@ impl Operator<'_> {
         }
     }
 
-    /// Returns whether the operator may propose the next membership change. Recovery isn't promised if the new
-    /// voters lack a majority that has kept its disks. The leader refuses such a change by itself, unless it
-    /// counts an old acknowledgement of a lost disk, or `may_acknowledge` says that one can still arrive.
+    /// Returns whether the operator may propose the next membership change. Recovery isn't promised if the
+    /// new voters lack a majority that has kept its disks. The leader refuses such a change by itself, unless
+    /// it counts an old acknowledgement of a lost disk, or `may_acknowledge` says that one can still arrive.
     pub(super) fn may_change(&self, leader: &View, may_acknowledge: impl Fn(NodeId) -> bool) -> bool {
         let counts_on = |lost| leader.matches.iter().any(|(id, known)| *id == lost && *known > 0);
         let misleads =
@@ -72,9 +72,9 @@ impl Operator<'_> {
         !self.setup.recovery || !self.all.iter().any(misleads) || has_majority()
     }
 
-    /// Returns whether the cluster must recover while this node is down: something is committed, and the others
-    /// are a majority with full standing in each configuration. Founders must have full standing by then,
-    /// unless they have restarted.
+    /// Returns whether the cluster must recover while this node is down: something is committed, and the
+    /// others are a majority with full standing in each configuration. Founders must have full standing by
+    /// then, unless they have restarted.
     pub(super) fn can_spare(&self, down: &View) -> bool {
         let is_founder = |view: &View| self.setup.members(0).is_some_and(|first| first.is_voter(view.id));
         let others = self.nodes_that(|view| view.remembers || (is_founder(view) && !view.has_restarted));

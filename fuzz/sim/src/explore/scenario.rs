@@ -28,8 +28,8 @@ pub struct Scenario {
     /// The operator breaks another rule: the first node whose disk is wiped starts as a founder of a new
     /// cluster. No harm may come of that, as long as the others join.
     pub refounded: bool,
-    /// Also checks in each state that the cluster recovers if no fault follows: with all nodes, and without any
-    /// one that a majority with full standing can spare.
+    /// Also checks in each state that the cluster recovers if no fault follows: with all nodes, and without
+    /// any one that a majority with full standing can spare.
     pub recovery: bool,
     /// Nodes remove entries from their logs as soon as they have applied them, so others may need snapshots.
     pub compact: bool,
@@ -192,8 +192,8 @@ impl Setup {
         !self.bounds.new_cluster && (self.wipes > 0 || self.echoes > 0 || self.has_past)
     }
 
-    /// Returns whether the nodes differ only in their ids at first, so that node 1 may as well act first. A node
-    /// that isn't a member yet could act first too, but no other node would notice.
+    /// Returns whether the nodes differ only in their ids at first, so that node 1 may as well act first. A
+    /// node that isn't a member yet could act first too, but no other node would notice.
     pub(super) fn is_symmetric(&self) -> bool {
         !self.forms_first() && !self.has_past && self.cut.is_empty() && !self.has_future
     }

@@ -67,8 +67,8 @@ impl World {
         Ok(start)
     }
 
-    /// Checks that the cluster recovers if the network loses all messages in flight and no fault follows: with
-    /// all nodes, and without each one that it can spare.
+    /// Checks that the cluster recovers if the network loses all messages in flight and no fault follows:
+    /// with all nodes, and without each one that it can spare.
     ///
     /// # Errors
     /// Returns the violated invariant.
