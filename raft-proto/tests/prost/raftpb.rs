@@ -123,8 +123,8 @@ pub struct Message {
     /// a snapshot of at least this index, though its log may be complete.
     #[prost(uint64, optional, tag = "107")]
     pub snapshot_at_least: ::core::option::Option<u64>,
-    /// MsgVoteResp, MsgPreVoteResp with `reject`: a vote that counts only if every voter grants one.
-    /// MsgAppResp without `reject`: an acceptance that counts only if every voter accepts.
+    /// MsgVoteResp, MsgPreVoteResp with `reject`: a vote of a node that may have lost its disk.
+    /// MsgAppResp without `reject`: an acceptance of such a node, which commits nothing.
     #[prost(bool, optional, tag = "108")]
     pub provisional: ::core::option::Option<bool>,
 }

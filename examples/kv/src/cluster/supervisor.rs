@@ -14,7 +14,7 @@ use raft_lab::view::{Event, EventKind, NodeState};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::{broadcast, mpsc};
-use tokio::time::{sleep_until, timeout_at};
+use tokio::time::timeout_at;
 
 use super::layout::{Layout, NodeLayout};
 use super::process::{Ask, Ended, Process, STOP};
@@ -31,8 +31,6 @@ struct Server {
     /// The last process. It may have ended.
     process: Option<Process>,
     state: NodeState,
-    /// The time until which the others may rely on the votes that the node has forgotten.
-    empty_until: Option<Instant>,
 }
 
 struct State {
@@ -180,7 +178,7 @@ impl Supervisor {
         arguments.push(state.layout.page.to_string());
         let process = Process::start(id, &arguments, self.endings.clone())?;
         process.ask(Ask::Line(links_line(&state.links)));
-        (server.process, server.state, server.empty_until) = (Some(process), NodeState::Running, None);
+        (server.process, server.state) = (Some(process), NodeState::Running);
         Ok(())
     }
 
@@ -333,11 +331,7 @@ impl Supervisor {
     }
 
     async fn restart(&self, id: u64) -> Result<String, Refused> {
-        let empty_until = self.state().servers.get(&id).and_then(|server| server.empty_until);
-        match empty_until {
-            Some(until) => sleep_until(until.into()).await,
-            None => self.kill(id).await,
-        }
+        self.kill(id).await;
         self.launch(id)?;
         Ok(format!("started node {id}"))
     }
@@ -349,13 +343,9 @@ impl Supervisor {
         self.kill(id).await;
         self.state().layout.must_join(id)?;
         self.delete_data(id)?;
-        let tuning = &self.options.tuning;
-        // An election timeout lasts up to twice its shortest time.
-        let ticks = tuning.tick_ms.saturating_mul(tuning.election_ticks.into());
-        let until = Instant::now() + Duration::from_millis(ticks.saturating_mul(4));
         self.state().servers.entry(id).and_modify(|server| {
             server.layout.join = true;
-            (server.state, server.empty_until) = (NodeState::Wiped, Some(until));
+            server.state = NodeState::Wiped;
         });
         Ok(format!("killed node {id} and deleted its data"))
     }
@@ -421,7 +411,7 @@ impl Supervisor {
 
 impl Server {
     fn new(layout: NodeLayout) -> Server {
-        Server { layout, process: None, state: NodeState::Stopped, empty_until: None }
+        Server { layout, process: None, state: NodeState::Stopped }
     }
 }
 

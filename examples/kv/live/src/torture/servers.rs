@@ -23,8 +23,6 @@ use super::{Fault, PATIENCE, etcd};
 const HTTP: u16 = 8000;
 const RAFT: u16 = 7000;
 const TICK_MS: u64 = 50;
-/// The longest election timeout.
-const ELECTION: Duration = Duration::from_millis(20 * TICK_MS);
 /// The length of a cut after which TCP itself would be silent for another half minute.
 const LONG_CUT: Duration = Duration::from_secs(30);
 
@@ -230,8 +228,6 @@ impl Servers {
             }
             Fault::LoseDisk => {
                 self.destroy(id)?;
-                // The others may rely on its vote for so long.
-                sleep(2 * ELECTION).await;
                 self.launch(id, true)?;
                 format!("node {id} lost its disk")
             }
