@@ -205,10 +205,13 @@ impl Candidate {
             return Next::Stay;
         }
         let roll_call = self.roll_call.get_or_insert_with(|| Box::new(RollCall::new(common)));
+        if roll_call.proceed(common) {
+            return Next::Lead;
+        }
         for (voter, _) in self.votes.iter().filter(|(_, vote)| *vote != Vote::Refused) {
             roll_call.include(common, *voter);
         }
-        if roll_call.proceed(common) { Next::Lead } else { Next::Stay }
+        Next::Stay
     }
 
     /// Handles a reply to the roll call.
