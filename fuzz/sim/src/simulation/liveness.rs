@@ -190,6 +190,15 @@ impl Driver {
 
     /// Checks that a membership change is accepted and takes effect.
     fn check_change<P: Parts>(&mut self, world: &mut World<P>, election: u64) -> Check {
+        // The operator would remove these nodes in the middle of the check.
+        for _ in 0..PATIENCE {
+            let members = world.oracle.newest_members();
+            if !world.nodes.iter().any(|node| node.corrupt && members.contains(node.id)) {
+                break;
+            }
+            self.retire(world)?;
+            self.run_until(world, world.now + election)?;
+        }
         let Some(leader) = settled(world) else { return Ok(()) };
         let members = world.oracle.newest_members();
         let stranger = world.nodes.iter().find(|node| node.raw.is_some() && !members.contains(node.id));
