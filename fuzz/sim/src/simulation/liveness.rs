@@ -190,15 +190,19 @@ impl Driver {
 
     /// Checks that a membership change is accepted and takes effect.
     fn check_change<P: Parts>(&mut self, world: &mut World<P>, election: u64) -> Check {
-        // The operator would remove these nodes in the middle of the check.
-        for _ in 0..PATIENCE {
+        // The operator removes these nodes as soon as the premises allow it, if need be during the check.
+        let has_corrupt = |world: &World<P>| {
             let members = world.oracle.newest_members();
-            if !world.nodes.iter().any(|node| node.corrupt && members.contains(node.id)) {
+            world.nodes.iter().any(|node| node.corrupt && members.contains(node.id))
+        };
+        for _ in 0..PATIENCE {
+            if !has_corrupt(world) {
                 break;
             }
             self.retire(world)?;
             self.run_until(world, world.now + election)?;
         }
+        let is_only_change = !has_corrupt(world);
         let Some(leader) = settled(world) else { return Ok(()) };
         let members = world.oracle.newest_members();
         let stranger = world.nodes.iter().find(|node| node.raw.is_some() && !members.contains(node.id));
@@ -220,7 +224,7 @@ impl Driver {
         self.perform(world, Action::Ping(leader))?;
         self.settle(world, election, "after a membership change")?;
         let wanted = members.after(&change.to_v2());
-        if wanted != Some(world.oracle.newest_members()) {
+        if is_only_change && wanted != Some(world.oracle.newest_members()) {
             return broken(
                 Invariant::Convergence,
                 format!("the change of {members} resulted in {}", world.oracle.newest_members()),
