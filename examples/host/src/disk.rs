@@ -20,12 +20,17 @@
 //! All groups of a node share the directory, the log files and their flushes. The handles start with the
 //! first group; [`LogReader::group`] and [`SnapshotStore::group`] lead to the others.
 
+mod batch;
 mod data_dir;
 mod directory;
 mod error;
+mod files;
+mod identity;
 mod index;
 mod indexed_deque;
 mod last_write;
+mod names;
+mod options;
 mod quarantine;
 mod reader;
 mod record;
@@ -41,87 +46,30 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::EntryBatches;
-use raft_proto::{ConfState, HardState, NodeId, Snapshot};
-
-use data_dir::{ACKNOWLEDGED, Age, DataDir, SNAPSHOT_PREFIX, TEMPORARY};
+use raft_proto::ConfState;
 
 use crate::address_book::Uid;
 use crate::group::GroupId;
-pub(crate) use data_dir::{needs_open_files, new_uid};
+use data_dir::{Age, DataDir};
+use files::Files;
 use index::LogIndex;
 use indexed_deque::IndexedDeque;
 use last_write::LastWrite;
+use names::{ACKNOWLEDGED, IDENTITY, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
 use reader::{Log, Logs, Recent, View};
 use record::{Part, State};
 use snapshot::SnapshotDescriptor;
-use wal::{Files, Place, Wal};
+use wal::{Place, Wal};
 
-pub use error::{Corruption, DiskError, WriteRefusal};
-pub use reader::{LogReader, ReadError};
+pub use batch::WriteBatch;
+pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
+pub(crate) use files::needs_open_files;
+pub use identity::Identity;
+pub(crate) use identity::new_uid;
+pub use options::Options;
+pub use reader::LogReader;
 pub use snapshot::SnapshotStore;
 pub use writer::LogWriter;
-
-/// The owner of a data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The node.
-    pub node: NodeId,
-    /// The cluster's name: any text that is identical for all nodes and at every start, and differs between
-    /// clusters. At most 64 KiB.
-    pub cluster: String,
-}
-
-/// Settings for a data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
-    /// The configuration that a *new* directory starts from: the cluster's initial members, or none for a
-    /// node that will be added to a running cluster. Ignored if the directory exists.
-    pub bootstrap: ConfState,
-    /// The number of entries to keep in the log before this node's own snapshot, so that a slightly lagging
-    /// follower needs no snapshot. Default 1,000.
-    pub keep_entries: u64,
-    /// The number of bytes (encoded) of the latest entries to keep in memory. Each group has an equal share.
-    /// Default 16 MiB.
-    pub cache_bytes: u64,
-    /// The length at which a log file is long enough, in bytes. The next write then begins another one. Only
-    /// whole files are removed after compaction. Default 16 MiB.
-    pub log_file_bytes: u64,
-    /// The disk space that [`LogWriter::fill_reserve`] sets aside, in bytes. Default 16 MiB.
-    pub reserve_bytes: u64,
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            bootstrap: ConfState::default(),
-            keep_entries: 1_000,
-            cache_bytes: 16 << 20,
-            log_file_bytes: 16 << 20,
-            reserve_bytes: 16 << 20,
-        }
-    }
-}
-
-/// The part of a `Ready` that must become durable, in this order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WriteBatch {
-    /// The group to which all of it belongs.
-    pub group: GroupId,
-    /// A received snapshot, which replaces the whole log. Its file must be complete.
-    pub snapshot: Option<Snapshot>,
-    /// Entries to append. They overwrite any existing entries from the first index onwards.
-    pub entries: EntryBatches,
-    /// Term, vote and commit index, and whether the node is catching up.
-    pub hard_state: Option<HardState>,
-}
-
-impl WriteBatch {
-    /// Returns whether there is nothing to write.
-    pub fn is_empty(&self) -> bool {
-        self.snapshot.is_none() && self.entries.is_empty() && self.hard_state.is_none()
-    }
-}
 
 /// An open data directory. It stays locked until all three handles and their clones are dropped.
 #[derive(Debug)]
@@ -158,7 +106,7 @@ impl Disk {
 
     /// Returns whether a directory has the data of a node.
     pub(crate) fn exists(dir: &Path) -> bool {
-        dir.join(data_dir::IDENTITY).exists()
+        dir.join(IDENTITY).exists()
     }
 
     /// Opens the data directory of a node that has run before. Also returns the node's identity.
@@ -176,7 +124,7 @@ impl Disk {
     /// the disk is full.
     fn verified(data_dir: Arc<DataDir>, files: Arc<dyn Files>, options: &Options) -> Result<Disk, DiskError> {
         match Disk::verify(Arc::clone(&data_dir), Arc::clone(&files), options) {
-            Err(DiskError::Full { .. }) if files.remove(data_dir::RESERVE).is_ok() => {
+            Err(DiskError::Full { .. }) if files.remove(RESERVE).is_ok() => {
                 Disk::verify(data_dir, files, options)
             }
             verified => verified,
@@ -231,7 +179,7 @@ fn make(
 fn refuse_orphans(data_dir: &Arc<DataDir>, files: &Arc<dyn Files>) -> Result<(), DiskError> {
     match Wal::open(Arc::clone(files), Arc::clone(data_dir), u64::MAX)? {
         Some(recovered) if recovered.number > 1 => {
-            return Err(data_dir.corrupt(Corruption::Missing(data_dir::IDENTITY)));
+            return Err(data_dir.corrupt(Corruption::Missing(IDENTITY)));
         }
         Some(_) => return Ok(()),
         None => {}

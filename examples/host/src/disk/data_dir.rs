@@ -3,27 +3,21 @@
 mod earlier;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use raft_proto::NodeId;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::wal::{self, Files, LogFile};
-use super::{Corruption, DiskError, Identity, directory, reserve};
+use super::error::{Corruption, DiskError};
+use super::files::{Files, LogFile, needs_open_files, restrict};
+use super::identity::{Identity, new_uid};
+use super::names::{ACKNOWLEDGED, IDENTITY, LOCK, RESERVE, SNAPSHOT_PREFIX, TEMPORARY, number_of};
+use super::{directory, reserve};
 use crate::address_book::Uid;
 
 /// The format version of the directories that this program writes.
 const FORMAT: u32 = 3;
-
-pub(super) const IDENTITY: &str = "IDENTITY";
-pub(super) const LOCK: &str = "LOCK";
-pub(super) const ACKNOWLEDGED: &str = "ACKNOWLEDGED";
-pub(super) const RESERVE: &str = "RESERVE";
-pub(super) const SNAPSHOT_PREFIX: &str = "snapshot-";
-pub(super) const TEMPORARY: &str = ".tmp";
 
 /// An open data directory. It is locked until this is dropped.
 #[derive(Debug)]
@@ -217,41 +211,6 @@ impl Files for DataDir {
     }
 }
 
-impl LogFile for File {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.read_exact_at(out, offset)
-    }
-
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
-    }
-
-    fn flush(&self) -> io::Result<()> {
-        self.sync_data()
-    }
-}
-
-/// Returns whether the process or the system has too many open files.
-pub(crate) fn needs_open_files(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
-}
-
-/// Draws a random identity.
-pub(crate) fn new_uid() -> Uid {
-    Uid(RandomState::new().build_hasher().finish())
-}
-
-/// Hides a file from all but its owner.
-pub(super) fn restrict(file: &File) -> io::Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    file.set_permissions(fs::Permissions::from_mode(0o600))
-}
-
 /// Refuses a directory with symbolic links, through which the node would write to files elsewhere.
 fn refuse_links(dir: &Path) -> Result<(), DiskError> {
     let failed = |source| DiskError::Io { doing: "listing", path: dir.to_path_buf(), source };
@@ -296,7 +255,7 @@ fn refuse_foreign_files(dir: &Path) -> Result<(), DiskError> {
     let ours = |name: &String| {
         // A new file system has a directory for lost files.
         [LOCK, ACKNOWLEDGED, RESERVE, "lost+found"].contains(&name.as_str())
-            || wal::number_of(name).is_some()
+            || number_of(name).is_some()
             || name.starts_with(SNAPSHOT_PREFIX)
             || name.ends_with(TEMPORARY)
     };

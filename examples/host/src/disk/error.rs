@@ -384,3 +384,37 @@ impl std::error::Error for DiskError {
 impl std::error::Error for Corruption {}
 
 impl std::error::Error for WriteRefusal {}
+
+/// The reason why something can't be read from the log.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ReadError {
+    /// The index is before the start of the log.
+    Compacted,
+    /// The index is after the end of the log.
+    Unavailable,
+    /// There is no snapshot yet that covers the index.
+    NoSnapshot,
+    /// The disk failed, or an entry is damaged.
+    Disk(DiskError),
+}
+
+impl fmt::Display for ReadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ReadError::Compacted => f.write_str("the entry at this index was compacted away"),
+            ReadError::Unavailable => f.write_str("the index is after the end of the log"),
+            ReadError::NoSnapshot => f.write_str("no snapshot covers the index yet"),
+            ReadError::Disk(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for ReadError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            ReadError::Disk(error) => Some(error),
+            _ => None,
+        }
+    }
+}

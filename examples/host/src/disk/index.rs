@@ -2,7 +2,7 @@
 
 use raft_proto::{Entry, Index, LogPosition, Term};
 
-use super::{ReadError, WriteRefusal};
+use super::error::{ReadError, WriteRefusal};
 
 /// The log's bounds and terms. Terms are stored as runs, because a log has few different ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

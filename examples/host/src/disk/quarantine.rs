@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::DiskError;
 use super::data_dir::DataDir;
+use super::error::DiskError;
 
 const DIVERGED: &str = "DIVERGED";
 

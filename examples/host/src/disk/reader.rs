@@ -1,55 +1,20 @@
 //! Read access to the log, for the core.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use raft_proto::{ConfState, Entry, HardState, Index, NodeId, Snapshot, Term};
 
-use super::DiskError;
 use super::data_dir::DataDir;
+use super::error::ReadError;
 use super::index::LogIndex;
 use super::indexed_deque::IndexedDeque;
 use super::record::State;
 use super::wal::{self, Place};
 use crate::address_book::Uid;
 use crate::group::GroupId;
-
-/// The reason why something can't be read from the log.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum ReadError {
-    /// The index is before the start of the log.
-    Compacted,
-    /// The index is after the end of the log.
-    Unavailable,
-    /// There is no snapshot yet that covers the index.
-    NoSnapshot,
-    /// The disk failed, or an entry is damaged.
-    Disk(DiskError),
-}
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReadError::Compacted => f.write_str("the entry at this index was compacted away"),
-            ReadError::Unavailable => f.write_str("the index is after the end of the log"),
-            ReadError::NoSnapshot => f.write_str("no snapshot covers the index yet"),
-            ReadError::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            ReadError::Disk(error) => Some(error),
-            _ => None,
-        }
-    }
-}
 
 /// Reads the log of a group while another thread writes it. Bounds, terms and the latest entries come from
 /// memory.

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::data_dir::{new_uid, restrict};
+use super::files::restrict;
+use super::identity::new_uid;
 
 /// Occupies this many bytes of the disk with a file, unless it does so already. Until the file is complete,
 /// it has the name `temporary`.

@@ -5,7 +5,8 @@ use std::ops::Range;
 use raft_core::{InitialState, Storage, StorageError};
 use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
 
-use super::{LogReader, ReadError};
+use super::error::ReadError;
+use super::reader::LogReader;
 
 impl From<ReadError> for StorageError {
     fn from(error: ReadError) -> StorageError {

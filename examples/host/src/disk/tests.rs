@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
-use raft_proto::{Entry, Index, LogPosition, Term};
+use raft_proto::{Entry, HardState, Index, LogPosition, NodeId, Snapshot, Term};
 
 use super::record::Found;
 use super::*;
@@ -367,7 +367,7 @@ fn a_write_succeeds_later_if_the_flush_found_no_space() {
         files.0.lock().unwrap().flushes_fail = Some(reason);
         let full = open(&files).unwrap_err();
         assert!(matches!(full, DiskError::Full { .. }), "{full}");
-        files.record(Event::Create(data_dir::RESERVE.to_owned(), Vec::new()));
+        files.record(Event::Create(RESERVE.to_owned(), Vec::new()));
         assert_eq!(all(open(&files).unwrap()), entries(1, 1..12));
     }
 }

@@ -8,7 +8,6 @@
 //! next commit overwrites it. An incomplete record before later ones was damaged.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,15 +15,16 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use raft_proto::{Entry, Index};
 
-use super::data_dir::{DataDir, needs_open_files, new_uid};
+use super::data_dir::DataDir;
 use super::directory::close_elsewhere;
+use super::error::{Corruption, DiskError};
+use super::files::{Files, LogFile, needs_open_files};
+use super::identity::new_uid;
 use super::indexed_deque::IndexedDeque;
+use super::names::{LOG_PREFIX, number_of};
 use super::record::{self, FILE_HEADER, Part, State};
-use super::{Corruption, DiskError};
 use crate::group::GroupId;
 
-/// The names of the files start with this. The number of their first write follows.
-const PREFIX: &str = "log-";
 /// Files grow by zeros, up to the next multiple of this many bytes. A flush within them is faster, because it
 /// needn't store a new length or place.
 const GROWTH: u64 = 256 << 10;
@@ -39,30 +39,6 @@ const FEW: usize = 4;
 const READ: u64 = 1 << 20;
 /// Entries with at most this many bytes between them are read together.
 const GAP: u64 = 16 << 10;
-
-/// The files of a directory. Tests replace them to simulate power failures.
-pub(super) trait Files: fmt::Debug + Send + Sync {
-    /// Returns the names of all files.
-    fn names(&self) -> io::Result<Vec<String>>;
-    /// Opens a file for reading and writing.
-    fn open(&self, name: &str) -> io::Result<Box<dyn LogFile>>;
-    /// Creates a file, or replaces it, atomically and durably.
-    fn create(&self, name: &str, content: &[u8]) -> io::Result<Box<dyn LogFile>>;
-    /// Removes a file.
-    fn remove(&self, name: &str) -> io::Result<()>;
-}
-
-/// A file that threads can read while another one writes.
-pub(super) trait LogFile: fmt::Debug + Send + Sync {
-    /// Returns the length in bytes.
-    fn len(&self) -> io::Result<u64>;
-    /// Fills `out` with the bytes at this offset.
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
-    /// Overwrites the bytes at this offset.
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Makes everything that was written durable.
-    fn flush(&self) -> io::Result<()>;
-}
 
 /// One of the files. It is open only while it is read or records are added, because a log can have more files
 /// than a process may open.
@@ -90,11 +66,6 @@ impl Place {
     pub(super) fn entry_len(&self) -> u64 {
         record::entry_len(&self.bytes)
     }
-}
-
-/// Returns the number of the first write in a file with this name, if it is a log file.
-pub(super) fn number_of(name: &str) -> Option<u64> {
-    name.strip_prefix(PREFIX)?.parse().ok()
 }
 
 /// Writes the log files.
@@ -366,7 +337,7 @@ fn begin(
     number: u64,
     parts: &[Part<'_>],
 ) -> Result<Begun, DiskError> {
-    let (name, salt) = (format!("{PREFIX}{number}"), new_uid().0);
+    let (name, salt) = (format!("{LOG_PREFIX}{number}"), new_uid().0);
     let mut bytes = BytesMut::new();
     record::encode_file_header(salt, &mut bytes);
     let places = record::encode(salt, number, parts, &mut bytes);

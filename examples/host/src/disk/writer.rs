@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use raft_proto::{ConfState, Entry, HardState, Index, Snapshot};
 
-use super::data_dir::ACKNOWLEDGED;
+use super::batch::WriteBatch;
+use super::error::{DiskError, WriteRefusal};
+use super::files::Files;
 use super::index::LogIndex;
 use super::last_write::LastWrite;
+use super::names::{ACKNOWLEDGED, RESERVE};
+use super::options::Options;
 use super::reader::{Log, Logs};
 use super::record::{Part, State};
 use super::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotStore};
-use super::wal::{Files, Place, Wal};
-use super::{DiskError, Options, WriteBatch, WriteRefusal};
+use super::wal::{Place, Wal};
 use crate::group::GroupId;
 
 /// Writes the logs of all groups. There is only one writer, owned by one thread.
@@ -112,7 +115,7 @@ impl LogWriter {
     }
 
     /// Records a snapshot that this node made of a group's state machine. Compacts the log up to it, except
-    /// for [`Options::keep_entries`](super::Options::keep_entries) and the entries after `keep_after`.
+    /// for [`Options::keep_entries`] and the entries after `keep_after`.
     /// Removes older snapshot files. If the snapshot itself is older than the latest one, only its file is
     /// removed.
     ///
@@ -164,13 +167,13 @@ impl LogWriter {
     /// Returns [`DiskError::Full`] if there isn't enough space.
     pub fn fill_reserve(&self) -> Result<(), DiskError> {
         let filled = self.logs.data_dir.fill_reserve(self.reserve_bytes);
-        filled.map_err(|error| self.logs.data_dir.unwritten(super::data_dir::RESERVE, error))
+        filled.map_err(|error| self.logs.data_dir.unwritten(RESERVE, error))
     }
 
     /// Gives up the reserved space, so that further writes succeed although the disk is full. Returns whether
     /// there was any.
     pub fn release_reserve(&self) -> bool {
-        self.logs.data_dir.remove(super::data_dir::RESERVE).is_ok()
+        self.logs.data_dir.remove(RESERVE).is_ok()
     }
 
     /// Returns the number of the last write: the number of commits to this directory so far, each with one

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::disk::DiskError;
+use crate::disk::error::DiskError;
 
 /// The file that contains such a log.
 const REDB_LOG: &str = "log.redb";

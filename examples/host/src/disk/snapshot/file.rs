@@ -18,7 +18,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use raft_proto::{Snapshot, SnapshotMetadata, wire};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use super::{SnapshotDescriptor, SnapshotError, Unfinished};
+use super::descriptor::SnapshotDescriptor;
+use super::error::SnapshotError;
+use super::unfinished::Unfinished;
 
 const MAGIC: &[u8; 8] = b"RKVSNAP\0";
 const VERSION: u32 = 1;

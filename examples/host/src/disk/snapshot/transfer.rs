@@ -7,7 +7,10 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{SnapshotDescriptor, SnapshotError, SnapshotState, Unfinished};
+use super::descriptor::SnapshotDescriptor;
+use super::error::SnapshotError;
+use super::file::SnapshotState;
+use super::unfinished::Unfinished;
 
 /// Reads a file in pieces, to send it.
 pub struct SnapshotReader {

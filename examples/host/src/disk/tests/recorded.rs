@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use fastrand::Rng;
 
-use crate::disk::wal::LogFile;
+use crate::disk::files::LogFile;
 use crate::disk::*;
 
 /// Files in memory that record all operations.
@@ -126,7 +126,7 @@ impl Files for Recorded {
             return Err(io::ErrorKind::NotFound.into());
         }
         self.record(Event::Remove(name.to_owned()));
-        if name == data_dir::RESERVE {
+        if name == RESERVE {
             let mut recording = self.0.lock().unwrap();
             (recording.flushes_fail, recording.is_full) = (None, false);
         }

@@ -1,0 +1,15 @@
+//! The names of the files in a data directory.
+
+pub(super) const IDENTITY: &str = "IDENTITY";
+pub(super) const LOCK: &str = "LOCK";
+pub(super) const ACKNOWLEDGED: &str = "ACKNOWLEDGED";
+pub(super) const RESERVE: &str = "RESERVE";
+pub(super) const SNAPSHOT_PREFIX: &str = "snapshot-";
+pub(super) const TEMPORARY: &str = ".tmp";
+/// The names of the log files start with this. The number of their first write follows.
+pub(super) const LOG_PREFIX: &str = "log-";
+
+/// Returns the number of the first write in a file with this name, if it is a log file.
+pub(super) fn number_of(name: &str) -> Option<u64> {
+    name.strip_prefix(LOG_PREFIX)?.parse().ok()
+}
