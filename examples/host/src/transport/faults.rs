@@ -6,7 +6,7 @@
 mod links;
 mod traffic;
 
-pub(super) use links::Links;
+pub(super) use links::{DelayLine, Links};
 pub use links::{LinkFault, LinkFaults};
 pub(super) use traffic::Recorder;
-pub use traffic::{Recording, Sent, Traffic};
+pub use traffic::{Sent, Traffic};

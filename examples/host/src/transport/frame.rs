@@ -73,6 +73,11 @@ pub(crate) fn put_frame(buffer: &mut BytesMut, write: impl FnOnce(&mut BytesMut)
     }
 }
 
+/// Creates the error for invalid data, which closes the connection.
+pub(super) fn invalid(reason: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,11 +14,17 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::frame::{MAX_FRAME, put_frame, read_frame};
+use super::event::PeerEvent;
+use super::frame::{MAX_FRAME, invalid, put_frame, read_frame};
 use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
+use super::lane::Lane;
 use super::outgoing::limit_silence;
+use super::packet::Packet;
+use super::peer::Presence;
 use super::signs::{self, Signs};
-use super::{Lane, Packet, PeerEvent, Presence, Stream, Transport, snapshots, tls};
+use super::state::Transport;
+use super::stream::Stream;
+use super::{snapshots, tls};
 
 /// The maximum number of connections that haven't completed the handshake. The oldest one gives way to the
 /// next, so a stranger who opens many of them can't keep the peers out.
@@ -207,11 +213,6 @@ async fn read_messages(
         }
     }
     Ok(())
-}
-
-/// Creates the error for invalid data, which closes the connection.
-pub(super) fn invalid(reason: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
 #[cfg(test)]

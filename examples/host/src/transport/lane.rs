@@ -21,9 +21,12 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use super::frame::put_frame;
+use super::packet::Packet;
 use super::signs::{self, Signs};
-use super::{Packet, QUEUE};
 
+/// The maximum number of packets that wait for a connection. Thousands of groups may send one at the same
+/// time. The core's limit on in-flight data bounds their size.
+pub(super) const QUEUE: usize = 64 << 10;
 /// After this time without progress in writing, the peer counts as unresponsive.
 pub(super) const WRITE: Duration = Duration::from_secs(10);
 /// The approximate number of bytes per write.

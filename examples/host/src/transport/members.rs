@@ -1,111 +1,21 @@
-//! The other nodes and their addresses.
-//!
-//! An address can come from three sources. The peer's task tries them in this order:
-//!
-//! 1. the node itself, when it connects;
-//! 2. this node's settings;
-//! 3. the membership change that added the node (kept in the address book).
-//!
-//! The first matters for a node that was down while a new leader was added. Only that leader can tell it
-//! about the change, so the node must accept a connection from an unknown node.
+//! Tracks which nodes are members or guests, and starts the task that connects to each.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use raft_proto::{ConfState, NodeId};
 use slog::{info, o};
-use tokio::sync::watch;
-use tokio::task::AbortHandle;
 
 use super::hello::{Identity, Purpose};
-use super::{Counters, Lane, Peer, Transport, outgoing};
+use super::outgoing;
+use super::peer::{Peer, Peers};
+use super::state::Transport;
 use crate::address_book::{AddressBook, members};
 
 /// The maximum number of non-members that are connected at the same time.
 const GUESTS: usize = 16;
 
-/// The addresses of a peer, by their sources.
-#[derive(Debug, Default)]
-pub(super) struct Addresses {
-    told: Option<String>,
-    configured: Option<String>,
-    booked: Option<String>,
-    /// The address of the last successful connection.
-    current: Option<Target>,
-}
-
-/// An address to connect to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Target {
-    /// A host and its port.
-    pub(super) addr: String,
-    /// The number of the host's address to try first, if it has several. Another program may answer at one.
-    pub(super) first: usize,
-}
-
-impl Addresses {
-    /// Returns the address for this attempt to connect. Each address has its turn.
-    pub(super) fn choose(&self, attempt: usize) -> Option<Target> {
-        let mut all: Vec<&String> = Vec::new();
-        for addr in [&self.told, &self.configured, &self.booked].into_iter().flatten() {
-            if !all.contains(&addr) {
-                all.push(addr);
-            }
-        }
-        let addr = (*all.get(attempt.checked_rem(all.len())?)?).clone();
-        Some(Target { addr, first: attempt / all.len() })
-    }
-
-    /// Returns the address that worked last, or the first one to try.
-    pub(super) fn target(&self) -> Option<Target> {
-        self.current.clone().or_else(|| self.choose(0))
-    }
-
-    /// Returns the host and port of [`target`](Addresses::target).
-    pub(super) fn current(&self) -> Option<String> {
-        self.target().map(|target| target.addr)
-    }
-
-    pub(super) fn set_current(&mut self, target: Option<Target>) {
-        self.current = target;
-    }
-}
-
-/// The other nodes.
-pub(super) struct Peers {
-    /// The addresses from the settings.
-    configured: BTreeMap<NodeId, String>,
-    members: BTreeSet<NodeId>,
-    known: BTreeMap<NodeId, (Arc<Peer>, AbortHandle)>,
-}
-
-impl Peers {
-    pub(super) fn new(configured: BTreeMap<NodeId, String>) -> Peers {
-        Peers { configured, members: BTreeSet::new(), known: BTreeMap::new() }
-    }
-}
-
 impl Transport {
-    fn read_peers(&self) -> RwLockReadGuard<'_, Peers> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write_peers(&self) -> RwLockWriteGuard<'_, Peers> {
-        self.peers.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
-        self.read_peers().known.get(&id).map(|(peer, _)| peer.clone())
-    }
-
-    /// Returns the nodes that are members or connected.
-    pub(super) fn known(&self) -> Vec<Arc<Peer>> {
-        let peers = self.read_peers();
-        let present = peers.known.values().filter(|(_, dialling)| !dialling.is_finished());
-        present.map(|(peer, _)| peer.clone()).collect()
-    }
-
     /// Updates the members. `book` has the addresses from membership changes. A node that is joining has no
     /// configuration yet, so it connects to the nodes in its settings.
     pub(crate) fn set_members(self: &Arc<Transport>, state: &ConfState, book: &AddressBook) {
@@ -170,21 +80,8 @@ impl Transport {
             return peer.clone();
         }
         let configured = peers.configured.get(&id).cloned();
-        let peer = Arc::new(Peer {
-            id,
-            addresses: Mutex::new(Addresses { configured, ..Addresses::default() }),
-            control: Lane::default(),
-            appends: Lane::default(),
-            terms: Mutex::default(),
-            member: AtomicBool::new(member),
-            wake: watch::Sender::new(0),
-            service_addr: Mutex::new(known.and_then(|(peer, _)| peer.service_addr())),
-            streaming: Mutex::default(),
-            stream: tokio::sync::Mutex::default(),
-            present: Mutex::default(),
-            error: Mutex::default(),
-            counters: Counters::default(),
-        });
+        let service_addr = known.and_then(|(peer, _)| peer.service_addr());
+        let peer = Arc::new(Peer::new(id, member, configured, service_addr));
         let run = |purpose| {
             let log = self.log.new(o!("peer" => id.get()));
             outgoing::run(self.clone(), peer.clone(), purpose, log)
@@ -199,26 +96,5 @@ impl Transport {
         });
         peers.known.insert(id, (peer.clone(), dialling));
         peer
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_address_has_its_turn() {
-        let addr = |text: &str| Some(text.to_owned());
-        let target = |addr: &str, first| Some(Target { addr: addr.to_owned(), first });
-        let mut addresses = Addresses::default();
-        assert_eq!((addresses.choose(0), addresses.current()), (None, None));
-        (addresses.told, addresses.configured, addresses.booked) =
-            (addr("new:1"), addr("old:1"), addr("old:1"));
-        assert_eq!(
-            [0, 1, 2, 3].map(|attempt| addresses.choose(attempt)),
-            [target("new:1", 0), target("old:1", 0), target("new:1", 1), target("old:1", 1)]
-        );
-        addresses.set_current(target("old:1", 1));
-        assert_eq!((addresses.target(), addresses.current()), (target("old:1", 1), addr("old:1")));
     }
 }

@@ -1,8 +1,10 @@
 //! Takes the place of `faults` in a build without this feature.
 
 use raft_proto::{Message, NodeId};
+use tokio::sync::mpsc;
 
-use super::{Packet, Transport};
+use super::event::PeerEvent;
+use super::packet::Packet;
 use crate::group::GroupId;
 
 /// Links without faults.
@@ -17,6 +19,16 @@ impl Links {
     pub(super) fn admits(&self, _: NodeId, _: NodeId, _: &Packet) -> bool {
         true
     }
+
+    pub(super) fn pass(
+        &self,
+        _: NodeId,
+        _: &mpsc::Sender<PeerEvent>,
+        _: GroupId,
+        message: Message,
+    ) -> Option<Message> {
+        Some(message)
+    }
 }
 
 /// Records nothing.
@@ -27,10 +39,4 @@ impl Recorder {
     pub(super) fn sent(&self, _: GroupId, _: &Message, _: &Links) {}
 
     pub(super) fn received(&self, _: GroupId, _: &Message, _: NodeId) {}
-}
-
-impl Transport {
-    pub(super) fn pass(&self, _: GroupId, message: Message) -> Option<Message> {
-        Some(message)
-    }
 }

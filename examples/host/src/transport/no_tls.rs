@@ -9,7 +9,7 @@ use slog::Logger;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::Stream;
+use super::stream::Stream;
 use crate::files::{CertificateError, TlsFiles};
 
 /// Has no value, because certificates can't be loaded.

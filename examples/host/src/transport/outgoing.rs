@@ -12,12 +12,16 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::addresses::Target;
+use super::event::PeerEvent;
 use super::frame::{put_frame, read_frame};
 use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Welcome};
 use super::lane::WRITE;
-use super::members::Target;
+use super::packet::Packet;
+use super::peer::Peer;
 use super::signs::{self, Signs};
-use super::{Packet, Peer, PeerEvent, Stream, Transport};
+use super::state::Transport;
+use super::stream::Stream;
 use crate::connect::connect_from;
 
 /// The shortest timeout for connecting, and for the handshake.
@@ -100,7 +104,7 @@ pub(super) fn limit_silence(stream: &TcpStream, patience: Duration) -> io::Resul
     socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(pause).with_interval(pause))?;
     // Linux ignores the number of probes if this is set. So it must leave time for several: one may get lost.
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(pause * super::SILENCE + pause / 2))?;
+    socket.set_tcp_user_timeout(Some(pause * signs::SILENCE + pause / 2))?;
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Message, wire};
 
-use super::incoming::invalid;
+use super::frame::invalid;
 use crate::driver::Sleep;
 use crate::group::GroupId;
 

@@ -16,6 +16,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 
 use super::frame::read_frame;
 
+/// After this many times its patience, a node closes a connection on which nothing arrives.
+pub(super) const SILENCE: u32 = 3;
+
 /// The content of the frame. No packet is so short, and no response in a snapshot transfer begins like this.
 const SIGN: [u8; 1] = [255];
 /// The whole frame.

@@ -21,25 +21,27 @@
 //!   leader, which then sees what is still missing. A snapshot holds only committed entries, so it doesn't
 //!   matter who sends it: see [`Driver::step`](crate::driver::Driver::step).
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Body, Message};
 use slog::{Logger, info, warn};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::frame::{put_frame, read_frame};
+use super::event::PeerEvent;
+use super::frame::{invalid, put_frame, read_frame};
 use super::hello::{Identity, Purpose};
-use super::incoming::invalid;
 use super::outgoing::dial;
+use super::packet::Packet;
+use super::peer::Peer;
 use super::signs::{self, Signs};
-use super::{Packet, Peer, PeerEvent, Stream, Transport};
+use super::state::Transport;
+use super::stream::Stream;
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
 use crate::group::GroupId;
 
@@ -240,33 +242,6 @@ async fn reply(writer: &mut (impl AsyncWrite + Unpin), answer: Result<Answer, &s
     write(writer, &mut buffer).await
 }
 
-/// The snapshots that this node receives.
-#[derive(Default)]
-pub(super) struct Inbox {
-    /// Locked while a snapshot is being received. Holds the file if the transfer broke off.
-    broken: Mutex<Option<(GroupId, SnapshotReceiver)>>,
-    /// The groups whose state machine is being restored, and since when.
-    restoring: std::sync::Mutex<BTreeMap<GroupId, Instant>>,
-}
-
-impl Inbox {
-    fn restoring(&self) -> MutexGuard<'_, BTreeMap<GroupId, Instant>> {
-        self.restoring.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes that a group's state machine was restored, and that its leader was told.
-    pub(super) fn restored(&self, group: GroupId) {
-        self.restoring().remove(&group);
-    }
-
-    /// Drops the file of a broken transfer if no sender has continued it after a while.
-    async fn expire(transport: Weak<Transport>, received: u64) {
-        tokio::time::sleep(KEPT).await;
-        let Some(transport) = transport.upgrade() else { return };
-        transport.inbox.broken.lock().await.take_if(|(_, file)| file.received() == received);
-    }
-}
-
 /// Receives a snapshot and passes its message to the core. Only one snapshot is received at a time.
 pub(super) async fn receive(
     transport: &Arc<Transport>,
@@ -312,7 +287,7 @@ pub(super) async fn receive(
         match signs::during(&mut writer, signs, store_chunks(&mut reader, file)).await {
             Ok(None) => {}
             Ok(Some((file, reason))) => {
-                tokio::spawn(Inbox::expire(Arc::downgrade(transport), file.received()));
+                tokio::spawn(expire(Arc::downgrade(transport), file.received()));
                 *broken = Some((group, file));
                 return Err(reason);
             }
@@ -332,6 +307,13 @@ pub(super) async fn receive(
         return Ok(());
     }
     reply(&mut writer, Ok(Answer::Continue(descriptor.size))).await
+}
+
+/// Drops the file of a broken transfer if no sender has continued it after a while.
+async fn expire(transport: Weak<Transport>, received: u64) {
+    tokio::time::sleep(KEPT).await;
+    let Some(transport) = transport.upgrade() else { return };
+    transport.inbox.broken.lock().await.take_if(|(_, file)| file.received() == received);
 }
 
 /// Writes the chunks to the file. If the connection fails, returns the unfinished file and the reason.

@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::Stream;
+use super::stream::Stream;
 use crate::files::{CertificateError, TlsFiles, read_certificates, read_private_key};
 use certificate::Certificate;
 

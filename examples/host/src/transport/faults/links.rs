@@ -6,16 +6,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use raft_proto::{Body, Message, NodeId};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::group::GroupId;
-use crate::transport::{Packet, PeerEvent, QUEUE, Transport};
+use crate::transport::event::PeerEvent;
+use crate::transport::packet::Packet;
 
 /// A fault of the link from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,9 +31,9 @@ pub enum LinkFault {
 pub type LinkFaults = BTreeMap<(NodeId, NodeId), LinkFault>;
 
 /// The messages that are being delayed on the way to one node. Dropping this loses them.
-struct DelayLine {
-    queue: mpsc::Sender<(Instant, GroupId, Message)>,
-    task: AbortHandle,
+pub(in crate::transport) struct DelayLine {
+    pub(in crate::transport) queue: mpsc::Sender<(Instant, GroupId, Message)>,
+    pub(in crate::transport) task: AbortHandle,
 }
 
 impl Drop for DelayLine {
@@ -85,58 +86,44 @@ impl Links {
             Some(LinkFault::Cut) => false,
         }
     }
-}
 
-impl Transport {
     /// Returns the faults in force.
-    pub(crate) fn link_faults(&self) -> LinkFaults {
-        self.links.read().0.clone()
+    pub(in crate::transport) fn faults(&self) -> LinkFaults {
+        self.read().0.clone()
     }
 
-    /// Replaces all faults.
-    pub(crate) fn set_link_faults(self: &Arc<Transport>, faults: LinkFaults) {
-        let mut state = self.links.state.write().unwrap_or_else(PoisonError::into_inner);
+    /// Replaces all faults. Calls `delay_line` for each link from node `own` that starts to delay messages.
+    pub(in crate::transport) fn replace(
+        &self,
+        own: NodeId,
+        faults: LinkFaults,
+        mut delay_line: impl FnMut() -> DelayLine,
+    ) {
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         let (known, lines) = &mut *state;
-        lines.retain(|to, _| matches!(faults.get(&(self.own.id, *to)), Some(LinkFault::Delay(_))));
-        for (from, to) in faults.keys().filter(|(from, _)| *from == self.own.id) {
+        lines.retain(|to, _| matches!(faults.get(&(own, *to)), Some(LinkFault::Delay(_))));
+        for (from, to) in faults.keys().filter(|(from, _)| *from == own) {
             if matches!(faults.get(&(*from, *to)), Some(LinkFault::Delay(_))) {
-                lines.entry(*to).or_insert_with(|| self.delay_line());
+                lines.entry(*to).or_insert_with(&mut delay_line);
             }
         }
-        self.links.any.store(!faults.is_empty(), Ordering::Release);
+        self.any.store(!faults.is_empty(), Ordering::Release);
         *known = faults;
     }
 
-    /// Returns whether no message from this node can reach the other one, or the other way round.
-    pub(crate) fn is_cut_off(&self, other: NodeId) -> bool {
-        self.links.is_cut(self.own.id, other) || self.links.is_cut(other, self.own.id)
-    }
-
-    /// Starts to deliver messages when they are due. Keeps their order.
-    fn delay_line(self: &Arc<Transport>) -> DelayLine {
-        let (queue, mut messages) = mpsc::channel::<(Instant, GroupId, Message)>(QUEUE);
-        let transport = Arc::downgrade(self);
-        let task = self.runtime.spawn(async move {
-            while let Some((due, group, message)) = messages.recv().await {
-                sleep_until(due).await;
-                let Some(transport) = transport.upgrade() else { return };
-                let lost = transport.deliver(group, [message]);
-                transport.flush();
-                for peer in lost {
-                    let _ = transport.events.send(PeerEvent::Dropped(group, peer)).await;
-                }
-            }
-        });
-        DelayLine { queue, task: task.abort_handle() }
-    }
-
-    /// Returns the message if its link works. Otherwise drops or delays it.
-    pub(in crate::transport) fn pass(&self, group: GroupId, message: Message) -> Option<Message> {
-        if !self.links.any.load(Ordering::Acquire) {
+    /// Returns the message if its link from node `own` works. Otherwise drops or delays it.
+    pub(in crate::transport) fn pass(
+        &self,
+        own: NodeId,
+        events: &mpsc::Sender<PeerEvent>,
+        group: GroupId,
+        message: Message,
+    ) -> Option<Message> {
+        if !self.any.load(Ordering::Acquire) {
             return Some(message);
         }
-        let state = self.links.read();
-        match state.0.get(&(self.own.id, message.to)) {
+        let state = self.read();
+        match state.0.get(&(own, message.to)) {
             None => return Some(message),
             Some(LinkFault::Delay(time)) => {
                 if let Some(line) = state.1.get(&message.to) {
@@ -147,8 +134,7 @@ impl Transport {
             Some(LinkFault::Cut) => {
                 // The core waits for the result of a snapshot. If the queue is full, it asks again later.
                 if let Body::InstallSnapshot(_) = message.body {
-                    let _ =
-                        self.events.try_send(PeerEvent::SnapshotSent { group, to: message.to, ok: false });
+                    let _ = events.try_send(PeerEvent::SnapshotSent { group, to: message.to, ok: false });
                 }
             }
         }

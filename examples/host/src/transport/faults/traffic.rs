@@ -4,9 +4,8 @@
 //! contents. So an observer of all nodes finds out when a message arrived, and nothing is added to the
 //! messages themselves. Nothing is recorded while there is no observer, and only the first group has one.
 
-use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_proto::{AppendEntriesReply, Body, LogPosition, Message, NodeId, VoteReply};
@@ -14,9 +13,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::links::Links;
 use crate::group::GroupId;
-use crate::transport::Transport;
 
-/// The maximum number of sent messages between two calls of [`Recording::take`].
+/// The maximum number of sent messages between two calls of [`Recorder::take`].
 const SENT: usize = 16;
 /// The same for received ones. It is higher, so that the receiver records every message that the sender has
 /// chosen.
@@ -46,37 +44,6 @@ pub struct Sent {
     pub message: Message,
 }
 
-/// Records the node's messages until it is dropped.
-pub struct Recording(Arc<Transport>);
-
-impl fmt::Debug for Recording {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Recording").field(&self.0.recorder).finish()
-    }
-}
-
-impl Recording {
-    pub(crate) fn start(transport: Arc<Transport>) -> Recording {
-        transport.recorder.observers.fetch_add(1, Ordering::Relaxed);
-        Recording(transport)
-    }
-
-    /// Returns the messages since the previous call. Use only one recording at a time, because they share
-    /// the messages.
-    pub fn take(&self) -> Traffic {
-        let mut samples = self.0.recorder.samples();
-        Traffic { sent: samples.sent.take(), received: samples.received.take() }
-    }
-}
-
-impl Drop for Recording {
-    fn drop(&mut self) {
-        if self.0.recorder.observers.fetch_sub(1, Ordering::Relaxed) == 1 {
-            *self.0.recorder.samples() = Samples::default();
-        }
-    }
-}
-
 #[derive(Debug, Default)]
 pub(in crate::transport) struct Recorder {
     observers: AtomicUsize,
@@ -98,6 +65,23 @@ impl Default for Samples {
 impl Recorder {
     fn samples(&self) -> std::sync::MutexGuard<'_, Samples> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::transport) fn add_observer(&self) {
+        self.observers.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Discards the samples if this was the last observer.
+    pub(in crate::transport) fn remove_observer(&self) {
+        if self.observers.fetch_sub(1, Ordering::Relaxed) == 1 {
+            *self.samples() = Samples::default();
+        }
+    }
+
+    /// Returns the messages since the previous call.
+    pub(in crate::transport) fn take(&self) -> Traffic {
+        let mut samples = self.samples();
+        Traffic { sent: samples.sent.take(), received: samples.received.take() }
     }
 
     pub(in crate::transport) fn sent(&self, group: GroupId, message: &Message, links: &Links) {

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 use raft_proto::{ConfState, NodeId};
 
-use super::Identity;
+use super::identity::Identity;
 use crate::address_book::AddressBook;
 
 /// The facts about the cluster, as far as this node knows. See the [module](self).

@@ -8,22 +8,13 @@ use std::time::Duration;
 use raft_proto::NodeId;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::super::Transport;
-use super::super::members::Target;
-use super::super::outgoing::dial;
-use super::{Identity, Purpose};
+use super::addresses::Target;
+use super::hello::{Identity, NotGreeted, Purpose};
+use super::outgoing::dial;
+use super::state::Transport;
 
 /// Pause before the next attempt to connect.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// The reason why a node can't be added.
-#[derive(Debug)]
-pub(crate) enum NotGreeted {
-    /// The node doesn't respond.
-    Silent(String),
-    /// Another node or program responds, or the two nodes refuse each other.
-    Refused(String),
-}
 
 impl Transport {
     /// Returns whether a node is a member, as far as this one knows.

@@ -1,0 +1,30 @@
+//! The state of the snapshots that this node receives.
+
+use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Instant;
+
+use tokio::sync::Mutex;
+
+use crate::disk::snapshot::SnapshotReceiver;
+use crate::group::GroupId;
+
+/// The snapshots that this node receives.
+#[derive(Default)]
+pub(super) struct Inbox {
+    /// Locked while a snapshot is being received. Holds the file if the transfer broke off.
+    pub(super) broken: Mutex<Option<(GroupId, SnapshotReceiver)>>,
+    /// The groups whose state machine is being restored, and since when.
+    restoring: std::sync::Mutex<BTreeMap<GroupId, Instant>>,
+}
+
+impl Inbox {
+    pub(super) fn restoring(&self) -> MutexGuard<'_, BTreeMap<GroupId, Instant>> {
+        self.restoring.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a group's state machine was restored, and that its leader was told.
+    pub(super) fn restored(&self, group: GroupId) {
+        self.restoring().remove(&group);
+    }
+}

@@ -1,0 +1,91 @@
+//! Queues messages for other nodes, and writes them to the connections.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use raft_proto::{Body, Message, NodeId};
+use slog::o;
+
+use super::packet::Packet;
+use super::peer::Peer;
+use super::snapshots;
+use super::state::Transport;
+use crate::group::GroupId;
+
+impl Transport {
+    /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is
+    /// full or the peer isn't connected. Never waits. Returns the peers for which a message was dropped.
+    pub(crate) fn send(
+        self: &Arc<Transport>,
+        group: GroupId,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Vec<NodeId> {
+        let recorded =
+            messages.into_iter().inspect(|message| self.recorder.sent(group, message, &self.links));
+        let passed =
+            recorded.filter_map(|message| self.links.pass(self.own.id, &self.events, group, message));
+        self.deliver(group, passed)
+    }
+
+    /// Queues messages regardless of the faults of the links. Returns the peers for which one was dropped.
+    pub(super) fn deliver(
+        self: &Arc<Transport>,
+        group: GroupId,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Vec<NodeId> {
+        let mut lost = Vec::new();
+        for message in messages {
+            let Some(peer) = &self.peer(message.to) else { continue };
+            let (lane, entries) = match &message.body {
+                Body::InstallSnapshot(_) => {
+                    self.send_snapshot(peer, group, message);
+                    continue;
+                }
+                Body::AppendEntries(append) => (&peer.appends, append.entries.len() as u64),
+                _ => (&peer.control, 0),
+            };
+            // A pre-vote names a term that may never begin.
+            if !matches!(message.body, Body::PreVote(_) | Body::PreVoteReply(_)) {
+                let mut terms = peer.terms();
+                let term = terms.entry(group).or_default();
+                *term = message.term.max(*term);
+            }
+            if !lane.push(Packet::Message(group, message)) {
+                peer.counters.dropped.fetch_add(1, Ordering::Relaxed);
+                if !lost.contains(&peer.id) {
+                    lost.push(peer.id);
+                }
+            } else if entries > 0 {
+                peer.counters.appends.fetch_add(1, Ordering::Relaxed);
+                peer.counters.entries.fetch_add(entries, Ordering::Relaxed);
+            }
+        }
+        lost
+    }
+
+    /// Writes the queued packets to the connections. Never waits for a peer.
+    pub(crate) fn flush(&self) {
+        for peer in self.known() {
+            peer.control.flush(&|packet| peer.is_outdated(packet));
+            peer.appends.flush(&|packet| peer.is_outdated(packet));
+        }
+    }
+
+    /// Queues a packet for all connected members, until the next [`flush`](Transport::flush).
+    pub(crate) fn tell_all(&self, packet: &Packet) {
+        for peer in self.known() {
+            if self.links.admits(self.own.id, peer.id, packet) {
+                // If the queue is full, the peer has more urgent things to read.
+                peer.control.push(packet.clone());
+            }
+        }
+    }
+
+    fn send_snapshot(self: &Arc<Transport>, peer: &Arc<Peer>, group: GroupId, message: Message) {
+        // Send each group's snapshot only once at a time. The result tells the core what to do next.
+        if peer.streaming().insert(group) {
+            let log = self.log.new(o!("peer" => peer.id.get(), "group" => group.0));
+            self.spawn(snapshots::send(self.clone(), peer.clone(), group, message, log));
+        }
+    }
+}
