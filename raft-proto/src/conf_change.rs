@@ -7,6 +7,7 @@ use crate::NodeId;
 
 /// The effect of a membership change on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ConfChangeKind {
     /// Makes the node a voter: a new member, or a learner that is promoted.
     #[default]
@@ -22,6 +23,7 @@ pub enum ConfChangeKind {
 
 /// One step of a membership change. A step without a node (`None`, zero on the wire) does nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConfChangeSingle {
     /// The effect on the node.
     pub kind: ConfChangeKind,

@@ -42,6 +42,27 @@ pub struct AddressBook {
     /// commands. Zero if no node has noted one.
     #[serde(default)]
     pub(crate) commands: u32,
+    /// In a snapshot: its contents.
+    #[serde(default, skip_serializing_if = "Layout::is_state")]
+    pub(crate) layout: Layout,
+}
+
+/// The contents of a snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Layout {
+    /// The bytes that the state machine has written.
+    #[default]
+    State,
+    /// The clients' last answers, followed by those bytes.
+    SessionsAndState,
+    /// Nothing, because the state machine keeps the state in its own files.
+    Empty,
+}
+
+impl Layout {
+    fn is_state(&self) -> bool {
+        *self == Layout::State
+    }
 }
 
 impl AddressBook {

@@ -13,16 +13,22 @@
 //! that does it on plain threads.
 
 mod admin;
-mod apply;
 mod catch_up;
+mod delivery;
 mod disk_health;
 mod divergence;
+mod forwarding;
 mod founding;
+mod late_snapshot;
 mod membership;
+mod offers;
 mod peers;
+mod proposing;
 mod requested;
+mod roster;
 mod sleep;
 mod snapshots;
+mod status;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -31,45 +37,45 @@ mod versions;
 mod waiting;
 mod write_trace;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use raft_core::{
-    AckError, Config, Proposal, RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Standing, StartError,
-    Storage,
-};
-use raft_proto::{Body, ConfState, Entries, Index, LogPosition, Message, NodeId, Snapshot, Term};
+use raft_core::{AckError, Config, RawNode, Ready, RoleKind, SnapshotStatus, Standing, StartError, Storage};
+use raft_proto::{Body, ConfState, Index, LogPosition, Message, NodeId, Snapshot, SnapshotMetadata};
 use slog::{Logger, debug, error, info, warn};
 
-use crate::address_book::{AddressBook, Uid};
+use crate::address_book::{AddressBook, Layout};
+use crate::applier::{Applier, Mailbox, Stored, Task};
 use crate::disk::WriteBatch;
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::{Machine, StateMachine};
 use catch_up::CatchUp;
+use delivery::Delivery;
 use disk_health::DiskHealth;
 use divergence::Divergence;
+use forwarding::Forwarding;
+use late_snapshot::LateSnapshot;
+use peers::Peers;
+use roster::Roster;
 use sleep::Clock;
 use snapshots::Snapshots;
-use succession::LostLeader;
-use versions::Versions;
-use waiting::{Reads, Waits, Writes};
+use succession::Succession;
+use waiting::{Reads, Writes};
 use write_trace::WriteTrace;
 
 /// The channels for answers. They need no async runtime: see [`oneshot::Receiver::blocking_recv`].
 pub use tokio::sync::oneshot;
 
+pub use crate::applier::{Shared, SnapshotJob};
+pub use crate::fatal::Fatal;
+pub use crate::write::{Applied, Write, WriteError};
 pub(crate) use admin::change_of;
 pub use admin::{AdminError, Change, Changed, Transfer};
+pub(crate) use forwarding::ReceivedCall;
 pub use membership::{Member, SetMember};
+pub(crate) use offers::Offering;
 pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name};
 pub use sleep::Sleep;
-pub use types::{
-    Applied, DiskWrite, DriverOptions, Fatal, Read, Shared, SnapshotJob, State, View, Work, Write, WriteError,
-};
-
-/// The approximate maximum size of a batch of proposals, in bytes.
-const BATCH_BYTES: usize = 8 << 20;
+pub use types::{DiskWrite, DriverOptions, Read, State, View, Work};
 
 /// The most by which a message may raise the term. Each election raises it by one, so even a node that missed
 /// a thousand elections per second for a month accepts the current term. A term near the largest number would
@@ -77,111 +83,133 @@ const BATCH_BYTES: usize = 8 << 20;
 const LONGEST_LEAP: u64 = 1 << 32;
 
 /// The core, the state machine, and the callers that wait. See the [module](self).
-pub struct Driver<M: StateMachine, S> {
+pub struct Driver<M: Machine, S> {
     group: GroupId,
     raft: RawNode<S>,
-    machine: Shared<M>,
-    book: AddressBook,
-    /// The data directory of each node that has connected.
-    directories: BTreeMap<NodeId, Uid>,
-    versions: Versions,
-    /// The nodes that are connected to this one.
-    connected: BTreeSet<NodeId>,
-    replaces_lost_leaders: bool,
-    lost_leader: Option<LostLeader>,
-    /// A snapshot from a leader that was replaced, until the next one is known.
-    late_snapshot: Option<Message>,
-    /// The tick of the last message from each node.
-    last_active: BTreeMap<NodeId, u64>,
-    /// The term in which this leader has proposed what the address book lacks.
-    identities_proposed_in: Term,
-    /// The index of the last membership change that this node has proposed.
-    change_at: Index,
-    /// The tick at which the last membership change was proposed or applied.
-    changed_tick: u64,
-    /// Transfers that wait until the other nodes have applied this change.
-    delayed: Vec<Transfer>,
-    /// The configuration as of `applied`. The core's configuration may already be that of a snapshot that
-    /// isn't restored yet.
-    conf_state: ConfState,
-    applied: LogPosition,
-    /// Whether `book` or `conf_state` changed since [`changed_members`](Driver::changed_members).
-    members_changed: bool,
-    /// The entries to apply next. They wait while the caller sends messages.
-    committed: Entries,
-    /// The number of the last `Ready`.
-    last_ready: u64,
-    disk: DiskHealth,
-    catch_up: CatchUp,
-    writes: Writes<M::Output>,
-    reads: Reads,
-    admin: admin::Admin,
-    snapshots: Snapshots,
-    /// The snapshot that became due while entries were applied. The mutex is never locked. It lets threads
-    /// share the driver, although they can't share the job.
-    scheduled: Mutex<Option<SnapshotJob>>,
     ticks: u64,
     clock: Clock,
-    /// The last reason for refusing a message, for each peer.
-    refusals: BTreeMap<NodeId, String>,
+
+    // The other nodes.
+    roster: Roster,
+    peers: Peers,
+    succession: Succession,
     divergence: Divergence,
+    late_snapshot: LateSnapshot,
+
+    // The callers.
+    writes: Writes<M::Output>,
+    reads: Reads,
+    forwarding: Forwarding<M::Output>,
+    admin: admin::Admin,
+
+    // The disk.
+    disk: DiskHealth,
+    catch_up: CatchUp,
+    snapshots: Snapshots,
+
+    // The state machine.
+    delivery: Delivery,
+    machine: Shared<M>,
+    mailbox: Arc<Mailbox<M::Output>>,
+    /// `None` if the caller runs the applier.
+    applier: Option<Box<Applier<M>>>,
+
     trace: WriteTrace,
     log: Logger,
 }
 
 impl<M: StateMachine, S: Storage> Driver<M, S> {
-    /// Creates a driver.
+    /// Creates a driver that applies commands within [`work`](Driver::work).
     ///
     /// # Errors
     /// Returns a [`StartError`] if the core refuses its settings or the stored data.
     pub fn new(options: DriverOptions, storage: S, state: State<M>) -> Result<Driver<M, S>, StartError> {
+        let applier = Applier::new(state.machine, options.directory, options.group, options.log.clone());
+        let driver = Driver::start(options, storage, state.metadata, state.book, &applier)?;
+        Ok(Driver { applier: Some(Box::new(applier)), ..driver })
+    }
+
+    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass the state
+    /// that was restored from it.
+    ///
+    /// # Errors
+    /// Returns an [`AckError`] if the number is wrong.
+    pub fn persisted(&mut self, number: u64, restored: Option<State<M>>) -> Result<(), AckError> {
+        if let Some(State { metadata, book, machine }) = restored {
+            *self.machine.write() = machine;
+            self.skip_to(&metadata, &book);
+            self.mailbox.set_applied(metadata.index);
+            self.delivery.on_applied(metadata.index);
+            self.reads.applied(metadata.index);
+        }
+        self.written(number, None)
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
+    /// Creates a driver for an [opened](Applier::open) applier that the caller runs. `metadata` and `book` are
+    /// those of the latest snapshot, or else the initial configuration and an empty book.
+    pub(crate) fn beside(
+        applier: &Applier<M>,
+        options: DriverOptions,
+        storage: S,
+        metadata: SnapshotMetadata,
+        book: AddressBook,
+    ) -> Result<Self, StartError> {
+        let storage = Offering::new(storage, M::IS_ON_DISK.then(|| applier.applied()));
+        Driver::start(options, storage, metadata, book, applier)
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, S> {
+    fn start(
+        options: DriverOptions,
+        storage: S,
+        metadata: SnapshotMetadata,
+        book: AddressBook,
+        applier: &Applier<M>,
+    ) -> Result<Driver<M, S>, StartError> {
         let DriverOptions { group, config, directory, snapshot_every, log } = options;
-        let State { metadata, book, machine } = state;
-        let id = config.id;
-        // `work` applies committed entries without waiting for the disk, so they must be durable before.
-        let config = Config { applied: metadata.index, async_writes: true, ..config };
+        let SnapshotMetadata { conf_state, index, term } = metadata;
+        let (id, seed) = (config.id, config.seed);
+        // Committed entries are applied without waiting for the disk, so they must be durable before.
+        let config = Config { applied: index, async_writes: true, ..config };
         let raft = RawNode::with_logger(config, storage, &log)?;
-        // Without a snapshot, this would request one.
-        let snapshot = (!metadata.index.is_zero()).then(|| raft.storage().snapshot(metadata.index, id).ok());
-        let size = snapshot.flatten().map_or(0, |snapshot| snapshots::size(&snapshot));
-        let mut versions = Versions::default();
-        versions.told(id, M::COMMAND_VERSION);
-        let mut driver = Driver {
+        let snapshots = if M::IS_ON_DISK {
+            Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
+        } else {
+            // Without a snapshot, this would request one.
+            let snapshot = (!index.is_zero()).then(|| raft.storage().snapshot(index, id).ok()).flatten();
+            Snapshots::new(snapshot_every, index, snapshot.as_ref().map_or(0, snapshots::size))
+        };
+        let mut roster = Roster::default();
+        roster.replace(conf_state, AddressBook { layout: Layout::State, ..book });
+        let driver = Driver {
             group,
-            machine: Shared::new(machine),
-            book,
-            directories: BTreeMap::from([(id, directory)]),
-            versions,
-            connected: BTreeSet::new(),
-            replaces_lost_leaders: false,
-            lost_leader: None,
-            late_snapshot: None,
-            last_active: BTreeMap::new(),
-            changed_tick: 0,
-            delayed: Vec::new(),
-            identities_proposed_in: Term::ZERO,
-            change_at: Index::ZERO,
-            conf_state: metadata.conf_state,
-            applied: LogPosition::new(metadata.term, metadata.index),
-            members_changed: false,
-            committed: Entries::default(),
-            last_ready: 0,
-            disk: DiskHealth::default(),
-            catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
-            writes: Writes::default(),
-            reads: Reads::default(),
-            admin: admin::Admin::default(),
-            snapshots: Snapshots::new(snapshot_every, metadata.index, size),
-            scheduled: Mutex::default(),
             ticks: 0,
             clock: Clock::new(!raft.config().lease_reads),
-            refusals: BTreeMap::new(),
+            roster,
+            peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
+            succession: Succession::default(),
             divergence: Divergence::default(),
+            late_snapshot: LateSnapshot::default(),
+            writes: Writes::default(),
+            reads: Reads::default(),
+            forwarding: Forwarding::new(seed),
+            admin: admin::Admin::default(),
+            disk: DiskHealth::default(),
+            catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
+            snapshots,
+            delivery: Delivery::new(LogPosition::new(term, index)),
+            machine: applier.machine.clone(),
+            mailbox: applier.mailbox.clone(),
+            applier: None,
             trace: WriteTrace::new(log.clone(), raft.commit_index()),
             raft,
             log,
         };
-        driver.note_members();
+        driver.mailbox.set_applied(index);
+        driver.note_command_version();
         Ok(driver)
     }
 
@@ -195,6 +223,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         if self.ticks.is_multiple_of(u64::from(self.election_ticks())) {
             self.writes.prune();
             self.reads.prune();
+            self.forwarding.prune();
             self.admin.prune();
             self.log_why_not_begun();
         }
@@ -205,7 +234,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         {
             self.step(snapshot);
         }
-        std::mem::take(&mut self.delayed).into_iter().for_each(|transfer| self.transfer(transfer));
+        std::mem::take(&mut self.admin.delayed).into_iter().for_each(|transfer| self.transfer(transfer));
     }
 
     /// Returns how many ticks to count at once after the process was suspended.
@@ -248,7 +277,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// A snapshot is also valid if its sender has been replaced as leader while it sent it, because it holds
     /// only committed entries. The new leader gets the answer.
     pub fn step(&mut self, message: Message) {
-        let Some(message) = self.adopt(message) else { return };
+        let adopted = self.late_snapshot.adopt(message, self.raft.term(), self.raft.leader());
+        let Some(message) = adopted.filter(|message| !self.exceeds_backlog(message)) else { return };
         self.trace.receiving(&message);
         // This answers a heartbeat from before the leader fell asleep.
         if !matches!(message.body, Body::HeartbeatReply(_)) {
@@ -258,7 +288,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             return;
         }
         let from = message.from;
-        self.last_active.insert(from, self.ticks);
+        self.peers.last_active.insert(from, self.ticks);
         let (now, new) = (self.raft.term().get(), message.term.get());
         let refused = if new.saturating_sub(now) > LONGEST_LEAP {
             Err(format!("it has term {new}, which can't follow term {now}"))
@@ -273,7 +303,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             self.wake();
         }
         let Err(reason) = refused else { return };
-        let last = self.refusals.entry(from).or_default();
+        let last = self.peers.refusals.entry(from).or_default();
         // Such a peer usually keeps sending, so repetitions are logged at debug level.
         if *last == reason {
             debug!(self.log, "refused a message again"; "peer" => from.get(), "reason" => reason);
@@ -283,27 +313,9 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Lets the current leader be the sender of a snapshot from an earlier term. Without a leader, the
-    /// snapshot waits for the next one.
-    fn adopt(&mut self, message: Message) -> Option<Message> {
-        let term = self.raft.term();
-        if !matches!(message.body, Body::InstallSnapshot(_)) || message.term >= term {
-            return Some(message);
-        }
-        match self.raft.leader() {
-            Some(leader) if leader == self.raft.id() => None,
-            Some(from) => Some(Message { from, term, ..message }),
-            None => {
-                self.late_snapshot = Some(message);
-                None
-            }
-        }
-    }
-
-    /// Takes over a new configuration or book.
-    fn note_members(&mut self) {
-        self.members_changed = true;
-        self.machine.set_command_version(self.book.command_version().min(M::COMMAND_VERSION));
+    /// Lets the service use the version of commands that the address book names.
+    fn note_command_version(&self) {
+        self.machine.set_command_version(self.roster.book.command_version().min(M::KNOWN_COMMANDS));
     }
 
     /// Handles that the latest snapshot can't be sent, because its file is damaged. The next one is made at
@@ -317,51 +329,6 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         self.raft.report_snapshot(to, if ok { SnapshotStatus::Finished } else { SnapshotStatus::Failed });
     }
 
-    /// Proposes all writes, normally as one batch. Large batches are split, so that the limit on uncommitted
-    /// bytes refuses only the part that exceeds it.
-    pub fn write(&mut self, writes: Vec<Write<M::Output>>) {
-        self.wake();
-        let (mut batch, mut bytes) = (Vec::new(), 0_usize);
-        for write in writes {
-            bytes = bytes.saturating_add(write.command.len());
-            batch.push(write);
-            if bytes >= BATCH_BYTES {
-                self.propose(std::mem::take(&mut batch));
-                bytes = 0;
-            }
-        }
-        if !batch.is_empty() {
-            self.propose(batch);
-        }
-    }
-
-    fn propose(&mut self, batch: Vec<Write<M::Output>>) {
-        let commands: Vec<Bytes> = batch.iter().map(|write| write.command.clone()).collect();
-        let leads = self.raft.role() == RoleKind::Leader && self.raft.transferee().is_none();
-        let proposed = if self.disk.is_full() && leads {
-            Err(WriteError::DiskFull)
-        } else {
-            self.raft.propose_batch(commands).map_err(WriteError::NotProposed)
-        };
-        let error = match proposed {
-            Ok(Proposal::Appended { term, first, .. }) => {
-                let mut index = first;
-                for write in batch {
-                    self.trace.appended(write.number, term, index);
-                    self.writes.add(index, term, write.number, write.answer);
-                    index = index.next();
-                }
-                return;
-            }
-            // The outcome of a forwarded write would be unknown here.
-            Ok(Proposal::Forwarded { .. }) => WriteError::Unknown("the write was forwarded to another node"),
-            Err(error) => error,
-        };
-        for write in batch {
-            let _ = write.answer.send(Err(error.clone()));
-        }
-    }
-
     /// Starts an election now, as if the election timeout had passed.
     ///
     /// # Errors
@@ -371,52 +338,23 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         self.raft.campaign().map_err(|error| AdminError::Refused(error.to_string()))
     }
 
-    /// Asks the core to confirm all reads: one request for each mode. Without
-    /// [`lease_reads`](Config::lease_reads), reads ask the other nodes.
-    pub fn read(&mut self, reads: Vec<Read>) {
-        self.wake();
-        let mut by_mode = BTreeMap::new();
-        let leases = self.raft.config().lease_reads;
-        for read in reads {
-            let lease = leases && read.mode == ReadMode::Lease;
-            by_mode.entry(lease).or_insert_with(Vec::new).push(read.answer);
+    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass that for the
+    /// applier to install.
+    pub(crate) fn written(&mut self, number: u64, snapshot: Option<Stored>) -> Result<(), AckError> {
+        if let Some(snapshot) = snapshot {
+            self.skip_to(&snapshot.metadata, &snapshot.book);
+            self.mailbox.push(Task::Install(snapshot));
         }
-        for (lease, batch) in by_mode {
-            let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
-            let context = self.reads.ask(batch);
-            if let Err(reason) = self.raft.read_index(context.clone(), mode) {
-                self.reads.drop_batch(&context, reason);
-            }
-        }
-    }
-
-    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass the state
-    /// that was restored from it.
-    ///
-    /// # Errors
-    /// Returns an [`AckError`] if the number is wrong.
-    pub fn persisted(&mut self, number: u64, restored: Option<State<M>>) -> Result<(), AckError> {
-        if let Some(State { metadata, book, machine }) = restored {
-            let index = metadata.index;
-            *self.machine.write() = machine;
-            self.applied = LogPosition::new(metadata.term, index);
-            self.conf_state = metadata.conf_state;
-            self.book = book;
-            self.note_members();
-            self.snapshots.on_restored(index);
-            self.admin.covered(index);
-            self.writes.covered(index);
-            self.reads.applied(index);
-        }
-        self.disk.on_persisted(number, self.ticks);
+        let done = self.disk.on_persisted(number, self.ticks);
         self.catch_up.on_persisted(number);
-        // Without a write in flight, every `Ready` up to now is done.
-        self.raft.on_persisted(if self.disk.is_idle() { self.last_ready } else { number })
+        self.raft.on_persisted(done)
     }
 
     /// Handles the result of a [`SnapshotJob`].
     pub fn snapshot_made(&mut self, made: Result<&Snapshot, &str>) {
         match made {
+            // A machine on disk has only synced its files.
+            Ok(_) if M::IS_ON_DISK => {}
             Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
             Err(reason) => error!(self.log, "can't make a snapshot"; "reason" => reason),
         }
@@ -439,7 +377,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         if let Some(messages) = self.divergence.work()? {
             return Ok(Some(Work { messages, write: None }));
         }
-        self.apply()?;
+        self.deliver()?;
         self.continue_members();
         if !self.raft.has_ready() {
             if let Some(leader) = self.raft.leader() {
@@ -449,9 +387,10 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         }
         let ready = self.raft.ready();
         self.report(&ready);
-        self.last_ready = ready.number;
-        self.committed = ready.committed_entries;
-        if ready.snapshot_needed.is_some() {
+        self.disk.on_ready(ready.number);
+        self.delivery.on_appended(&ready.entries);
+        self.delivery.committed.extend(ready.committed_entries.iter().cloned());
+        if ready.snapshot_needed.is_some() && !M::IS_ON_DISK {
             self.snapshots.want();
         }
         if let Some(snapshot) = &ready.snapshot {
@@ -507,7 +446,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 
     /// Returns the members and their addresses, if they changed since the last call.
     pub fn changed_members(&mut self) -> Option<(&ConfState, &AddressBook)> {
-        std::mem::take(&mut self.members_changed).then_some((&self.conf_state, &self.book))
+        std::mem::take(&mut self.roster.has_changed).then_some((&self.roster.conf_state, &self.roster.book))
     }
 
     // -- state
@@ -539,40 +478,6 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 
     /// Returns the number of waiting writes and reads.
     pub(crate) fn waiting(&self) -> usize {
-        self.writes.len() + self.reads.len()
-    }
-
-    /// Explains why the oldest waiting read isn't answered.
-    fn why_read_waits(&self) -> Option<String> {
-        match self.reads.oldest()? {
-            Waits::Unconfirmed(context) => self.raft.why_read_waits(&context).map(|why| why.to_string()),
-            Waits::Unapplied(index) => {
-                Some(format!("confirmed, but index {index} isn't applied on this node yet"))
-            }
-        }
-    }
-
-    /// Returns the node's status. `disk_writes` is the number of writes to the data directory.
-    pub fn status(&self, disk_writes: u64) -> Status {
-        let status = Status::of(&self.raft);
-        Status {
-            group: self.group.0,
-            asleep: self.is_asleep(),
-            applied: self.applied.index.get(),
-            snapshot: self.snapshots.latest().get(),
-            disk_writes,
-            disk_full: self.disk.is_full(),
-            conf_state: Members::of(&self.conf_state),
-            why_read_waits: self.why_read_waits(),
-            waiting_writes: self.writes.len(),
-            waiting_reads: self.reads.len(),
-            why_not_leader: self.why_not_begun().or(status.why_not_leader),
-            standing: if self.catch_up.is_over() {
-                status.standing
-            } else {
-                Standing::CatchingUp.to_string()
-            },
-            ..status
-        }
+        self.writes.len() + self.forwarding.len() + self.reads.len()
     }
 }

@@ -9,12 +9,16 @@ use std::path::Path;
 
 use raft_core::Configuration;
 use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
+use slog::{Discard, Logger, o};
 
 use crate::address_book::AddressBook;
+use crate::applier::Applier;
 use crate::disk::{self, Disk, DiskError, Identity, ReadError, WriteBatch};
-use crate::driver::{State, change_of};
-use crate::host::StartError;
-use crate::machine::StateMachine;
+use crate::driver::change_of;
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::host::{self, StartError};
+use crate::machine::{Command, StateMachine};
 
 /// The number of bytes of entries to read at once.
 const AT_ONCE: u64 = 8 << 20;
@@ -94,16 +98,17 @@ impl Survivor {
     /// # Errors
     /// Returns an error if the data can't be read, or has a command of a later version of the program.
     pub fn state_machine<M: StateMachine>(&self, machine: M) -> Result<M, StartError> {
-        let state = State::open(&self.disk.reader, &self.disk.snapshots, machine);
-        let mut machine = state.map_err(StartError::Disk)?.machine;
+        let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
+        host::open(&mut applier, &self.disk.reader, &self.disk.snapshots)?;
         self.for_each_entry(|entry| {
-            if let Payload::Normal(command) = &entry.payload {
-                machine.check(command).map_err(StartError::Restore)?;
-                machine.apply(entry.index, command);
-            }
-            Ok(())
+            let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
+            let command = Command { position: entry.position(), bytes: bytes.clone(), caller: None };
+            applier.apply(vec![command]).map_err(|error| match error {
+                Fatal::UnknownCommand { reason, .. } => StartError::Restore(reason),
+                error => StartError::Restore(error.to_string()),
+            })
         })?;
-        Ok(machine)
+        applier.machine.into_inner().ok_or_else(|| self.failed("the state machine is still in use"))
     }
 
     /// Creates a data directory with which this node begins a new cluster that has this state. The cluster

@@ -6,7 +6,7 @@
 //! | lane | messages | |
 //! |---|---|---|
 //! | control | heartbeats, votes, acknowledgements, reads | small, so they never wait for data |
-//! | appends | entries | those of an old term are dropped from the queue |
+//! | appends | entries, forwarded requests | entries of an old term are dropped from the queue |
 //! | snapshot | one snapshot | opened when it is needed |
 //!
 //! A slow or unreachable peer delays only its own queues. They are bounded: messages that don't fit are
@@ -31,6 +31,7 @@
 //! * [`peer`]: the state of another node
 //! * [`addresses`]: the addresses of another node
 //! * [`inbox`]: the state of the snapshots that this node receives
+//! * [`streamed`]: snapshots of a state machine on disk, which have no file at the sender
 //! * [`faults`]: disturbs and observes the messages, for tests and demonstrations
 //! * [`event`]: the events for the node
 //! * [`hello`]: the handshake
@@ -71,6 +72,7 @@ mod spare;
 mod start;
 mod state;
 mod stream;
+mod streamed;
 mod tasks;
 #[cfg(feature = "tls")]
 mod tls;

@@ -7,7 +7,10 @@ use raft_core::{
     ConfChangeError, ConfChangeProposal, ConfChangeRefusal, ProposeError, RawNode, Storage, TransferEnd,
     TransferError, TransferOutcome,
 };
-use raft_proto::{ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, NodeId, Payload, Term};
+use raft_proto::{
+    ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, LogPosition, NodeId, Payload, Term,
+};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::Members;
@@ -37,7 +40,7 @@ pub struct Transfer {
 }
 
 /// A membership change that was applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The index of its entry.
     pub index: Index,
@@ -107,6 +110,8 @@ pub(super) struct Admin {
     transfers: Vec<Waiting>,
     /// Transfers for which this node has stepped down, but the new leader isn't known yet.
     handed_over: Vec<Waiting>,
+    /// Transfers that wait until the other nodes have applied the last change.
+    pub(super) delayed: Vec<Transfer>,
     /// Requests that take several changes.
     pub(super) members: Vec<Unfinished>,
 }
@@ -191,7 +196,11 @@ impl Admin {
     }
 
     /// Handles an applied entry. `changed` is the result of a membership change.
-    pub(super) fn applied(&mut self, entry: &Entry, changed: Option<Result<ConfState, ConfChangeError>>) {
+    pub(super) fn applied(
+        &mut self,
+        entry: LogPosition,
+        changed: Option<Result<ConfState, ConfChangeError>>,
+    ) {
         while let Some(first) = self.changes.first_entry() {
             let (index, term) = *first.key();
             if index > entry.index {

@@ -11,6 +11,8 @@ const AGAIN: u64 = 10;
 pub(super) struct DiskHealth {
     /// The number of the last write in flight, or zero if all data is durable.
     last_write: u64,
+    /// The number of the last `Ready`, which may have had nothing to write.
+    last_ready: u64,
     /// The time at which the disk last finished a write, or got one when it had none.
     answered: u64,
     is_full: bool,
@@ -31,6 +33,10 @@ impl DiskHealth {
         self.is_full = full;
     }
 
+    pub(super) fn on_ready(&mut self, number: u64) {
+        self.last_ready = number;
+    }
+
     /// Notes that the disk gets a write with this number.
     pub(super) fn on_write(&mut self, number: u64, now: u64) {
         if self.is_idle() {
@@ -39,12 +45,13 @@ impl DiskHealth {
         self.last_write = number;
     }
 
-    /// Notes that everything up to this write is durable.
-    pub(super) fn on_persisted(&mut self, number: u64, now: u64) {
+    /// Notes that everything up to this write is durable. Returns the number of the last `Ready` that is done.
+    pub(super) fn on_persisted(&mut self, number: u64, now: u64) -> u64 {
         self.answered = now;
         if number == self.last_write {
             self.last_write = 0;
         }
+        if self.is_idle() { self.last_ready } else { number }
     }
 
     /// Returns the nodes to ask to lead instead, the best one first. Returns none while the disk works.

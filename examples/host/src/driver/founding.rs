@@ -6,9 +6,9 @@ use slog::info;
 
 use super::Driver;
 use crate::address_book::members;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Logs what a node waits for that has never known a leader: after one election timeout, two, four and so
     /// on.
     pub(super) fn log_why_not_begun(&self) {
@@ -26,13 +26,13 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         if !self.raft.commit_index().is_zero() || self.raft.leader().is_some() || vouched {
             return None;
         }
-        if members(&self.conf_state).next().is_none() {
+        if members(&self.roster.conf_state).next().is_none() {
             return Some("this node joins a cluster, and waits until it is added there".to_owned());
         }
         let me = self.raft.id();
-        let is_missing = |id: &&NodeId| **id != me && !self.connected.contains(id);
+        let is_missing = |id: &&NodeId| **id != me && !self.peers.connected.contains(id);
         let missing: Vec<String> =
-            self.conf_state.voters.iter().filter(is_missing).map(ToString::to_string).collect();
+            self.roster.conf_state.voters.iter().filter(is_missing).map(ToString::to_string).collect();
         (!missing.is_empty()).then(|| {
             format!(
                 "this node has no data yet, and a new cluster elects its first leader once all of its voters run: \

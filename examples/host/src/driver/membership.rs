@@ -11,15 +11,16 @@
 
 use raft_core::{PeerState, PeerStatus, RoleKind, Storage};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::{AdminError, Change, Changed, Driver};
 use crate::address_book::{AddressBook, members};
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
 /// A member as it should be: see [`Host::set_member`](crate::Host::set_member).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
     /// The node's id.
@@ -251,12 +252,12 @@ impl Unfinished {
     }
 }
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Adds a member, or changes its role or address. A new voter is a learner until it has caught up.
     pub fn set_member(&mut self, request: SetMember) {
         self.wake();
         let refused = if self.raft.role() == RoleKind::Leader {
-            request.member.check(&self.conf_state, self.group).err().map(AdminError::Refused)
+            request.member.check(&self.roster.conf_state, self.group).err().map(AdminError::Refused)
         } else {
             Some(AdminError::NotLeader)
         };
@@ -290,9 +291,9 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         Situation {
             leads: self.raft.role() == RoleKind::Leader,
             tick: self.ticks,
-            state: &self.conf_state,
-            book: &self.book,
-            applied: self.applied.index,
+            state: &self.roster.conf_state,
+            book: &self.roster.book,
+            applied: self.delivery.applied,
             commit: self.raft.commit_index(),
             peer: self.raft.peer(id),
         }

@@ -1,19 +1,45 @@
 //! Keeps track of the other nodes: their connections, data directories and versions. The leader records the
 //! last two in the log.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use raft_core::{ConfChangeProposal, Storage};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, NodeId, Term};
 
 use super::Driver;
+use super::versions::Versions;
 use crate::address_book::{AddressBook, Uid, members};
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+/// The other nodes, as this one has seen them since its start.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    /// The data directory of this node, and of each that has connected.
+    directories: BTreeMap<NodeId, Uid>,
+    pub(super) versions: Versions,
+    /// The nodes that are connected to this one.
+    pub(super) connected: BTreeSet<NodeId>,
+    /// The tick of the last message from each node.
+    pub(super) last_active: BTreeMap<NodeId, u64>,
+    /// The last reason for refusing a message, for each node.
+    pub(super) refusals: BTreeMap<NodeId, String>,
+}
+
+impl Peers {
+    /// Starts with this node's own data directory and version of commands.
+    pub(super) fn new(id: NodeId, directory: Uid, commands: u32) -> Peers {
+        let mut peers = Peers { directories: BTreeMap::from([(id, directory)]), ..Peers::default() };
+        peers.versions.told(id, commands);
+        peers
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Handles that a node has connected, which has this data directory.
     pub fn on_connected(&mut self, id: NodeId, directory: Uid) {
-        let is_new = self.connected.insert(id);
-        if self.directories.insert(id, directory) != Some(directory) {
-            self.identities_proposed_in = Term::ZERO;
+        let is_new = self.peers.connected.insert(id);
+        if self.peers.directories.insert(id, directory) != Some(directory) {
+            self.roster.completed_in = Term::ZERO;
         }
         if is_new {
             self.wake();
@@ -23,17 +49,18 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// Handles that a node which connects knows the commands up to this version. Nodes of which this isn't
     /// reported know the first version.
     pub fn knows_commands(&mut self, id: NodeId, version: u32) {
-        if self.versions.told(id, version) {
-            self.identities_proposed_in = Term::ZERO;
+        if self.peers.versions.told(id, version) {
+            self.roster.completed_in = Term::ZERO;
             self.wake();
         }
     }
 
     /// Handles that a node has no connection to this one any more.
     pub fn on_disconnected(&mut self, id: NodeId) {
-        let was_connected = self.connected.remove(&id);
+        let was_connected = self.peers.connected.remove(&id);
         if was_connected {
             self.lose_leader(id);
+            self.forwarding.on_lost(id);
         }
         // A leader must notice if it has lost its majority.
         if was_connected && [Some(id), Some(self.raft.id())].contains(&self.raft.leader()) {
@@ -58,13 +85,13 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     pub(super) fn complete_address_book(&mut self) {
         let term = self.raft.term();
         let busy = self.is_change_pending() || self.raft.transferee().is_some();
-        if !self.raft.has_applied_in_term() || self.identities_proposed_in == term || busy {
+        if !self.raft.has_applied_in_term() || self.roster.completed_in == term || busy {
             return;
         }
         let mut missing = AddressBook::default();
         self.add_identities(&mut missing);
-        let common = self.versions.common(members(&self.conf_state));
-        if common > self.book.command_version() {
+        let common = self.peers.versions.common(members(&self.roster.conf_state));
+        if common > self.roster.book.command_version() {
             missing.commands = common;
         }
         if missing != AddressBook::default() {
@@ -74,21 +101,22 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             let Ok(ConfChangeProposal::Appended { index, .. }) = self.raft.propose_conf_change(change) else {
                 return;
             };
-            self.on_change_proposed(index);
+            self.roster.on_change_proposed(index, self.ticks);
         }
-        self.identities_proposed_in = term;
+        self.roster.completed_in = term;
     }
 
     /// Adds the identities that the address book lacks to a change.
     pub(super) fn add_identities(&self, change: &mut AddressBook) {
-        if self.book.cluster.is_none() {
+        if self.roster.book.cluster.is_none() {
             // The cluster gets the identity of its first leader's data directory.
-            change.cluster = self.directories.get(&self.raft.id()).copied();
+            change.cluster = self.peers.directories.get(&self.raft.id()).copied();
         }
-        for member in members(&self.conf_state) {
-            let (known, found) = (self.book.directories.get(&member.get()), self.directories.get(&member));
+        for member in members(&self.roster.conf_state) {
+            let (known, found) =
+                (self.roster.book.directories.get(&member.get()), self.peers.directories.get(&member));
             if let Some(directory) =
-                found.filter(|found| Some(*found) != known && !self.book.retired.contains(found))
+                found.filter(|found| Some(*found) != known && !self.roster.book.retired.contains(found))
             {
                 // raft-core protects the cluster from what the old one had promised.
                 change.renewed.insert(member.get());
@@ -100,16 +128,16 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     /// Returns the nodes from which this node's entries can come, if it has entries and doesn't know the
     /// identity of their cluster yet. A node that joins has no cluster of its own, so it returns `None`.
     pub(crate) fn founders(&self) -> Option<impl Iterator<Item = NodeId>> {
-        let is_founding = self.book.cluster.is_none()
-            && !self.conf_state.voters.is_empty()
+        let is_founding = self.roster.book.cluster.is_none()
+            && !self.roster.conf_state.voters.is_empty()
             && !self.raft.basic_status().last.is_zero();
         // After the loss of a disk, the leader may be a member that this node doesn't know yet.
-        is_founding.then(|| members(&self.conf_state).chain(self.raft.leader()))
+        is_founding.then(|| members(&self.roster.conf_state).chain(self.raft.leader()))
     }
 
     /// Handles that a message to this peer was dropped, or that its connection failed.
     pub fn unreachable(&mut self, peer: NodeId) {
-        self.last_active.remove(&peer);
+        self.peers.last_active.remove(&peer);
         self.raft.report_unreachable(peer);
     }
 }

@@ -5,34 +5,30 @@ use raft_proto::{ConfChangeKind, ConfChangeV2, Index, NodeId};
 
 use super::{AdminError, Change, Driver, Transfer};
 use crate::address_book::members;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Proposes a membership change. Unless it is forced, most of the next voters must respond, because
     /// otherwise the cluster would stop, and new members must know the commands that the others write.
     pub fn change(&mut self, mut change: Change) {
         self.wake();
         // Only the identity tells a new member from a node of another cluster, so it can't come later.
-        if self.book.cluster.is_none() {
+        if self.roster.book.cluster.is_none() {
             self.add_identities(&mut change.book);
         }
         match self.missing_majority(&change).or_else(|| self.outdated(&change)).filter(|_| !change.force) {
             Some(why) => drop(change.answer.send(Err(AdminError::Refused(why)))),
             None => {
                 if let Some(index) = self.admin.propose(&mut self.raft, change) {
-                    self.on_change_proposed(index);
+                    self.roster.on_change_proposed(index, self.ticks);
                 }
             }
         }
     }
 
-    pub(super) fn on_change_proposed(&mut self, index: Index) {
-        (self.change_at, self.changed_tick) = (index, self.ticks);
-    }
-
     /// Returns whether this node's last membership change isn't applied yet, or the configuration is joint.
     pub(super) fn is_change_pending(&self) -> bool {
-        self.change_at > self.applied.index || !self.conf_state.voters_outgoing.is_empty()
+        self.roster.proposed_at > self.delivery.applied || !self.roster.conf_state.voters_outgoing.is_empty()
     }
 
     /// Explains why the voters after this change would be no majority. `None` if they would be one, or if
@@ -44,9 +40,9 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         let since = self.ticks.saturating_sub(u64::from(self.election_ticks()).saturating_mul(2));
         let is_alive = |id: NodeId| {
             // A new node sends nothing until it is a member.
-            let is_new = !members(&self.conf_state).any(|member| member == id);
-            let is_active = self.last_active.get(&id).is_some_and(|tick| *tick >= since);
-            id == me || is_active || (is_new && self.connected.contains(&id))
+            let is_new = !members(&self.roster.conf_state).any(|member| member == id);
+            let is_active = self.peers.last_active.get(&id).is_some_and(|tick| *tick >= since);
+            id == me || is_active || (is_new && self.peers.connected.contains(&id))
         };
         let voters = next.voters().incoming.voters();
         let silent: Vec<String> =
@@ -63,9 +59,10 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 
     /// Explains why a node that this change adds would stop: it doesn't know the commands of the others.
     fn outdated(&self, change: &Change) -> Option<String> {
-        let version = self.book.command_version();
+        let version = self.roster.book.command_version();
         let added = change.changes.iter().filter(|single| single.kind != ConfChangeKind::Remove);
-        let outdated = added.filter_map(|single| single.node).find(|id| self.versions.lacks(*id, version));
+        let outdated =
+            added.filter_map(|single| single.node).find(|id| self.peers.versions.lacks(*id, version));
         outdated.map(|id| {
             format!("node {id} runs an earlier version of the program, which doesn't know all commands: update it first")
         })
@@ -78,8 +75,10 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         self.wake();
         let heartbeats = self.raft.config().heartbeat_ticks.saturating_mul(2);
         let pause = u64::from(if self.is_change_pending() { self.election_ticks() } else { heartbeats });
-        if self.change_at > Index::ZERO && self.ticks <= self.changed_tick.saturating_add(pause) {
-            self.delayed.push(transfer);
+        if self.roster.proposed_at > Index::ZERO
+            && self.ticks <= self.roster.changed_tick.saturating_add(pause)
+        {
+            self.admin.delayed.push(transfer);
         } else {
             self.admin.transfer(&mut self.raft, transfer);
         }

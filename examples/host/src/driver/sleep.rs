@@ -16,7 +16,7 @@ use raft_core::{PeerStatus, RoleKind, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use super::Driver;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 
 /// Tells the members that the leader of this term stops its clock, and has entries up to this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Clock {
     }
 }
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Puts the group to sleep if this node leads it and nothing has happened for two election timeouts. Call
     /// this before [`tick`](Driver::tick). If it returns something, pass that to [`sleep`](Driver::sleep) of
     /// the other members, and don't tick.
@@ -71,11 +71,9 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         }
         let (term, last) = (self.raft.term(), self.raft.last_index());
         let has_all = |peer: &PeerStatus| {
-            peer.id == self.raft.id() || !self.connected.contains(&peer.id) || peer.match_index == last
+            peer.id == self.raft.id() || !self.peers.connected.contains(&peer.id) || peer.match_index == last
         };
-        if self.identities_proposed_in != term
-            || !self.is_settled()
-            || !self.raft.progress().iter().all(has_all)
+        if self.roster.completed_in != term || !self.is_settled() || !self.raft.progress().iter().all(has_all)
         {
             // Look again later.
             self.wake();
@@ -87,7 +85,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 
     /// Handles that the leader's group has fallen asleep.
     pub fn sleep(&mut self, leader: NodeId, sleep: Sleep) {
-        let is_led = self.raft.leader() == Some(leader) && self.connected.contains(&leader);
+        let is_led = self.raft.leader() == Some(leader) && self.peers.connected.contains(&leader);
         let position = Sleep { term: self.raft.term(), last: self.raft.last_index() };
         if is_led && position == sleep && self.is_settled() {
             self.stop_clock();
@@ -98,17 +96,18 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
         self.clock.stop();
         // Most groups of a process may be asleep.
         self.raft.shrink_to_fit();
+        self.delivery.shrink_to_fit();
     }
 
     /// Returns whether nothing is left to do until the next message or request.
     fn is_settled(&self) -> bool {
         let last = self.raft.last_index();
-        let waiting = self.writes.len() > 0 || self.reads.len() > 0 || self.admin.is_waiting();
-        self.applied.index == last
+        let waiting = self.waiting() > 0 || self.admin.is_waiting();
+        self.delivery.applied == last
             && self.disk.is_idle()
             && !self.disk.is_full()
             && !waiting
-            && self.delayed.is_empty()
+            && self.admin.delayed.is_empty()
             && self.raft.transferee().is_none()
     }
 

@@ -4,6 +4,8 @@
 //! made only when the log has grown by as many bytes as the last one has. So each byte that a client writes
 //! causes about one byte of snapshots, whatever the size of the state. Two limits bound the disk space and
 //! the time of a restart: [`MOST_BYTES`] and [`MOST_TIMES`].
+//!
+//! For a state machine on disk, a snapshot is empty and only marks how far the machine has synced its files.
 
 use raft_core::{PeerState, PeerStatus};
 use raft_proto::{Index, Snapshot};
@@ -13,6 +15,9 @@ use crate::disk::snapshot::SnapshotDescriptor;
 /// Make a snapshot after this many bytes of applied entries, even if `every` isn't reached. This keeps large
 /// values from making the log many times larger than the state.
 const BYTES: u64 = 256 << 20;
+
+/// Like [`BYTES`], for a state machine on disk. Its snapshots are cheap, and each start verifies the whole log.
+const BYTES_ON_DISK: u64 = 32 << 20;
 
 /// The number of bytes up to which a snapshot is small, so that it doesn't matter how long the log is.
 const SMALL: u64 = 16 << 20;
@@ -41,15 +46,20 @@ pub(super) struct Snapshots {
     /// The number of bytes of entries applied since the start, and when the last one was begun.
     bytes: u64,
     bytes_before: u64,
-    /// Whether a peer needs a newer one, or the file of the latest one is damaged.
+    /// Whether a peer needs a newer one, or the file of the latest one is damaged or superfluous.
     wanted: bool,
     damaged: bool,
     in_progress: bool,
+    /// Whether a peer waits for the one in progress.
+    is_for_peer: bool,
     /// The tick at which to retry after a failure.
     retry: Option<u64>,
     /// For each snapshot: its index, and the number of bytes applied up to there. While a peer needs it, the
     /// log is kept from one of them on.
     begun: Vec<(Index, u64)>,
+    is_on_disk: bool,
+    /// The index of a snapshot that a machine on disk offers to a peer.
+    held: Option<Index>,
 }
 
 impl Snapshots {
@@ -57,6 +67,20 @@ impl Snapshots {
     pub(super) fn new(every: u64, latest: Index, size: u64) -> Snapshots {
         let begun = if latest.is_zero() { Vec::new() } else { vec![(latest, 0)] };
         Snapshots { every, latest, size, begun, ..Snapshots::default() }
+    }
+
+    /// Starts for a state machine on disk. A latest snapshot that `has_state` is replaced by an empty one.
+    pub(super) fn on_disk(every: u64, latest: Index, has_state: bool) -> Snapshots {
+        Snapshots {
+            is_on_disk: true,
+            damaged: has_state && !latest.is_zero(),
+            ..Snapshots::new(every, latest, 0)
+        }
+    }
+
+    /// Keeps the log after this index, for a snapshot that the core hasn't sent yet.
+    pub(super) fn hold(&mut self, index: Option<Index>) {
+        self.held = index;
     }
 
     pub(super) fn latest(&self) -> Index {
@@ -73,6 +97,11 @@ impl Snapshots {
         self.wanted = true;
     }
 
+    /// Returns whether a peer waits for a snapshot that isn't complete.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.held.is_some() || (self.in_progress && (self.wanted || self.is_for_peer))
+    }
+
     /// Notes that the file of the latest snapshot is damaged.
     pub(super) fn on_damage(&mut self) {
         self.damaged = true;
@@ -86,6 +115,8 @@ impl Snapshots {
     /// Notes that the state was restored from a received snapshot.
     pub(super) fn on_restored(&mut self, index: Index) {
         self.latest = self.latest.max(index);
+        // The file is a second copy of the state.
+        self.damaged |= self.is_on_disk;
     }
 
     /// Notes the end of the snapshot in progress.
@@ -128,6 +159,7 @@ impl Snapshots {
 
     fn start(&mut self, applied: Index) {
         self.begun.push((applied, self.bytes));
+        self.is_for_peer = self.wanted;
         (self.in_progress, self.bytes_before) = (true, self.bytes);
         (self.wanted, self.damaged, self.retry) = (false, false, None);
     }
@@ -135,6 +167,9 @@ impl Snapshots {
     /// Returns whether the log since the last snapshot is long enough for another one.
     fn is_log_long(&self, applied: Index) -> bool {
         let (entries, bytes) = (applied.since(self.latest), self.bytes.saturating_sub(self.bytes_before));
+        if self.is_on_disk {
+            return entries >= self.every || bytes >= BYTES_ON_DISK;
+        }
         if entries >= self.every.saturating_mul(MOST_TIMES) || bytes >= MOST_BYTES {
             return true;
         }
@@ -148,14 +183,16 @@ impl Snapshots {
     pub(super) fn kept_after(&mut self, peers: &[PeerStatus]) -> Option<Index> {
         let (bytes, most) = (self.bytes, KEPT_BYTES.max(self.size.saturating_mul(2)));
         self.begun.retain(|(_, before)| bytes.saturating_sub(*before) <= most);
-        let oldest = self.begun.first()?.0;
+        // An offer can be older than all snapshots of this process.
+        let is_young = self.is_on_disk && bytes <= most;
+        let oldest = if is_young { Index::new(1) } else { self.begun.first()?.0 };
         let needed = peers.iter().filter(|peer| peer.recently_active).map(|peer| match peer.state {
             PeerState::Snapshot { pending } => pending,
             // It may be restoring the snapshot that it has received.
             PeerState::Probe => peer.next_index.prev(),
             PeerState::Replicate => peer.match_index,
         });
-        needed.filter(|index| *index >= oldest).min()
+        needed.chain(self.held).filter(|index| *index >= oldest).min()
     }
 }
 

@@ -14,11 +14,18 @@ use raft_core::Storage;
 use raft_proto::{NodeId, Term};
 
 use super::Driver;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
+
+/// Whether this node replaces a lost leader early, and which one.
+#[derive(Debug, Default)]
+pub(super) struct Succession {
+    is_enabled: bool,
+    lost: Option<LostLeader>,
+}
 
 /// A leader that has disconnected.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LostLeader {
+struct LostLeader {
     leader: NodeId,
     term: Term,
     /// The time at which it disconnected, in ticks.
@@ -27,41 +34,41 @@ pub(super) struct LostLeader {
     has_ended: bool,
 }
 
-impl<M: StateMachine, S: Storage> Driver<M, S> {
+impl<M: Machine, S: Storage> Driver<M, S> {
     /// Elects another leader within a few ticks after the leader has disconnected, instead of after an
     /// election timeout. Call this on all nodes. It needs [`Config::pre_vote`](raft_core::Config::pre_vote).
     pub fn replace_lost_leaders(&mut self) {
-        self.replaces_lost_leaders = true;
+        self.succession.is_enabled = true;
     }
 
     /// Handles that a node has disconnected, before the core knows.
     pub(super) fn lose_leader(&mut self, id: NodeId) {
         // Without pre-votes, a mistake would depose a leader that works.
-        let is_safe = self.replaces_lost_leaders && self.raft.config().pre_vote;
+        let is_safe = self.succession.is_enabled && self.raft.config().pre_vote;
         if is_safe && self.raft.leader() == Some(id) {
             let term = self.raft.term();
-            self.lost_leader = Some(LostLeader { leader: id, term, at: self.ticks, has_ended: false });
+            self.succession.lost = Some(LostLeader { leader: id, term, at: self.ticks, has_ended: false });
         }
     }
 
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).
     pub fn on_restarted(&mut self, id: NodeId) {
-        if let Some(lost) = self.lost_leader.as_mut().filter(|lost| lost.leader == id) {
+        if let Some(lost) = self.succession.lost.as_mut().filter(|lost| lost.leader == id) {
             lost.has_ended = true;
         }
     }
 
     /// Handles a tick.
     pub(super) fn replace_leader(&mut self) {
-        let Some(LostLeader { leader, term, at, has_ended }) = self.lost_leader else { return };
+        let Some(LostLeader { leader, term, at, has_ended }) = self.succession.lost else { return };
         let elapsed = self.ticks.saturating_sub(at);
-        let heirs = || (1..).zip(self.conf_state.voters.iter().filter(|id| **id != leader));
+        let heirs = || (1..).zip(self.roster.conf_state.voters.iter().filter(|id| **id != leader));
         let turns = heirs().count() as u64;
         let is_over = self.raft.term() != term
-            || (self.connected.contains(&leader) && !has_ended)
+            || (self.peers.connected.contains(&leader) && !has_ended)
             || elapsed > u64::from(self.election_ticks()).saturating_add(turns);
         if is_over {
-            self.lost_leader = None;
+            self.succession.lost = None;
             return;
         }
         let turn = heirs().find(|(_, id)| **id == self.raft.id()).map(|(turn, _)| turn);

@@ -2,17 +2,19 @@
 //! other, nodes crash while they write, and every answer to a client is checked.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use fastrand::Rng;
-use raft_core::{InitialState, MemoryStorage, ReadError, StorageError};
-use raft_proto::{Body, ConfChangeV2, Heartbeat, SnapshotMetadata};
+use raft_core::{InitialState, MemoryStorage, ReadError, ReadMode, StorageError};
+use raft_proto::{Body, ConfChangeV2, Entries, Heartbeat, Term};
 use tokio::sync::oneshot;
 
 use super::*;
+use crate::address_book::Uid;
 use crate::machine::WriteSnapshot;
 
 mod copies;

@@ -1,20 +1,15 @@
 //! The requests to a driver, its answers, and the work that it asks for.
 
-use std::fmt;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-use bytes::Bytes;
-use raft_core::{AckError, Config, ProposeError, ReadError, ReadMode, RoleKind};
-use raft_proto::{Index, Message, NodeId, Snapshot, SnapshotMetadata, Term};
+use raft_core::{Config, ReadError, ReadMode, RoleKind};
+use raft_proto::{Message, NodeId, Snapshot, SnapshotMetadata, Term};
 use slog::{Discard, Logger, o};
 use tokio::sync::oneshot;
 
-use crate::address_book::{AddressBook, FIRST_VERSION, Uid};
+use crate::address_book::{AddressBook, Uid};
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError};
-use crate::disk::{DiskError, LogReader, SnapshotStore, WriteBatch};
+use crate::disk::{LogReader, SnapshotStore, WriteBatch};
 use crate::group::GroupId;
-use crate::machine::{StateMachine, WriteSnapshot};
+use crate::machine::{Sessions, StateMachine};
 
 /// A state machine, and the position in the log up to which it includes all commands.
 #[derive(Debug)]
@@ -41,16 +36,6 @@ impl<M: StateMachine> State<M> {
         Ok(State { metadata, book: AddressBook::default(), machine })
     }
 
-    /// Like [`load`](State::load), with errors that say what to do.
-    pub(crate) fn open(
-        log: &LogReader,
-        snapshots: &SnapshotStore,
-        machine: M,
-    ) -> Result<State<M>, DiskError> {
-        let snapshot = log.latest_snapshot().unwrap_or_default();
-        State::load(log, snapshots, machine).map_err(|error| snapshots.explain(&snapshot, error))
-    }
-
     /// Restores the state from a snapshot whose file is complete.
     ///
     /// # Errors
@@ -58,20 +43,10 @@ impl<M: StateMachine> State<M> {
     pub fn restore(snapshots: &SnapshotStore, snapshot: &Snapshot) -> Result<State<M>, SnapshotError> {
         let mut file = snapshots.open(&SnapshotDescriptor::of(snapshot)?)?;
         let (metadata, book) = (file.metadata().clone(), AddressBook::decode(file.attachment()));
-        let machine = M::restore(&mut file).map_err(|error| file.why_refused(error))?;
+        let restored = Sessions::read_before(book.layout, &mut file).and_then(|_| M::restore(&mut file));
+        let machine = restored.map_err(|error| file.why_refused(error))?;
         Ok(State { metadata, book, machine })
     }
-}
-
-/// A command to replicate.
-#[derive(Debug)]
-pub struct Write<T> {
-    /// The write's number in this node's log lines.
-    pub number: u64,
-    /// The command.
-    pub command: Bytes,
-    /// Receives the outcome.
-    pub answer: oneshot::Sender<Result<Applied<T>, WriteError>>,
 }
 
 /// A read to confirm.
@@ -82,116 +57,6 @@ pub struct Read {
     /// Receives `Ok` when the state machine may be read.
     pub answer: oneshot::Sender<Result<(), ReadError>>,
 }
-
-/// A command that was applied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Applied<T> {
-    /// The term of its entry.
-    pub term: Term,
-    /// The index of its entry.
-    pub index: Index,
-    /// The state machine's answer.
-    pub output: T,
-}
-
-/// The reason why a node can't continue.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Fatal {
-    /// The core doesn't accept an acknowledgement, which is a mistake of the driver's caller.
-    Ack(AckError),
-    /// This version of the program doesn't know a committed command.
-    UnknownCommand {
-        /// The index of its entry.
-        index: Index,
-        /// The state machine's explanation.
-        reason: String,
-    },
-    /// This node has committed an entry that its leader lacks, because disks were restored from copies. It
-    /// must not start again with this data.
-    Diverged {
-        /// The index of the entry.
-        index: Index,
-    },
-}
-
-impl fmt::Display for Fatal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fatal::Ack(error) => error.fmt(f),
-            Fatal::Diverged { index } => write!(
-                f,
-                "this node has diverged from its cluster: the leader lacks the entry that is committed here at index \
-                 {index}, as after disks were restored from copies; start the node as one that joins, with an empty \
-                 directory"
-            ),
-            Fatal::UnknownCommand { index, reason } => write!(
-                f,
-                "the command at index {index} needs a later version of this program ({reason}): update this node, \
-                 then start it again"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Fatal {}
-
-impl From<AckError> for Fatal {
-    fn from(error: AckError) -> Fatal {
-        Fatal::Ack(error)
-    }
-}
-
-/// The reason why a write wasn't applied, or may not have been.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum WriteError {
-    /// The write was not proposed. It has no effect and never will.
-    NotProposed(ProposeError),
-    /// The write was not proposed, because too many requests are waiting.
-    Overloaded,
-    /// The write was not proposed, because the leader's disk is full.
-    DiskFull,
-    /// The write was not proposed, because the command is too large.
-    TooLarge {
-        /// The size of the command.
-        bytes: usize,
-        /// The maximum size.
-        limit: usize,
-    },
-    /// The write was proposed, but another entry took its place in the log. It has no effect and never will.
-    Superseded {
-        /// The term of the other entry.
-        term: Term,
-        /// The index of both entries.
-        index: Index,
-    },
-    /// The write was proposed, but its outcome is unknown. It may still take effect.
-    Unknown(&'static str),
-}
-
-impl fmt::Display for WriteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            WriteError::NotProposed(error) => error.fmt(f),
-            WriteError::Overloaded => f.write_str("too many requests are waiting"),
-            WriteError::DiskFull => {
-                f.write_str("the leader's disk is full; free some space there, and writes work again")
-            }
-            WriteError::TooLarge { bytes, limit } => {
-                write!(f, "the command has {bytes} bytes, which is too many (limit {limit})")
-            }
-            WriteError::Superseded { term, index } => write!(
-                f,
-                "not committed: the leader changed, and another entry took its place in the log \
-                 (term {term}, index {index})"
-            ),
-            WriteError::Unknown(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for WriteError {}
 
 /// A node's role, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,53 +90,6 @@ pub struct DiskWrite {
     pub sync: bool,
     /// The messages to send when the data is durable.
     pub messages: Vec<Message>,
-}
-
-/// A snapshot to write to a file, before [`Driver::snapshot_made`](super::Driver::snapshot_made).
-pub struct SnapshotJob {
-    /// The position and the configuration.
-    pub metadata: SnapshotMetadata,
-    /// The addresses of the members.
-    pub book: AddressBook,
-    /// Writes the state.
-    pub write: WriteSnapshot,
-}
-
-/// A handle to a driver's state machine, for reading it on any thread.
-pub struct Shared<M> {
-    machine: Arc<RwLock<M>>,
-    /// The version of commands that all members know.
-    commands: Arc<AtomicU32>,
-}
-
-impl<M> Clone for Shared<M> {
-    fn clone(&self) -> Shared<M> {
-        Shared { machine: self.machine.clone(), commands: self.commands.clone() }
-    }
-}
-
-impl<M> Shared<M> {
-    pub(super) fn new(machine: M) -> Shared<M> {
-        Shared { machine: Arc::new(RwLock::new(machine)), commands: Arc::new(AtomicU32::new(FIRST_VERSION)) }
-    }
-
-    /// Returns the state machine. The driver applies no commands until the result is dropped.
-    pub fn read(&self) -> RwLockReadGuard<'_, M> {
-        self.machine.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the latest version of commands that all members know: see [`StateMachine::COMMAND_VERSION`].
-    pub fn command_version(&self) -> u32 {
-        self.commands.load(Ordering::Acquire)
-    }
-
-    pub(super) fn set_command_version(&self, version: u32) {
-        self.commands.store(version, Ordering::Release);
-    }
-
-    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, M> {
-        self.machine.write().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Settings of a driver.

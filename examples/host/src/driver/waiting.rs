@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::ReadError;
-use raft_proto::{Index, Term};
+use raft_proto::{Index, LogPosition, Term};
 use tokio::sync::oneshot;
 
-use super::{Applied, WriteError};
+use crate::write::{Answer, WriteError};
 
-type WriteAnswer<T> = oneshot::Sender<Result<Applied<T>, WriteError>>;
 type ReadAnswer = oneshot::Sender<Result<(), ReadError>>;
 
-/// Writes that this node appended as leader, by the position of their entry.
+/// The writes of this node's clients that a leader has appended, by the position of their entry.
 ///
-/// They stay here when the node steps down, because their entries may still be committed. The entry that is
-/// applied at their index decides.
+/// They stay here when the leader changes, because their entries may still be committed. The entry that is
+/// committed at their index decides, or an earlier one of a later term.
 pub(super) struct Writes<T> {
-    waiting: BTreeMap<(Index, Term), (u64, WriteAnswer<T>)>,
+    waiting: BTreeMap<(Index, Term), (u64, Answer<T>)>,
 }
 
 impl<T> Default for Writes<T> {
@@ -40,35 +39,43 @@ impl<T> Writes<T> {
     }
 
     /// Adds a write that waits for the entry with this index and term.
-    pub(super) fn add(&mut self, index: Index, term: Term, number: u64, answer: WriteAnswer<T>) {
+    pub(super) fn add(&mut self, index: Index, term: Term, number: u64, answer: Answer<T>) {
         self.waiting.insert((index, term), (number, answer));
     }
 
-    /// Answers the write of an applied entry, and all writes at earlier indexes. Entries without a command
-    /// have no output, and answer no write.
-    pub(super) fn applied(
+    /// Returns the write of a committed entry, with its number. Answers the writes that this entry has
+    /// superseded.
+    pub(super) fn committed(
         &mut self,
-        index: Index,
-        term: Term,
-        mut output: Option<T>,
+        LogPosition { term, index }: LogPosition,
         mut answered: impl FnMut(Answered),
-    ) {
-        while let Some(first) = self.waiting.first_entry() {
-            let (at, of) = *first.key();
-            if at > index {
-                return;
-            }
-            let (number, answer) = first.remove();
-            let (result, logged) = if at < index {
-                (Err(WriteError::Unknown(COVERED)), "unknown")
-            } else if let Some(output) = output.take_if(|_| of == term) {
-                (Ok(Applied { term, index, output }), "applied")
+    ) -> Option<(u64, Answer<T>)> {
+        let mut own = None;
+        while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
+            let ((at, of), (number, answer)) = first.remove_entry();
+            let (error, logged) = if at < index {
+                (WriteError::Unknown(COVERED), "unknown")
+            } else if of == term {
+                own = Some((number, answer));
+                continue;
             } else {
-                (Err(WriteError::Superseded { term, index }), "superseded")
+                (WriteError::Superseded { term, index }, "superseded")
             };
             // A client that no longer waits was already told that the outcome is unknown.
-            let logged = if answer.send(result).is_ok() { logged } else { "client gone" };
+            let logged = if answer.send(Err(error)).is_ok() { logged } else { "client gone" };
             answered(Answered { number, index: at, result: logged });
+        }
+        own
+    }
+
+    /// Answers the remaining writes of earlier terms, because their entries can't follow this committed one.
+    pub(super) fn outdated(&mut self, LogPosition { term, index }: LogPosition) {
+        for ((at, of), (number, answer)) in std::mem::take(&mut self.waiting) {
+            if of < term {
+                let _ = answer.send(Err(WriteError::Superseded { term, index }));
+            } else {
+                self.add(at, of, number, answer);
+            }
         }
     }
 
@@ -109,8 +116,13 @@ pub(super) enum Waits {
 impl Reads {
     /// Returns the reason why the oldest read waits. Reads are confirmed in roughly the order of arrival.
     pub(super) fn oldest(&self) -> Option<Waits> {
-        let unapplied = self.confirmed.keys().next().map(|index| Waits::Unapplied(*index));
+        let unapplied = self.first_unapplied().map(Waits::Unapplied);
         unapplied.or_else(|| self.asked.keys().next().map(|number| Waits::Unconfirmed(context(*number))))
+    }
+
+    /// Returns the lowest index for which a confirmed read waits.
+    pub(super) fn first_unapplied(&self) -> Option<Index> {
+        self.confirmed.keys().next().copied()
     }
 
     /// Returns the number of waiting reads.
@@ -190,17 +202,22 @@ mod tests {
             writes.add(index(at), term(of), 0, answer);
             answered
         };
-        let (mut own, mut lost, mut later) = (add(5, 3), add(5, 2), add(6, 3));
-        writes.applied(index(4), term(2), Some(()), |_| ());
+        let (mut own, mut lost, mut later, mut last) = (add(5, 3), add(5, 2), add(6, 3), add(9, 3));
+        assert!(writes.committed(LogPosition::new(term(2), index(4)), |_| ()).is_none());
         assert!(own.try_recv().is_err() && lost.try_recv().is_err());
-        writes.applied(index(5), term(3), Some(()), |_| ());
-        assert_eq!(own.try_recv().unwrap().unwrap().index, index(5));
+        let (_, answer) = writes.committed(LogPosition::new(term(3), index(5)), |_| ()).unwrap();
+        answer.send(Err(WriteError::Overloaded)).unwrap();
+        assert_eq!(own.try_recv().unwrap().unwrap_err(), WriteError::Overloaded);
         let superseded = WriteError::Superseded { term: term(3), index: index(5) };
         assert_eq!(lost.try_recv().unwrap().unwrap_err(), superseded);
         assert!(later.try_recv().is_err());
         writes.covered(index(6));
         assert_eq!(later.try_recv().unwrap().unwrap_err(), WriteError::Unknown(COVERED));
-        assert_eq!(writes.len(), 0);
+        writes.outdated(LogPosition::new(term(3), index(7)));
+        assert!(last.try_recv().is_err());
+        writes.outdated(LogPosition::new(term(4), index(8)));
+        let superseded = WriteError::Superseded { term: term(4), index: index(8) };
+        assert_eq!((last.try_recv().unwrap().unwrap_err(), writes.len()), (superseded, 0));
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! | `peer rejected` | leader | `peer`, `at`, `hint` |
 //! | `commit index advanced` | all nodes | `commit`, `term` |
 //! | `entry applied` | all nodes | `term`, `index`, `bytes` |
-//! | `write answered` | leader | `write`, `index`, `result` |
+//! | `write answered` | the node that took the write | `write`, `index`, `result` |
 //! | `commit index sent` | leader | `peer`, `commit` |
 //! | `commit index received` | follower | `peer`, `commit` |
 //! | `reply sent` | the server that the client contacted | `write`, `status` |

@@ -1,7 +1,7 @@
 //! Creates the threads of a node and connects them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_proto::{ConfState, NodeId};
@@ -9,16 +9,20 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::disk_thread::DiskThread;
+use super::error::StartError;
 use super::event_loop::{EventLoop, Queues};
-use super::group::Starter;
 use super::metrics::Measured;
 use super::neighbours::Neighbours;
 use super::notices::Notices;
+use super::options::Options;
+use super::pool::Pool;
+use super::shared_group::SharedGroup;
+use super::starter::Starter;
 use super::ticks::{Ticks, uptime};
-use super::{Options, StartError};
 use crate::disk::{Disk, new_uid};
+use crate::driver::ReceivedCall;
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::transport::hello::Identity;
 use crate::transport::{self, Transport};
 
@@ -28,10 +32,19 @@ const QUEUE: usize = 8192;
 /// The shortest time after which an unresponsive connection to another node is replaced.
 const SHORTEST_PATIENCE: Duration = Duration::from_millis(500);
 
-pub(super) type Assembled<M> = (EventLoop<M>, DiskThread<M>, Queues<M>, Starter);
+/// The parts of a node, before its threads run.
+pub(super) struct Assembled<M: Machine> {
+    pub(super) event_loop: EventLoop<M>,
+    pub(super) disk_thread: DiskThread<M>,
+    pub(super) queues: Queues<M>,
+    pub(super) starter: Starter,
+    pub(super) first: Arc<SharedGroup<M>>,
+    /// The calls of followers.
+    pub(super) calls: mpsc::Receiver<(Arc<SharedGroup<M>>, ReceivedCall)>,
+}
 
 /// Creates the state of both threads, with the first group.
-pub(super) fn assemble<M: StateMachine>(
+pub(super) fn assemble<M: Machine>(
     options: &Options,
     disk: Disk,
     listener: TcpListener,
@@ -40,14 +53,7 @@ pub(super) fn assemble<M: StateMachine>(
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
     snapshots.quarantine().check().map_err(StartError::Disk)?;
-    let starter = Starter {
-        options: options.clone(),
-        node,
-        directory,
-        reader,
-        snapshots: snapshots.clone(),
-        stranger: Mutex::default(),
-    };
+    let starter = Starter { options: options.clone(), node, directory, reader, snapshots: snapshots.clone() };
     // Its configuration was set when the directory was created.
     let mut first = starter.start(GroupId::FIRST, ConfState::default(), machine)?;
 
@@ -62,8 +68,9 @@ pub(super) fn assemble<M: StateMachine>(
         process: new_uid(),
         addr,
         service_addr: options.service_addr.clone(),
-        commands: M::COMMAND_VERSION,
+        commands: M::KNOWN_COMMANDS,
         silence_ms: None,
+        relays: true,
     };
     let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
     let members: BTreeMap<NodeId, String> = members.collect();
@@ -89,7 +96,11 @@ pub(super) fn assemble<M: StateMachine>(
         log: log.clone(),
         full_at: None,
     };
+    let (calling, calls) = mpsc::channel(QUEUE);
     let mut event_loop = EventLoop {
+        pool: Pool::new(inbox.clone()),
+        to_apply: Vec::new(),
+        calls: calling,
         groups: HashMap::new(),
         awake: BTreeSet::new(),
         due: Vec::new(),
@@ -108,7 +119,8 @@ pub(super) fn assemble<M: StateMachine>(
         waiting: 0,
         log: log.clone(),
     };
-    first.tell(&event_loop.transport);
+    first.publish(&event_loop.transport);
+    let shared = first.shared.clone();
     event_loop.add(first);
-    Ok((event_loop, disk_thread, Queues { inputs, peers }, starter))
+    Ok(Assembled { event_loop, disk_thread, queues: Queues { inputs, peers }, starter, first: shared, calls })
 }

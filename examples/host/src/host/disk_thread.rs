@@ -13,12 +13,15 @@ use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 use tokio::sync::mpsc;
 
-use super::event_loop::Input;
+use super::input::{Input, Persisted};
 use super::metrics::Measured;
+use crate::address_book::AddressBook;
+use crate::applier::Stored;
+use crate::disk::snapshot::SnapshotDescriptor;
 use crate::disk::{DiskError, LogWriter, SnapshotStore, WriteBatch};
-use crate::driver::{DiskWrite, State};
+use crate::driver::DiskWrite;
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::transport::{PeerEvent, Transport};
 
 /// A job for the disk thread.
@@ -40,7 +43,7 @@ const BYTES_AT_ONCE: u64 = 8 << 20;
 /// How often to look for space while the disk is full.
 const RETRY: Duration = Duration::from_millis(500);
 
-pub(super) struct DiskThread<M: StateMachine> {
+pub(super) struct DiskThread<M: Machine> {
     /// The jobs of a turn arrive together, so that the first one doesn't wake this thread too early.
     pub(super) jobs: Receiver<Vec<Job>>,
     /// The jobs that have arrived, in order.
@@ -55,10 +58,6 @@ pub(super) struct DiskThread<M: StateMachine> {
     /// The time of the last search for space, if the disk is full.
     pub(super) full_at: Option<Instant>,
 }
-
-/// A group's data is durable up to the write with this number. Includes the state machine, if it was restored
-/// from a snapshot.
-pub(super) type Persisted<M> = (GroupId, u64, Option<State<M>>);
 
 /// Jobs of any groups that are written together.
 #[derive(Default)]
@@ -114,7 +113,7 @@ fn supersedes(new: &Message, old: &Message) -> bool {
     (new.from, new.to, new.term) == (old.from, old.to, old.term) && old_index <= new_index
 }
 
-impl<M: StateMachine> DiskThread<M> {
+impl<M: Machine> DiskThread<M> {
     /// Writes until the event loop closes the queue.
     ///
     /// # Errors
@@ -206,12 +205,15 @@ impl<M: StateMachine> DiskThread<M> {
         }
     }
 
-    /// Restores the state machine from a received snapshot.
-    fn restore(&self, group: GroupId, snapshot: &Snapshot) -> Result<State<M>, String> {
+    /// Opens a received snapshot for the state machine. It stays readable even if a later one replaces it.
+    fn open(&self, group: GroupId, snapshot: &Snapshot) -> Result<Stored, String> {
         let snapshots = self.snapshots.group(group);
         loop {
-            match State::restore(&snapshots, snapshot) {
-                Ok(state) => return Ok(state),
+            match SnapshotDescriptor::of(snapshot).and_then(|descriptor| snapshots.open(&descriptor)) {
+                Ok(file) => {
+                    let (metadata, book) = (file.metadata().clone(), AddressBook::decode(file.attachment()));
+                    return Ok(Stored { metadata, book, state: Box::new(file) });
+                }
                 Err(error) => self.wait(snapshots.explain(snapshot, error))?,
             }
         }
@@ -239,19 +241,18 @@ impl<M: StateMachine> DiskThread<M> {
             }
             self.trace(&jobs);
         }
-        let mut restored = None;
+        let mut received = None;
         if let Some(WriteBatch { group, snapshot: Some(snapshot), .. }) = jobs.batches.last() {
-            restored = Some((*group, self.restore(*group, snapshot)?));
-            info!(self.log, "restored a snapshot"; "group" => group.0, "index" => snapshot.metadata.index.get());
+            received = Some((*group, self.open(*group, snapshot)?));
         }
         if !jobs.messages.is_empty() {
             self.send(jobs.messages);
         }
         let persisted = jobs.numbers.into_iter().map(|(group, number)| {
-            let restored = restored.take_if(|(restored, _)| *restored == group);
-            (group, number, restored.map(|(_, state)| state))
+            let received = received.take_if(|(of, _)| *of == group);
+            (group, number, received.map(|(_, snapshot)| snapshot))
         });
-        let persisted: Vec<Persisted<M>> = persisted.collect();
+        let persisted: Vec<Persisted> = persisted.collect();
         if !persisted.is_empty() {
             // Sending fails only if the event loop has stopped, and then the process is about to end.
             let _ = self.inbox.blocking_send(Input::Persisted(persisted));

@@ -4,8 +4,9 @@
 //! inputs to the drivers, with the writes of a group in one batch and the reads in another, and does the work
 //! that results. While many requests wait, there is a short [pause](pace) between turns, so that each serves
 //! more of them. A turn looks only at groups that have an input or aren't
-//! [asleep](crate::driver::Driver::is_asleep). It never waits for a disk or a peer: writes go to the
-//! [`disk`](super::disk_thread) thread, and messages that don't fit into a socket stay in the peer's queue.
+//! [asleep](crate::driver::Driver::is_asleep). It never waits for a disk, a peer or a state machine: writes go
+//! to the [`disk`](super::disk_thread) thread, commands go to the [pool](super::pool), and messages that don't
+//! fit into a socket stay in the peer's queue.
 //! Messages from other nodes have a queue of their own, so clients can't delay them.
 //!
 //! Between the turns, the same thread serves the [connections](crate::transport) to the other nodes. So a
@@ -18,59 +19,45 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use raft_proto::{NodeId, Snapshot};
+use raft_proto::{Body, NodeId, Snapshot};
 use slog::{Logger, debug, info};
 use tokio::runtime::Runtime;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use super::disk_thread::{Job, Persisted};
-use super::group::{Group, Request};
+use super::disk_thread::Job;
+use super::group::Group;
+use super::input::{Input, Persisted};
 use super::metrics::Measured;
 use super::neighbours::{self, Neighbours};
 use super::notices::Notices;
+use super::pool::Pool;
+use super::remote;
+use super::shared_group::SharedGroup;
 use super::ticks::{Ticks, uptime};
 use crate::disk::SnapshotStore;
-use crate::driver::{Fatal, SnapshotJob};
+use crate::driver::{Fatal, ReceivedCall, SnapshotJob};
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::transport::{Packet, PeerEvent, Transport};
 
 /// The maximum number of inputs of each kind in one turn.
 const AT_ONCE: usize = 4096;
 
-/// The maximum number of steps of a group in one turn. After a start, the node may apply its log for a
-/// minute. Meanwhile it must vote, answer the other nodes, and be able to stop.
+/// The maximum number of steps of a group in one turn, because the other groups and the inputs wait meanwhile.
 const STEPS: usize = 4;
 
 /// The precision of tokio's timers.
 const TIMER_STEP: Duration = Duration::from_millis(1);
 
-/// An event for the node, except for those from other nodes.
-pub(super) enum Input<M: StateMachine> {
-    /// A request to a group.
-    Request(GroupId, Request<M>),
-    /// Another group of this node. Answers whether it is new.
-    Start(Box<Group<M>>, oneshot::Sender<bool>),
-    /// The disk thread has written data.
-    Persisted(Vec<Persisted<M>>),
-    /// The disk has become full, or has space again.
-    DiskFull(bool),
-    /// The disk thread failed.
-    DiskFailed(String),
-    /// A snapshot of a group's state machine is complete, or failed.
-    SnapshotMade(GroupId, Result<Snapshot, String>),
-    Stop,
-}
-
 /// The receiving ends of the event loop's queues.
-pub(super) struct Queues<M: StateMachine> {
+pub(super) struct Queues<M: Machine> {
     pub(super) inputs: mpsc::Receiver<Input<M>>,
     pub(super) peers: mpsc::Receiver<PeerEvent>,
 }
 
-pub(super) struct EventLoop<M: StateMachine> {
+pub(super) struct EventLoop<M: Machine> {
     pub(super) groups: HashMap<GroupId, Group<M>>,
     /// The groups with a running clock.
     pub(super) awake: BTreeSet<GroupId>,
@@ -87,6 +74,11 @@ pub(super) struct EventLoop<M: StateMachine> {
     /// Whether a message or a promise waits for them. The commit index alone can wait for the next tick,
     /// because a node learns it again.
     pub(super) is_write_urgent: bool,
+    pub(super) pool: Arc<Pool<M>>,
+    /// The groups with new tasks for the pool.
+    pub(super) to_apply: Vec<Arc<SharedGroup<M>>>,
+    /// Receives the calls of followers.
+    pub(super) calls: mpsc::Sender<(Arc<SharedGroup<M>>, ReceivedCall)>,
     pub(super) notices: Notices,
     pub(super) measured: Measured,
     pub(super) ticks: Ticks,
@@ -109,7 +101,7 @@ fn explain(error: &Fatal, disk: &SnapshotStore) -> String {
     reason
 }
 
-impl<M: StateMachine> EventLoop<M> {
+impl<M: Machine> EventLoop<M> {
     /// Runs until the node is stopped.
     ///
     /// # Errors
@@ -125,6 +117,7 @@ impl<M: StateMachine> EventLoop<M> {
             std::thread::sleep(next_turn.saturating_duration_since(Instant::now()));
             let mut next_input = if self.due.is_empty() { self.ticks.left(uptime()) } else { Duration::ZERO };
             next_input = next_input.min(self.notices.left(Instant::now()).unwrap_or(Duration::MAX));
+            next_input = next_input.min(self.pool.grow().unwrap_or(Duration::MAX));
             // Setting the timer to an earlier time costs two system calls. One that ends too early only costs
             // a turn.
             let due = Instant::now() + next_input;
@@ -160,6 +153,7 @@ impl<M: StateMachine> EventLoop<M> {
             // The other nodes can write at the same time, so their messages leave first.
             self.transport.flush();
             self.write(ticked || stop)?;
+            self.to_apply.drain(..).for_each(|group| self.pool.schedule(&group));
             next_turn = start + pace(self.waiting);
             self.measured.turn(start.elapsed());
             if stop {
@@ -219,7 +213,8 @@ impl<M: StateMachine> EventLoop<M> {
                     self.disk_full = full;
                     self.with_all(|group| group.driver.disk_full(full));
                 }
-                Input::DiskFailed(reason) => return Err(reason),
+                Input::Applied(id) => self.with(id, |_| ()),
+                Input::Failed(reason) => return Err(reason),
                 Input::SnapshotMade(id, made) => self.snapshot_made(id, made),
                 Input::Stop => stop = true,
             }
@@ -266,6 +261,7 @@ impl<M: StateMachine> EventLoop<M> {
             }
             Packet::Message(id, message) => self.with(id, |group| group.driver.step(message)),
             Packet::Sleep(id, sleep) => self.with(id, |group| group.driver.sleep(from, sleep)),
+            Packet::Relay(id, relay) => self.with(id, |group| group.driver.on_relay(from, relay)),
         }
     }
 
@@ -312,13 +308,12 @@ impl<M: StateMachine> EventLoop<M> {
         true
     }
 
-    fn persisted(&mut self, writes: Vec<Persisted<M>>) -> Result<(), String> {
-        for (id, number, restored) in writes {
-            if restored.is_some() {
-                self.transport.restored(id);
-            }
+    fn persisted(&mut self, writes: Vec<Persisted>) -> Result<(), String> {
+        for (id, number, received) in writes {
             if let Some(group) = self.groups.get_mut(&id) {
-                group.driver.persisted(number, restored).map_err(|error| error.to_string())?;
+                group.installing =
+                    received.as_ref().map(|snapshot| snapshot.metadata.index).or(group.installing);
+                group.driver.written(number, received).map_err(|error| error.to_string())?;
                 mark(group, &mut self.due);
             }
         }
@@ -330,11 +325,34 @@ impl<M: StateMachine> EventLoop<M> {
         let Some(group) = self.groups.get_mut(&id) else { return Ok(()) };
         group.is_due = false;
         group.pass_on();
+        for call in group.driver.received_calls() {
+            if let Err(full) = self.calls.try_send((group.shared.clone(), call)) {
+                let (_, call) = full.into_inner();
+                group.driver.reply(call.from, call.id, remote::overloaded());
+            }
+        }
+        for (to, relay) in group.driver.relays() {
+            if let Err(reason) = self.transport.relay(id, to, &relay) {
+                group.driver.unsent(to, &relay, reason);
+            }
+        }
         for step in 1.. {
             let Some(work) = group.driver.work().map_err(|error| explain(&error, &self.snapshots))? else {
                 break;
             };
-            let messages = self.notices.pass(id, work.messages, Instant::now());
+            let mut messages = work.messages;
+            if M::IS_ON_DISK {
+                for message in
+                    messages.extract_if(.., |message| matches!(message.body, Body::InstallSnapshot(_)))
+                {
+                    match group.driver.take_offer(message.to) {
+                        Some(offer) => self.transport.stream(id, message, offer),
+                        None => group.driver.snapshot_sent(message.to, false),
+                    }
+                }
+            }
+            let is_urgent = |to, commit| group.driver.awaits_commit(to, commit);
+            let messages = self.notices.pass(id, messages, Instant::now(), is_urgent);
             for peer in self.transport.send(id, messages) {
                 group.driver.unreachable(peer);
             }
@@ -348,23 +366,27 @@ impl<M: StateMachine> EventLoop<M> {
             }
         }
         self.waiting += group.driver.waiting();
-        // The members of the first group are the nodes of the cluster.
-        if id == GroupId::FIRST {
-            group.tell(&self.transport);
-        }
+        group.publish(&self.transport);
         let now = group.driver.view();
         let led_by = now.leader.map(|leader| (leader, now.term));
         // A node whose campaign fails knows no leader meanwhile.
         if led_by.is_some() && std::mem::replace(&mut group.led_by, led_by) != led_by {
             self.measured.leader_changed();
         }
-        group.view.send_if_modified(|view| std::mem::replace(view, now) != now);
         if group.driver.is_asleep() {
             self.awake.remove(&id);
         } else {
             self.awake.insert(id);
         }
-        if let Some(job) = group.driver.due_snapshot() {
+        group.driver.make_offers();
+        let snapshot = group.driver.due_snapshot();
+        if group.shared.mailbox.await_applied(group.driver.awaited()) {
+            mark(group, &mut self.due);
+        }
+        if group.shared.mailbox.is_unclaimed() {
+            self.to_apply.push(group.shared.clone());
+        }
+        if let Some(job) = snapshot {
             self.make_snapshot(id, job);
         }
         Ok(())
@@ -404,7 +426,7 @@ async fn connections() {
 }
 
 /// Notes that the event loop must look at a group.
-fn mark<M: StateMachine>(group: &mut Group<M>, due: &mut Vec<GroupId>) {
+fn mark<M: Machine>(group: &mut Group<M>, due: &mut Vec<GroupId>) {
     if !std::mem::replace(&mut group.is_due, true) {
         due.push(group.id);
     }

@@ -2,29 +2,32 @@
 
 use raft_proto::NodeId;
 
-use super::Host;
-use crate::machine::StateMachine;
+use super::handle::Host;
+use crate::machine::Machine;
 use crate::transport::{LinkFaults, Recording};
 
-impl<M: StateMachine> Host<M> {
+/// # Injecting faults
+///
+/// These methods need the feature `faults`.
+impl<M: Machine> Host<M> {
     /// Replaces the faults of the links between nodes. Each node enforces those of its own links.
     pub fn set_link_faults(&self, faults: LinkFaults) {
-        self.transport.set_link_faults(faults);
+        self.node.transport.set_link_faults(faults);
     }
 
     /// Returns the faults of the links between nodes.
     pub fn link_faults(&self) -> LinkFaults {
-        self.transport.link_faults()
+        self.node.transport.link_faults()
     }
 
     /// Returns whether a cut separates this node from another one, in one direction or both. Then clients'
     /// requests shouldn't reach it, either.
     pub fn is_cut_off(&self, other: NodeId) -> bool {
-        self.transport.is_cut_off(other)
+        self.node.transport.is_cut_off(other)
     }
 
     /// Starts to record the messages of the first group between this node and the others.
     pub fn record(&self) -> Recording {
-        Recording::start(self.transport.clone())
+        Recording::start(self.node.transport.clone())
     }
 }

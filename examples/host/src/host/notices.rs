@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
-use raft_proto::{Body, Message, NodeId};
+use raft_proto::{Body, Index, Message, NodeId};
 use tokio::time::Instant;
 
 use crate::group::GroupId;
@@ -26,12 +26,21 @@ pub(super) struct Notices {
 
 impl Notices {
     /// Returns which of a group's messages to send now. A notice that waits goes before the next message to
-    /// the same node, unless that is an append, which says the same.
-    pub(super) fn pass(&mut self, group: GroupId, messages: Vec<Message>, now: Instant) -> Vec<Message> {
+    /// the same node, unless that is an append, which says the same. A notice doesn't wait if
+    /// `is_awaited` says that the clients of its receiver wait for its commit index.
+    pub(super) fn pass(
+        &mut self,
+        group: GroupId,
+        messages: Vec<Message>,
+        now: Instant,
+        mut is_awaited: impl FnMut(NodeId, Index) -> bool,
+    ) -> Vec<Message> {
         let mut sent = Vec::with_capacity(messages.len());
         for message in messages {
             let (waiting, is_append) = (self.waiting.entry((group, message.to)), is_append(&message));
-            match (waiting, is_notice(&message)) {
+            let is_urgent =
+                matches!(&message.body, Body::AppendEntries(it) if is_awaited(message.to, it.commit));
+            match (waiting, is_notice(&message) && !is_urgent) {
                 (Entry::Vacant(place), true) => {
                     place.insert(message);
                     self.due.get_or_insert(now + MOMENT);
@@ -94,14 +103,22 @@ mod tests {
         append(to, commit, &[])
     }
 
+    #[test]
+    fn a_notice_does_not_wait_if_clients_of_the_follower_do() {
+        let is_awaited = |to: NodeId, _| to.get() == 2;
+        let sent =
+            Notices::default().pass(GROUP, vec![notice(2, 1), notice(3, 1)], Instant::now(), is_awaited);
+        assert_eq!(sent, [notice(2, 1)]);
+    }
+
     #[tokio::test]
     async fn a_notice_waits_for_the_next_entries() {
         let (mut notices, start) = (Notices::default(), Instant::now());
-        assert_eq!(notices.pass(GROUP, vec![notice(2, 1), notice(3, 1)], start), []);
+        assert_eq!(notices.pass(GROUP, vec![notice(2, 1), notice(3, 1)], start, |_, _| false), []);
         let entry =
             raft_proto::Entry { term: Term::new(1), index: Index::new(2), payload: Payload::TermStart };
         let entries = append(2, 2, &[entry]);
-        assert_eq!(notices.pass(GROUP, vec![entries.clone()], start), [entries]);
+        assert_eq!(notices.pass(GROUP, vec![entries.clone()], start, |_, _| false), [entries]);
         assert_eq!(notices.due(start), BTreeMap::new());
         // The other node gets no entries.
         assert_eq!(notices.left(start), Some(MOMENT));
@@ -113,9 +130,9 @@ mod tests {
     #[tokio::test]
     async fn a_notice_that_no_longer_waits_does_not_hurry_the_next_one() {
         let (mut notices, start) = (Notices::default(), Instant::now());
-        notices.pass(GROUP, vec![notice(2, 1), message(2, Body::TimeoutNow)], start);
+        notices.pass(GROUP, vec![notice(2, 1), message(2, Body::TimeoutNow)], start, |_, _| false);
         let later = start + MOMENT / 2;
-        notices.pass(GROUP, vec![notice(2, 2)], later);
+        notices.pass(GROUP, vec![notice(2, 2)], later, |_, _| false);
         assert_eq!(notices.left(later), Some(MOMENT));
     }
 
@@ -123,10 +140,10 @@ mod tests {
     async fn other_messages_follow_the_latest_notice() {
         let (mut notices, start) = (Notices::default(), Instant::now());
         for commit in [1, 2] {
-            assert_eq!(notices.pass(GROUP, vec![notice(2, commit)], start), []);
+            assert_eq!(notices.pass(GROUP, vec![notice(2, commit)], start, |_, _| false), []);
         }
         let heartbeat = |to| message(to, Body::Heartbeat(Heartbeat::default()));
-        let sent = notices.pass(GROUP, vec![heartbeat(2), heartbeat(3)], start);
+        let sent = notices.pass(GROUP, vec![heartbeat(2), heartbeat(3)], start, |_, _| false);
         assert_eq!(sent, [notice(2, 2), heartbeat(2), heartbeat(3)]);
         assert_eq!(notices.left(start), None);
     }

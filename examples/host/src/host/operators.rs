@@ -3,31 +3,24 @@
 use std::sync::PoisonError;
 
 use raft_proto::{ConfChangeSingle, ConfChangeV2, NodeId};
-use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::Host;
-use super::group::Request;
+use super::handle::Host;
+use super::remote::Operation;
+use super::request::{HostedDriver, Request};
 use crate::address_book::AddressBook;
 use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
 use crate::group::GroupId;
-use crate::machine::StateMachine;
+use crate::machine::Machine;
 use crate::transport::PeerLink;
 use crate::transport::hello::NotGreeted;
 
-impl<M: StateMachine> Host<M> {
-    /// Adds a node that was started with [`Options::join`](super::Options::join), and waits until it is a
-    /// voter. `addr` is the address at which the others reach it. See [`set_member`](Host::set_member).
-    ///
-    /// # Errors
-    /// Returns the errors of [`set_member`](Host::set_member).
-    pub async fn add_voter(&self, id: NodeId, addr: impl Into<String>) -> Result<Changed, AdminError> {
-        let member = Member { addr: Some(addr.into()), ..Member::new(id, true) };
-        self.set_member(member, self.deadline()).await
-    }
-
-    /// Adds a member, or changes its role or address, and waits until that is done. Only the leader does
-    /// this. Returns the last change, or the last applied index if there was nothing to change.
+/// # Changing the members and the leader
+///
+/// Only the leader does this, unless you use [`with_forwarding`](Host::with_forwarding).
+impl<M: Machine> Host<M> {
+    /// Adds a member, or changes its role or address, and waits until that is done. Returns the last change,
+    /// or the last applied index if there was nothing to change.
     ///
     /// A new node must respond before anything changes, unless it [may be down](Member::may_be_down). A new
     /// voter is a learner until it has caught up. If that takes too long, it stays one, and continues to
@@ -37,22 +30,31 @@ impl<M: StateMachine> Host<M> {
     /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
     /// [`AdminError::Unknown`].
     pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
-        if self.view().leader != Some(self.starter.node) {
+        let here = || self.set_member_here(member.clone(), deadline);
+        self.operate(Operation::SetMember(member.clone()), deadline, here).await
+    }
+
+    pub(super) async fn set_member_here(
+        &self,
+        member: Member,
+        deadline: Instant,
+    ) -> Result<Changed, AdminError> {
+        if !self.leads() {
             return Err(AdminError::NotLeader);
         }
-        if self.group == GroupId::FIRST
+        if self.group.id == GroupId::FIRST
             && let Some(addr) = &member.addr
         {
             member.check_addr().map_err(AdminError::Refused)?;
-            self.transport.check_free(member.id, addr, member.replaces).map_err(AdminError::Refused)?;
-            if !member.may_be_down && !self.transport.is_member(member.id) {
+            self.node.transport.check_free(member.id, addr, member.replaces).map_err(AdminError::Refused)?;
+            if !member.may_be_down && !self.node.transport.is_member(member.id) {
                 // Leave some time for the change.
                 let patience = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
                 let until = Instant::now() + patience;
-                if timeout_at(until, self.transport.founded()).await.is_err() {
+                if timeout_at(until, self.node.transport.founded()).await.is_err() {
                     return Err(AdminError::NotDone("the cluster is new and has no identity yet".to_owned()));
                 }
-                let greeted = self.transport.greet(member.id, addr, until).await;
+                let greeted = self.node.transport.greet(member.id, addr, until).await;
                 self.note_stranger(member.id, addr, greeted.as_ref().err());
                 greeted.map_err(|error| match error {
                     NotGreeted::Silent(why) => AdminError::Unreachable(why),
@@ -60,16 +62,22 @@ impl<M: StateMachine> Host<M> {
                 })?;
             }
         }
-        let (answer, answered) = oneshot::channel();
         // The driver gives up before the deadline, because only it knows the outcome.
-        let ticks =
-            deadline.saturating_duration_since(Instant::now()).div_duration_f64(self.starter.options.tick);
-        let request = SetMember { member, ticks: (ticks as u64).saturating_sub(1), answer };
-        match self.admin(Request::SetMember(request), answered, deadline).await {
+        let ticks = deadline
+            .saturating_duration_since(Instant::now())
+            .div_duration_f64(self.node.starter.options.tick);
+        let ticks = (ticks as u64).saturating_sub(1);
+        match self
+            .admin(deadline, move |driver, answer| driver.set_member(SetMember { member, ticks, answer }))
+            .await
+        {
             Err(AdminError::StillLearner { id, changed, responds, why }) => {
-                let link = self.transport.links().into_iter().find(|link| link.id == id.get());
-                let (responds, why) = match link {
-                    Some(PeerLink { raft_addr: Some(addr), error: Some(error), .. }) => {
+                let link = self.node.transport.links().into_iter().find(|link| link.id == id.get());
+                let (responds, why) = match (link, self.node.transport.transfers(self.group.id, id).sending) {
+                    (_, Some(bytes @ 1..)) => {
+                        (true, format!("it is receiving a snapshot, and has {bytes} bytes"))
+                    }
+                    (Some(PeerLink { raft_addr: Some(addr), error: Some(error), .. }), _) => {
                         (false, format!("it doesn't respond at {addr}: {error}"))
                     }
                     _ => (responds, why),
@@ -95,7 +103,7 @@ impl<M: StateMachine> Host<M> {
             snapshots_sent: 0,
             snapshots_failed: 0,
         });
-        *self.starter.stranger.lock().unwrap_or_else(PoisonError::into_inner) = stranger;
+        *self.node.stranger.lock().unwrap_or_else(PoisonError::into_inner) = stranger;
     }
 
     /// Removes a node. Stop it then. It can't return with its data.
@@ -106,8 +114,8 @@ impl<M: StateMachine> Host<M> {
         self.change(ConfChangeV2::remove(id).changes, AddressBook::default(), false, self.deadline()).await
     }
 
-    /// Proposes a change of one member, or a joint change of several, and waits until it is applied on this
-    /// node. `book` has the addresses of the added nodes. The change is refused if too few of the next voters
+    /// Proposes a change of one member, or a joint change of several, and waits until the leader has applied
+    /// it. `book` has the addresses of the added nodes. The change is refused if too few of the next voters
     /// respond, unless you `force` it.
     ///
     /// # Errors
@@ -119,8 +127,24 @@ impl<M: StateMachine> Host<M> {
         force: bool,
         deadline: Instant,
     ) -> Result<Changed, AdminError> {
-        let (answer, answered) = oneshot::channel();
-        self.admin(Request::Change(Change { changes, book, force, answer }), answered, deadline).await
+        let here = || self.change_here(changes.clone(), book.clone(), force, deadline);
+        self.operate(
+            Operation::Change { changes: changes.clone(), book: book.clone(), force },
+            deadline,
+            here,
+        )
+        .await
+    }
+
+    pub(super) async fn change_here(
+        &self,
+        changes: Vec<ConfChangeSingle>,
+        book: AddressBook,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<Changed, AdminError> {
+        self.admin(deadline, move |driver, answer| driver.change(Change { changes, book, force, answer }))
+            .await
     }
 
     /// Transfers leadership and waits until the other node is known to lead. `None` chooses the active voter
@@ -130,8 +154,15 @@ impl<M: StateMachine> Host<M> {
     /// Returns an [`AdminError`] if the transfer doesn't finish by the deadline, or if a third node becomes
     /// leader.
     pub async fn transfer(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), AdminError> {
-        let (answer, answered) = oneshot::channel();
-        self.admin(Request::Transfer(Transfer { to, answer }), answered, deadline).await
+        self.operate(Operation::Transfer(to), deadline, || self.transfer_here(to, deadline)).await
+    }
+
+    pub(super) async fn transfer_here(
+        &self,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
+        self.admin(deadline, move |driver, answer| driver.transfer(Transfer { to, answer })).await
     }
 
     /// Starts an election now, as if the election timeout had passed.
@@ -139,36 +170,17 @@ impl<M: StateMachine> Host<M> {
     /// # Errors
     /// Returns an [`AdminError`] if this node leads already or may not campaign.
     pub async fn campaign(&self) -> Result<(), AdminError> {
-        let (answer, answered) = oneshot::channel();
-        self.admin(Request::Campaign(answer), answered, self.deadline()).await
+        self.admin(self.deadline(), |driver, answer| drop(answer.send(driver.campaign()))).await
     }
 
     /// Elects another leader within a few ticks after the leader's process has ended, instead of after an
     /// election timeout. Call this on all nodes.
     ///
-    /// This needs [`Options::pre_vote`](super::Options::pre_vote). After a lease read, the followers still
+    /// This needs [`Options::pre_vote`](crate::Options::pre_vote). After a lease read, the followers still
     /// keep their leader for an election timeout. A working leader is also replaced if its connections to a
     /// majority break together, and aren't back after a tick or two.
     pub async fn replace_lost_leaders(&self) {
         // Fails if the node has stopped.
-        let _ = self.inputs.send(self.request(Request::ReplaceLostLeaders)).await;
-    }
-
-    async fn admin<T>(
-        &self,
-        request: Request<M>,
-        answered: oneshot::Receiver<Result<T, AdminError>>,
-        deadline: Instant,
-    ) -> Result<T, AdminError> {
-        let stopped = || AdminError::Unknown("the server stopped");
-        match timeout_at(deadline, self.inputs.reserve()).await {
-            Ok(Ok(place)) => place.send(self.request(request)),
-            Ok(Err(_)) => return Err(stopped()),
-            Err(_) => return Err(AdminError::NotDone("too many requests are waiting".to_owned())),
-        }
-        match timeout_at(deadline, answered).await {
-            Ok(result) => result.unwrap_or_else(|_| Err(stopped())),
-            Err(_) => Err(AdminError::Unknown("it did not finish in time")),
-        }
+        let _ = self.node.inputs.send(self.request(Request::with(HostedDriver::replace_lost_leaders))).await;
     }
 }

@@ -11,7 +11,7 @@ use raft_proto::{ConfState, NodeId};
 use slog::{Discard, Logger, o};
 use tokio::net::TcpListener;
 
-use super::StartError;
+use super::error::StartError;
 use crate::disk::{self, Disk, Identity};
 use crate::files::TlsFiles;
 use crate::transport::Tls;
@@ -48,7 +48,7 @@ pub struct Options {
     /// one on which it listens.
     pub advertise: Option<String>,
     /// The address at which clients reach this node. The others learn it: see
-    /// [`Host::service_addr`](super::Host::service_addr). Raft doesn't use it.
+    /// [`Host::service_addr`](crate::Host::service_addr). Raft doesn't use it.
     pub service_addr: String,
     /// The addresses of the members. A node that joins needs one that is running, and learns the others.
     pub members: BTreeMap<u64, String>,
@@ -65,9 +65,9 @@ pub struct Options {
     pub pre_vote: bool,
     /// The number of entries after which to make a snapshot. If the last one had more than 16 MiB, the next
     /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
-    /// 10,000.
+    /// 10,000. A [`DurableMachine`](crate::DurableMachine) only syncs its files then.
     pub snapshot_every: u64,
-    /// The time after which [`Host::write`](super::Host::write) and the other requests give up. Default 10 s.
+    /// The time after which [`Host::write`](crate::Host::write) and the other requests give up. Default 10 s.
     pub timeout: Duration,
     /// Whether to assert that the data directory has lost nothing, so that a new cluster can start without
     /// all of its voters. If one did lose something, acknowledged writes can be lost. Default false.
@@ -115,7 +115,7 @@ impl Options {
     }
 
     /// Joins a cluster that already exists, through these nodes. It begins to take part when its leader adds
-    /// it: see [`Host::add_voter`](super::Host::add_voter).
+    /// it: see [`Host::add_voter`](crate::Host::add_voter).
     pub fn join<A: Into<String>>(self, members: impl IntoIterator<Item = (u64, A)>) -> Options {
         Options { join: true, ..self.new_cluster(members) }
     }

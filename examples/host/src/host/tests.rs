@@ -15,14 +15,16 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
+use super::assemble::{Assembled, assemble};
 use super::disk_thread::DiskThread;
-use super::event_loop::{EventLoop, Input, Queues, pace};
-use super::group::Request;
+use super::event_loop::{EventLoop, Queues, pace};
+use super::input::Input;
 use super::notices::Notices;
+use super::options::Options;
+use super::request::{HostedDriver, Request};
 use super::ticks::uptime;
-use super::{Options, assemble};
-use crate::disk::{DiskError, LogReader};
-use crate::driver::{Applied, Driver, Read, Write, WriteError};
+use crate::disk::DiskError;
+use crate::driver::{Applied, Read, Write, WriteError};
 use crate::group::GroupId;
 use crate::machine::{StateMachine, WriteSnapshot};
 use crate::transport::{Packet, PeerEvent};
@@ -55,7 +57,7 @@ fn id(id: u64) -> NodeId {
 }
 
 fn write(write: Write<()>) -> Input<Nothing> {
-    Input::Request(GroupId::FIRST, Request::Write(write))
+    Input::Request(GroupId::FIRST, Request::Write(write, false))
 }
 
 fn received(message: Message) -> PeerEvent {
@@ -98,20 +100,20 @@ impl Leader {
         let members = (1..=3).map(|id| (id, format!("127.0.0.1:{id}")));
         let options = Options::new(1, dir.path()).new_cluster(members);
         let options = Options { pre_vote, vouch: true, ..options };
-        let (event_loop, disk_thread, queues, _) = runtime.block_on(async {
+        let Assembled { event_loop, disk_thread, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             assemble(&options, options.open_disk().unwrap(), listener, Nothing).unwrap()
         });
         Leader { event_loop, disk_thread, queues, _runtime: runtime, _dir: dir }
     }
 
-    fn driver(&mut self) -> &mut Driver<Nothing, LogReader> {
+    fn driver(&mut self) -> &mut HostedDriver<Nothing> {
         &mut self.event_loop.groups.get_mut(&GroupId::FIRST).unwrap().driver
     }
 
     /// Returns the number of flushes so far.
     fn flushes(&self) -> u64 {
-        self.event_loop.groups[&GroupId::FIRST].reader.last_write()
+        self.event_loop.groups[&GroupId::FIRST].driver.raft().storage().log.last_write()
     }
 
     /// Runs one turn of the event loop.
@@ -122,6 +124,14 @@ impl Leader {
     fn turn_with(&mut self, mut events: Vec<PeerEvent>, mut inputs: Vec<Input<Nothing>>) {
         assert!(!self.event_loop.turn(&mut events, &mut inputs).unwrap());
         self.event_loop.write(true).unwrap();
+        self.apply();
+    }
+
+    /// Does the work of the pool.
+    fn apply(&mut self) {
+        for group in self.event_loop.to_apply.drain(..) {
+            while group.applier.lock().unwrap().run_next() {}
+        }
     }
 
     fn receive(&mut self, from: u64, body: Body) {
@@ -172,7 +182,7 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let addr = listener.local_addr().unwrap();
     let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
     let node = assemble(&options, options.open_disk().unwrap(), listener, Nothing).unwrap();
-    let transport = &node.0.transport;
+    let transport = &node.event_loop.transport;
     transport.free_at_stop(copy);
     transport.stop();
     let ended = async || {
@@ -211,12 +221,12 @@ fn a_node_responds_while_it_applies_a_long_log() {
     }
     leader.acknowledge(2, first + 40);
     let mut turns = 0;
-    while !leader.event_loop.due.is_empty() {
-        leader.turn(vec![]);
+    while leader.driver().status(0).applied < first + 40 {
+        leader.turn(vec![Input::Applied(GroupId::FIRST)]);
         turns += 1;
+        assert!(turns < 100);
     }
     assert!(turns > 1, "{turns} turns");
-    assert_eq!(leader.driver().status(0).applied, first + 40);
 }
 
 #[test]
@@ -268,6 +278,7 @@ fn the_commit_index_waits_for_the_next_write() {
     let reply =
         Message { from: id(2), to: id(1), term: Term::new(1), body: Body::AppendEntriesReply(acknowledged) };
     leader.event_loop.turn(&mut vec![received(reply)], &mut vec![]).unwrap();
+    leader.apply();
     assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
     leader.event_loop.write(false).unwrap();
     assert!(leader.disk_thread.jobs.try_recv().is_err());
@@ -282,8 +293,7 @@ fn a_failed_campaign_is_not_a_change_of_leader() {
     let mut follower = Leader::start(true);
     let heartbeat = || Body::Heartbeat(Heartbeat::default());
     follower.receive(2, heartbeat());
-    let (answer, _answered) = oneshot::channel();
-    follower.turn(vec![Input::Request(GroupId::FIRST, Request::Campaign(answer))]);
+    follower.turn(vec![Input::Request(GroupId::FIRST, Request::with(|driver| driver.campaign().unwrap()))]);
     assert_eq!(follower.driver().view().leader, None);
     follower.receive(2, heartbeat());
     assert_eq!(follower.driver().view().leader, Some(id(2)));
@@ -430,10 +440,8 @@ fn a_node_stops_before_a_command_that_only_a_later_version_knows() {
     let (answer, mut answered) = oneshot::channel();
     leader.turn(vec![write(Write { number: 1, command: "later".into(), answer })]);
     leader.acknowledge(2, 2);
-    let jobs = leader.disk_thread.next_jobs().unwrap();
-    leader.disk_thread.write(jobs).unwrap();
-    let persisted = leader.queues.inputs.try_recv().unwrap();
-    let stopped = leader.event_loop.turn(&mut vec![], &mut vec![persisted]).unwrap_err();
+    leader.write();
+    let stopped = leader.event_loop.turn(&mut vec![], &mut vec![Input::Applied(GroupId::FIRST)]).unwrap_err();
     let expected = "the command at index 2 needs a later version of this program (unknown kind): update this node, \
                     then start it again";
     assert_eq!(stopped, expected);

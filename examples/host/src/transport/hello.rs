@@ -266,6 +266,7 @@ mod tests {
             service_addr,
             commands: 2,
             silence_ms: Some(3000),
+            relays: true,
         }
     }
 

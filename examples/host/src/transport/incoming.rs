@@ -242,6 +242,7 @@ mod tests {
             service_addr: String::new(),
             commands: 1,
             silence_ms: None,
+            relays: true,
         }
     }
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use raft_proto::{Message, NodeId};
+use raft_proto::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::event::PeerEvent;
 use super::faults::{DelayLine, LinkFaults};
 use super::lane::QUEUE;
+use super::packet::Packet;
 use super::state::Transport;
-use crate::group::GroupId;
 
 impl Transport {
     /// Returns the faults in force.
@@ -30,17 +30,20 @@ impl Transport {
 
     /// Starts to deliver messages when they are due. Keeps their order.
     fn delay_line(self: &Arc<Transport>) -> DelayLine {
-        let (queue, mut messages) = mpsc::channel::<(Instant, GroupId, Message)>(QUEUE);
+        let (queue, mut messages) = mpsc::channel::<(Instant, NodeId, Packet)>(QUEUE);
         let transport = Arc::downgrade(self);
         let task = self.runtime.spawn(async move {
-            while let Some((due, group, message)) = messages.recv().await {
+            while let Some((due, to, packet)) = messages.recv().await {
                 sleep_until(due).await;
                 let Some(transport) = transport.upgrade() else { return };
-                let lost = transport.deliver(group, [message]);
-                transport.flush();
-                for peer in lost {
-                    let _ = transport.events.send(PeerEvent::Dropped(group, peer)).await;
+                if let Packet::Message(group, message) = packet {
+                    for peer in transport.deliver(group, [message]) {
+                        let _ = transport.events.send(PeerEvent::Dropped(group, peer)).await;
+                    }
+                } else if let Some(peer) = transport.peer(to) {
+                    peer.appends.push(packet);
                 }
+                transport.flush();
             }
         });
         DelayLine { queue, task: task.abort_handle() }

@@ -29,6 +29,10 @@ impl Links {
     ) -> Option<Message> {
         Some(message)
     }
+
+    pub(super) fn pass_packet(&self, _: NodeId, _: NodeId, packet: Packet) -> Option<Packet> {
+        Some(packet)
+    }
 }
 
 /// Records nothing.

@@ -4,6 +4,7 @@
 //! nothing                                    the sender's process works
 //! group (8 bytes), 0, message in protobuf    a message of this group
 //! group (8 bytes), 1, term and index         the leader of this group stops its clock
+//! group (8 bytes), 2, relay                  only for a node that has announced relays in the handshake
 //! ```
 //!
 //! Numbers are big-endian.
@@ -16,9 +17,11 @@ use raft_proto::{Message, wire};
 use super::frame::invalid;
 use crate::driver::Sleep;
 use crate::group::GroupId;
+use crate::relay::Relay;
 
 const MESSAGE: u8 = 0;
 const SLEEP: u8 = 1;
+const RELAY: u8 = 2;
 
 /// A unit that one node sends to another.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,6 +32,8 @@ pub(crate) enum Packet {
     Message(GroupId, Message),
     /// The leader of a group stops its clock.
     Sleep(GroupId, Sleep),
+    /// A forwarded request to the leader of a group, or its reply.
+    Relay(GroupId, Relay),
 }
 
 impl Packet {
@@ -45,6 +50,11 @@ impl Packet {
                 out.put_u8(SLEEP);
                 out.put_u64(term.get());
                 out.put_u64(last.get());
+            }
+            Packet::Relay(group, relay) => {
+                out.put_u64(group.0);
+                out.put_u8(RELAY);
+                relay.encode(out);
             }
         }
     }
@@ -69,6 +79,9 @@ impl Packet {
                     Err(invalid("too many bytes"))
                 }
             }
+            RELAY => {
+                Ok(Packet::Relay(group, Relay::decode(frame).ok_or_else(|| invalid("an invalid relay"))?))
+            }
             kind => Err(invalid(format!("a packet of the unknown kind {kind}"))),
         }
     }
@@ -86,9 +99,12 @@ mod tests {
         let body = Body::Heartbeat(Heartbeat::default());
         let message = Message { from, to, term: Term::new(3), body };
         let sleep = Sleep { term: Term::new(3), last: Index::new(4) };
-        for packet in
-            [Packet::Alive, Packet::Message(GroupId(u64::MAX), message), Packet::Sleep(GroupId(7), sleep)]
-        {
+        for packet in [
+            Packet::Alive,
+            Packet::Message(GroupId(u64::MAX), message),
+            Packet::Sleep(GroupId(7), sleep),
+            Packet::Relay(GroupId(8), Relay::Reply { id: 9, reply: None }),
+        ] {
             let mut encoded = BytesMut::new();
             packet.encode(&mut encoded);
             assert_eq!(Packet::decode(encoded.freeze()).unwrap(), packet);
@@ -97,7 +113,7 @@ mod tests {
 
     #[test]
     fn anything_else_is_refused() {
-        for frame in [&[0][..], &[0; 8], &[0, 0, 0, 0, 0, 0, 0, 0, 2], &[1; 24], &[1; 26]] {
+        for frame in [&[0][..], &[0; 8], &[0, 0, 0, 0, 0, 0, 0, 0, 2], &[3; 9], &[1; 24], &[1; 26]] {
             assert!(Packet::decode(Bytes::copy_from_slice(frame)).is_err(), "{frame:?}");
         }
     }

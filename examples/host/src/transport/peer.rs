@@ -26,6 +26,8 @@ pub(crate) struct Peer {
     terms: Mutex<HashMap<GroupId, Term>>,
     /// Whether the node is in the configuration, as far as this node knows.
     pub(super) member: AtomicBool,
+    /// Whether the node at the other end of `appends` knows relays.
+    pub(super) knows_relays: AtomicBool,
     /// Changes when this node should connect to the peer at once: it has just connected to this one, or has
     /// another address.
     pub(super) wake: watch::Sender<u64>,
@@ -48,6 +50,17 @@ pub(super) struct Counters {
     pub(super) entries: AtomicU64,
     pub(super) snapshots_sent: AtomicU64,
     pub(super) snapshots_failed: AtomicU64,
+    /// The number of bytes that the receiver has of the latest snapshot.
+    pub(super) snapshot_bytes: AtomicU64,
+}
+
+/// The transfers of a group's snapshots to a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Transfers {
+    /// The number of bytes sent so far, if a transfer is in progress.
+    pub(crate) sending: Option<u64>,
+    /// The number of transfers of any group that have failed.
+    pub(crate) failed: u64,
 }
 
 /// The connections between this node and another one.
@@ -94,6 +107,7 @@ impl Peer {
             appends: Lane::default(),
             terms: Mutex::default(),
             member: AtomicBool::new(member),
+            knows_relays: AtomicBool::new(false),
             wake: watch::Sender::new(0),
             service_addr: Mutex::new(service_addr),
             streaming: Mutex::default(),
@@ -119,6 +133,12 @@ impl Peer {
             snapshots_sent: self.counters.snapshots_sent.load(Ordering::Relaxed),
             snapshots_failed: self.counters.snapshots_failed.load(Ordering::Relaxed),
         }
+    }
+
+    pub(super) fn transfers(&self, group: GroupId) -> Transfers {
+        let sending =
+            self.streaming().contains(&group).then(|| self.counters.snapshot_bytes.load(Ordering::Relaxed));
+        Transfers { sending, failed: self.counters.snapshots_failed.load(Ordering::Relaxed) }
     }
 
     pub(super) fn lane(&self, purpose: Purpose) -> Option<&Lane> {

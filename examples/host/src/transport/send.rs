@@ -6,11 +6,15 @@ use std::sync::atomic::Ordering;
 use raft_proto::{Body, Message, NodeId};
 use slog::o;
 
+use super::event::PeerEvent;
 use super::packet::Packet;
-use super::peer::Peer;
-use super::snapshots;
+use super::peer::{Peer, Transfers};
 use super::state::Transport;
+use super::{snapshots, streamed};
+use crate::applier::SnapshotJob;
 use crate::group::GroupId;
+use crate::machine::WriteSnapshot;
+use crate::relay::{Relay, Unsent};
 
 impl Transport {
     /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is
@@ -38,7 +42,7 @@ impl Transport {
             let Some(peer) = &self.peer(message.to) else { continue };
             let (lane, entries) = match &message.body {
                 Body::InstallSnapshot(_) => {
-                    self.send_snapshot(peer, group, message);
+                    self.send_snapshot(peer, group, message, None);
                     continue;
                 }
                 Body::AppendEntries(append) => (&peer.appends, append.entries.len() as u64),
@@ -63,6 +67,37 @@ impl Transport {
         lost
     }
 
+    /// Queues a relay until the next [`flush`](Transport::flush), in order with the entries for that node.
+    ///
+    /// # Errors
+    /// Returns the reason if the relay will certainly not arrive.
+    pub(crate) fn relay(&self, group: GroupId, to: NodeId, relay: &Relay) -> Result<(), Unsent> {
+        let peer = self.peer(to).filter(|peer| peer.appends.is_connected()).ok_or(Unsent::Unreachable)?;
+        if !peer.knows_relays.load(Ordering::Acquire) {
+            return Err(Unsent::Unsupported);
+        }
+        let passed = self.links.pass_packet(self.own.id, to, Packet::Relay(group, relay.clone()));
+        if passed.is_none_or(|packet| peer.appends.push(packet)) { Ok(()) } else { Err(Unsent::Unreachable) }
+    }
+
+    /// Sends an `InstallSnapshot` message whose state has no file.
+    pub(crate) fn stream(self: &Arc<Transport>, group: GroupId, mut message: Message, job: SnapshotJob) {
+        if let Body::InstallSnapshot(install) = &mut message.body {
+            install.snapshot.data = streamed::announce(&job.book);
+        }
+        self.recorder.sent(group, &message, &self.links);
+        match self.peer(message.to).filter(|peer| !self.links.is_cut(self.own.id, peer.id)) {
+            Some(peer) => self.send_snapshot(&peer, group, message, Some(job.write)),
+            // If the queue is full, the core asks again later.
+            None => drop(self.events.try_send(PeerEvent::SnapshotSent { group, to: message.to, ok: false })),
+        }
+    }
+
+    /// Returns the state of the snapshot transfers to a node.
+    pub(crate) fn transfers(&self, group: GroupId, to: NodeId) -> Transfers {
+        self.peer(to).map(|peer| peer.transfers(group)).unwrap_or_default()
+    }
+
     /// Writes the queued packets to the connections. Never waits for a peer.
     pub(crate) fn flush(&self) {
         for peer in self.known() {
@@ -81,11 +116,17 @@ impl Transport {
         }
     }
 
-    fn send_snapshot(self: &Arc<Transport>, peer: &Arc<Peer>, group: GroupId, message: Message) {
+    fn send_snapshot(
+        self: &Arc<Transport>,
+        peer: &Arc<Peer>,
+        group: GroupId,
+        message: Message,
+        state: Option<WriteSnapshot>,
+    ) {
         // Send each group's snapshot only once at a time. The result tells the core what to do next.
         if peer.streaming().insert(group) {
             let log = self.log.new(o!("peer" => peer.id.get(), "group" => group.0));
-            self.spawn(snapshots::send(self.clone(), peer.clone(), group, message, log));
+            self.spawn(snapshots::send(self.clone(), peer.clone(), group, message, state, log));
         }
     }
 }

@@ -13,7 +13,8 @@
 //! The receiver's core gets the message only after the file is complete, verified and flushed. Both sides
 //! keep only a few chunks in memory, however large the file is.
 //!
-//! A large snapshot is sent only once, if possible:
+//! A state machine on disk writes its state [directly](super::streamed) to the connection. A snapshot from a file
+//! is sent only once, if possible:
 //!
 //! * If the connection breaks, the receiver keeps the file for a while, and any node that has the same
 //!   snapshot can continue.
@@ -22,15 +23,15 @@
 //!   matter who sends it: see [`Driver::step`](crate::driver::Driver::step).
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use raft_proto::{Body, Message};
+use raft_proto::{Body, Message, Snapshot};
 use slog::{Logger, info, warn};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::event::PeerEvent;
@@ -42,8 +43,10 @@ use super::peer::Peer;
 use super::signs::{self, Signs};
 use super::state::Transport;
 use super::stream::Stream;
+use super::streamed::{self, Spool};
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
 use crate::group::GroupId;
+use crate::machine::WriteSnapshot;
 
 /// The size of the chunks.
 const CHUNK: usize = 256 << 10;
@@ -53,6 +56,8 @@ const CHUNKS_WAITING: usize = 4;
 const MAX_HEAD: usize = 64 << 10;
 /// Timeout for each chunk, and for each response except the last.
 const STEP: Duration = Duration::from_secs(10);
+/// Timeout for each chunk that a state machine writes.
+const PRODUCE: Duration = Duration::from_secs(60);
 /// Timeout for the receiver to verify and flush the file.
 const VERIFY: Duration = Duration::from_secs(300);
 /// The time for which the receiver keeps the file of a transfer that broke off.
@@ -66,18 +71,21 @@ const CONTINUE: u8 = 0;
 const ALREADY_PRESENT: u8 = 1;
 const REFUSED: u8 = 2;
 
-/// Sends the snapshot in a group's message to the peer, and reports the result to the core.
+/// Sends the snapshot in a group's message to the peer, and reports the result to the core. `state` writes a
+/// snapshot that has no file.
 pub(super) async fn send(
     transport: Arc<Transport>,
     peer: Arc<Peer>,
     group: GroupId,
     message: Message,
+    state: Option<WriteSnapshot>,
     log: Logger,
 ) {
     // The groups take turns.
     let turn = peer.stream.lock().await;
     let start = Instant::now();
-    let sent = stream(&transport, &peer, group, &message).await;
+    let sent = stream(&transport, &peer, group, &message, state).await;
+    peer.counters.snapshot_bytes.store(0, Ordering::Relaxed);
     drop(turn);
     match &sent {
         Ok(bytes) => {
@@ -101,23 +109,66 @@ pub(super) async fn send(
 }
 
 fn snapshot_index(message: &Message) -> u64 {
-    match &message.body {
-        Body::InstallSnapshot(install) => install.snapshot.metadata.index.get(),
-        _ => 0,
-    }
+    snapshot(message).map_or(0, |snapshot| snapshot.metadata.index.get())
 }
 
-fn descriptor(message: &Message) -> io::Result<SnapshotDescriptor> {
+fn snapshot(message: &Message) -> io::Result<&Snapshot> {
     match &message.body {
-        Body::InstallSnapshot(install) => SnapshotDescriptor::of(&install.snapshot).map_err(io::Error::other),
+        Body::InstallSnapshot(install) => Ok(&install.snapshot),
         _ => Err(invalid("not a snapshot")),
     }
 }
 
-async fn stream(transport: &Transport, peer: &Peer, group: GroupId, message: &Message) -> io::Result<u64> {
-    let descriptor = descriptor(message)?;
-    // Open the file first. Once open, it can be sent completely even if a later snapshot replaces it.
-    let mut file = transport.store.group(group).send(&descriptor).map_err(io::Error::other)?;
+fn descriptor(message: &Message) -> io::Result<SnapshotDescriptor> {
+    SnapshotDescriptor::of(snapshot(message)?).map_err(io::Error::other)
+}
+
+/// The bytes to send.
+enum Source {
+    File(Box<SnapshotReader>),
+    Machine(WriteSnapshot),
+}
+
+impl Source {
+    /// Passes all chunks after the first `skipped` bytes to `send`. This blocks.
+    fn produce(self, skipped: u64, mut send: impl FnMut(Bytes) -> io::Result<()>) -> io::Result<()> {
+        let mut file = match self {
+            Source::File(file) => file,
+            Source::Machine(write) => return streamed::produce(write, CHUNK, send),
+        };
+        file.skip(skipped).map_err(io::Error::other)?;
+        while let Some(chunk) = file.next_chunk(CHUNK).map_err(io::Error::other)? {
+            send(chunk)?;
+        }
+        Ok(())
+    }
+}
+
+/// Performs a transfer. Returns the number of bytes that it has sent.
+async fn stream(
+    transport: &Transport,
+    peer: &Peer,
+    group: GroupId,
+    message: &Message,
+    state: Option<WriteSnapshot>,
+) -> io::Result<u64> {
+    let source = match state {
+        Some(write) => Source::Machine(write),
+        // Open the file first. Once open, it can be sent completely even if a later snapshot replaces it.
+        None => {
+            let file = transport.store.group(group).send(&descriptor(message)?);
+            Source::File(Box::new(file.map_err(io::Error::other)?))
+        }
+    };
+    // The source is used and dropped on another thread, because either can take long.
+    let (begin, begun) = oneshot::channel();
+    let (chunks, produced) = mpsc::channel(CHUNKS_WAITING);
+    tokio::task::spawn_blocking(move || {
+        let Ok(skipped) = begun.blocking_recv() else { return };
+        let send = |chunk| chunks.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into());
+        let end = source.produce(skipped, send).map(|()| Bytes::new());
+        let _ = chunks.blocking_send(end);
+    });
     let target = peer.addresses().target().ok_or(io::ErrorKind::AddrNotAvailable)?;
     let (stream, identity) = dial(transport, peer, Purpose::Snapshot, &target).await?;
     let (reader, mut writer) = tokio::io::split(stream);
@@ -126,16 +177,14 @@ async fn stream(transport: &Transport, peer: &Peer, group: GroupId, message: &Me
     let packet = Packet::Message(group, message.clone());
     put_frame(&mut buffer, |buffer| packet.encode(buffer)).map_err(too_long)?;
     write(&mut writer, &mut buffer).await?;
-    match within(STEP, answer(&mut reader)).await? {
-        Answer::Continue(from) => file.skip(from).map_err(io::Error::other)?,
-        Answer::AlreadyPresent => {
-            within(STEP, answer(&mut reader)).await?;
-            return Ok(0);
-        }
-    }
-    let mut sent = 0;
+    let Answer::Continue(skipped) = within(STEP, answer(&mut reader)).await? else {
+        return within(STEP, answer(&mut reader)).await.map(|_| 0);
+    };
+    let _ = begin.send(skipped);
+    let present = &peer.counters.snapshot_bytes;
+    present.store(skipped, Ordering::Relaxed);
     let sending = async {
-        send_chunks(file, &mut writer, &mut sent).await?;
+        send_chunks(produced, &mut writer, present).await?;
         tokio::time::sleep(VERIFY).await;
         Err(late())
     };
@@ -145,34 +194,25 @@ async fn stream(transport: &Transport, peer: &Peer, group: GroupId, message: &Me
         answered = answer(&mut reader) => answered.map(drop)?,
         failed = sending => failed?,
     }
-    Ok(sent)
+    Ok(present.load(Ordering::Relaxed).saturating_sub(skipped))
 }
 
+/// Sends chunks up to the empty one, and adds their sizes to `sent`.
 async fn send_chunks(
-    mut file: SnapshotReader,
+    mut chunks: mpsc::Receiver<io::Result<Bytes>>,
     writer: &mut (impl AsyncWrite + Unpin),
-    sent: &mut u64,
+    sent: &AtomicU64,
 ) -> io::Result<()> {
-    let (chunks, mut from_disk) = mpsc::channel(CHUNKS_WAITING);
-    tokio::task::spawn_blocking(move || {
-        loop {
-            let chunk = file.next_chunk(CHUNK).transpose();
-            let last = !matches!(chunk, Some(Ok(_)));
-            let Some(chunk) = chunk else { return };
-            if chunks.blocking_send(chunk).is_err() || last {
-                return;
-            }
-        }
-    });
     let mut buffer = BytesMut::new();
-    while let Some(chunk) = from_disk.recv().await {
-        let chunk: Bytes = chunk.map_err(io::Error::other)?;
-        *sent += chunk.len() as u64;
+    loop {
+        let chunk = chunks.recv().await.ok_or_else(|| io::Error::other("writing the state panicked"))??;
         put_frame(&mut buffer, |buffer| buffer.extend_from_slice(&chunk)).map_err(too_long)?;
         write(writer, &mut buffer).await?;
+        if chunk.is_empty() {
+            return Ok(());
+        }
+        sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
     }
-    put_frame(&mut buffer, |_| ()).map_err(too_long)?;
-    write(writer, &mut buffer).await
 }
 
 fn too_long(length: usize) -> io::Error {
@@ -253,23 +293,28 @@ pub(super) async fn receive(
     let (mut reader, mut writer) = tokio::io::split(stream);
     let head = within(STEP, read_frame(&mut reader, MAX_HEAD)).await?;
     let packet = Packet::decode(head.ok_or(io::ErrorKind::UnexpectedEof)?)?;
-    let Packet::Message(group, message) = packet else { return Err(invalid("not a snapshot")) };
+    let Packet::Message(group, mut message) = packet else { return Err(invalid("not a snapshot")) };
     if message.from != from.id || message.to != transport.own.id {
         return Err(invalid("the snapshot has a wrong sender or recipient"));
     }
-    let (descriptor, store, inbox) = (descriptor(&message)?, transport.store.group(group), &transport.inbox);
+    let (store, inbox) = (transport.store.group(group), &transport.inbox);
+    let is_streamed = streamed::is_announced(snapshot(&message)?);
+    let known = if is_streamed { None } else { Some(descriptor(&message)?) };
     let turn = signs::during(&mut writer, signs, timeout(STEP / 2, inbox.broken.lock())).await;
     let Ok(mut broken) = turn else {
         return reply(&mut writer, Err("another snapshot is being received")).await;
     };
-    let index = descriptor.index.get();
-    if store.has(&descriptor) {
+    let index = snapshot_index(&message);
+    let refuse = |error: SnapshotError| {
+        warn!(log, "refused a snapshot"; "index" => index, "reason" => %error);
+        error.to_string()
+    };
+    if known.is_some_and(|descriptor| store.has(&descriptor)) {
         reply(&mut writer, Ok(Answer::AlreadyPresent)).await?;
-    } else {
+    } else if inbox.restoring().get(&group).is_some_and(|since| since.elapsed() < RESTORE) {
         // The leader may not need to send this one any more.
-        if inbox.restoring().get(&group).is_some_and(|since| since.elapsed() < RESTORE) {
-            return reply(&mut writer, Err("an earlier snapshot is being restored")).await;
-        }
+        return reply(&mut writer, Err("an earlier snapshot is being restored")).await;
+    } else if let Some(descriptor) = known {
         // A sender whose handshake lacks `silence_ms` can't resume, and begins at the start.
         let continues = |(of, file): &(GroupId, SnapshotReceiver)| {
             *of == group && *file.descriptor() == descriptor && from.silence_ms.is_some()
@@ -284,20 +329,32 @@ pub(super) async fn receive(
         };
         info!(log, "receiving a snapshot"; "index" => index, "bytes" => descriptor.size, "present" => file.received());
         reply(&mut writer, Ok(Answer::Continue(file.received()))).await?;
-        match signs::during(&mut writer, signs, store_chunks(&mut reader, file)).await {
-            Ok(None) => {}
-            Ok(Some((file, reason))) => {
+        let stored =
+            store_chunks(&mut reader, STEP, file, |file, chunk| file.push(&chunk), SnapshotReceiver::finish);
+        match signs::during(&mut writer, signs, stored).await {
+            Ok(Ok(_)) => info!(log, "received a snapshot"; "index" => index, "bytes" => descriptor.size),
+            Ok(Err((file, reason))) => {
                 tokio::spawn(expire(Arc::downgrade(transport), file.received()));
                 *broken = Some((group, file));
                 return Err(reason);
             }
-            Err(error) => {
-                warn!(log, "refused a snapshot"; "index" => index, "reason" => %error);
-                return reply(&mut writer, Err(&error.to_string())).await;
-            }
+            Err(error) => return reply(&mut writer, Err(&refuse(error))).await,
         }
-        info!(log, "received a snapshot"; "index" => index, "bytes" => descriptor.size);
+    } else if let Body::InstallSnapshot(install) = &mut message.body {
+        let file = match Spool::create(&store, &install.snapshot) {
+            Ok(file) => file,
+            Err(error) => return reply(&mut writer, Err(&error.to_string())).await,
+        };
+        info!(log, "receiving a snapshot"; "index" => index);
+        reply(&mut writer, Ok(Answer::Continue(0))).await?;
+        let stored = store_chunks(&mut reader, PRODUCE, file, Spool::push, Spool::finish);
+        install.snapshot = match signs::during(&mut writer, signs, stored).await {
+            Ok(stored) => stored.map_err(|(_, reason)| reason)?,
+            Err(error) => return reply(&mut writer, Err(&refuse(error))).await,
+        };
+        info!(log, "received a snapshot"; "index" => index, "bytes" => descriptor(&message)?.size);
     }
+    let size = descriptor(&message)?.size;
     if transport.links.is_cut(from.id, transport.own.id) {
         return Err(io::ErrorKind::NetworkUnreachable.into());
     }
@@ -306,7 +363,7 @@ pub(super) async fn receive(
     if transport.events.send(PeerEvent::Packet(from.id, Packet::Message(group, message))).await.is_err() {
         return Ok(());
     }
-    reply(&mut writer, Ok(Answer::Continue(descriptor.size))).await
+    reply(&mut writer, Ok(Answer::Continue(size))).await
 }
 
 /// Drops the file of a broken transfer if no sender has continued it after a while.
@@ -316,24 +373,28 @@ async fn expire(transport: Weak<Transport>, received: u64) {
     transport.inbox.broken.lock().await.take_if(|(_, file)| file.received() == received);
 }
 
-/// Writes the chunks to the file. If the connection fails, returns the unfinished file and the reason.
-async fn store_chunks(
+/// Writes the chunks to a file, and waits `patience` for each. If the connection fails, returns the unfinished
+/// file and the reason.
+async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     reader: &mut (impl AsyncRead + Unpin),
-    mut file: SnapshotReceiver,
-) -> Result<Option<(SnapshotReceiver, io::Error)>, SnapshotError> {
+    patience: Duration,
+    mut file: F,
+    push: fn(&mut F, Bytes) -> Result<(), SnapshotError>,
+    finish: fn(F) -> Result<T, SnapshotError>,
+) -> Result<Result<T, (F, io::Error)>, SnapshotError> {
     let (chunks, mut to_disk) = mpsc::channel::<Bytes>(CHUNKS_WAITING);
     let storing = tokio::task::spawn_blocking(move || {
         while let Some(chunk) = to_disk.blocking_recv() {
             // An empty chunk marks the end.
             if chunk.is_empty() {
-                return file.finish().map(|_| None);
+                return finish(file).map(Ok);
             }
-            file.push(&chunk)?;
+            push(&mut file, chunk)?;
         }
-        Ok(Some(file))
+        Ok(Err(file))
     });
     let broken = loop {
-        let chunk = within(STEP, read_frame(reader, CHUNK)).await;
+        let chunk = within(patience, read_frame(reader, CHUNK)).await;
         match chunk.and_then(|chunk| chunk.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())) {
             Ok(chunk) => {
                 let last = chunk.is_empty();
@@ -345,6 +406,6 @@ async fn store_chunks(
         }
     };
     drop(chunks);
-    let unfinished = storing.await.map_err(io::Error::other)??;
-    Ok(unfinished.map(|file| (file, broken)))
+    let stored = storing.await.map_err(io::Error::other)??;
+    Ok(stored.map_err(|file| (file, broken)))
 }

@@ -134,7 +134,7 @@ impl Transport {
     }
 
     /// Runs a task until the node stops. Doesn't run it if the node has stopped.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         // With a single type of task, the compiler makes only one copy of tokio's code for it.
         self.tasks.spawn(&self.runtime, Box::pin(task))
     }

@@ -32,7 +32,7 @@ pub type LinkFaults = BTreeMap<(NodeId, NodeId), LinkFault>;
 
 /// The messages that are being delayed on the way to one node. Dropping this loses them.
 pub(in crate::transport) struct DelayLine {
-    pub(in crate::transport) queue: mpsc::Sender<(Instant, GroupId, Message)>,
+    pub(in crate::transport) queue: mpsc::Sender<(Instant, NodeId, Packet)>,
     pub(in crate::transport) task: AbortHandle,
 }
 
@@ -122,21 +122,35 @@ impl Links {
         if !self.any.load(Ordering::Acquire) {
             return Some(message);
         }
+        // The core waits for the result of a snapshot. If the queue is full, it asks again later.
+        if matches!(message.body, Body::InstallSnapshot(_)) && self.is_cut(own, message.to) {
+            let _ = events.try_send(PeerEvent::SnapshotSent { group, to: message.to, ok: false });
+            return None;
+        }
+        match self.pass_packet(own, message.to, Packet::Message(group, message)) {
+            Some(Packet::Message(_, message)) => Some(message),
+            _ => None,
+        }
+    }
+
+    /// Returns the packet if its link works. Otherwise drops or delays it.
+    pub(in crate::transport) fn pass_packet(
+        &self,
+        own: NodeId,
+        to: NodeId,
+        packet: Packet,
+    ) -> Option<Packet> {
+        if !self.any.load(Ordering::Acquire) {
+            return Some(packet);
+        }
         let state = self.read();
-        match state.0.get(&(own, message.to)) {
-            None => return Some(message),
-            Some(LinkFault::Delay(time)) => {
-                if let Some(line) = state.1.get(&message.to) {
-                    // A message that doesn't fit is lost, as in a congested network.
-                    let _ = line.queue.try_send((Instant::now() + *time, group, message));
-                }
+        match (state.0.get(&(own, to)), state.1.get(&to)) {
+            (None, _) => return Some(packet),
+            // A packet that doesn't fit is lost, as in a congested network.
+            (Some(LinkFault::Delay(time)), Some(line)) => {
+                drop(line.queue.try_send((Instant::now() + *time, to, packet)))
             }
-            Some(LinkFault::Cut) => {
-                // The core waits for the result of a snapshot. If the queue is full, it asks again later.
-                if let Body::InstallSnapshot(_) = message.body {
-                    let _ = events.try_send(PeerEvent::SnapshotSent { group, to: message.to, ok: false });
-                }
-            }
+            (Some(_), _) => {}
         }
         None
     }

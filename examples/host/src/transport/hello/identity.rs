@@ -36,6 +36,9 @@ pub(crate) struct Identity {
     /// that omits it uses no keepalives.
     #[serde(default)]
     pub(crate) silence_ms: Option<u64>,
+    /// Whether the node knows the packets for forwarded requests. False if a peer omits it.
+    #[serde(default)]
+    pub(crate) relays: bool,
 }
 
 fn first_version() -> u32 {

@@ -1,0 +1,55 @@
+//! The reasons why a node can't start or continue.
+
+use std::panic::AssertUnwindSafe;
+use std::{fmt, io};
+
+use crate::disk::DiskError;
+
+/// The reason why a node can't start.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A setting is invalid.
+    Options(String),
+    /// The address can't be used.
+    Listen(String, io::Error),
+    /// The data directory can't be used.
+    Disk(DiskError),
+    /// The core refuses its settings or the stored data.
+    Core(raft_core::StartError),
+    /// The state machine can't be restored from its snapshot.
+    Restore(String),
+    /// The files of a [`DurableMachine`](crate::DurableMachine) can't be read, or don't belong to the data
+    /// directory.
+    Machine(String),
+    /// A thread can't be started.
+    Thread(io::Error),
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StartError::Options(why) => f.write_str(why),
+            StartError::Listen(addr, error) => write!(f, "can't listen on {addr}: {error}"),
+            StartError::Disk(error) => error.fmt(f),
+            StartError::Core(error) => write!(f, "the node can't start: {error}"),
+            StartError::Restore(why) => write!(f, "can't restore the state machine: {why}"),
+            StartError::Machine(why) => write!(f, "can't start the state machine: {why}"),
+            StartError::Thread(error) => write!(f, "can't start a thread: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for StartError {}
+
+/// Runs a part of the node. The state machine is the program's own code, so it may panic.
+///
+/// # Errors
+/// Returns the reason if the part fails or panics.
+pub(super) fn caught(run: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    std::panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let why = panic.downcast_ref::<String>().map(String::as_str);
+        let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown");
+        Err(format!("the node panicked: {why}"))
+    })
+}

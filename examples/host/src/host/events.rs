@@ -1,0 +1,148 @@
+//! Waits for changes of a group: its leader, its members, and the progress of its state machine.
+
+use std::time::Duration;
+
+use raft_core::ReadMode;
+use raft_proto::{ConfState, Index, NodeId, Term};
+use tokio::sync::watch;
+
+use super::handle::Host;
+use super::remote::Operation;
+use super::shared_group::Published;
+use crate::applier::Progress;
+use crate::driver::{AdminError, View};
+use crate::machine::Machine;
+
+/// A change of a group on this node: see [`Host::events`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The role, the term or the leader has changed.
+    View(View),
+    /// The members have changed.
+    Members(ConfState),
+    /// A snapshot from another node has replaced the state, up to this index. The state machine hasn't seen the
+    /// commands in between, so discard anything that you have derived from the earlier state.
+    Restored(Index),
+    /// The state machine includes the log up to this index.
+    Applied(Index),
+}
+
+/// A stream of [`Event`]s, from [`Host::events`].
+#[derive(Debug)]
+pub struct Events {
+    published: watch::Receiver<Published>,
+    progress: watch::Receiver<Progress>,
+    /// The last event of each kind.
+    view: Option<View>,
+    members: Option<ConfState>,
+    restored: Index,
+    applied: Option<Index>,
+}
+
+impl Events {
+    /// Waits for the next event. Returns `None` once the node has ended; the last view before that has no
+    /// leader. No event is lost if you cancel the call.
+    pub async fn next(&mut self) -> Option<Event> {
+        loop {
+            let now = self.published.borrow_and_update().clone();
+            let Progress { applied, restored } = *self.progress.borrow_and_update();
+            if self.view.replace(now.view) != Some(now.view) {
+                return Some(Event::View(now.view));
+            } else if self.members.as_ref() != Some(&now.members) {
+                return Some(Event::Members(self.members.insert(now.members).clone()));
+            } else if std::mem::replace(&mut self.restored, restored) != restored {
+                return Some(Event::Restored(restored));
+            } else if self.applied.replace(applied) != Some(applied) {
+                return Some(Event::Applied(applied));
+            } else if now.has_ended {
+                return None;
+            }
+            tokio::select! {
+                // An error means that the node has ended, which the next round finds.
+                _ = self.published.changed() => {}
+                _ = self.progress.changed() => {}
+            }
+        }
+    }
+}
+
+/// # Following the cluster
+impl<M: Machine> Host<M> {
+    /// Waits until the cluster can lose any one node, and this node has applied all earlier writes. Call this
+    /// on a new cluster, and in a rolling update before you stop the next node. It has no timeout.
+    ///
+    /// A group with one or two voters can't lose one, so this then waits until all of them have caught up. If the
+    /// leader runs a version of this crate without forwarding, only this node is checked.
+    ///
+    /// # Errors
+    /// Returns the reason if the node has ended.
+    pub async fn ready(&self) -> Result<(), String> {
+        loop {
+            let (before, deadline) = (self.view(), self.deadline());
+            let asked = self.ask_leader(Operation::CanLoseANode, deadline, || self.can_lose_a_node()).await;
+            if matches!(asked, Ok(Some(true) | None))
+                && self.query(|driver| driver.has_caught_up()).await == Some(true)
+                && self.confirm_read(ReadMode::Quorum, deadline).await.is_ok()
+            {
+                return Ok(());
+            }
+            if !self.may_retry(before, self.deadline()).await && self.node.inputs.is_closed() {
+                return self.ended().await.and(Err("the node has stopped".to_owned()));
+            }
+        }
+    }
+
+    pub(super) async fn can_lose_a_node(&self) -> Result<bool, AdminError> {
+        self.query(|driver| driver.can_lose_a_node()).await.ok_or(AdminError::NotLeader)
+    }
+
+    /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term. It
+    /// is dropped when the leadership ends, and started again with the next one.
+    ///
+    /// Returns the output of the first job that finishes, or `None` when the node has ended.
+    ///
+    /// A leader learns late that it was replaced, so the jobs of two nodes can overlap for a moment. If that
+    /// matters, write through a handle that doesn't forward, and give other systems the term as a fencing token.
+    pub async fn while_leading<F: Future>(&self, mut job: impl FnMut(Term) -> F) -> Option<F::Output> {
+        loop {
+            let view = self.when(|now| now.is_established).await?;
+            tokio::select! {
+                biased;
+                _ = self.when(|now| now.view != view) => {}
+                output = job(view.term) => return Some(output),
+            }
+        }
+    }
+
+    /// Returns a stream of the group's events, which ends with the node. It begins with the present view,
+    /// members and applied index.
+    ///
+    /// The node never waits for you and queues nothing: if you are slow, you get only the latest event of each
+    /// kind.
+    pub fn events(&self) -> Events {
+        let (published, progress) =
+            (self.group.published.subscribe(), self.group.mailbox.progress.subscribe());
+        let restored = progress.borrow().restored;
+        Events { published, progress, view: None, members: None, restored, applied: None }
+    }
+
+    /// Returns the current role, term and leader. A node that has ended is a follower without a leader.
+    pub fn view(&self) -> View {
+        self.group.published.borrow().view
+    }
+
+    /// Waits until a node other than `before` is known to lead.
+    pub async fn leader_other_than(&self, before: Option<NodeId>) {
+        if self.when(|now| now.view.leader.is_some() && now.view.leader != before).await.is_none() {
+            // The node has stopped, so no leader will be known.
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Waits until role, term or leader differ from `before`, for at most `at_most`.
+    pub async fn changed_from(&self, before: View, at_most: Duration) {
+        let mut published = self.group.published.subscribe();
+        let _ = tokio::time::timeout(at_most, published.wait_for(|now| now.view != before)).await;
+    }
+}

@@ -1,0 +1,148 @@
+//! The handle to a node. The other modules add its methods.
+
+use std::fmt;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout_at};
+
+use super::input::Input;
+use super::metrics::Measured;
+use super::pool::Pool;
+use super::request::{HostedDriver, Request};
+use super::shared_group::{Published, SharedGroup};
+use super::starter::Starter;
+use crate::driver::{AdminError, View};
+use crate::machine::Machine;
+use crate::transport::{PeerLink, Transport};
+
+/// The longest pause before a request is retried, unless the leader changes earlier.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// A running node, or one of its [groups](Host::group). Clones are handles to the same one.
+///
+/// ```
+/// # use raft_host::{Bytes, Index, StateMachine, WriteSnapshot};
+/// # #[derive(Default)]
+/// # struct Counter(u64);
+/// # impl StateMachine for Counter {
+/// #     type Output = u64;
+/// #     fn apply(&mut self, _: Index, _: &Bytes) -> u64 { self.0 += 1; self.0 }
+/// #     fn snapshot(&mut self) -> WriteSnapshot { Box::new(|_| Ok(())) }
+/// #     fn restore(_: &mut dyn std::io::Read) -> std::io::Result<Counter> { Ok(Counter(0)) }
+/// # }
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let data_dir = tempfile::tempdir()?;
+/// use raft_host::{Consistency, Host, Options};
+///
+/// let node = Host::start(Options::new(1, data_dir.path()), Counter::default()).await?.with_forwarding();
+/// assert_eq!(node.write("+1").await?, 1);
+/// assert_eq!(node.read(Consistency::Linearizable, |counter| counter.0).await?, 1);
+/// node.stop().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// The [crate's front page](crate) has the `Counter`, and a cluster of three.
+pub struct Host<M: Machine> {
+    pub(super) node: Arc<Node<M>>,
+    pub(super) group: Arc<SharedGroup<M>>,
+    /// Whether a follower sends requests to its leader.
+    pub(super) forwards: bool,
+}
+
+/// The parts of a node that all its groups use.
+pub(super) struct Node<M: Machine> {
+    pub(super) inputs: mpsc::Sender<Input<M>>,
+    pub(super) transport: Arc<Transport>,
+    pub(super) pool: Arc<Pool<M>>,
+    pub(super) measured: Measured,
+    pub(super) starter: Starter,
+    pub(super) ended: watch::Receiver<Option<Result<(), String>>>,
+    /// Numbers the writes in the log lines.
+    pub(super) writes: AtomicU64,
+    /// The last node that couldn't be added, and the reason.
+    pub(super) stranger: Mutex<Option<PeerLink>>,
+}
+
+impl<M: Machine> Clone for Host<M> {
+    fn clone(&self) -> Host<M> {
+        Host { node: self.node.clone(), group: self.group.clone(), forwards: self.forwards }
+    }
+}
+
+impl<M: Machine> fmt::Debug for Host<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let view = self.group.published.borrow().view;
+        f.debug_struct("Host").field("group", &self.group.id).field("view", &view).finish_non_exhaustive()
+    }
+}
+
+impl<M: Machine> Host<M> {
+    /// Returns the time at which a request that begins now must end.
+    pub(super) fn deadline(&self) -> Instant {
+        Instant::now() + self.node.starter.options.timeout
+    }
+
+    pub(super) fn request(&self, request: Request<M>) -> Input<M> {
+        Input::Request(self.group.id, request)
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.group.published.borrow().view.leader == Some(self.node.starter.node)
+    }
+
+    /// Waits until the condition holds, and returns the view then. Returns `None` once the node has ended.
+    pub(super) async fn when(&self, mut condition: impl FnMut(&Published) -> bool) -> Option<View> {
+        let mut published = self.group.published.subscribe();
+        let now = published.wait_for(|now| now.has_ended || condition(now)).await.ok()?;
+        (!now.has_ended).then_some(now.view)
+    }
+
+    /// Waits until a leader is known. Returns false if no leader is known by the deadline, or if the node
+    /// stops.
+    pub(super) async fn is_led(&self, deadline: Instant) -> bool {
+        let led = timeout_at(deadline, self.when(|now| now.view.leader.is_some())).await;
+        matches!(led, Ok(Some(_))) && !self.node.inputs.is_closed() && Instant::now() < deadline
+    }
+
+    /// Pauses before another attempt of a request that began with this view. Returns false if there is no time
+    /// for one, or if the node stops.
+    pub(super) async fn may_retry(&self, before: View, deadline: Instant) -> bool {
+        let _ = timeout_at(deadline.min(Instant::now() + RETRY), self.when(|now| now.view != before)).await;
+        self.is_led(deadline).await
+    }
+
+    /// Looks at the driver. Returns `None` if the node has stopped.
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&HostedDriver<M>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        let request = Request::with(|driver| drop(answer.send(query(driver))));
+        self.node.inputs.send(self.request(request)).await.ok()?;
+        answered.await.ok()
+    }
+
+    /// Starts a request that isn't a write or a read, and waits for its outcome.
+    pub(super) async fn admin<T: Send + 'static>(
+        &self,
+        deadline: Instant,
+        start: impl FnOnce(&mut HostedDriver<M>, oneshot::Sender<Result<T, AdminError>>) + Send + 'static,
+    ) -> Result<T, AdminError> {
+        let stopped = || AdminError::Unknown("the server stopped");
+        let (answer, answered) = oneshot::channel();
+        match timeout_at(deadline, self.node.inputs.reserve()).await {
+            Ok(Ok(place)) => place.send(self.request(Request::with(|driver| start(driver, answer)))),
+            Ok(Err(_)) => return Err(stopped()),
+            Err(_) => return Err(AdminError::NotDone("too many requests are waiting".to_owned())),
+        }
+        match timeout_at(deadline, answered).await {
+            Ok(result) => result.unwrap_or_else(|_| Err(stopped())),
+            Err(_) => Err(AdminError::Unknown("it did not finish in time")),
+        }
+    }
+}

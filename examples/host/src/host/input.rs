@@ -1,0 +1,32 @@
+//! The events for the event loop, except for those from other nodes.
+
+use raft_proto::Snapshot;
+use tokio::sync::oneshot;
+
+use super::group::Group;
+use super::request::Request;
+use crate::applier::Stored;
+use crate::group::GroupId;
+use crate::machine::Machine;
+
+/// A group's data is durable up to the write with this number. Includes a received snapshot, if there was one.
+pub(super) type Persisted = (GroupId, u64, Option<Stored>);
+
+/// An event for the node.
+pub(super) enum Input<M: Machine> {
+    /// A request to a group.
+    Request(GroupId, Request<M>),
+    /// Another group of this node. Answers whether it is new.
+    Start(Box<Group<M>>, oneshot::Sender<bool>),
+    /// The disk thread has written data.
+    Persisted(Vec<Persisted>),
+    /// The disk has become full, or has space again.
+    DiskFull(bool),
+    /// A group's applier has a report for which its driver waits.
+    Applied(GroupId),
+    /// Another thread of the node has failed.
+    Failed(String),
+    /// A snapshot of a group's state machine is complete, or failed.
+    SnapshotMade(GroupId, Result<Snapshot, String>),
+    Stop,
+}

@@ -1,0 +1,67 @@
+//! The state of a node, for its operators.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+use raft_proto::NodeId;
+
+use super::handle::Host;
+use crate::driver::Status;
+use crate::machine::Machine;
+use crate::transport::PeerLink;
+
+/// Timeout for [`Host::status`].
+const STATUS: Duration = Duration::from_secs(1);
+
+/// # Monitoring
+impl<M: Machine> Host<M> {
+    /// Returns the node's status, or `None` if it doesn't respond within a second.
+    pub async fn status(&self) -> Option<Status> {
+        let asked = self.query(|driver| driver.status(driver.raft().storage().log.last_write()));
+        tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
+    }
+
+    /// Returns the age of the disk write in progress, if it takes longer than an election timeout. The disk
+    /// has probably failed then, although the operating system reports no error.
+    pub fn stalled_write(&self) -> Option<Duration> {
+        let options = &self.node.starter.options;
+        let age = self.node.measured.unfinished_write();
+        (age > options.tick.saturating_mul(options.election_ticks)).then_some(age)
+    }
+
+    /// Returns the metrics of the node and of this group, or `None` if it doesn't respond within a second.
+    /// Add those of your service, and encode them for Prometheus with the crate `prometheus-client`.
+    pub async fn metrics(&self) -> Option<Registry> {
+        let status = self.status().await?;
+        let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
+        let mut all = self.node.measured.registry(&status, &self.node.transport.links(), queued);
+        if let Some(at) = self.node.transport.certificate_expires() {
+            let help = "When this node's certificate expires, in seconds since 1970";
+            all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));
+        }
+        Some(all)
+    }
+
+    /// Returns the state of the connections to the other nodes. Includes the last node that couldn't be
+    /// added.
+    pub fn links(&self) -> Vec<PeerLink> {
+        let mut links = self.node.transport.links();
+        let stranger = self.node.stranger.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(stranger) = stranger else { return links };
+        match links.iter_mut().find(|link| link.id == stranger.id) {
+            // The transport may still list a node that was refused, without the reason.
+            Some(link) if !link.member && link.error.is_none() => link.error = stranger.error,
+            Some(_) => {}
+            None => links.push(stranger),
+        }
+        links
+    }
+
+    /// Returns the address at which clients reach this node or another one: its [`Options::service_addr`].
+    /// `None` if the node hasn't connected yet.
+    pub fn service_addr(&self, id: NodeId) -> Option<String> {
+        self.node.transport.service_addr(id)
+    }
+}

@@ -1,0 +1,150 @@
+//! The encoding of calls to the leader, and of their replies.
+//!
+//! ```text
+//! request   timeout in milliseconds (4 bytes, big-endian), then 0 and the service's bytes, or 1 and JSON
+//! reply     0 and the service's bytes or JSON, or 1 and an error in JSON
+//! ```
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use raft_proto::{ConfChangeSingle, NodeId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::address_book::AddressBook;
+use crate::driver::{AdminError, Changed, Member};
+
+/// A request that only the leader can carry out.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Operation {
+    SetMember(Member),
+    Change {
+        changes: Vec<ConfChangeSingle>,
+        book: AddressBook,
+        force: bool,
+    },
+    Transfer(Option<NodeId>),
+    CatchUp(NodeId),
+    CanLoseANode,
+    /// A request of the service itself.
+    #[serde(skip)]
+    Service(Bytes),
+}
+
+impl Operation {
+    pub(super) fn encode(&self, timeout: Duration) -> Bytes {
+        let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).to_be_bytes();
+        match self {
+            Operation::Service(request) => [&millis[..], &[0], request].concat().into(),
+            _ => [&millis[..], &[1], &to_json(self)].concat().into(),
+        }
+    }
+
+    /// Returns the operation and its timeout, or `None` if this version doesn't know it.
+    pub(super) fn decode(mut request: Bytes) -> Option<(Operation, Duration)> {
+        let timeout = Duration::from_millis(request.try_get_u32().ok()?.into());
+        match request.try_get_u8().ok()? {
+            0 => Some((Operation::Service(request), timeout)),
+            1 => Some((serde_json::from_slice(&request).ok()?, timeout)),
+            _ => None,
+        }
+    }
+}
+
+/// An [`AdminError`] as it travels.
+#[derive(Serialize, Deserialize)]
+enum Failure {
+    NotLeader,
+    Refused(String),
+    NotDone(String),
+    Unreachable(String),
+    StillLearner { id: NodeId, changed: Box<Changed>, responds: bool, why: String },
+    TakenBy(NodeId),
+    Unknown,
+}
+
+const UNREADABLE: AdminError = AdminError::Unknown("the leader's reply can't be read");
+
+pub(super) fn to_json(value: &impl Serialize) -> Bytes {
+    // Numbers, strings and lists can always be encoded.
+    serde_json::to_vec(value).unwrap_or_default().into()
+}
+
+pub(super) fn from_json<T: DeserializeOwned>(reply: &[u8]) -> Result<T, AdminError> {
+    serde_json::from_slice(reply).map_err(|_| UNREADABLE)
+}
+
+pub(super) fn encode_reply(result: Result<Bytes, AdminError>) -> Bytes {
+    let failure = match result {
+        Ok(reply) => return [&[0], &reply[..]].concat().into(),
+        Err(AdminError::NotLeader) => Failure::NotLeader,
+        Err(AdminError::Refused(why)) => Failure::Refused(why),
+        Err(AdminError::NotDone(why)) => Failure::NotDone(why),
+        Err(AdminError::Unreachable(why)) => Failure::Unreachable(why),
+        Err(AdminError::StillLearner { id, changed, responds, why }) => {
+            Failure::StillLearner { id, changed, responds, why }
+        }
+        Err(AdminError::TakenBy(id)) => Failure::TakenBy(id),
+        Err(AdminError::Unknown(_)) => Failure::Unknown,
+    };
+    [&[1], &to_json(&failure)[..]].concat().into()
+}
+
+pub(super) fn decode_reply(mut reply: Bytes) -> Result<Bytes, AdminError> {
+    if reply.try_get_u8().map_err(|_| UNREADABLE)? == 0 {
+        return Ok(reply);
+    }
+    Err(match from_json(&reply)? {
+        Failure::NotLeader => AdminError::NotLeader,
+        Failure::Refused(why) => AdminError::Refused(why),
+        Failure::NotDone(why) => AdminError::NotDone(why),
+        Failure::Unreachable(why) => AdminError::Unreachable(why),
+        Failure::StillLearner { id, changed, responds, why } => {
+            AdminError::StillLearner { id, changed, responds, why }
+        }
+        Failure::TakenBy(id) => AdminError::TakenBy(id),
+        Failure::Unknown => {
+            AdminError::Unknown("the leader doesn't know whether the request has taken effect")
+        }
+    })
+}
+
+/// Returns the reply to a call for which the leader has no room.
+pub(super) fn overloaded() -> Bytes {
+    encode_reply(Err(AdminError::NotDone("too many requests are waiting".to_owned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use raft_proto::{ConfChangeV2, ConfState, Index};
+
+    use super::*;
+
+    #[test]
+    fn requests_and_replies_can_be_decoded() {
+        let (id, timeout) = (NodeId::new(4).unwrap(), Duration::from_millis(1_500));
+        let book = AddressBook::new([(id, "four:1".to_owned())]);
+        for operation in [
+            Operation::SetMember(Member::new(id, true)),
+            Operation::Change { changes: ConfChangeV2::remove(id).changes, book, force: true },
+            Operation::Service("{".into()),
+        ] {
+            assert_eq!(Operation::decode(operation.encode(timeout)), Some((operation, timeout)));
+        }
+        let changed = Box::new(Changed { index: Index::new(9), now: ConfState::of_voters([id]) });
+        let learner = AdminError::StillLearner { id, changed, responds: true, why: "slow".to_owned() };
+        for result in [Ok(Bytes::new()), Ok("\u{1}".into()), Err(AdminError::NotLeader), Err(learner)] {
+            assert_eq!(decode_reply(encode_reply(result.clone())), result);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn an_unreadable_failure_leaves_the_outcome_open(rest: Vec<u8>) {
+            prop_assert_eq!(decode_reply([&[1, 0], &rest[..]].concat().into()), Err(UNREADABLE));
+            prop_assert_eq!(Operation::decode([&[0, 0, 0, 0, 1, 0], &rest[..]].concat().into()), None);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The requests to a group.
+
+use bytes::Bytes;
+use raft_proto::NodeId;
+use tokio::sync::oneshot;
+
+use crate::disk::LogReader;
+use crate::driver::{Driver, Offering, Read, Write};
+use crate::machine::Machine;
+
+/// A group's driver.
+pub(super) type HostedDriver<M> = Driver<M, Offering<LogReader>>;
+
+/// A request that the event loop passes to a group.
+pub(super) enum Request<M: Machine> {
+    /// A checked write, and whether a follower forwards it.
+    Write(Write<M::Output>, bool),
+    Read(Read),
+    /// Any other use of the driver. It must not block.
+    With(Use<M>),
+}
+
+type Use<M> = Box<dyn FnOnce(&mut HostedDriver<M>) + Send>;
+
+impl<M: Machine> Request<M> {
+    pub(super) fn with(request: impl FnOnce(&mut HostedDriver<M>) + Send + 'static) -> Request<M> {
+        Request::With(Box::new(request))
+    }
+}
+
+/// A request from [`Host::call_leader`](crate::Host::call_leader). If you drop it, the caller gets
+/// [`AdminError::Unknown`](crate::AdminError::Unknown).
+#[derive(Debug)]
+pub struct Call {
+    pub(super) from: NodeId,
+    pub(super) request: Bytes,
+    pub(super) answer: oneshot::Sender<Bytes>,
+}
+
+impl Call {
+    /// Returns the node on which the call was made, which may be this one.
+    pub fn caller(&self) -> NodeId {
+        self.from
+    }
+
+    /// Returns the request.
+    pub fn request(&self) -> &Bytes {
+        &self.request
+    }
+
+    /// Sends the reply. It may have up to 1 MiB.
+    pub fn reply(self, reply: impl Into<Bytes>) {
+        // The caller may have given up.
+        let _ = self.answer.send(reply.into());
+    }
+}

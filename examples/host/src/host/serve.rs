@@ -1,0 +1,53 @@
+//! Carries out the calls of followers on the leader.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_proto::NodeId;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::Instant;
+
+use super::handle::{Host, Node};
+use super::remote::{self, Operation, to_json};
+use super::request::Request;
+use super::shared_group::SharedGroup;
+use crate::driver::{AdminError, ReceivedCall};
+use crate::machine::Machine;
+
+/// The maximum number of calls in progress.
+const AT_ONCE: usize = 8192;
+
+/// Serves calls until the node stops.
+pub(super) async fn calls<M: Machine>(
+    node: Arc<Node<M>>,
+    mut calls: mpsc::Receiver<(Arc<SharedGroup<M>>, ReceivedCall)>,
+) {
+    let slots = Arc::new(Semaphore::new(AT_ONCE));
+    while let Some((group, ReceivedCall { from, id, request })) = calls.recv().await {
+        let (host, slot) =
+            (Host { node: node.clone(), group, forwards: false }, slots.clone().acquire_owned().await);
+        node.transport.spawn(async move {
+            let reply = remote::encode_reply(carry_out(&host, from, request).await);
+            let reply = Request::with(move |driver| driver.reply(from, id, reply));
+            // Sending fails only if the node has stopped.
+            let _ = host.node.inputs.send(host.request(reply)).await;
+            drop(slot);
+        });
+    }
+}
+
+async fn carry_out<M: Machine>(host: &Host<M>, from: NodeId, request: Bytes) -> Result<Bytes, AdminError> {
+    let unknown = || AdminError::Refused("the leader doesn't know this request: update it first".to_owned());
+    let (operation, timeout) = Operation::decode(request).ok_or_else(unknown)?;
+    let deadline = Instant::now() + timeout;
+    Ok(match operation {
+        Operation::Service(request) => host.call_here(from, request, deadline).await?,
+        Operation::SetMember(member) => to_json(&host.set_member_here(member, deadline).await?),
+        Operation::Change { changes, book, force } => {
+            to_json(&host.change_here(changes, book, force, deadline).await?)
+        }
+        Operation::Transfer(to) => to_json(&host.transfer_here(to, deadline).await?),
+        Operation::CatchUp(id) => to_json(&host.catch_up_here(id).await?),
+        Operation::CanLoseANode => to_json(&host.can_lose_a_node().await?),
+    })
+}

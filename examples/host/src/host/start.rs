@@ -1,0 +1,188 @@
+//! Starts and stops a node and its groups.
+
+use std::sync::Arc;
+use std::thread;
+
+use raft_proto::{ConfState, NodeId};
+use socket2::SockRef;
+use tokio::net::TcpListener;
+use tokio::runtime::Builder;
+use tokio::sync::{oneshot, watch};
+use tokio::task::spawn_blocking;
+
+use super::assemble::{Assembled, assemble};
+use super::error::{StartError, caught};
+use super::handle::{Host, Node};
+use super::input::Input;
+use super::options::Options;
+use super::serve;
+use crate::disk::Disk;
+use crate::files::TlsFiles;
+use crate::group::GroupId;
+use crate::machine::Machine;
+use crate::transport::Tls;
+
+/// # Starting
+impl<M: Machine> Host<M> {
+    /// Starts a node. `machine` is the state before the first command. If the data directory has a snapshot,
+    /// the state is restored from there instead. A [machine on disk](crate::DurableMachine) continues from its own
+    /// files.
+    ///
+    /// Call this within a tokio runtime that has IO and time enabled. The node has threads of its own, and
+    /// runs until [`stop`](Host::stop), even if all handles are dropped.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do.
+    pub async fn start(options: Options, machine: M) -> Result<Host<M>, StartError> {
+        let disk = options.open_disk()?;
+        let failed = |error| StartError::Listen(options.listen.clone(), error);
+        let listener = TcpListener::bind(&options.listen).await.map_err(failed)?;
+        let copy = SockRef::from(&listener).try_clone().map_err(failed)?;
+        let host = Host::start_with(options, disk, listener, machine)?;
+        host.node.transport.free_at_stop(copy);
+        Ok(host)
+    }
+
+    /// Starts a node with an open data directory and a bound listener. Copies of the listener that you keep
+    /// still work after the node has stopped.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do.
+    pub fn start_with(
+        options: Options,
+        disk: Disk,
+        listener: TcpListener,
+        machine: M,
+    ) -> Result<Host<M>, StartError> {
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
+        let assembled = {
+            let _entered = runtime.enter();
+            let listener = listener.into_std().and_then(TcpListener::from_std);
+            let listener = listener.map_err(|error| StartError::Listen(options.listen.clone(), error));
+            listener.and_then(|listener| assemble(&options, disk, listener, machine))
+        };
+        let Assembled { event_loop, disk_thread, queues, starter, first, calls } = match assembled {
+            Ok(assembled) => assembled,
+            Err(error) => {
+                // The caller's thread must not wait for the end of another runtime.
+                runtime.shutdown_background();
+                return Err(error);
+            }
+        };
+        let (end, ended) = watch::channel(None);
+        let (transport, pool) = (event_loop.transport.clone(), event_loop.pool.clone());
+        let node = Arc::new(Node {
+            inputs: event_loop.inbox.clone(),
+            transport: transport.clone(),
+            pool: pool.clone(),
+            measured: event_loop.measured.clone(),
+            starter,
+            ended,
+            writes: Default::default(),
+            stranger: Default::default(),
+        });
+        transport.spawn(serve::calls(node.clone(), calls));
+        let thread = |name: &str| thread::Builder::new().name(name.to_owned());
+        let inbox = event_loop.inbox.clone();
+        let run = move || {
+            caught(|| disk_thread.run()).inspect_err(|reason| {
+                // Otherwise the event loop would wait for the disk. Sending fails only if it has ended.
+                let _ = inbox.blocking_send(Input::Failed(reason.clone()));
+            })
+        };
+        let disk = thread("disk").spawn(run).map_err(StartError::Thread)?;
+        let run = move || {
+            let result = caught(|| event_loop.run(&runtime, queues));
+            // Dropping the event loop closed the queue. The disk thread still writes the jobs in it, and the
+            // connections send what depends on them.
+            let written = runtime.block_on(async {
+                let joined = spawn_blocking(|| disk.join()).await;
+                joined.ok().and_then(Result::ok).unwrap_or_else(|| Err("the disk thread panicked".to_owned()))
+            });
+            // If the disk has failed, that is the reason for the end of the event loop, too.
+            let result = written.and(result);
+            transport.stop();
+            runtime.block_on(transport.ended());
+            pool.stop();
+            drop((transport, pool));
+            runtime.shutdown_background();
+            end.send_replace(Some(result));
+        };
+        thread("raft").spawn(run).map_err(StartError::Thread)?;
+        Ok(Host { node, group: first, forwards: false })
+    }
+
+    /// Returns a handle whose writes and membership changes work on any node.
+    ///
+    /// A follower sends them to the leader through the nodes' own connections. It answers a write once it has
+    /// applied the command itself, so a read on the same node shows the write. Clones and
+    /// [groups](Host::group) of the handle forward, too.
+    ///
+    /// If the leader runs a version of this crate without forwarding, a write fails with
+    /// [`ProposeError::NotLeader`](crate::ProposeError::NotLeader).
+    #[must_use]
+    pub fn with_forwarding(self) -> Host<M> {
+        Host { forwards: true, ..self }
+    }
+
+    /// Starts another group on this node, which shares the threads, the disk and the connections. Returns a
+    /// handle to it, which has its own commands, leader and members.
+    ///
+    /// Call this at each start, for each group of this node. If the group isn't in the data directory yet, it
+    /// begins with these voters, and with `machine` as the state before the first command. Pass the same
+    /// voters on all of them, and none on a node that will be added to the group. All of them must be members
+    /// of the cluster, which is what the first group's members are.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used.
+    pub async fn group(
+        &self,
+        id: GroupId,
+        voters: impl IntoIterator<Item = NodeId>,
+        machine: M,
+    ) -> Result<Host<M>, StartError> {
+        let group = self.node.starter.start(id, ConfState::of_voters(voters), machine)?;
+        let host = Host { group: group.shared.clone(), ..self.clone() };
+        let (answer, answered) = oneshot::channel();
+        let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
+        match answered.await {
+            Ok(true) => Ok(host),
+            Ok(false) => Err(StartError::Options(format!("group {id} runs already"))),
+            Err(_) => Err(StartError::Options("the node has stopped".to_owned())),
+        }
+    }
+
+    /// Uses these certificates for new connections to other nodes. Existing connections stay open.
+    ///
+    /// # Errors
+    /// Returns an error if a file can't be used, if the other nodes would refuse the new certificate but
+    /// accept the old one, or if the node was started without [`Options::tls`]. Nothing has changed then.
+    pub fn set_certificates(&self, files: &TlsFiles) -> Result<(), StartError> {
+        let set = Tls::load(files).and_then(|tls| self.node.transport.set_tls(tls));
+        set.map_err(StartError::Options)
+    }
+
+    /// Finishes the pending disk writes and the running commands, and stops the node. The port and the data
+    /// directory are free again once all handles are dropped. Call [`transfer`](Host::transfer) first if it leads, or the cluster has
+    /// no leader for an election timeout.
+    ///
+    /// # Errors
+    /// Returns the reason if the node has failed.
+    pub async fn stop(&self) -> Result<(), String> {
+        // Fails if the node has stopped already.
+        let _ = self.node.inputs.send(Input::Stop).await;
+        self.ended().await
+    }
+
+    /// Waits until the node has stopped.
+    ///
+    /// # Errors
+    /// Returns the reason if the node has failed, for example because the disk has.
+    pub async fn ended(&self) -> Result<(), String> {
+        let mut ended = self.node.ended.clone();
+        let result = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
+        self.node.transport.ended().await;
+        let panicked = || Err("the node's thread panicked; see standard error for details".to_owned());
+        result.ok().flatten().unwrap_or_else(panicked)
+    }
+}
