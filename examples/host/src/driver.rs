@@ -385,7 +385,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             }
             return Ok(None);
         }
-        let ready = self.raft.ready();
+        let mut ready = self.raft.ready();
+        self.withhold_acknowledgements(&mut ready);
         self.report(&ready);
         self.disk.on_ready(ready.number);
         self.delivery.on_appended(&ready.entries);

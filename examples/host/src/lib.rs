@@ -1,17 +1,97 @@
 //! Turns a state machine into a durable, replicated service.
 //!
-//! Implement [`StateMachine`], and start a [`Host`] on each machine. It elects a leader, stores and
-//! replicates commands, makes snapshots, and brings nodes up to date that were down or are new.
+//! Implement one trait, and start a [`Host`] on each machine. It elects a leader, stores and replicates
+//! commands, takes snapshots, and catches up nodes that were down or are new. This is a counter on three nodes,
+//! which would normally be three processes:
 //!
-//! A node can have many groups, each with its own log and leader: see [`Host::group`]. If you need
-//! only one, you never meet [`GroupId`].
+//! ```
+//! use std::io::{self, Read};
 //!
-//! * [`Host`]: a node with threads, files and sockets
-//! * [`driver`]: everything that decides, without them
-//! * [`disk`]: the data directory
-//! * [`connect`]: connections to names with several addresses
-//! * [`files`]: text files in the forms in which editors save them
-//! * [`Survivor`]: a new cluster from the data of a lost one
+//! use raft_host::{Bytes, Consistency, Host, Index, Options, StateMachine, WriteSnapshot};
+//!
+//! #[derive(Default)]
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Output = u64;
+//!
+//!     fn apply(&mut self, _: Index, _command: &Bytes) -> u64 {
+//!         self.0 += 1;
+//!         self.0
+//!     }
+//!
+//!     fn snapshot(&mut self) -> WriteSnapshot {
+//!         let count = self.0;
+//!         Box::new(move |to| to.write_all(&count.to_be_bytes()))
+//!     }
+//!
+//!     fn restore(from: &mut dyn Read) -> io::Result<Counter> {
+//!         let mut count = [0; 8];
+//!         from.read_exact(&mut count)?;
+//!         Ok(Counter(u64::from_be_bytes(count)))
+//!     }
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let members = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
+//! #   let free = |_| std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+//! #   let addrs = members.map(free).map(|listener| listener.local_addr().unwrap().to_string());
+//! #   let members = [(1, &addrs[0]), (2, &addrs[1]), (3, &addrs[2])];
+//! #   let dir = tempfile::tempdir()?;
+//! #   std::env::set_current_dir(&dir)?;
+//!     let mut nodes = Vec::new();
+//!     for (id, addr) in members {
+//!         let options = Options::new(id, format!("data/{id}")).listen(addr).new_cluster(members);
+//!         nodes.push(Host::start(options, Counter::default()).await?.with_forwarding());
+//!     }
+//!     nodes[0].ready().await?;
+//!
+//!     let count = nodes[1].write("+1").await?;
+//!     assert_eq!(nodes[2].read(Consistency::Linearizable, |counter| counter.0).await?, count);
+//!
+//!     for node in nodes {
+//!         node.stop().await?;
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Your crate also needs `tokio`, with the features `macros` and `rt-multi-thread`.
+//!
+//! | to … | use |
+//! |---|---|
+//! | keep the state in memory | [`StateMachine`] |
+//! | keep it in a database or in files | [`DurableMachine`] |
+//! | accept writes and membership changes on any node | [`Host::with_forwarding`] |
+//! | retry a write without applying it twice | [`Host::write_once`] |
+//! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
+//! | follow changes | [`Host::events`] |
+//! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
+//! | connect nodes through a network | [`Options::tls`] |
+//! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
+//! | divide the data among many logs | [`Host::group`] |
+//! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::status`], [`Host::metrics`] |
+//! | rescue the data after most disks are lost | [`Survivor`] |
+//! | use your own threads and network | [`driver`], and [`disk`] for the data directory |
+//!
+//! Your state machine runs on threads of its own. A slow command or query delays its own group on that node, but
+//! no heartbeat, vote or other group.
+//!
+//! # Rules for operators
+//!
+//! * A new cluster elects its first leader once all of its initial members run. It can lose a node once
+//!   [`Host::ready`] has returned.
+//! * Start every other node with [`Options::join`], and so a node that has lost its disk.
+//! * Never restore a data directory from a copy, because the node would forget its votes.
+//!
+//! # Features
+//!
+//! | feature | default | effect |
+//! |---|---|---|
+//! | `aws-lc-rs` | yes | encrypts the connections between nodes; compiles C code |
+//! | `ring` | no | the same with a library that builds faster, and supports fewer kinds of keys |
+//! | `faults` | yes | lets tests partition nodes, delay messages and record them |
 
 mod address_book;
 mod applier;

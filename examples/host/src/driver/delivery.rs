@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{EntryBatches, RoleKind, Storage};
+use raft_core::{EntryBatches, Ready, RoleKind, Storage};
 use raft_proto::{Body, Entry, Index, LogPosition, Message, Payload, SnapshotMetadata};
 use slog::info;
 
@@ -25,6 +25,8 @@ pub(super) struct Delivery {
     pub(super) handed: LogPosition,
     /// The last entry that the applier has finished.
     pub(super) applied: Index,
+    /// The index of the last snapshot that this node has received as a learner.
+    learned: Index,
     /// The last index and the bytes of each part of the log that isn't applied yet, and the sum of the bytes.
     backlog: VecDeque<(Index, u64)>,
     backlog_bytes: u64,
@@ -43,7 +45,7 @@ impl Delivery {
                 self.backlog_bytes -= replaced;
                 self.backlog.pop_back();
             }
-            let bytes = batch.iter().map(|entry| entry.payload.len() as u64).sum();
+            let bytes = batch.iter().map(|entry| entry.payload.len()).sum();
             self.backlog.push_back((last.index, bytes));
             self.backlog_bytes += bytes;
         }
@@ -197,6 +199,24 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             || self.admin.is_waiting();
         let index = if waits { Some(applied.next()) } else { self.reads.first_unapplied() };
         index.filter(|_| *applied < handed.index)
+    }
+
+    /// Drops a learner's acknowledgements until its state machine has installed a received snapshot. Otherwise
+    /// the leader would make a voter of a node that may fail at that. No commit waits for a learner, and the leader
+    /// asks again after each heartbeat.
+    pub(super) fn withhold_acknowledgements(&mut self, ready: &mut Ready) {
+        if let Some(SnapshotMetadata { conf_state, index, .. }) =
+            ready.snapshot.as_ref().map(|it| &it.metadata)
+        {
+            // The caller of a driver with its own applier restores the state before it sends them.
+            let is_learner = self.applier.is_none() && conf_state.learners.contains(&self.raft.id());
+            self.delivery.learned = if is_learner { *index } else { Index::ZERO };
+        }
+        if self.delivery.applied < self.delivery.learned {
+            for messages in [&mut ready.messages, &mut ready.persisted_messages] {
+                messages.retain(|message| !matches!(message.body, Body::AppendEntriesReply(_)));
+            }
+        }
     }
 
     /// Returns whether to ignore a message because its entries would make the backlog of a slow state machine

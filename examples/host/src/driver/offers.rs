@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use raft_core::{InitialState, Storage, StorageError};
+use raft_core::{InitialState, RoleKind, Storage, StorageError};
 use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
 use slog::error;
 
@@ -89,10 +89,13 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
     }
 
     /// Asks the applier for a snapshot if a peer needs one, and takes over the result. Call this after `work`.
-    pub(crate) fn make_offers(&mut self) {
-        let Some(offers) = &self.raft.storage().offers else { return };
-        let mut offers = offers.borrow_mut();
+    ///
+    /// Returns the offers that no peer has taken. Dropping them runs the service's code, and its next `install` may
+    /// wait for that, so neither the driver's thread nor the applier may do it.
+    pub(crate) fn make_offers(&mut self) -> Vec<SnapshotJob> {
         let mut unused = Vec::new();
+        let Some(offers) = &self.raft.storage().offers else { return unused };
+        let mut offers = offers.borrow_mut();
         if let Some(offer) = self.mailbox.reports(|reports| reports.offer.take()) {
             if let Err(reason) = &offer {
                 error!(self.log, "can't make a snapshot"; "reason" => reason);
@@ -100,12 +103,15 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
             (offers.in_progress, offers.is_wanted, offers.has_failed) = (false, false, offer.is_err());
             offers.expires = Some(self.ticks + PATIENCE * u64::from(self.election_ticks()));
             unused.extend(std::mem::replace(&mut offers.open, offer.ok()));
-        } else if offers.expires.take_if(|tick| *tick <= self.ticks).is_some() {
+        }
+        let leads = self.raft.role() == RoleKind::Leader;
+        if offers.expires.take_if(|tick| *tick <= self.ticks || !leads).is_some() {
             offers.has_failed = false;
             unused.extend(
                 offers.open.take().into_iter().chain(std::mem::take(&mut offers.taken).into_values()),
             );
         }
+        offers.is_wanted &= leads;
         let index = self.delivery.handed.index;
         if offers.is_wanted && !offers.in_progress && !offers.has_failed && index >= offers.earliest {
             offers.in_progress = true;
@@ -114,9 +120,6 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
         } else if !offers.in_progress && offers.expires.is_none() {
             self.snapshots.hold(None);
         }
-        if !unused.is_empty() {
-            // Dropping a frozen state runs the service's code.
-            self.mailbox.push(Task::Run(Box::new(|| drop(unused))));
-        }
+        unused
     }
 }

@@ -378,7 +378,11 @@ impl<M: Machine> EventLoop<M> {
         } else {
             self.awake.insert(id);
         }
-        group.driver.make_offers();
+        let unused = group.driver.make_offers();
+        if !unused.is_empty() {
+            // If no thread can be started, they are dropped here.
+            let _ = std::thread::Builder::new().name("cleanup".into()).spawn(|| drop(unused));
+        }
         let snapshot = group.driver.due_snapshot();
         if group.shared.mailbox.await_applied(group.driver.awaited()) {
             mark(group, &mut self.due);

@@ -30,6 +30,8 @@ pub struct CatchUp {
     pub commit: Index,
     /// The number of bytes that it has of a snapshot, while one is prepared or sent.
     pub snapshot_bytes: Option<u64>,
+    /// Whether it has received a snapshot, and its state machine is installing that.
+    pub is_installing: bool,
     /// The number of snapshot transfers to it that have failed.
     pub failed_transfers: u64,
 }
@@ -38,6 +40,7 @@ impl fmt::Display for CatchUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let CatchUp { id, matched, commit, .. } = self;
         match self.snapshot_bytes {
+            _ if self.is_installing => write!(f, "node {id} installs a snapshot"),
             Some(0) => write!(f, "node {id} waits for a snapshot"),
             Some(bytes) => write!(f, "node {id} has received {:.1} MB of a snapshot", bytes as f64 / 1e6),
             None => write!(f, "node {id} has entry {matched} of {commit}"),
@@ -55,8 +58,8 @@ struct Furthest {
 }
 
 impl Furthest {
-    /// Returns whether this report shows progress. Preparing and verifying a snapshot count, too, unless a
-    /// transfer has failed and the node hasn't come further since.
+    /// Returns whether this report shows progress. Installing a snapshot counts. So do preparing and
+    /// verifying one, unless a transfer has failed and the node hasn't come further since.
     fn is_progress(&mut self, now: &CatchUp) -> bool {
         let bytes = now.snapshot_bytes.unwrap_or(0);
         if now.matched > self.matched || bytes > self.snapshot_bytes {
@@ -65,8 +68,8 @@ impl Furthest {
             self.failed_transfers = Some(now.failed_transfers);
             return true;
         }
-        *self.failed_transfers.get_or_insert(now.failed_transfers) == now.failed_transfers
-            && now.snapshot_bytes.is_some()
+        let has_failed = *self.failed_transfers.get_or_insert(now.failed_transfers) != now.failed_transfers;
+        now.is_installing || (now.snapshot_bytes.is_some() && !has_failed)
     }
 }
 
@@ -130,14 +133,20 @@ impl<M: Machine> Host<M> {
         });
         let (peer, commit, is_prepared) = seen.await.ok_or(AdminError::NotLeader)?;
         let transfers = self.node.transport.transfers(self.group.id, id);
+        let is_connected =
+            self.node.transport.links().iter().any(|link| link.id == id.get() && link.connected);
         Ok(peer.map(|peer| {
-            let waits = is_prepared && peer.state == PeerState::Probe;
-            let snapshot_bytes = transfers.sending.or(waits.then_some(0));
+            let is_probed = peer.state == PeerState::Probe && is_connected;
+            // After a transfer, the leader probes the snapshot's index until the node acknowledges it.
+            let is_installing = is_probed && transfers.done > 0 && peer.match_index.is_zero();
+            let snapshot_bytes =
+                transfers.sending.or((is_probed && is_prepared && !is_installing).then_some(0));
             CatchUp {
                 id,
                 matched: peer.match_index,
                 commit,
                 snapshot_bytes,
+                is_installing,
                 failed_transfers: transfers.failed,
             }
         }))
@@ -163,7 +172,14 @@ mod tests {
             (7, None, 5, false),
         ] {
             let (id, matched) = (NodeId::new(4).unwrap(), Index::new(matched));
-            let now = CatchUp { id, matched, commit: Index::new(9), snapshot_bytes, failed_transfers };
+            let now = CatchUp {
+                id,
+                matched,
+                commit: Index::new(9),
+                snapshot_bytes,
+                is_installing: false,
+                failed_transfers,
+            };
             assert_eq!(furthest.is_progress(&now), is_progress, "{now:?}");
         }
     }

@@ -1,6 +1,8 @@
 //! Starts the groups of a node from their stored data.
 
 use std::io::Read;
+use std::panic::resume_unwind;
+use std::thread;
 
 use raft_core::Config;
 use raft_proto::{ConfState, NodeId, SnapshotMetadata};
@@ -46,7 +48,8 @@ impl Starter {
             _ => (shared(config), log.new(o!("group" => id.0))),
         };
         let mut applier = Applier::new(machine, self.directory, id, log.clone());
-        let (metadata, book) = open(&mut applier, &reader, &self.snapshots.group(id))?;
+        let mut opening = || open(&mut applier, &reader, &self.snapshots.group(id));
+        let (metadata, book) = if M::IS_ON_DISK { on_own_thread(opening)? } else { opening() }?;
         let options = DriverOptions {
             group: id,
             config,
@@ -61,6 +64,14 @@ impl Starter {
         }
         Ok(Group::new(id, driver, applier))
     }
+}
+
+/// Runs code that may use blocking functions which tokio forbids within a task.
+fn on_own_thread<T: Send>(run: impl FnOnce() -> T + Send) -> Result<T, StartError> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("apply".to_owned()).spawn_scoped(scope, run);
+        Ok(thread.map_err(StartError::Thread)?.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 /// Brings a state machine to the latest snapshot of its group. Returns the position and the members there.

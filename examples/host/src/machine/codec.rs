@@ -23,7 +23,8 @@ impl<T> Codec<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Codec<T> {
-    /// Encodes outputs as JSON.
+    /// Encodes outputs as JSON. An output that has no JSON form, such as a map with tuples as keys, can't be
+    /// repeated.
     pub const JSON: Codec<T> = Codec::new(
         |output| serde_json::to_vec(output).unwrap_or_default(),
         |bytes| serde_json::from_slice(bytes).ok(),

@@ -18,7 +18,8 @@ use super::record::Record;
 /// discards the log up to there.
 ///
 /// The rules of [`StateMachine`](crate::StateMachine) apply too: all nodes must come to the same result. Any
-/// error stops the node, and [`Host::ended`](crate::Host::ended) returns it. The methods may block.
+/// error stops the node, and [`Host::ended`](crate::Host::ended) returns it. The node calls
+/// the methods on threads of its own, where they may block. Only `check` can run within the caller's task.
 ///
 /// This counter replaces one file for each batch. A database would use a transaction, and a table for the
 /// records.
@@ -101,8 +102,8 @@ use super::record::Record;
 /// missing commands, it applies them. In all other cases it refuses to start, and the error names the remedy:
 /// delete both, and start the node with [`Options::join`](crate::Options::join).
 ///
-/// A node that receives a snapshot stores it in its data directory until it is installed, so it needs space
-/// for one more copy of the state during that time. The sender needs none.
+/// A node that receives a snapshot stores it in its data directory until it is installed, so for that time it
+/// needs space for the snapshot and for what `install` writes. The sender needs no extra space.
 pub trait DurableMachine: Send + 'static {
     /// The answer to a command.
     type Output: Send + 'static;

@@ -59,7 +59,8 @@ pub(super) struct Counters {
 pub(crate) struct Transfers {
     /// The number of bytes sent so far, if a transfer is in progress.
     pub(crate) sending: Option<u64>,
-    /// The number of transfers of any group that have failed.
+    /// The number of transfers of any group that have succeeded, and of those that have failed.
+    pub(crate) done: u64,
     pub(crate) failed: u64,
 }
 
@@ -138,7 +139,8 @@ impl Peer {
     pub(super) fn transfers(&self, group: GroupId) -> Transfers {
         let sending =
             self.streaming().contains(&group).then(|| self.counters.snapshot_bytes.load(Ordering::Relaxed));
-        Transfers { sending, failed: self.counters.snapshots_failed.load(Ordering::Relaxed) }
+        let [done, failed] = [&self.counters.snapshots_sent, &self.counters.snapshots_failed];
+        Transfers { sending, done: done.load(Ordering::Relaxed), failed: failed.load(Ordering::Relaxed) }
     }
 
     pub(super) fn lane(&self, purpose: Purpose) -> Option<&Lane> {

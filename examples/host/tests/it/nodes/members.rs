@@ -134,7 +134,7 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
     let cluster = Nodes::new(2);
     let nodes = cluster.found(&[1]).await;
     nodes[0].write("poison").await.unwrap();
-    // The new node restores the state on the thread that writes to its disk.
+    // The new node fails while it restores the state, so it must not become a voter.
     let second = cluster.join(2).await;
     let _ = nodes[0].set_member(member(2, cluster.addr(2)), soon()).await;
     let why = timeout(LIMIT, second.ended()).await.expect("the second node ends").unwrap_err();
