@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_host::{Host, Index, NodeId, Options, StateMachine, WriteSnapshot};
+use raft_host::{Host, Index, NodeId, Options, RoleKind, StateMachine, WriteSnapshot};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use super::starts::status;
 use super::{LIMIT, addresses};
 
 /// The size of a snapshot.
@@ -194,9 +195,15 @@ impl Cluster {
         .await;
     }
 
-    fn leader(&self) -> Option<&Host<Count>> {
-        let leader = self.nodes.iter().find_map(|node| node.view().leader)?.get();
-        self.nodes.iter().zip(&self.members).find(|(_, (id, _))| *id == leader).map(|(node, _)| node)
+    /// Waits until a node leads, and returns its position in `nodes`.
+    async fn leader(&self) -> usize {
+        let mut at = None;
+        wait(async || {
+            at = self.nodes.iter().position(|node| node.view().role == RoleKind::Leader);
+            at.is_some()
+        })
+        .await;
+        at.unwrap()
     }
 
     /// Stops the last node, and writes until it needs a snapshot. Then starts it again, behind a proxy with
@@ -205,17 +212,17 @@ impl Cluster {
         self.write().await;
         // Until then a node counts as failed, and the cluster couldn't replace its leader.
         for node in &self.nodes {
-            wait(async || node.status().await.unwrap().standing == "full").await;
+            wait(async || status(node).await.standing == "full").await;
         }
         let last = self.nodes.pop().unwrap();
-        let stored = last.status().await.unwrap().last;
+        let stored = status(&last).await.last;
         last.stop().await.unwrap();
         drop(last);
         // The leader keeps the log for a node that was active recently.
         let id = self.members.last().unwrap().0;
         wait(async || {
-            let Some(leader) = self.leader() else { return false };
-            let progress = leader.status().await.unwrap().progress;
+            let leader = &self.nodes[self.leader().await];
+            let progress = status(leader).await.progress;
             progress.iter().any(|peer| peer.id == id && !peer.recently_active)
         })
         .await;
@@ -224,7 +231,7 @@ impl Cluster {
             self.write().await;
         }
         for node in &self.nodes {
-            wait(async || node.status().await.unwrap().first > stored + 1).await;
+            wait(async || status(node).await.first > stored + 1).await;
         }
         let proxy = self.proxies.last().unwrap();
         proxy.passed.store(0, Ordering::Relaxed);
@@ -282,10 +289,14 @@ async fn a_snapshot_transfer_continues_on_the_next_connection() {
 async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
     let mut cluster = Cluster::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE / 2)).await;
-    let old = cluster.leader().unwrap().view().leader;
-    let next = (1..=2).filter_map(NodeId::new).find(|id| Some(*id) != old);
-    cluster.leader().unwrap().transfer(next, tokio::time::Instant::now() + LIMIT).await.unwrap();
-    wait(async || cluster.nodes[2].view().leader == next).await;
+    let old = cluster.leader().await;
+    let next = NodeId::new(cluster.members[1 - old].0);
+    wait(async || {
+        // Fails once the other node leads, or if an election interferes.
+        let _ = cluster.nodes[old].transfer(next, tokio::time::Instant::now() + LIMIT).await;
+        cluster.nodes[2].view().leader == next
+    })
+    .await;
     cluster.proxies[2].fault.send_replace(Fault::None);
     let sent = cluster.end_transfer().await;
     assert!((SIZE..SIZE * 5 / 4).contains(&sent), "{sent} bytes were sent");
@@ -296,8 +307,7 @@ async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
 async fn the_next_leader_continues_the_snapshot_transfer_of_one_that_failed() {
     let mut cluster = Cluster::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE * 3 / 4)).await;
-    let leader = cluster.leader().unwrap().view().leader;
-    let at = cluster.members.iter().position(|(id, _)| NodeId::new(*id) == leader).unwrap();
+    let at = cluster.leader().await;
     cluster.nodes.remove(at).stop().await.unwrap();
     cluster.proxies[2].fault.send_replace(Fault::None);
     let sent = cluster.end_transfer().await;

@@ -15,6 +15,7 @@ use raft_host::{
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
+use super::starts::{elect, status, steady};
 use super::{LIMIT, addresses};
 
 /// The number of commands. Some of them reveal faults of this state machine.
@@ -75,13 +76,18 @@ impl Nodes {
         Options { service_addr: format!("service:{number}"), ..options }
     }
 
-    /// Begins a new cluster of these nodes.
+    /// Begins a new cluster of these nodes. Its leader changes only by a transfer. A single node is returned
+    /// before it has elected itself.
     async fn found(&self, numbers: &[u64]) -> Vec<Host<Count>> {
         let members = || numbers.iter().map(|number| (*number, self.addr(*number)));
         let mut nodes = Vec::new();
         for number in numbers {
             let options = self.options(*number).new_cluster(members());
+            let options = if numbers.len() > 1 { steady(options) } else { options };
             nodes.push(Host::start(options, Count::default()).await.unwrap());
+        }
+        if numbers.len() > 1 {
+            elect(&nodes).await;
         }
         nodes
     }
@@ -136,8 +142,14 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
     nodes[0].write("poison").await.unwrap();
     // The new node fails while it restores the state, so it must not become a voter.
     let second = cluster.join(2).await;
-    let _ = nodes[0].set_member(member(2, cluster.addr(2)), soon()).await;
-    let why = timeout(LIMIT, second.ended()).await.expect("the second node ends").unwrap_err();
+    let add = async {
+        let _ = nodes[0].set_member(member(2, cluster.addr(2)), Instant::now() + LIMIT).await;
+        std::future::pending().await
+    };
+    let why = tokio::select! {
+        () = add => unreachable!(),
+        ended = timeout(LIMIT, second.ended()) => ended.expect("the second node ends").unwrap_err(),
+    };
     assert!(why.contains("a fault in restore"), "{why}");
 
     let waiting = nodes[0].write("panic");
@@ -172,7 +184,7 @@ async fn a_node_that_does_not_run_changes_nothing() {
             "{why}"
         );
     }
-    let members = leader.status().await.unwrap().conf_state;
+    let members = status(leader).await.conf_state;
     assert_eq!((members.voters, members.learners), (vec![1, 2, 3], vec![]));
     // The cluster still survives a crash.
     follower.stop().await.unwrap();
@@ -188,19 +200,19 @@ async fn a_node_of_another_cluster_is_refused_and_both_are_named() {
     for node in [leader, &stranger[0]] {
         node.write("+1").await.unwrap();
         // The third entry, or an earlier one, is the identity of the new cluster.
-        while node.status().await.unwrap().applied < 3 {
+        while status(node).await.applied < 3 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    let refused = leader.set_member(member(5, cluster.addr(5)), soon()).await.unwrap_err();
+    let refused = leader.set_member(member(5, cluster.addr(5)), Instant::now() + LIMIT).await.unwrap_err();
     let AdminError::Refused(why) = &refused else { panic!("{refused:?}") };
-    let own = leader.status().await.unwrap().id;
+    let own = status(leader).await.id;
     assert!(why.contains("different clusters"), "{why}");
     assert!(why.contains("node 5 ") && why.contains(&format!("node {own} ")), "{why}");
     assert!(!why.contains("delete"), "it may have the only copy: {why}");
     let link = leader.links().into_iter().find(|link| link.id == 5).expect("operators see the reason");
     assert!(link.error.unwrap().contains("different clusters"));
-    assert_eq!(leader.status().await.unwrap().conf_state.voters, [1, 2, 3]);
+    assert_eq!(status(leader).await.conf_state.voters, [1, 2, 3]);
 }
 
 #[tokio::test]
@@ -212,7 +224,7 @@ async fn a_new_node_replaces_a_voter_once_it_has_caught_up() {
         assert_eq!(leader.write("+1").await, Ok(count));
     }
     let _new = cluster.join(4).await;
-    let old = follower.status().await.unwrap().id;
+    let old = status(follower).await.id;
     let mut new = member(4, cluster.addr(4));
     new.replaces = Some(id(old));
     // A voter may replace one, too.
@@ -222,7 +234,7 @@ async fn a_new_node_replaces_a_voter_once_it_has_caught_up() {
     }
     let mut left: Vec<u64> = [1, 2, 3, 4].into_iter().filter(|id| *id != old).collect();
     left.sort();
-    assert_eq!(leader.status().await.unwrap().conf_state.voters, left);
+    assert_eq!(status(leader).await.conf_state.voters, left);
 }
 
 #[tokio::test]
@@ -230,7 +242,7 @@ async fn an_address_that_can_not_be_right_is_refused() {
     let cluster = Nodes::new(4);
     let nodes = cluster.found(&[1, 2, 3]).await;
     let (leader, follower) = leader(&nodes).await;
-    let taken = cluster.addr(follower.status().await.unwrap().id);
+    let taken = cluster.addr(status(follower).await.id);
     let wrong = [
         "0.0.0.0:7101",
         "[::]:7101",

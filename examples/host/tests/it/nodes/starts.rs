@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_host::{
-    Consistency, Host, Index, Options, StartError, StateMachine, TlsFiles, WriteError, WriteSnapshot,
+    Consistency, Host, Index, Options, RoleKind, StartError, StateMachine, Status, TlsFiles, WriteError,
+    WriteSnapshot,
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
@@ -33,6 +34,38 @@ impl StateMachine for Count {
         let mut count = [0; 8];
         from.read_exact(&mut count)?;
         Ok(Count(u64::from_be_bytes(count)))
+    }
+}
+
+/// Returns these options with an election timeout that outlasts every test, so that a busy machine can't
+/// cause an election. The first leader needs [`elect`].
+pub(super) fn steady(options: Options) -> Options {
+    Options { election_ticks: 6_000, timeout: LIMIT, ..options }
+}
+
+/// Makes the first of these founders the leader of their new cluster.
+pub(super) async fn elect<M: StateMachine>(nodes: &[Host<M>]) {
+    let start = Instant::now();
+    let connected = |node: &Host<M>| node.links().iter().all(|link| link.connected);
+    while nodes[0].view().role != RoleKind::Leader {
+        assert!(start.elapsed() < LIMIT, "the first founder isn't elected");
+        // Another campaign would discard the votes that are in flight.
+        if nodes.iter().all(connected) && nodes[0].view().role == RoleKind::Follower {
+            let _ = nodes[0].campaign().await;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Returns the status of a node, even if it takes longer to respond than [`Host::status`] waits.
+pub(super) async fn status<M: StateMachine>(node: &Host<M>) -> Status {
+    let start = Instant::now();
+    loop {
+        if let Some(status) = node.status().await {
+            return status;
+        }
+        assert!(start.elapsed() < LIMIT, "the node doesn't respond");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -65,10 +98,14 @@ impl Authority {
     }
 }
 
-async fn start(dir: &Path, id: u64, members: &[(u64, String)], tls: TlsFiles) -> Host<Count> {
+fn options(dir: &Path, id: u64, members: &[(u64, String)], tls: TlsFiles) -> Options {
     let listen = members.iter().find(|member| member.0 == id).unwrap().1.clone();
     let options = Options::new(id, dir.join(id.to_string())).listen(listen).new_cluster(members.to_vec());
-    Host::start(Options { tls: Some(tls), ..options }, Count::default()).await.unwrap()
+    Options { tls: Some(tls), ..options }
+}
+
+async fn start(dir: &Path, id: u64, members: &[(u64, String)], tls: TlsFiles) -> Host<Count> {
+    Host::start(options(dir, id, members, tls), Count::default()).await.unwrap()
 }
 
 /// Waits until a node can't connect to node `id` for this reason.
@@ -89,16 +126,12 @@ async fn nodes_with_certificates_of_the_same_authority_form_a_cluster() {
     let (dir, authority, members) = (tempfile::tempdir().unwrap(), Authority::new(), addresses::free(3));
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        nodes.push(
-            start(dir.path(), id, &members, authority.files(dir.path(), &format!("node-{id}.raft"))).await,
-        );
+        let tls = authority.files(dir.path(), &format!("node-{id}.raft"));
+        let options = steady(options(dir.path(), id, &members, tls));
+        nodes.push(Host::start(options, Count::default()).await.unwrap());
     }
-    nodes[0].leader_other_than(None).await;
-    let mut count = None;
-    for node in &nodes {
-        count = count.or(node.write("+1").await.ok());
-    }
-    assert_eq!(count, Some(1));
+    elect(&nodes).await;
+    assert_eq!(nodes[0].write("+1").await, Ok(1));
     assert_eq!(nodes[2].read(Consistency::Linearizable, |count| count.0).await, Ok(1));
     for node in nodes {
         node.stop().await.unwrap();

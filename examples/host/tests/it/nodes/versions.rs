@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_host::disk::DiskError;
-use raft_host::{Consistency, Host, Index, NodeId, Options, StartError, StateMachine, WriteSnapshot};
+use raft_host::{
+    Consistency, Host, Index, NodeId, Options, StartError, StateMachine, WriteError, WriteSnapshot,
+};
 
 use super::{LIMIT, addresses};
 
@@ -53,6 +55,8 @@ impl Program {
     async fn start(dir: &Path, id: u64, members: &[(u64, String)], is_new: bool) -> Program {
         let listen = members.iter().find(|member| member.0 == id).unwrap().1.clone();
         let options = Options::new(id, dir.join(id.to_string())).listen(listen).new_cluster(members.to_vec());
+        // Only an election may leave the outcome of a write unknown.
+        let options = Options { timeout: LIMIT, ..options };
         let start = Instant::now();
         loop {
             let started = if is_new {
@@ -87,19 +91,10 @@ impl Program {
         };
     }
 
-    /// Adds one. The new program does it with a new command if all nodes know that: it subtracts one, then
-    /// adds two.
-    async fn add(&self) -> (i64, u32) {
+    async fn write(&self, command: &'static str) -> Result<i64, WriteError> {
         match self {
-            Program::Old(host) => (host.write("+").await.unwrap(), 1),
-            Program::New(host) => {
-                let version = host.command_version();
-                if version >= 2 {
-                    host.write("-").await.unwrap();
-                    host.write("+").await.unwrap();
-                }
-                (host.write("+").await.unwrap(), version)
-            }
+            Program::Old(host) => host.write(command).await,
+            Program::New(host) => host.write(command).await,
         }
     }
 
@@ -138,6 +133,36 @@ async fn lead(nodes: &BTreeMap<u64, Program>, id: u64) {
     }
 }
 
+/// Applies a command exactly once through this node, which leads again after any election. Returns the sum.
+async fn write(nodes: &BTreeMap<u64, Program>, id: u64, command: &'static str) -> i64 {
+    let (start, before) = (Instant::now(), nodes[&id].sum().await);
+    loop {
+        match nodes[&id].write(command).await {
+            Ok(sum) => return sum,
+            Err(error) => assert!(start.elapsed() < LIMIT, "{error}"),
+        }
+        lead(nodes, id).await;
+        let sum = nodes[&id].sum().await;
+        if sum != before {
+            return sum;
+        }
+    }
+}
+
+/// Adds one through this node. The new program does it with a new command if all nodes know that: it
+/// subtracts one, then adds two. Returns the sum and the version of the commands.
+async fn add(nodes: &BTreeMap<u64, Program>, id: u64) -> (i64, u32) {
+    let version = match &nodes[&id] {
+        Program::Old(_) => 1,
+        Program::New(host) => host.command_version(),
+    };
+    if version >= 2 {
+        write(nodes, id, "-").await;
+        write(nodes, id, "+").await;
+    }
+    (write(nodes, id, "+").await, version)
+}
+
 #[tokio::test]
 async fn old_nodes_continue_beside_a_new_leader_that_knows_more_commands() {
     let (dir, members) = (tempfile::tempdir().unwrap(), addresses::free(3));
@@ -153,7 +178,7 @@ async fn old_nodes_continue_beside_a_new_leader_that_knows_more_commands() {
         for leader in [id, 1] {
             lead(&nodes, leader).await;
             sum += 1;
-            let (now, version) = nodes[&leader].add().await;
+            let (now, version) = add(&nodes, leader).await;
             assert_eq!(now, sum);
             assert!(version == 1 || id == 3, "node 3 has the old program");
         }
@@ -164,7 +189,7 @@ async fn old_nodes_continue_beside_a_new_leader_that_knows_more_commands() {
     let start = Instant::now();
     loop {
         sum += 1;
-        let (now, version) = nodes[&1].add().await;
+        let (now, version) = add(&nodes, 1).await;
         assert_eq!(now, sum);
         if version == 2 {
             break;

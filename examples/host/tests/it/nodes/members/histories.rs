@@ -49,7 +49,7 @@ impl Nodes {
         let nodes = self.found(&[1, 2, 3]).await;
         // The first entry starts the term, and the second is the identity.
         for node in &nodes {
-            until("the identity is applied", async || node.status().await.unwrap().applied >= 2).await;
+            until("the identity is applied", async || status(node).await.applied >= 2).await;
         }
         for count in 1..=9 {
             assert_eq!(leader(&nodes).await.0.write("+1").await, Ok(count));
@@ -88,7 +88,7 @@ async fn a_node_with_entries_of_its_own_is_not_added() {
         let refused = leader.add_voter(id(4), cluster.addr(4)).await.unwrap_err();
         let is_named = matches!(&refused, AdminError::Refused(why) if why.contains("different clusters"));
         assert!(is_named, "{founders:?}: {refused:?}");
-        let members = leader.status().await.unwrap().conf_state;
+        let members = status(leader).await.conf_state;
         assert_eq!((members.voters, members.learners), (vec![1, 2, 3], vec![]));
 
         cluster.add_unasked(leader).await;
@@ -146,7 +146,7 @@ async fn a_connection_to_another_cluster_ends_with_the_first_entry() {
 async fn a_founder_that_missed_the_identity_follows_a_later_member() {
     let cluster = Nodes::new(4);
     let early = cluster.found_without_identity(&[1, 2, 3]).await;
-    until("node 3 has entries", async || early[2].status().await.unwrap().applied > 0).await;
+    until("node 3 has entries", async || status(&early[2]).await.applied > 0).await;
     early[2].stop().await.unwrap();
     cluster.add_unasked(&early[0]).await;
     for node in &early[..2] {
@@ -160,14 +160,15 @@ async fn a_founder_that_missed_the_identity_follows_a_later_member() {
     for number in [1, 2] {
         nodes.push(cluster.founder(number, &[1, 2, 3], tick).await);
     }
-    until("node 4 leads", async || {
+    let make_fourth_lead = async || {
         let (leader, _) = leader(&nodes).await;
-        if leader.add_voter(id(4), cluster.addr(4)).await.is_ok() {
+        if leader.view().leader != Some(id(4)) && leader.add_voter(id(4), cluster.addr(4)).await.is_ok() {
             let _ = leader.transfer(Some(id(4)), soon()).await;
         }
         nodes[0].view().role == RoleKind::Leader
-    })
-    .await;
+    };
+    until("node 4 leads", make_fourth_lead).await;
     let late = cluster.founder(3, &[1, 2, 3], tick).await;
-    until("node 3 follows node 4", async || late.view().leader == Some(id(4))).await;
+    let follows = async || make_fourth_lead().await && late.view().leader == Some(id(4));
+    until("node 3 follows node 4", follows).await;
 }
