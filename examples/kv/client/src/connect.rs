@@ -69,13 +69,16 @@ impl Connector {
     /// # Errors
     /// Returns the file that can't be used, and the reason.
     pub fn new(ca: Option<&Path>) -> Result<Connector, String> {
-        let mut roots = RootCertStore::empty();
+        let (mut roots, provider) = (RootCertStore::empty(), crypto_provider());
         if let Some(ca) = ca {
+            // aws-lc seeds its random generator on first use, which takes ten times as much CPU time as the
+            // rest of a command. That must not count against the time limit of the first connection.
+            provider.secure_random.fill(&mut [0]).map_err(|_| "the system provides no random numbers")?;
             for cert in read_certificates(ca)? {
                 roots.add(cert).map_err(|error| format!("{}: {error}", ca.display()))?;
             }
         }
-        let tls = ClientConfig::builder_with_provider(crypto_provider())
+        let tls = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots)
