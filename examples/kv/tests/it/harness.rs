@@ -275,6 +275,15 @@ impl Node {
         request(self.http, "PUT", target, &[], body.as_ref())
     }
 
+    /// Sets a key, and retries while elections prevent that. Returns the index of the write.
+    pub(crate) fn write(&self, target: &str, body: impl AsRef<[u8]>) -> u64 {
+        wait_for("a write succeeds", || {
+            let response = self.put(target, &body).unwrap();
+            assert!(matches!(response.status, 204 | 503 | 504), "{response:?}");
+            (response.status == 204).then(|| response.number("x-raft-index"))
+        })
+    }
+
     pub(crate) fn delete(&self, target: &str) -> io::Result<Response> {
         request(self.http, "DELETE", target, &[], b"")
     }

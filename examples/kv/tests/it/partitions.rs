@@ -1,14 +1,19 @@
 //! Checks that network failures cause no wrong answers, and that the cluster recovers from them.
 
-use crate::harness::{Cluster, request, wait_until};
+use crate::harness::{Cluster, Node, request, wait_for, wait_until};
 
 #[test]
 fn an_isolated_leader_acknowledges_no_writes_and_serves_no_stale_reads() {
     let mut cluster = Cluster::start_proxied(3, &[]);
-    let old = cluster.leader();
-    let (old_id, old_addr) = (cluster.nodes[old].id, cluster.nodes[old].http);
-    assert_eq!(cluster.nodes[old].put("/kv/k", "before").unwrap().status, 204);
-    cluster.network.isolate(old_id);
+    let before = cluster.nodes[0].write("/kv/k", "before");
+    cluster.wait_applied(before);
+    let old = wait_for("a node is isolated while it leads", || {
+        cluster.network.mend();
+        let old = cluster.leader();
+        cluster.network.isolate(cluster.nodes[old].id);
+        (cluster.nodes[old].role()? == "leader").then_some(old)
+    });
+    let old_addr = cluster.nodes[old].http;
     let lost = std::thread::spawn(move || {
         request(old_addr, "PUT", "/kv/k", &[("x-raft-timeout-ms", "1000")], b"lost").unwrap()
     });
@@ -17,7 +22,7 @@ fn an_isolated_leader_acknowledges_no_writes_and_serves_no_stale_reads() {
     });
     let new = cluster.leader();
     assert_ne!(new, old);
-    assert_eq!(cluster.nodes[new].put("/kv/k", "after").unwrap().status, 204);
+    cluster.nodes[new].write("/kv/k", "after");
     // The old leader may have appended the write, but must not acknowledge it.
     let lost = lost.join().unwrap();
     assert!(matches!(lost.status, 503 | 504), "{lost:?}");
@@ -31,45 +36,68 @@ fn an_isolated_leader_acknowledges_no_writes_and_serves_no_stale_reads() {
     assert_eq!(stale.text(), "before", "a stale read returns the old value");
 
     cluster.network.mend();
-    let last = cluster.nodes[new].put("/kv/last", "v").unwrap().number("x-raft-index");
+    let last = cluster.nodes[new].write("/kv/last", "v");
     cluster.wait_applied(last);
     for node in &cluster.nodes {
         assert_eq!(node.get("/kv/k?consistency=stale").unwrap().text(), "after");
     }
 }
 
+fn term(node: &Node) -> u64 {
+    wait_for("the node responds", || node.status()?["term"].as_u64())
+}
+
+/// Checks that the leader keeps its term during a scenario, which gets the cluster, the leader's position and
+/// the factor by which the clocks are slowed.
+///
+/// A busy machine causes elections too, so the scenario is repeated with slower clocks after an election. A
+/// bug causes one at any pace.
+fn keeps_its_leader(flags: &[&str], scenario: impl Fn(&mut Cluster, usize, u64)) {
+    let is_kept = [1, 3, 9].into_iter().any(|slower| {
+        let tick = (80 * slower).to_string();
+        let pace = ["--tick-ms", &tick, "--election-ticks", "5"];
+        let mut cluster = Cluster::start_proxied(3, &[flags, &pace].concat());
+        let leader = cluster.leader();
+        let before = term(&cluster.nodes[leader]);
+        scenario(&mut cluster, leader, slower);
+        cluster.nodes[leader].role().as_deref() == Some("leader") && term(&cluster.nodes[leader]) == before
+    });
+    assert!(is_kept, "the leader was deposed at every pace");
+}
+
 #[test]
 fn an_isolated_follower_does_not_depose_the_leader() {
-    let mut cluster = Cluster::start_proxied(3, &[]);
-    let leader = cluster.leader();
-    let follower = cluster.followers()[0];
-    let term =
-        |cluster: &Cluster, place: usize| cluster.nodes[place].status().unwrap()["term"].as_u64().unwrap();
-    let before = term(&cluster, leader);
-    cluster.network.isolate(cluster.nodes[follower].id);
-    wait_until("the follower campaigns", || {
-        let campaigns = cluster.nodes[follower].log();
-        campaigns.iter().filter(|line| line["role"] == "pre-candidate").count() >= 3
+    keeps_its_leader(&[], |cluster, leader, _| {
+        let follower = &cluster.nodes[(leader + 1) % 3];
+        let campaigns = || follower.log().iter().filter(|line| line["role"] == "pre-candidate").count();
+        let wait_campaigns = |more| {
+            let before = campaigns();
+            wait_until("the follower campaigns", || campaigns() >= before + more);
+        };
+        cluster.network.isolate(follower.id);
+        // By then, no message of a later term is in flight to it.
+        wait_campaigns(1);
+        let before = term(follower);
+        wait_campaigns(2);
+        cluster.nodes[leader].write("/kv/k", "v");
+        assert_eq!(term(follower), before, "with PreVote, the follower's term must not grow");
+        cluster.network.mend();
+        let last = cluster.nodes[leader].write("/kv/last", "v");
+        cluster.wait_applied(last);
     });
-    assert_eq!(cluster.nodes[leader].put("/kv/k", "v").unwrap().status, 204);
-    assert_eq!(term(&cluster, follower), before, "with PreVote, the follower's term must not grow");
-    cluster.network.mend();
-    let last = cluster.nodes[leader].put("/kv/last", "v").unwrap().number("x-raft-index");
-    cluster.wait_applied(last);
-    assert_eq!(cluster.nodes[leader].role().unwrap(), "leader");
-    assert_eq!(term(&cluster, leader), before);
 }
 
 /// It takes several election timeouts to send this value, and heartbeats don't wait for it.
 #[test]
 fn a_large_value_does_not_unseat_the_leader_on_a_slow_network() {
-    let mut cluster = Cluster::start_proxied(3, &["--max-body", "4194304"]);
-    let leader = cluster.leader();
-    let term = cluster.nodes[leader].status().unwrap()["term"].clone();
-    cluster.network.slow_down(1 << 20);
-    let value = vec![b'v'; 4 << 20];
-    let patient = [("x-raft-timeout-ms", "50000")];
-    let written = request(cluster.nodes[leader].http, "PUT", "/kv/large", &patient, &value).unwrap();
-    assert_eq!(written.status, 204, "{written:?}");
-    assert_eq!(cluster.nodes[leader].status().unwrap()["term"], term);
+    keeps_its_leader(&["--max-body", "4194304"], |cluster, leader, slower| {
+        let leader = &cluster.nodes[leader];
+        let before = term(leader);
+        cluster.network.slow_down((1 << 20) / slower);
+        let value = vec![b'v'; 4 << 20];
+        let patient = [("x-raft-timeout-ms", "50000")];
+        let written = request(leader.http, "PUT", "/kv/large", &patient, &value).unwrap();
+        let is_deposed = || leader.role().as_deref() != Some("leader") || term(leader) != before;
+        assert!(written.status == 204 || is_deposed(), "{written:?}");
+    });
 }

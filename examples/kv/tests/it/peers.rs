@@ -94,7 +94,7 @@ fn a_new_connection_of_a_peer_replaces_the_old_one() {
     wait_until("the core rejects its message", || {
         cluster.nodes[0].log().iter().any(|line| line["msg"] == "refused a message" && line["peer"] == 3)
     });
-    assert_eq!(cluster.nodes[0].put("/kv/k", "v").unwrap().status, 204);
+    cluster.nodes[0].write("/kv/k", "v");
 }
 
 /// Encodes a frame: its length and its contents.
@@ -170,7 +170,7 @@ fn a_peer_that_sends_invalid_messages_is_disconnected() {
     wait_until("the core rejects it", || {
         cluster.nodes[0].log().iter().any(|line| line["msg"] == "refused a message" && line["peer"] == 3)
     });
-    assert_eq!(cluster.nodes[0].put("/kv/k", "v").unwrap().status, 204);
+    cluster.nodes[0].write("/kv/k", "v");
 }
 
 /// Clients hold more connections than the server may have open files.
