@@ -7,6 +7,7 @@
 //! 3, id, request                                                             Call
 //! 4, id, reply                                                               Reply
 //! 5, id                                                                      NotLeader
+//! 6, id, index                                                               Poll
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted. A relay may be lost or late, but **it must not be
@@ -26,7 +27,10 @@ pub(crate) enum Relay {
     Refused { id: u64, reason: Refusal },
     /// A request that isn't a command.
     Call { id: u64, request: Bytes },
-    /// The reply to a call, or `None` if the node doesn't lead and has done nothing.
+    /// Asks any member whether it has its full vote and has committed this index.
+    Poll { id: u64, commit: Index },
+    /// The reply to a call, or `None` if the node doesn't lead and has done nothing. The reply to a poll is empty,
+    /// or `None` for no.
     Reply { id: u64, reply: Option<Bytes> },
 }
 
@@ -79,6 +83,10 @@ impl Relay {
                 out.put_slice(reply);
             }
             Relay::Reply { id, reply: None } => begin(5, id),
+            Relay::Poll { id, commit } => {
+                begin(6, id);
+                out.put_u64(commit.get());
+            }
         }
     }
 
@@ -102,6 +110,7 @@ impl Relay {
             3 => Relay::Call { id, request: std::mem::take(&mut from) },
             4 => Relay::Reply { id, reply: Some(std::mem::take(&mut from)) },
             5 => Relay::Reply { id, reply: None },
+            6 => Relay::Poll { id, commit: from.try_get_u64().ok()?.into() },
             _ => return None,
         };
         from.is_empty().then_some(relay)
@@ -129,6 +138,7 @@ mod tests {
             Relay::Call { id: 5, request: "x".into() },
             Relay::Reply { id: 6, reply: Some(Bytes::new()) },
             Relay::Reply { id: 7, reply: None },
+            Relay::Poll { id: 8, commit: Index::new(9) },
         ] {
             assert_eq!(Relay::decode(encoded(&relay)), Some(relay));
         }
@@ -136,7 +146,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_refused_or_have_one_meaning(bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..7_u8], 0..32)) {
+        fn any_bytes_are_refused_or_have_one_meaning(bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..8_u8], 0..32)) {
             let again = Relay::decode(bytes.clone().into()).map(|relay| encoded(&relay));
             prop_assert!(again.is_none_or(|again| again == bytes));
         }

@@ -7,13 +7,12 @@
 //! ```
 //!
 //! Type `+1`, `get` or `status`. To replace a machine, start the new node with `--join` after its id, then
-//! type `add 4 127.0.0.1:7304` and `remove 2` on the leader.
+//! type `add 4 127.0.0.1:7304` and `remove 2`. Every command works on any node.
 
 use std::error::Error;
 use std::io::{self, Read, stdin};
 
-use bytes::Bytes;
-use raft_host::{Consistency, Host, Index, Options, StateMachine, WriteSnapshot};
+use raft_host::{Bytes, Consistency, Host, Index, Options, StateMachine, WriteSnapshot};
 use tokio::runtime::Runtime;
 
 #[derive(Default)]
@@ -67,7 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
     let runtime = Runtime::new()?;
-    let node = runtime.block_on(Host::start(options, Counter::default()))?;
+    let node = runtime.block_on(Host::start(options, Counter::default()))?.with_forwarding();
     for line in stdin().lines() {
         match runtime.block_on(answer(&node, &line?)) {
             Ok(answer) => println!("{answer}"),

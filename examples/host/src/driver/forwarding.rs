@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raft_core::{ProposeError, RoleKind, Storage};
+use raft_core::{ProposeError, RoleKind, Standing, Storage};
 use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 use tokio::sync::oneshot;
 
@@ -189,6 +189,21 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.forwarding.calls.insert(id, (leader, answer));
     }
 
+    /// Asks a member whether it has its full vote, and has committed this index. An error means that it hasn't, or
+    /// can't be reached.
+    pub(crate) fn poll(&mut self, member: NodeId, commit: Index, answer: CallAnswer) {
+        if member == self.raft.id() {
+            return drop(answer.send(self.answer_poll(commit).map(Some).ok_or(AdminError::NotLeader)));
+        }
+        let id = self.forwarding.send(member, |id| Relay::Poll { id, commit });
+        self.forwarding.calls.insert(id, (member, answer));
+    }
+
+    fn answer_poll(&self, commit: Index) -> Option<Bytes> {
+        let has_vote = self.raft.basic_status().standing == Standing::Full && self.catch_up.is_over();
+        (has_vote && self.raft.commit_index() >= commit).then(Bytes::new)
+    }
+
     /// Returns the calls that followers have sent since the last time.
     pub(crate) fn received_calls(&mut self) -> Vec<ReceivedCall> {
         std::mem::take(&mut self.forwarding.received)
@@ -218,7 +233,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                     .into_iter()
                     .for_each(|it| it.fail(&WriteError::NotProposed(refusal)));
             }
-            Relay::Call { id, .. } => self.forwarding.end_call(to, *id, result),
+            Relay::Call { id, .. } | Relay::Poll { id, .. } => self.forwarding.end_call(to, *id, result),
             Relay::Appended { .. } | Relay::Refused { .. } | Relay::Reply { .. } => {}
         }
     }
@@ -247,6 +262,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 self.forwarding.received.push(ReceivedCall { from, id, request });
             }
             Relay::Call { id, .. } => self.forwarding.outbox.push((from, Relay::Reply { id, reply: None })),
+            Relay::Poll { id, commit } => {
+                self.forwarding.outbox.push((from, Relay::Reply { id, reply: self.answer_poll(commit) }));
+            }
             Relay::Reply { id, reply } => {
                 self.forwarding.end_call(from, id, reply.map(Some).ok_or(AdminError::NotLeader));
             }

@@ -1,7 +1,7 @@
 //! Describes what a node does and waits for.
 
-use raft_core::{PeerState, PeerStatus, Standing, Storage};
-use raft_proto::{Index, NodeId};
+use raft_core::{Standing, Storage};
+use raft_proto::Index;
 use raft_status::{Members, Status};
 
 use super::Driver;
@@ -9,27 +9,6 @@ use super::waiting::Waits;
 use crate::machine::Machine;
 
 impl<M: Machine, S: Storage> Driver<M, S> {
-    /// Returns whether this node leads, and the other voters could replace any one of them. A group with fewer
-    /// than three voters only needs all of them.
-    pub(crate) fn can_lose_a_node(&self) -> bool {
-        let voters = &self.roster.conf_state.voters;
-        let is_fit = |id: &&NodeId| {
-            let has_entries = |peer: PeerStatus| {
-                peer.caught_up && peer.state == PeerState::Replicate && self.peers.connected.contains(id)
-            };
-            **id == self.raft.id() || self.raft.peer(**id).is_some_and(has_entries)
-        };
-        self.raft.has_applied_in_term()
-            && self.catch_up.is_over()
-            && self.roster.conf_state.voters_outgoing.is_empty()
-            && voters.iter().filter(is_fit).count() >= voters.len().min(voters.len() / 2 + 2)
-    }
-
-    /// Returns whether this node has its full vote, and would have it after a crash.
-    pub(crate) fn has_caught_up(&self) -> bool {
-        self.raft.basic_status().standing == Standing::Full && self.catch_up.is_over()
-    }
-
     /// Returns whether this node prepares a snapshot for a peer.
     pub(crate) fn prepares_snapshot(&self) -> bool {
         self.snapshots.is_awaited()

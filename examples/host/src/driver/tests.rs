@@ -17,6 +17,7 @@ use super::*;
 use crate::address_book::Uid;
 use crate::machine::WriteSnapshot;
 
+mod backlog;
 mod copies;
 mod succession;
 

@@ -47,8 +47,7 @@ impl<M: Machine> Host<M> {
             )));
         }
         let here = || self.call_here(self.node.starter.node, request.clone(), deadline);
-        let reply = self.reach_leader(&Operation::Service(request.clone()), deadline, here, Ok).await;
-        reply?.ok_or(AdminError::NotLeader)
+        self.reach_leader(&Operation::Service(request.clone()), deadline, here, Ok).await
     }
 
     /// Returns the requests from [`call_leader`](Host::call_leader). Call this once on every node, and answer them
@@ -98,38 +97,30 @@ impl<M: Machine> Host<M> {
         if !self.forwards {
             return here().await;
         }
-        self.ask_leader(operation, deadline, here).await?.ok_or(AdminError::NotLeader)
-    }
-
-    /// Carries out an operation on the leader, which may be `here`. Returns `None` if the leader's program knows
-    /// no calls.
-    pub(super) async fn ask_leader<T: DeserializeOwned, F: Future<Output = Result<T, AdminError>>>(
-        &self,
-        operation: Operation,
-        deadline: Instant,
-        here: impl Fn() -> F,
-    ) -> Result<Option<T>, AdminError> {
         self.reach_leader(&operation, deadline, here, |reply| remote::from_json(&reply)).await
     }
 
+    /// Carries out an operation on the leader, which may be `here`.
     async fn reach_leader<T, F: Future<Output = Result<T, AdminError>>>(
         &self,
         operation: &Operation,
         deadline: Instant,
         here: impl Fn() -> F,
         decode: fn(Bytes) -> Result<T, AdminError>,
-    ) -> Result<Option<T>, AdminError> {
+    ) -> Result<T, AdminError> {
         loop {
             let before = self.view();
             let result = if self.leads() {
-                here().await.map(Some)
+                here().await
             } else {
                 // The leader gives up a little earlier, because only it knows the outcome.
                 let request = operation.encode(deadline.saturating_duration_since(Instant::now()) * 7 / 8);
-                let reply = self.admin(deadline, |driver, answer| driver.call(request, answer)).await;
-                reply.and_then(|reply| {
-                    reply.map(|reply| remote::decode_reply(reply).and_then(decode)).transpose()
-                })
+                match self.admin(deadline, |driver, answer| driver.call(request, answer)).await {
+                    Ok(Some(reply)) => remote::decode_reply(reply).and_then(decode),
+                    // The leader's program knows no calls.
+                    Ok(None) => return Err(AdminError::NotLeader),
+                    Err(error) => Err(error),
+                }
             };
             if !matches!(result, Err(AdminError::NotLeader)) || !self.may_retry(before, deadline).await {
                 return result;

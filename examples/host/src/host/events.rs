@@ -5,13 +5,19 @@ use std::time::Duration;
 use raft_core::ReadMode;
 use raft_proto::{ConfState, Index, NodeId, Term};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 use super::handle::Host;
-use super::remote::Operation;
+use super::request::HostedDriver;
 use super::shared_group::Published;
 use crate::applier::Progress;
-use crate::driver::{AdminError, View};
+use crate::driver::View;
 use crate::machine::Machine;
+
+/// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
+/// little behind the latest one.
+const POLLS: usize = 10;
 
 /// A change of a group on this node: see [`Host::events`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,29 +78,49 @@ impl<M: Machine> Host<M> {
     /// Waits until the cluster can lose any one node, and this node has applied all earlier writes. Call this
     /// on a new cluster, and in a rolling update before you stop the next node. It has no timeout.
     ///
-    /// A group with one or two voters can't lose one, so this then waits until all of them have caught up. If the
-    /// leader runs a version of this crate without forwarding, only this node is checked.
+    /// It asks the voters whether they have caught up, and needs one more of them than a majority. A group with one
+    /// or two voters can't lose a node, so it needs all of them. A voter that runs a version of this crate without
+    /// forwarding can't be asked, and counts if it is connected.
     ///
     /// # Errors
     /// Returns the reason if the node has ended.
     pub async fn ready(&self) -> Result<(), String> {
         loop {
-            let (before, deadline) = (self.view(), self.deadline());
-            let asked = self.ask_leader(Operation::CanLoseANode, deadline, || self.can_lose_a_node()).await;
-            if matches!(asked, Ok(Some(true) | None))
-                && self.query(|driver| driver.has_caught_up()).await == Some(true)
-                && self.confirm_read(ReadMode::Quorum, deadline).await.is_ok()
-            {
+            let before = self.view();
+            if self.can_lose_a_node().await == Some(true) {
                 return Ok(());
             }
-            if !self.may_retry(before, self.deadline()).await && self.node.inputs.is_closed() {
-                return self.ended().await.and(Err("the node has stopped".to_owned()));
+            if !self.may_retry(before, self.deadline()).await && self.group.published.borrow().has_ended {
+                break;
             }
         }
+        self.ended().await.and(Err("the node has stopped".to_owned()))
     }
 
-    pub(super) async fn can_lose_a_node(&self) -> Result<bool, AdminError> {
-        self.query(|driver| driver.can_lose_a_node()).await.ok_or(AdminError::NotLeader)
+    async fn can_lose_a_node(&self) -> Option<bool> {
+        self.confirm_read(ReadMode::Quorum, self.deadline()).await.ok()?;
+        let commit = self.query(|driver| driver.raft().commit_index()).await?;
+        let members = self.group.published.borrow().members.clone();
+        let options = &self.node.starter.options;
+        let patience = options.timeout.min(options.tick.saturating_mul(options.election_ticks));
+        let mut missing = members.voters.clone();
+        let spared = missing.len().saturating_sub(missing.len() / 2 + 2);
+        for _ in 0..POLLS {
+            let mut polls = JoinSet::new();
+            for voter in missing.clone() {
+                let (host, until) = (self.clone(), Instant::now() + patience);
+                let poll = move |driver: &mut HostedDriver<M>, answer| driver.poll(voter, commit, answer);
+                polls.spawn(async move { host.admin(until, poll).await.map(|_| voter) });
+            }
+            while let Some(polled) = polls.join_next().await {
+                missing.retain(|voter| !matches!(polled, Ok(Ok(fit)) if fit == *voter));
+                if missing.len() <= spared {
+                    return Some(members.voters_outgoing.is_empty());
+                }
+            }
+            sleep(options.tick).await;
+        }
+        Some(false)
     }
 
     /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term. It

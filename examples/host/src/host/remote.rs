@@ -26,7 +26,6 @@ pub(super) enum Operation {
     },
     Transfer(Option<NodeId>),
     CatchUp(NodeId),
-    CanLoseANode,
     /// A request of the service itself.
     #[serde(skip)]
     Service(Bytes),

@@ -48,6 +48,5 @@ async fn carry_out<M: Machine>(host: &Host<M>, from: NodeId, request: Bytes) -> 
         }
         Operation::Transfer(to) => to_json(&host.transfer_here(to, deadline).await?),
         Operation::CatchUp(id) => to_json(&host.catch_up_here(id).await?),
-        Operation::CanLoseANode => to_json(&host.can_lose_a_node().await?),
     })
 }

@@ -3,6 +3,7 @@
 mod copies;
 mod links;
 mod members;
+mod services;
 mod starts;
 mod versions;
 

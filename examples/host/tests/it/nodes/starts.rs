@@ -44,7 +44,7 @@ pub(super) fn steady(options: Options) -> Options {
 }
 
 /// Makes the first of these founders the leader of their new cluster.
-pub(super) async fn elect<M: StateMachine>(nodes: &[Host<M>]) {
+pub(super) async fn elect<M: raft_host::Machine>(nodes: &[Host<M>]) {
     let start = Instant::now();
     let connected = |node: &Host<M>| node.links().iter().all(|link| link.connected);
     while nodes[0].view().role != RoleKind::Leader {

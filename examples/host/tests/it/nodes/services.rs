@@ -1,0 +1,122 @@
+//! Runs nodes as a service would: with slow code, with state on disk, and with requests on any node.
+
+mod events;
+mod forwarding;
+mod machines;
+mod on_disk;
+mod once;
+mod slow;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use raft_host::{Host, Machine, NodeId, Options, StartError, Status};
+use tempfile::TempDir;
+
+use super::{LIMIT, addresses, starts};
+use machines::{Kind, Place};
+
+fn id(id: usize) -> NodeId {
+    NodeId::new(id as u64).unwrap()
+}
+
+/// Waits until the condition holds.
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let start = Instant::now();
+    while !condition().await {
+        assert!(start.elapsed() < LIMIT, "in vain: {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(LIMIT, future).await.expect("it takes too long")
+}
+
+fn deadline() -> tokio::time::Instant {
+    tokio::time::Instant::now() + LIMIT
+}
+
+async fn status<M: Machine>(node: &Host<M>) -> Status {
+    let mut status = None;
+    until("a status", async || {
+        status = node.status().await;
+        status.is_some()
+    })
+    .await;
+    status.unwrap()
+}
+
+/// The addresses, directories and state machines of up to four nodes. Only a test causes elections.
+struct Site {
+    dir: TempDir,
+    addrs: Vec<(u64, String)>,
+    founders: usize,
+    places: [Place; 4],
+}
+
+impl Site {
+    fn new(founders: usize) -> Site {
+        Site {
+            dir: tempfile::tempdir().unwrap(),
+            addrs: addresses::free(4),
+            founders,
+            places: Default::default(),
+        }
+    }
+
+    fn data_dir(&self, number: usize) -> PathBuf {
+        self.dir.path().join(number.to_string())
+    }
+
+    fn addr(&self, number: usize) -> &str {
+        &self.addrs[number - 1].1
+    }
+
+    fn options(&self, number: usize) -> Options {
+        let options = Options::new(number as u64, self.data_dir(number)).listen(self.addr(number));
+        let options = options.new_cluster(self.addrs[..self.founders].to_vec());
+        let (join, tick) = (number > self.founders, Duration::from_millis(20));
+        let options = Options { join, tick, snapshot_every: 20, timeout: LIMIT, ..options };
+        // A node that starts again waits for an election timeout, and a single voter can't be deposed.
+        if self.founders == 1 { options } else { starts::steady(options) }
+    }
+
+    async fn start<M: Kind>(&self, number: usize) -> Result<Host<M>, StartError> {
+        Ok(Host::start(self.options(number), M::at(&self.places[number - 1])).await?.with_forwarding())
+    }
+
+    /// Starts the founders, and returns once the first of them leads and has recorded their identities.
+    async fn run<M: Kind>(&self) -> Vec<Host<M>> {
+        let mut nodes = Vec::new();
+        for number in 1..=self.founders {
+            nodes.push(self.start(number).await.unwrap());
+        }
+        starts::elect(&nodes).await;
+        for node in &nodes {
+            soon(node.ready()).await.unwrap();
+            until("the identities", async || node.command_version() == 2).await;
+        }
+        nodes
+    }
+}
+
+/// Stops the leader, which is the first node, and lets the others campaign in turn until one of them leads.
+async fn replace_leader<M: Machine>(nodes: &mut Vec<Host<M>>) {
+    stop([nodes.remove(0)]).await;
+    let (mut pause, start) = (Duration::from_millis(50), Instant::now());
+    for node in nodes.iter().cycle() {
+        let _ = node.campaign().await;
+        if tokio::time::timeout(pause, node.leader_other_than(Some(id(1)))).await.is_ok() {
+            return;
+        }
+        assert!(start.elapsed() < LIMIT, "no other node is elected");
+        pause = pause * 3 / 2;
+    }
+}
+
+async fn stop<M: Machine>(nodes: impl IntoIterator<Item = Host<M>>) {
+    for node in nodes {
+        node.stop().await.unwrap();
+    }
+}

@@ -1,0 +1,113 @@
+//! Writes, membership changes and calls on a follower.
+
+use raft_host::{AdminError, Bytes, LinkFault, LinkFaults, WriteError};
+use tokio::task::JoinSet;
+
+use super::machines::InMemory;
+use super::*;
+
+#[tokio::test]
+async fn ten_thousand_writers_on_distant_nodes_each_see_their_own_write() {
+    let site = Site::new(3);
+    let nodes = site.run::<InMemory>().await;
+    let links = (1..=3).flat_map(|from| (1..=3).map(move |to| (id(from), id(to))));
+    let faults: LinkFaults = links.map(|link| (link, LinkFault::Delay(Duration::from_millis(10)))).collect();
+    nodes.iter().for_each(|node| node.set_link_faults(faults.clone()));
+    let mut writers = JoinSet::new();
+    for node in nodes.iter().cycle().take(10_000).cloned() {
+        writers.spawn(async move {
+            let count = node.write("+1").await;
+            assert!(count.iter().all(|count| node.read_stale(InMemory::count) >= *count));
+            count
+        });
+    }
+    let outcomes = writers.join_all().await;
+    // A follower that the leader's snapshots overtake can't know the outcome.
+    let mut counts: Vec<u64> = outcomes.iter().flatten().copied().collect();
+    assert!(outcomes.iter().all(|outcome| matches!(outcome, Ok(_) | Err(WriteError::Unknown(_)))));
+    let known = counts.len();
+    counts.sort_unstable();
+    counts.dedup();
+    assert!(counts.len() == known && known > 5_000, "{} of {known} counts differ", counts.len());
+    assert_eq!(nodes[0].write("+1").await, Ok(10_001));
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_command_that_check_refuses_is_never_proposed() {
+    let site = Site::new(3);
+    let nodes = site.run::<InMemory>().await;
+    // The second one looks like a command with a request id.
+    for command in [&b"-1"[..], b"\xff\x00once\xc1\x01aaaaaaaabbbbbbbb+1"] {
+        for node in &nodes {
+            assert!(matches!(node.write(command).await, Err(WriteError::Refused(_))));
+        }
+    }
+    let refusal = nodes[1].write("-1").await.unwrap_err();
+    assert_eq!(refusal.to_string(), "the command was refused: it isn't +1");
+    assert_eq!(nodes[1].write("+1").await, Ok(1));
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn writes_that_a_dead_leader_never_got_end_with_the_next_leader() {
+    let site = Site::new(3);
+    let mut nodes = site.run::<InMemory>().await;
+    nodes[1].set_link_faults([((id(2), id(1)), LinkFault::Cut)].into());
+    let (first, second) = (nodes[1].clone(), nodes[1].clone());
+    let single = tokio::spawn(async move { first.write_by(deadline(), 1, "+1".into()).await });
+    let retried = tokio::spawn(async move { second.write("+1").await });
+    until("the writes", async || status(&nodes[1]).await.waiting_writes == 2).await;
+    replace_leader(&mut nodes).await;
+    assert!(matches!(single.await.unwrap(), Err(WriteError::Superseded { .. })));
+    assert_eq!(retried.await.unwrap(), Ok(1));
+    assert_eq!(nodes[1].write("+1").await, Ok(2));
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_follower_changes_the_members_and_the_leader() {
+    let site = Site::new(3);
+    let mut nodes = site.run::<InMemory>().await;
+    nodes.push(site.start(4).await.unwrap());
+    let refused = nodes[1].add_voter(id(4), "nowhere").await.unwrap_err();
+    assert!(matches!(&refused, AdminError::Refused(why) if why.contains("no valid port")), "{refused}");
+    let changed = nodes[1].add_voter(id(4), site.addr(4)).await.unwrap();
+    assert_eq!(changed.now.voters, [1, 2, 3, 4].map(id));
+    soon(nodes[3].ready()).await.unwrap();
+    // The leader may be recording the new node's identity.
+    until("the removal", async || nodes[3].remove(id(3)).await.is_ok()).await;
+    nodes[3].transfer(Some(id(2)), deadline()).await.unwrap();
+    assert_eq!(nodes[3].write("+1").await, Ok(1));
+    assert_eq!(
+        (nodes[3].view().leader, status(&nodes[3]).await.conf_state.voters),
+        (Some(id(2)), vec![1, 2, 4])
+    );
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_call_reaches_the_service_on_the_leader() {
+    let site = Site::new(3);
+    let nodes = site.run::<InMemory>().await;
+    assert!(matches!(nodes[1].call_leader("early").await, Err(AdminError::NotDone(_))));
+    let mut services = JoinSet::new();
+    for (number, mut calls) in (1..).zip(nodes.iter().map(Host::calls)) {
+        services.spawn(async move {
+            while let Some(call) = calls.next().await {
+                let reply = format!("{} from {} to {number}", call.request().len(), call.caller());
+                if call.request() != "drop" {
+                    call.reply(reply);
+                }
+            }
+        });
+    }
+    assert_eq!(nodes[0].call_leader("").await, Ok(Bytes::from("0 from 1 to 1")));
+    assert_eq!(nodes[1].call_leader(vec![0; 1 << 20]).await, Ok(Bytes::from("1048576 from 2 to 1")));
+    assert!(matches!(nodes[1].call_leader(vec![0; (1 << 20) + 1]).await, Err(AdminError::Refused(_))));
+    assert!(matches!(nodes[1].call_leader("drop").await, Err(AdminError::Unknown(_))));
+    nodes[0].transfer(Some(id(3)), deadline()).await.unwrap();
+    assert_eq!(nodes[1].call_leader("x").await, Ok(Bytes::from("1 from 2 to 3")));
+    stop(nodes).await;
+    soon(services.join_all()).await;
+}

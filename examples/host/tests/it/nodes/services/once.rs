@@ -1,0 +1,53 @@
+//! A write with an id takes effect once.
+
+use raft_host::{Event, RequestId, WriteError};
+
+use super::machines::{Durable, InMemory};
+use super::*;
+
+async fn repeat_everywhere<M: Kind>() {
+    let site = Site::new(3);
+    let mut nodes = site.run::<M>().await;
+    let [first, second] = [1, 2].map(|serial| RequestId { client: 7, serial });
+    assert_eq!(nodes[1].write_once(first, "+1").await, Ok(1));
+    assert_eq!(nodes[2].write_once(first, "+1").await, Ok(1));
+    assert_eq!(nodes[0].write_once(second, "+1").await, Ok(2));
+    assert!(matches!(nodes[0].write_once(first, "+1").await, Err(WriteError::Expired(_))));
+    for count in 3..=60 {
+        assert_eq!(nodes[0].write("+1").await, Ok(count));
+    }
+
+    // A new node learns the clients from a snapshot, and becomes the leader.
+    nodes.push(site.start(4).await.unwrap());
+    let mut events = nodes[3].events();
+    nodes[0].add_voter(id(4), site.addr(4)).await.unwrap();
+    while !matches!(soon(events.next()).await.unwrap(), Event::Restored(_)) {}
+    soon(nodes[3].ready()).await.unwrap();
+    until("the transfer", async || nodes[0].transfer(Some(id(4)), deadline()).await.is_ok()).await;
+    assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
+
+    stop([nodes.remove(1)]).await;
+    nodes.push(site.start(2).await.unwrap());
+    assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
+    assert_eq!(nodes[3].write_once(RequestId { client: 8, serial: 1 }, "+1").await, Ok(61));
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn across_leaders_snapshots_and_restarts_in_memory() {
+    repeat_everywhere::<InMemory>().await;
+}
+
+#[tokio::test]
+async fn across_leaders_snapshots_and_restarts_on_disk() {
+    repeat_everywhere::<Durable>().await;
+}
+
+#[tokio::test]
+async fn a_machine_without_a_codec_is_told_what_it_lacks() {
+    let site = Site::new(1);
+    let node = Host::start(site.options(1), starts::Count::default()).await.unwrap();
+    let refusal = node.write_once(RequestId { client: 1, serial: 1 }, "+1").await.unwrap_err();
+    assert!(refusal.to_string().contains("OUTPUT_CODEC"), "{refusal}");
+    stop([node]).await;
+}
