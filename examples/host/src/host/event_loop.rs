@@ -381,7 +381,7 @@ impl<M: Machine> EventLoop<M> {
         let unused = group.driver.make_offers();
         if !unused.is_empty() {
             // If no thread can be started, they are dropped here.
-            let _ = std::thread::Builder::new().name("cleanup".into()).spawn(|| drop(unused));
+            let _ = self.pool.run_aside("cleanup", || drop(unused));
         }
         let snapshot = group.driver.due_snapshot();
         if group.shared.mailbox.await_applied(group.driver.awaited()) {
@@ -399,8 +399,8 @@ impl<M: Machine> EventLoop<M> {
     fn make_snapshot(&mut self, id: GroupId, job: SnapshotJob) {
         let (snapshots, measured) = (self.snapshots.group(id), self.measured.clone());
         let inbox = self.inbox.clone();
-        let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            let made = snapshot_thread::write(job, &snapshots, &measured);
+        let spawned = self.pool.run_aside("snapshot", move || {
+            let made = snapshot_thread::write(job, &snapshots, &measured, || inbox.is_closed());
             // Sending fails only if the event loop has stopped, and then the process is about to end.
             let _ = inbox.blocking_send(Input::SnapshotMade(id, made));
         });

@@ -5,6 +5,7 @@
 //! they have been idle for a while.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -96,6 +97,15 @@ impl<M: Machine> Pool<M> {
             state.threads += 1;
             state.handles.push(handle);
         }
+    }
+
+    /// Runs a long job of a state machine on a thread of its own, for which [`stop`](Pool::stop) waits too.
+    pub(super) fn run_aside(&self, name: &str, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let handle = thread::Builder::new().name(name.to_owned()).spawn(job)?;
+        let mut state = self.state();
+        state.handles.retain(|handle| !handle.is_finished());
+        state.handles.push(handle);
+        Ok(())
     }
 
     fn serve(&self) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use raft_proto::{ConfState, NodeId};
 use socket2::SockRef;
@@ -21,6 +22,10 @@ use crate::files::TlsFiles;
 use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::transport::Tls;
+
+/// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
+/// directory.
+const TRANSFERS: Duration = Duration::from_secs(5);
 
 /// # Starting
 impl<M: Machine> Host<M> {
@@ -105,7 +110,7 @@ impl<M: Machine> Host<M> {
             runtime.block_on(transport.ended());
             pool.stop();
             drop((transport, pool));
-            runtime.shutdown_background();
+            runtime.shutdown_timeout(TRANSFERS);
             end.send_replace(Some(result));
         };
         thread("raft").spawn(run).map_err(StartError::Thread)?;

@@ -26,15 +26,16 @@ const IDLE: Duration = Duration::from_millis(30);
 /// The interval between two looks at the log.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Writes the snapshot, and returns it or the reason for the failure.
+/// Writes the snapshot, and returns it or the reason for the failure. Gives up when the node `has_stopped`.
 pub(super) fn write(
     job: SnapshotJob,
     snapshots: &SnapshotStore,
     measured: &Measured,
+    has_stopped: impl Fn() -> bool,
 ) -> Result<Snapshot, String> {
     let make = || {
         let mut file = snapshots.create(job.metadata, job.book.encode())?;
-        let idle = || measured.idle_disk();
+        let idle = || (!has_stopped()).then(|| measured.idle_disk());
         (job.write)(&mut Yielding { to: &mut file, idle, took: Duration::ZERO, left: MOST_PAUSES })?;
         file.finish()
     };
@@ -46,7 +47,7 @@ pub(super) fn write(
 /// A writer that pauses while others use the disk.
 struct Yielding<W, I> {
     to: W,
-    /// Returns how long the others haven't used it.
+    /// Returns how long the others haven't used it, or `None` if the node has stopped.
     idle: I,
     /// The time that writing took since the last pause.
     took: Duration,
@@ -54,24 +55,26 @@ struct Yielding<W, I> {
     left: Duration,
 }
 
-impl<W, I: Fn() -> Duration> Yielding<W, I> {
-    fn pause(&mut self) {
+impl<W, I: Fn() -> Option<Duration>> Yielding<W, I> {
+    fn pause(&mut self) -> io::Result<()> {
         let start = Instant::now();
         let longest = self.left.min(self.took * PAUSE);
-        while start.elapsed() < longest && (self.idle)() < IDLE {
+        let idle = || (self.idle)().ok_or_else(|| io::Error::other("the node has stopped"));
+        while idle()? < IDLE && start.elapsed() < longest {
             std::thread::sleep(LOOK);
         }
         self.left = self.left.saturating_sub(start.elapsed());
+        Ok(())
     }
 }
 
-impl<W: Write, I: Fn() -> Duration> Write for Yielding<W, I> {
+impl<W: Write, I: Fn() -> Option<Duration>> Write for Yielding<W, I> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let start = Instant::now();
         let written = self.to.write(bytes)?;
         self.took += start.elapsed();
         if self.took >= PART {
-            self.pause();
+            self.pause()?;
             self.took = Duration::ZERO;
         }
         Ok(written)
@@ -95,9 +98,9 @@ mod tests {
         let looks = Cell::new(0);
         let idle = || {
             looks.set(looks.get() + 1);
-            idle
+            Some(idle)
         };
-        Yielding { to: io::sink(), idle, took: SECOND, left }.pause();
+        Yielding { to: io::sink(), idle, took: SECOND, left }.pause().unwrap();
         looks.get()
     }
 
@@ -107,6 +110,7 @@ mod tests {
         // The log was written since the last look, or is being written.
         assert!(looks(LOOK / 2, SECOND / 5) > 1);
         assert!(looks(Duration::ZERO, SECOND / 5) > 1);
-        assert_eq!(looks(Duration::ZERO, Duration::ZERO), 0);
+        assert_eq!(looks(Duration::ZERO, Duration::ZERO), 1);
+        assert!(Yielding { to: io::sink(), idle: || None, took: SECOND, left: SECOND }.write(b"x").is_err());
     }
 }

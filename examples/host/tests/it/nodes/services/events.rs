@@ -79,14 +79,14 @@ async fn a_job_follows_the_leadership_and_waits_for_the_earlier_entries() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_ready_once_it_can_lose_its_leader() {
+async fn a_cluster_of_three_is_ready_only_once_all_have_caught_up() {
     let site = Site::new(3);
     let mut nodes = site.run::<InMemory>().await;
     // The third node returns with an empty disk, and can't catch up.
     stop(nodes.pop()).await;
     std::fs::remove_dir_all(site.data_dir(3)).unwrap();
     nodes[0].set_link_faults([((id(1), id(3)), LinkFault::Cut)].into());
-    nodes[0].write("+1").await.unwrap();
+    let written = nodes[0].write_by(deadline(), 1, "+1".into()).await.unwrap();
     let options = Options { join: true, ..site.options(3) };
     nodes.push(Host::start(options, InMemory::at(&site.places[2])).await.unwrap());
     until("the connections", async || nodes[0].links().iter().all(|link| link.connected)).await;
@@ -96,7 +96,8 @@ async fn a_cluster_is_ready_once_it_can_lose_its_leader() {
         nodes[0].set_link_faults([].into());
         soon(ready).await.unwrap();
     }
-    replace_leader(&mut nodes).await;
-    assert_eq!(nodes[0].write_once(raft_host::RequestId { client: 1, serial: 1 }, "+1").await, Ok(2));
+    let returned = status(&nodes[2]).await;
+    assert_eq!(returned.standing, "full");
+    assert!(returned.commit >= written.index.get());
     stop(nodes).await;
 }
