@@ -16,7 +16,8 @@
 //! | [`from_raft_rs`] | for users of tikv's library |
 //!
 //! If you don't want to write the disk and network code yourself, use `raft-host` in `examples/host`: it runs
-//! a state machine as a replicated service.
+//! a state machine as a replicated service. It includes the log files, encrypted connections, snapshots,
+//! state in a database, writes on any node, and writes that take effect exactly once.
 //!
 //! `examples/counter` in the repository puts the first three chapters together: three processes that survive
 //! `kill -9`, in about 400 lines.

@@ -147,8 +147,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
 }
 
 impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
-    /// Creates a driver for an [opened](Applier::open) applier that the caller runs. `metadata` and `book` are
-    /// those of the latest snapshot, or else the initial configuration and an empty book.
+    /// Creates a driver for an [opened](Applier::open) applier that the caller runs. `metadata` and `book`
+    /// are those of the latest snapshot, or else the initial configuration and an empty book.
     pub(crate) fn beside(
         applier: &Applier<M>,
         options: DriverOptions,
@@ -338,8 +338,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.raft.campaign().map_err(|error| AdminError::Refused(error.to_string()))
     }
 
-    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass that for the
-    /// applier to install.
+    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass that for
+    /// the applier to install.
     pub(crate) fn written(&mut self, number: u64, snapshot: Option<Stored>) -> Result<(), AckError> {
         if let Some(snapshot) = snapshot {
             self.skip_to(&snapshot.metadata, &snapshot.book);

@@ -1,8 +1,8 @@
 //! Turns a state machine into a durable, replicated service.
 //!
 //! Implement one trait, and start a [`Host`] on each machine. It elects a leader, stores and replicates
-//! commands, takes snapshots, and catches up nodes that were down or are new. This is a counter on three nodes,
-//! which would normally be three processes:
+//! commands, takes snapshots, and catches up nodes that were down or are new. This is a counter on three
+//! nodes, which would normally be three processes:
 //!
 //! ```
 //! use std::io::{self, Read};
@@ -75,8 +75,8 @@
 //! | rescue the data after most disks are lost | [`Survivor`] |
 //! | use your own threads and network | [`driver`], and [`disk`] for the data directory |
 //!
-//! Your state machine runs on threads of its own. A slow command or query delays its own group on that node, but
-//! no heartbeat, vote or other group.
+//! Your state machine runs on threads of its own. A slow command or query delays its own group on that node,
+//! but no heartbeat, vote or other group.
 //!
 //! # Rules for operators
 //!

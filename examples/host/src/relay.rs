@@ -10,8 +10,8 @@
 //! 6, id, index                                                               Poll
 //! ```
 //!
-//! Numbers are big-endian, and have eight bytes unless noted. A relay may be lost or late, but **it must not be
-//! delivered twice**, because the leader would propose its commands again.
+//! Numbers are big-endian, and have eight bytes unless noted. A relay may be lost or late, but **it must not
+//! be delivered twice**, because the leader would propose its commands again.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, Term};
@@ -29,8 +29,8 @@ pub(crate) enum Relay {
     Call { id: u64, request: Bytes },
     /// Asks any member whether it has its full vote and has committed this index.
     Poll { id: u64, commit: Index },
-    /// The reply to a call, or `None` if the node doesn't lead and has done nothing. The reply to a poll is empty,
-    /// or `None` for no.
+    /// The reply to a call, or `None` if the node doesn't lead and has done nothing. The reply to a poll is
+    /// empty, or `None` for no.
     Reply { id: u64, reply: Option<Bytes> },
 }
 

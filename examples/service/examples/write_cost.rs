@@ -4,8 +4,8 @@
 //! cargo run --release -p raft-example-service --example write_cost [SECONDS [ROUNDS]]
 //! ```
 //!
-//! The writers run within a node's process, so no client protocol is measured. The CPU time is that of all three
-//! processes. Each round runs every case once, and the table shows the medians.
+//! The writers run within a node's process, so no client protocol is measured. The CPU time is that of all
+//! three processes. Each round runs every case once, and the table shows the medians.
 
 use std::error::Error;
 use std::io::{self, BufRead, BufReader, Read, Write};

@@ -1,7 +1,7 @@
 //! Hands committed entries to the applier, and tells the core what it has applied.
 //!
-//! The driver applies all entries without a command itself, once the applier has finished the earlier ones. So
-//! the configuration changes in the same order as if a single thread applied everything.
+//! The driver applies all entries without a command itself, once the applier has finished the earlier ones.
+//! So the configuration changes in the same order as if a single thread applied everything.
 
 use std::collections::VecDeque;
 
@@ -201,9 +201,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         index.filter(|_| *applied < handed.index)
     }
 
-    /// Drops a learner's acknowledgements until its state machine has installed a received snapshot. Otherwise
-    /// the leader would make a voter of a node that may fail at that. No commit waits for a learner, and the leader
-    /// asks again after each heartbeat.
+    /// Drops a learner's acknowledgements until its state machine has installed a received snapshot.
+    /// Otherwise the leader would make a voter of a node that may fail at that. No commit waits for a
+    /// learner, and the leader asks again after each heartbeat.
     pub(super) fn withhold_acknowledgements(&mut self, ready: &mut Ready) {
         if let Some(SnapshotMetadata { conf_state, index, .. }) =
             ready.snapshot.as_ref().map(|it| &it.metadata)

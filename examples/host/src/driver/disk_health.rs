@@ -45,7 +45,8 @@ impl DiskHealth {
         self.last_write = number;
     }
 
-    /// Notes that everything up to this write is durable. Returns the number of the last `Ready` that is done.
+    /// Notes that everything up to this write is durable. Returns the number of the last `Ready` that is
+    /// done.
     pub(super) fn on_persisted(&mut self, number: u64, now: u64) -> u64 {
         self.answered = now;
         if number == self.last_write {

@@ -189,8 +189,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.forwarding.calls.insert(id, (leader, answer));
     }
 
-    /// Asks a member whether it has its full vote, and has committed this index. An error means that it hasn't, or
-    /// can't be reached.
+    /// Asks a member whether it has its full vote, and has committed this index. An error means that it
+    /// hasn't, or can't be reached.
     pub(crate) fn poll(&mut self, member: NodeId, commit: Index, answer: CallAnswer) {
         if member == self.raft.id() {
             return drop(answer.send(self.answer_poll(commit).map(Some).ok_or(AdminError::NotLeader)));
@@ -258,7 +258,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 };
                 self.forwarding.take(from, id).into_iter().for_each(|batch| batch.fail(&error));
             }
-            Relay::Call { id, request } if self.raft.role() == RoleKind::Leader => {
+            Relay::Call { id, request } if self.leads(from) => {
                 self.forwarding.received.push(ReceivedCall { from, id, request });
             }
             Relay::Call { id, .. } => self.forwarding.outbox.push((from, Relay::Reply { id, reply: None })),
@@ -271,8 +271,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
+    /// Returns whether this node is the leader of another one. A node that was removed would never learn the
+    /// outcome.
+    fn leads(&self, follower: NodeId) -> bool {
+        self.raft.role() == RoleKind::Leader && self.raft.peer(follower).is_some()
+    }
+
     fn propose_for(&mut self, follower: NodeId, term: Term, commands: Vec<Bytes>) -> Result<Index, Refusal> {
-        if self.raft.role() != RoleKind::Leader || self.raft.term() != term {
+        if !self.leads(follower) || self.raft.term() != term {
             return Err(Refusal::NotLeader);
         }
         let first = self.append(commands).map_err(|error| match error {

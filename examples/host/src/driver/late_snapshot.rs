@@ -1,8 +1,8 @@
 //! A protocol rule that Raft lacks: **a snapshot is valid in every later term.**
 //!
-//! Raft ignores all messages of an earlier term. But the transfer of a large snapshot can outlast its sender's
-//! term, and a cluster whose leader changes now and then would never finish one. So the driver passes such a
-//! snapshot to the core as if the current leader had sent it in the current term.
+//! Raft ignores all messages of an earlier term. But the transfer of a large snapshot can outlast its
+//! sender's term, and a cluster whose leader changes now and then would never finish one. So the driver
+//! passes such a snapshot to the core as if the current leader had sent it in the current term.
 //!
 //! This is safe because a snapshot holds only committed entries, and the log of every later leader contains
 //! them (leader completeness, Raft §5.4). The current leader could therefore have sent the same snapshot, and

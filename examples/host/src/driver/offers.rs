@@ -1,7 +1,7 @@
 //! Snapshots of a state machine on disk, which exist only while a peer needs one.
 //!
-//! The core asks its storage for a snapshot and gets none. The applier then freezes the state, and the storage
-//! offers it when the core asks again. The frozen state goes directly to that one peer.
+//! The core asks its storage for a snapshot and gets none. The applier then freezes the state, and the
+//! storage offers it when the core asks again. The frozen state goes directly to that one peer.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -83,15 +83,17 @@ impl<S: Storage> Storage for Offering<S> {
 }
 
 impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
-    /// Returns the state that belongs to an `InstallSnapshot` message for this peer, if the machine is on disk.
+    /// Returns the state that belongs to an `InstallSnapshot` message for this peer, if the machine is on
+    /// disk.
     pub(crate) fn take_offer(&mut self, to: NodeId) -> Option<SnapshotJob> {
         self.raft.storage().offers.as_ref()?.borrow_mut().taken.remove(&to)
     }
 
-    /// Asks the applier for a snapshot if a peer needs one, and takes over the result. Call this after `work`.
+    /// Asks the applier for a snapshot if a peer needs one, and takes over the result. Call this after
+    /// `work`.
     ///
-    /// Returns the offers that no peer has taken. Dropping them runs the service's code, and its next `install` may
-    /// wait for that, so neither the driver's thread nor the applier may do it.
+    /// Returns the offers that no peer has taken. Dropping them runs the service's code, and its next
+    /// `install` may wait for that, so neither the driver's thread nor the applier may do it.
     pub(crate) fn make_offers(&mut self) -> Vec<SnapshotJob> {
         let mut unused = Vec::new();
         let Some(offers) = &self.raft.storage().offers else { return unused };

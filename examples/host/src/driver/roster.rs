@@ -4,8 +4,8 @@ use raft_proto::{ConfState, Index, Term};
 
 use crate::address_book::AddressBook;
 
-/// The members and the facts about them. The core's configuration may already be that of a snapshot that isn't
-/// durable yet.
+/// The members and the facts about them. The core's configuration may already be that of a snapshot that
+/// isn't durable yet.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     pub(super) conf_state: ConfState,

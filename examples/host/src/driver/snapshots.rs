@@ -16,7 +16,8 @@ use crate::disk::snapshot::SnapshotDescriptor;
 /// values from making the log many times larger than the state.
 const BYTES: u64 = 256 << 20;
 
-/// Like [`BYTES`], for a state machine on disk. Its snapshots are cheap, and each start verifies the whole log.
+/// Like [`BYTES`], for a state machine on disk. Its snapshots are cheap, and each start verifies the whole
+/// log.
 const BYTES_ON_DISK: u64 = 32 << 20;
 
 /// The number of bytes up to which a snapshot is small, so that it doesn't matter how long the log is.

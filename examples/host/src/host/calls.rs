@@ -50,8 +50,8 @@ impl<M: Machine> Host<M> {
         self.reach_leader(&Operation::Service(request.clone()), deadline, here, Ok).await
     }
 
-    /// Returns the requests from [`call_leader`](Host::call_leader). Call this once on every node, and answer them
-    /// in a task.
+    /// Returns the requests from [`call_leader`](Host::call_leader). Call this once on every node, and answer
+    /// them in a task.
     ///
     /// A leader learns late that it was replaced. If the reply must not be outdated, call
     /// [`confirm_read`](Host::confirm_read) first, and check that the [`view`](Host::view) is still the same.

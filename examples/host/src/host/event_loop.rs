@@ -4,10 +4,10 @@
 //! inputs to the drivers, with the writes of a group in one batch and the reads in another, and does the work
 //! that results. While many requests wait, there is a short [pause](pace) between turns, so that each serves
 //! more of them. A turn looks only at groups that have an input or aren't
-//! [asleep](crate::driver::Driver::is_asleep). It never waits for a disk, a peer or a state machine: writes go
-//! to the [`disk`](super::disk_thread) thread, commands go to the [pool](super::pool), and messages that don't
-//! fit into a socket stay in the peer's queue.
-//! Messages from other nodes have a queue of their own, so clients can't delay them.
+//! [asleep](crate::driver::Driver::is_asleep). It never waits for a disk, a peer or a state machine: writes
+//! go to the [`disk`](super::disk_thread) thread, commands go to the [pool](super::pool), and messages that
+//! don't fit into a socket stay in the peer's queue. Messages from other nodes have a queue of their own, so
+//! clients can't delay them.
 //!
 //! Between the turns, the same thread serves the [connections](crate::transport) to the other nodes. So a
 //! message wakes no other thread on its way, and a busy program can't delay it.
@@ -45,7 +45,8 @@ use crate::transport::{Packet, PeerEvent, Transport};
 /// The maximum number of inputs of each kind in one turn.
 const AT_ONCE: usize = 4096;
 
-/// The maximum number of steps of a group in one turn, because the other groups and the inputs wait meanwhile.
+/// The maximum number of steps of a group in one turn, because the other groups and the inputs wait
+/// meanwhile.
 const STEPS: usize = 4;
 
 /// The precision of tokio's timers.

@@ -27,8 +27,8 @@ pub enum Event {
     View(View),
     /// The members have changed.
     Members(ConfState),
-    /// A snapshot from another node has replaced the state, up to this index. The state machine hasn't seen the
-    /// commands in between, so discard anything that you have derived from the earlier state.
+    /// A snapshot from another node has replaced the state, up to this index. The state machine hasn't seen
+    /// the commands in between, so discard anything that you have derived from the earlier state.
     Restored(Index),
     /// The state machine includes the log up to this index.
     Applied(Index),
@@ -78,9 +78,9 @@ impl<M: Machine> Host<M> {
     /// Waits until the cluster can lose any one node, and this node has applied all earlier writes. Call this
     /// on a new cluster, and in a rolling update before you stop the next node. It has no timeout.
     ///
-    /// It asks the voters whether they have caught up, and needs one more of them than a majority. A group with one
-    /// or two voters can't lose a node, so it needs all of them. A voter that runs a version of this crate without
-    /// forwarding can't be asked, and counts if it is connected.
+    /// It asks the voters whether they have caught up, and needs one more of them than a majority. A group
+    /// with one or two voters can't lose a node, so it needs all of them. A voter that runs a version of this
+    /// crate without forwarding can't be asked, and counts if it is connected.
     ///
     /// # Errors
     /// Returns the reason if the node has ended.
@@ -123,13 +123,14 @@ impl<M: Machine> Host<M> {
         Some(false)
     }
 
-    /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term. It
-    /// is dropped when the leadership ends, and started again with the next one.
+    /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term.
+    /// It is dropped when the leadership ends, and started again with the next one.
     ///
     /// Returns the output of the first job that finishes, or `None` when the node has ended.
     ///
     /// A leader learns late that it was replaced, so the jobs of two nodes can overlap for a moment. If that
-    /// matters, write through a handle that doesn't forward, and give other systems the term as a fencing token.
+    /// matters, write through a handle that doesn't forward, and give other systems the term as a fencing
+    /// token.
     pub async fn while_leading<F: Future>(&self, mut job: impl FnMut(Term) -> F) -> Option<F::Output> {
         loop {
             let view = self.when(|now| now.is_established).await?;
@@ -144,8 +145,8 @@ impl<M: Machine> Host<M> {
     /// Returns a stream of the group's events, which ends with the node. It begins with the present view,
     /// members and applied index.
     ///
-    /// The node never waits for you and queues nothing: if you are slow, you get only the latest event of each
-    /// kind.
+    /// The node never waits for you and queues nothing: if you are slow, you get only the latest event of
+    /// each kind.
     pub fn events(&self) -> Events {
         let (published, progress) =
             (self.group.published.subscribe(), self.group.mailbox.progress.subscribe());

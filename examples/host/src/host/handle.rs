@@ -109,8 +109,8 @@ impl<M: Machine> Host<M> {
         matches!(led, Ok(Some(_))) && !self.node.inputs.is_closed() && Instant::now() < deadline
     }
 
-    /// Pauses before another attempt of a request that began with this view. Returns false if there is no time
-    /// for one, or if the node stops.
+    /// Pauses before another attempt of a request that began with this view. Returns false if there is no
+    /// time for one, or if the node stops.
     pub(super) async fn may_retry(&self, before: View, deadline: Instant) -> bool {
         let _ = timeout_at(deadline.min(Instant::now() + RETRY), self.when(|now| now.view != before)).await;
         self.is_led(deadline).await

@@ -9,7 +9,8 @@ use crate::applier::Stored;
 use crate::group::GroupId;
 use crate::machine::Machine;
 
-/// A group's data is durable up to the write with this number. Includes a received snapshot, if there was one.
+/// A group's data is durable up to the write with this number. Includes a received snapshot, if there was
+/// one.
 pub(super) type Persisted = (GroupId, u64, Option<Stored>);
 
 /// An event for the node.

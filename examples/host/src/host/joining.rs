@@ -80,8 +80,8 @@ impl<M: Machine> Host<M> {
     /// Adds a node that was started with [`Options::join`](crate::Options::join), and waits until it is a
     /// voter. `addr` is the address at which the others reach it.
     ///
-    /// The node first receives the data, which can take long. This waits as long as it makes progress, and logs
-    /// that. It gives up after [`Options::timeout`](crate::Options::timeout) without any.
+    /// The node first receives the data, which can take long. This waits as long as it makes progress, and
+    /// logs that. It gives up after [`Options::timeout`](crate::Options::timeout) without any.
     ///
     /// # Errors
     /// Returns the errors of [`set_member`](Host::set_member).

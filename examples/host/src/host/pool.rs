@@ -1,8 +1,8 @@
 //! The threads that run the state machines.
 //!
-//! One thread serves all groups as long as their tasks are short. If a group waits while no thread has taken a
-//! task for [`STALLED`], the pool doubles, so a slow group delays the others only that long. Threads end when
-//! they have been idle for a while.
+//! One thread serves all groups as long as their tasks are short. If a group waits while no thread has taken
+//! a task for [`STALLED`], the pool doubles, so a slow group delays the others only that long. Threads end
+//! when they have been idle for a while.
 
 use std::collections::VecDeque;
 use std::io;

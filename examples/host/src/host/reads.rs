@@ -26,9 +26,9 @@ pub enum Consistency {
 impl<M: Machine> Host<M> {
     /// Reads the state machine. Works on every node, and waits if no leader is known.
     ///
-    /// `read` runs on the caller's thread, which blocks while a batch of commands is applied. The group applies
-    /// no commands on this node while `read` runs, but heartbeats and replication continue. Don't call the
-    /// `Host` from it.
+    /// `read` runs on the caller's thread, which blocks while a batch of commands is applied. The group
+    /// applies no commands on this node while `read` runs, but heartbeats and replication continue. Don't
+    /// call the `Host` from it.
     ///
     /// # Errors
     /// Returns a [`ReadError`] if the read can't be confirmed in time.

@@ -30,8 +30,8 @@ const TRANSFERS: Duration = Duration::from_secs(5);
 /// # Starting
 impl<M: Machine> Host<M> {
     /// Starts a node. `machine` is the state before the first command. If the data directory has a snapshot,
-    /// the state is restored from there instead. A [machine on disk](crate::DurableMachine) continues from its own
-    /// files.
+    /// the state is restored from there instead. A [machine on disk](crate::DurableMachine) continues from
+    /// its own files.
     ///
     /// Call this within a tokio runtime that has IO and time enabled. The node has threads of its own, and
     /// runs until [`stop`](Host::stop), even if all handles are dropped.
@@ -168,8 +168,8 @@ impl<M: Machine> Host<M> {
     }
 
     /// Finishes the pending disk writes and the running commands, and stops the node. The port and the data
-    /// directory are free again once all handles are dropped. Call [`transfer`](Host::transfer) first if it leads, or the cluster has
-    /// no leader for an election timeout.
+    /// directory are free again once all handles are dropped. Call [`transfer`](Host::transfer) first if it
+    /// leads, or the cluster has no leader for an election timeout.
     ///
     /// # Errors
     /// Returns the reason if the node has failed.

@@ -61,13 +61,13 @@ impl<M: Machine> Host<M> {
     /// applied here. A command has at most [`MAX_COMMAND`] bytes, and must pass the state machine's `check`.
     ///
     /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
-    /// the leader's state machine. If another node leads, this fails at once with [`ProposeError::NotLeader`],
-    /// unless the handle [forwards](Host::with_forwarding). Such a handle also retries a write that has
-    /// certainly had no effect, until [`Options::timeout`](crate::Options::timeout).
+    /// the leader's state machine. If another node leads, this fails at once with
+    /// [`ProposeError::NotLeader`], unless the handle [forwards](Host::with_forwarding). Such a handle also
+    /// retries a write that has certainly had no effect, until [`Options::timeout`](crate::Options::timeout).
     ///
     /// # Errors
-    /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do so
-    /// later.
+    /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do
+    /// so later.
     pub async fn write(&self, command: impl Into<Bytes>) -> Result<M::Output, WriteError> {
         let attempt = Attempt {
             number: self.next_write(),
@@ -79,19 +79,21 @@ impl<M: Machine> Host<M> {
     }
 
     /// Like [`write`](Host::write), but a command with the same `id` takes effect only once, and later calls
-    /// return the same output. It works on any node, and retries by itself if the outcome is unknown. A client
-    /// whose node has failed can repeat its write on another one.
+    /// return the same output. It works on any node, and retries by itself if the outcome is unknown. A
+    /// client whose node has failed can repeat its write on another one.
     ///
-    /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC). If you add one to a running
-    /// service, raise [`COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION) too, and call this only once all
-    /// members know that version.
+    /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC). If you add one to a
+    /// running service, raise [`COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION) too, and call this
+    /// only once all members know that version.
     ///
     /// A group remembers only the last write of each client, so a client must have one write in progress at a
-    /// time. It remembers the 65,536 clients that wrote last, and 32 MiB of their outputs. It refuses the later
-    /// writes of a client that it has forgotten, but would take a repetition of serial 1 for a new client.
+    /// time. It remembers the 65,536 clients that wrote last, and 32 MiB of their outputs. It refuses the
+    /// later writes of a client that it has forgotten, but would take a repetition of serial 1 for a new
+    /// client.
     ///
     /// # Errors
-    /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and command.
+    /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and
+    /// command.
     pub async fn write_once(
         &self,
         id: RequestId,
@@ -190,7 +192,8 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// Lets the pool check and queue a write, because the caller's thread must not wait for the state machine.
+    /// Lets the pool check and queue a write, because the caller's thread must not wait for the state
+    /// machine.
     fn check_later(&self, attempt: Attempt, answer: Answer<M::Output>) -> Result<(), WriteError> {
         match self.view().leader {
             None => return Err(WriteError::NotProposed(ProposeError::NoLeader)),

@@ -55,7 +55,8 @@ impl<'a, T> Batch<'a, T> {
     /// Calls `apply` for each command and its index, in order, except for those that repeat an earlier
     /// [`write_once`](crate::Host::write_once). Returns the records to store in the same transaction.
     ///
-    /// The callers get the outputs after [`DurableMachine::apply`](crate::DurableMachine::apply) has returned.
+    /// The callers get the outputs after [`DurableMachine::apply`](crate::DurableMachine::apply) has
+    /// returned.
     ///
     /// # Errors
     /// Returns the first error of `apply`, or an error if the batch has run before.

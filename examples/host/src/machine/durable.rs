@@ -161,8 +161,8 @@ pub trait DurableMachine: Send + 'static {
     /// Returns an error if the state can't be read. The node continues, and tries again later.
     fn snapshot(&mut self) -> io::Result<WriteSnapshot>;
 
-    /// Replaces the state and the records with those that [`snapshot`](DurableMachine::snapshot) has written on
-    /// another node. A crash must leave the old state or the new one.
+    /// Replaces the state and the records with those that [`snapshot`](DurableMachine::snapshot) has written
+    /// on another node. A crash must leave the old state or the new one.
     ///
     /// # Errors
     /// Returns an error if the state can't be stored.

@@ -57,9 +57,9 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     ///
     /// While a cluster is updated node by node, its nodes know different versions, and a node stops at a
     /// command that it doesn't know. So encode a new command only if
-    /// [`Host::command_version`](crate::Host::command_version) has reached its version. That happens soon after
-    /// the last member was updated, and stays so. Until then, commands of earlier versions must leave a state
-    /// whose snapshot the earlier program can read.
+    /// [`Host::command_version`](crate::Host::command_version) has reached its version. That happens soon
+    /// after the last member was updated, and stays so. Until then, commands of earlier versions must leave a
+    /// state whose snapshot the earlier program can read.
     ///
     /// ```
     /// # use std::io::{self, Read};
@@ -106,8 +106,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
 
     /// Applies a committed command. `index` is its position in the log and grows with each command.
     ///
-    /// A [`Host`](crate::Host) calls this on a separate thread. A slow command delays the later commands and the
-    /// reads of its group, but no heartbeat or vote.
+    /// A [`Host`](crate::Host) calls this on a separate thread. A slow command delays the later commands and
+    /// the reads of its group, but no heartbeat or vote.
     ///
     /// Every node must come to the same result, so an invalid command is a result like any other. If the node
     /// itself can't continue, end the process.

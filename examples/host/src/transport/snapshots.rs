@@ -13,8 +13,8 @@
 //! The receiver's core gets the message only after the file is complete, verified and flushed. Both sides
 //! keep only a few chunks in memory, however large the file is.
 //!
-//! A state machine on disk writes its state [directly](super::streamed) to the connection. A snapshot from a file
-//! is sent only once, if possible:
+//! A state machine on disk writes its state [directly](super::streamed) to the connection. A snapshot from a
+//! file is sent only once, if possible:
 //!
 //! * If the connection breaks, the receiver keeps the file for a while, and any node that has the same
 //!   snapshot can continue.
@@ -373,8 +373,8 @@ async fn expire(transport: Weak<Transport>, received: u64) {
     transport.inbox.broken.lock().await.take_if(|(_, file)| file.received() == received);
 }
 
-/// Writes the chunks to a file, and waits `patience` for each. If the connection fails, returns the unfinished
-/// file and the reason.
+/// Writes the chunks to a file, and waits `patience` for each. If the connection fails, returns the
+/// unfinished file and the reason.
 async fn store_chunks<F: Send + 'static, T: Send + 'static>(
     reader: &mut (impl AsyncRead + Unpin),
     patience: Duration,

@@ -1,9 +1,9 @@
 //! The two ends of a snapshot that the sender has no file for, because its state machine is on disk.
 //!
-//! The data of the `InstallSnapshot` message is [`MARK`] and the address book. The chunks are the bytes that the
-//! state machine writes, and the last one is their digest (XXH3, big-endian). The receiver creates an ordinary
-//! snapshot file from them. Such a transfer can't be resumed, because a database needn't write the same bytes
-//! twice.
+//! The data of the `InstallSnapshot` message is [`MARK`] and the address book. The chunks are the bytes that
+//! the state machine writes, and the last one is their digest (XXH3, big-endian). The receiver creates an
+//! ordinary snapshot file from them. Such a transfer can't be resumed, because a database needn't write the
+//! same bytes twice.
 
 use std::io::{self, BufWriter, Write};
 
