@@ -145,7 +145,8 @@ impl<M: Machine> Applier<M> {
         for (Command { position: LogPosition { term, index }, bytes, caller }, output) in
             commands.into_iter().zip(outputs)
         {
-            debug!(self.log, "entry applied"; "term" => term.get(), "index" => index.get(), "bytes" => bytes.len());
+            debug!(self.log, "entry applied"; "term" => term.get(), "index" => index.get(),
+                "bytes" => bytes.len());
             let Some((number, answer)) = caller else { continue };
             let outcome: Result<_, WriteError> = output.map(|output| Applied { term, index, output });
             // A client that no longer waits was already told that the outcome is unknown.

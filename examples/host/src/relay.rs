@@ -146,7 +146,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_refused_or_have_one_meaning(bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..8_u8], 0..32)) {
+        fn any_bytes_are_refused_or_have_one_meaning(
+            bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..8_u8], 0..32),
+        ) {
             let again = Relay::decode(bytes.clone().into()).map(|relay| encoded(&relay));
             prop_assert!(again.is_none_or(|again| again == bytes));
         }

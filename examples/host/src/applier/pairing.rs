@@ -52,12 +52,13 @@ pub(super) fn decide(
             .to_owned()
     } else if applied < cut {
         format!(
-            "the state machine's files are lost or outdated: they end at index {applied}, and the log continues \
-             after index {cut}"
+            "the state machine's files are lost or outdated: they end at index {applied}, and the log \
+             continues after index {cut}"
         )
     } else if term != Some(position.term) {
         format!(
-            "the data directory is outdated: its log lacks entry {applied}, which the state machine has applied"
+            "the data directory is outdated: its log lacks entry {applied}, which the state machine has \
+             applied"
         )
     } else {
         return Ok(Start::Continue);

@@ -29,7 +29,7 @@ pub(super) struct SharedGroup<M: Machine> {
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
     pub(super) applier: Mutex<Applier<M>>,
-    /// The number of writes that wait in the mailbox for their check.
+    /// The number of bytes of the writes that wait in the mailbox for their check.
     pub(super) unchecked: AtomicUsize,
     /// Receives the calls to the leader, if the service has asked for them.
     pub(super) calls: Mutex<Option<mpsc::Sender<Call>>>,

@@ -14,8 +14,10 @@ use crate::applier::Task;
 use crate::machine::{Machine, RequestId};
 use crate::write::{Answer, Applied, MAX_COMMAND, Write, WriteError};
 
-/// The maximum number of writes of a group that wait for a busy state machine to check them.
-const UNCHECKED: usize = 65_536;
+/// The number of bytes of a group's writes that may wait for a busy state machine to check them.
+const UNCHECKED_BYTES: usize = 256 << 20;
+/// The approximate memory of such a write without its command, in bytes.
+const OVERHEAD: usize = 512;
 
 /// The number of election timeouts after which [`Host::write_once`] sends a write again.
 const REPEAT: u32 = 2;
@@ -37,10 +39,10 @@ impl Attempt {
                 ProposeError::NoLeader
                 | ProposeError::Campaigning
                 | ProposeError::OverUncommittedLimit { .. },
-            ) => true,
+            )
+            | WriteError::Overloaded => true,
             WriteError::NotProposed(ProposeError::Transferring { .. } | ProposeError::NotInConfiguration)
-            | WriteError::Superseded { .. }
-            | WriteError::Overloaded => self.forwards,
+            | WriteError::Superseded { .. } => self.forwards,
             WriteError::Unknown(_) => self.once.is_some(),
             _ => false,
         }
@@ -200,12 +202,13 @@ impl<M: Machine> Host<M> {
             Some(leader) if leader != self.node.starter.node && !attempt.forwards => {
                 return Err(WriteError::NotProposed(ProposeError::NotLeader { leader }));
             }
-            Some(_) if self.group.unchecked.load(Ordering::Acquire) >= UNCHECKED => {
+            Some(_) if self.group.unchecked.load(Ordering::Acquire) >= UNCHECKED_BYTES => {
                 return Err(WriteError::Overloaded);
             }
             Some(_) => {}
         }
-        self.group.unchecked.fetch_add(1, Ordering::AcqRel);
+        let bytes = attempt.command.len() + OVERHEAD;
+        self.group.unchecked.fetch_add(bytes, Ordering::AcqRel);
         let (group, inputs) = (self.group.clone(), self.node.inputs.clone());
         self.group.mailbox.push(Task::Run(Box::new(move || {
             match group.machine.check(&attempt.command) {
@@ -214,7 +217,7 @@ impl<M: Machine> Host<M> {
                 // If the node has stopped, the caller notices that the answer is dropped.
                 Ok(()) => drop(inputs.blocking_send(Input::Request(group.id, attempt.into_request(answer)))),
             }
-            group.unchecked.fetch_sub(1, Ordering::AcqRel);
+            group.unchecked.fetch_sub(bytes, Ordering::AcqRel);
         })));
         self.node.pool.schedule(&self.group);
         Ok(())

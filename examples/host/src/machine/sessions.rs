@@ -294,7 +294,10 @@ mod tests {
         }
 
         #[test]
-        fn a_table_has_no_more_clients_than_it_announces(count in 0..4_u8, rest in prop::collection::vec(0..40_u8, 0..200)) {
+        fn a_table_has_no_more_clients_than_it_announces(
+            count in 0..4_u8,
+            rest in prop::collection::vec(0..40_u8, 0..200),
+        ) {
             let bytes = [&[0, 0, 0, count, 0, 0, 0, 1, 0, 0, 0], &rest[..]].concat();
             let read = Sessions::read_before(Layout::SessionsAndState, &mut &bytes[..]);
             prop_assert!(read.map_or(0, |sessions| sessions.clients.len()) <= count.into());
