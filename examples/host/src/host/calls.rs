@@ -54,7 +54,7 @@ impl<M: Machine> Host<M> {
     /// them in a task.
     ///
     /// A leader learns late that it was replaced. If the reply must not be outdated, call
-    /// [`confirm_read`](Host::confirm_read) first, and check that the [`view`](Host::view) is still the same.
+    /// [`confirm`](Host::confirm) first, and check that the [`view`](Host::view) is still the same.
     pub fn calls(&self) -> Calls {
         let (sender, calls) = mpsc::channel(QUEUE);
         let mut current = self.group.calls.lock().unwrap_or_else(PoisonError::into_inner);

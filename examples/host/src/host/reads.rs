@@ -37,16 +37,25 @@ impl<M: Machine> Host<M> {
         consistency: Consistency,
         read: impl FnOnce(&M::State) -> T,
     ) -> Result<T, ReadError> {
+        self.confirm(consistency).await.map(|()| self.read_stale(read))
+    }
+
+    /// Waits as [`read`](Host::read) does, but takes no lock. Afterwards you can query a
+    /// [database](crate::DurableMachine) through a connection of your own.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the read can't be confirmed in time.
+    pub async fn confirm(&self, consistency: Consistency) -> Result<(), ReadError> {
         let deadline = self.deadline();
         let mode = match consistency {
             Consistency::Linearizable => ReadMode::Quorum,
             Consistency::Lease => ReadMode::Lease,
-            Consistency::Stale => return Ok(self.read_stale(read)),
+            Consistency::Stale => return Ok(()),
         };
         loop {
             match self.confirm_read(mode, deadline).await {
                 Err(ReadError::NoLeader) if self.is_led(deadline).await => {}
-                confirmed => return confirmed.map(|()| self.read_stale(read)),
+                confirmed => return confirmed,
             }
         }
     }
@@ -58,13 +67,14 @@ impl<M: Machine> Host<M> {
     }
 
     /// Takes a snapshot of the state that this node has applied, for example for a backup. Call
-    /// [`confirm_read`](Host::confirm_read) first to include every acknowledged write.
+    /// [`confirm`](Host::confirm) first to include every acknowledged write.
     pub fn snapshot(&self) -> WriteSnapshot {
         M::freeze_state(&mut self.group.machine.write()).unwrap_or_else(|error| Box::new(|_| Err(error)))
     }
 
     /// Waits until [`read_stale`](Host::read_stale) returns a state that includes every write which was
-    /// acknowledged to any client before this call.
+    /// acknowledged to any client before this call. Unlike [`confirm`](Host::confirm), it fails at once if no
+    /// leader is known.
     ///
     /// # Errors
     /// Returns a [`ReadError`] if the core can't confirm the read by the deadline.

@@ -172,7 +172,7 @@ pub trait DurableMachine: Send + 'static {
 /// A [`DurableMachine`], as [`Host::start`](crate::Host::start) takes it.
 ///
 /// The machine needn't be `Sync`, so [reads](crate::Host::read) take turns. For parallel queries, call
-/// [`confirm_read`](crate::Host::confirm_read), then read the database through a connection of your own.
+/// [`confirm`](crate::Host::confirm), then read the database through a connection of your own.
 #[derive(Debug)]
 pub struct OnDisk<D>(pub(super) Mutex<D>);
 
