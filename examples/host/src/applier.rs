@@ -140,13 +140,15 @@ impl<M: Machine> Applier<M> {
         let Some(last) = commands.last().map(|command| command.position) else { return Ok(()) };
         commands.retain(|command| command.position.index > self.applied());
         let outputs = if commands.is_empty() { Vec::new() } else { self.run_batch(&commands, last)? };
+        for Command { position, bytes, .. } in &commands {
+            debug!(self.log, "entry applied"; "term" => position.term.get(), "index" => position.index.get(),
+                "bytes" => bytes.len());
+        }
         // A caller that has its output must find the write in the node's status.
         self.mailbox.set_applied(last.index);
-        for (Command { position: LogPosition { term, index }, bytes, caller }, output) in
+        for (Command { position: LogPosition { term, index }, caller, .. }, output) in
             commands.into_iter().zip(outputs)
         {
-            debug!(self.log, "entry applied"; "term" => term.get(), "index" => index.get(),
-                "bytes" => bytes.len());
             let Some((number, answer)) = caller else { continue };
             let outcome: Result<_, WriteError> = output.map(|output| Applied { term, index, output });
             // A client that no longer waits was already told that the outcome is unknown.

@@ -151,6 +151,8 @@ async fn committed_after_all(stage: &mut Stage, write: UncertainWrite, back: u64
     );
 
     stage.report.step("The outcome of the write.");
+    let applied = |event: &Event| event.msg == "entry applied" && event.has("index", index);
+    stage.until_event(&format!("the leader to apply entry {index}"), leader, &mark, applied).await?;
     stage
         .show_events(&mark, &["entries sent", "peer acknowledged", "commit index advanced", "entry applied"]);
     let own = stage.logs.of(leader, &mark);
@@ -162,7 +164,7 @@ async fn committed_after_all(stage: &mut Stage, write: UncertainWrite, back: u64
         format!("entry {index} to be committed only together with a later entry of term {later}"),
         phrase(committed),
     )?;
-    let applied = own.iter().find(|event| event.msg == "entry applied" && event.has("index", index));
+    let applied = own.iter().find(|event| applied(event));
     claim(
         applied.is_some_and(|event| event.has("term", term)),
         format!("entry {index} of term {term} to be applied unchanged"),
