@@ -1,0 +1,178 @@
+//! The state machine: an SQLite file that holds the clients' tables and the host's records.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_host::{Batch, Bytes, Codec, DurableMachine, Record, WriteSnapshot};
+use rusqlite::{Connection, OpenFlags};
+use tokio::sync::RwLock;
+
+use crate::sql::{self, Outcome};
+
+/// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
+pub(crate) type Location = Arc<RwLock<PathBuf>>;
+
+pub(crate) struct Database {
+    db: Connection,
+    /// Stays open, because closing any descriptor of the file would release SQLite's POSIX locks.
+    file: Arc<File>,
+    path: PathBuf,
+    pub(crate) location: Location,
+}
+
+/// Runs `work`, and converts its error.
+fn io<T>(work: impl FnOnce() -> Result<T, Box<dyn std::error::Error + Send + Sync>>) -> io::Result<T> {
+    work().map_err(io::Error::other)
+}
+
+fn wal(path: &Path) -> PathBuf {
+    path.with_extension("sqlite-wal")
+}
+
+/// Opens the connection that writes. Its commits aren't synced, because Raft's log has the commands.
+fn writer(path: &Path) -> rusqlite::Result<Connection> {
+    let db = Connection::open(path)?;
+    // A deferred foreign key would fail the commit of a whole batch, and batches differ between nodes.
+    db.execute_batch(
+        "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16000000;
+        PRAGMA foreign_keys = OFF;
+        CREATE TABLE IF NOT EXISTS raft_records(key INTEGER PRIMARY KEY, value BLOB NOT NULL)",
+    )?;
+    sql::replace_functions(&db)?;
+    Ok(db)
+}
+
+/// Opens a connection that sees the current state until it is closed.
+fn reader(path: &Path) -> rusqlite::Result<Connection> {
+    let db = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+    db.execute_batch("BEGIN; PRAGMA schema_version")?;
+    Ok(db)
+}
+
+/// Runs a query on this node's state. Blocks the thread, but not the writes.
+pub(crate) fn query(location: &Location, sql: &str) -> io::Result<Outcome> {
+    let path = location.blocking_read();
+    sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql)))
+}
+
+impl Database {
+    /// Opens or creates `db.sqlite` in `directory`.
+    pub(crate) fn open(directory: &Path) -> io::Result<Database> {
+        fs::create_dir_all(directory)?;
+        let path = directory.join("db.sqlite");
+        let db = writer(&path).map_err(io::Error::other)?;
+        let (file, location) = (Arc::new(File::open(&path)?), Arc::new(RwLock::new(path.clone())));
+        Ok(Database { db, file, path, location })
+    }
+
+    /// Runs a command in the open transaction, entirely or not at all. `done` has the transaction's commands.
+    fn execute(&mut self, command: &Bytes, done: &mut Vec<Bytes>) -> io::Result<Outcome> {
+        io(|| {
+            self.db.execute_batch("SAVEPOINT command")?;
+            let outcome = sql::outcome(sql::run(&mut self.db, str::from_utf8(command)?))?;
+            if outcome.is_ok() {
+                self.db.execute_batch("RELEASE command")?;
+                done.push(command.clone());
+            } else if self.db.is_autocommit() {
+                // `OR ROLLBACK`, `RAISE(ROLLBACK)` or the limit on steps has undone the earlier commands too.
+                self.db.execute_batch("BEGIN")?;
+                for earlier in done {
+                    sql::run(&mut self.db, str::from_utf8(earlier)?)?;
+                }
+            } else {
+                self.db.execute_batch("ROLLBACK TO command; RELEASE command")?;
+            }
+            Ok(outcome)
+        })
+    }
+}
+
+impl DurableMachine for Database {
+    type Output = Outcome;
+    const OUTPUT_CODEC: Option<Codec<Outcome>> = Some(Codec::JSON);
+
+    fn check(&self, command: &Bytes) -> Result<(), String> {
+        let is_text = str::from_utf8(command).is_ok_and(|sql| !sql.contains('\0'));
+        if is_text { Ok(()) } else { Err("SQL must be UTF-8 without NUL".to_owned()) }
+    }
+
+    fn records(&mut self) -> io::Result<Vec<Record>> {
+        io(|| {
+            let mut select = self.db.prepare("SELECT key, value FROM raft_records")?;
+            let records = select.query_map([], |row| Ok(Record { key: row.get(0)?, value: row.get(1)? }))?;
+            Ok(records.collect::<Result<_, _>>()?)
+        })
+    }
+
+    fn apply(&mut self, batch: &mut Batch<'_, Outcome>) -> io::Result<()> {
+        io(|| {
+            self.db.execute_batch("BEGIN")?;
+            let mut done = Vec::new();
+            for Record { key, value } in batch.run(|_, command| self.execute(command, &mut done))? {
+                self.db.execute("REPLACE INTO raft_records VALUES (?, ?)", (key, value))?;
+            }
+            Ok(self.db.execute_batch("COMMIT")?)
+        })
+    }
+
+    /// Syncs the write-ahead log (WAL). SQLite syncs the database before it removes anything from the WAL.
+    fn sync(&mut self) -> io::Result<()> {
+        File::open(wal(&self.path))?.sync_all()
+    }
+
+    /// Streams the live files: the length of the WAL, the WAL, and the database. While a reader is open,
+    /// SQLite copies no later commit into the database, and keeps the part of the WAL that it hasn't copied.
+    fn snapshot(&mut self) -> io::Result<WriteSnapshot> {
+        io(|| {
+            let (_, frames, copied): (bool, u32, u32) =
+                self.db.query_row("PRAGMA wal_checkpoint", [], |row| row.try_into())?;
+            let frozen = (reader(&self.path)?, self.location.clone().try_read_owned()?);
+            let page: u32 = self.db.query_row("PRAGMA page_size", [], |row| row.get(0))?;
+            // The WAL has a header of 32 bytes, and each frame has one of 24.
+            let wal_size = if copied == frames { 0 } else { 32 + u64::from(frames) * u64::from(24 + page) };
+            let (wal, file) = (File::open(wal(&self.path))?, self.file.clone());
+            let size = file.metadata()?.len();
+            Ok(Box::new(move |to: &mut dyn Write| {
+                let (_frozen, mut buffer) = (frozen, vec![0; 1 << 16]);
+                to.write_all(&wal_size.to_be_bytes())?;
+                for (file, size) in [(&wal, wal_size), (&*file, size)] {
+                    for at in (0..size).step_by(buffer.len()) {
+                        let chunk = &mut buffer[..(size - at).min(1 << 16) as usize];
+                        file.read_exact_at(chunk, at)?;
+                        to.write_all(chunk)?;
+                    }
+                }
+                Ok(())
+            }) as WriteSnapshot)
+        })
+    }
+
+    /// Receives the files beside the database, merges them, and replaces the database with one rename.
+    fn install(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        io(|| {
+            let (incoming, mut wal_size) = (self.path.with_file_name("incoming.sqlite"), [0; 8]);
+            from.read_exact(&mut wal_size)?;
+            io::copy(&mut from.take(u64::from_be_bytes(wal_size)), &mut File::create(wal(&incoming))?)?;
+            io::copy(from, &mut File::create(&incoming)?)?;
+            // Leaving WAL mode merges the WAL into the database, and deletes it.
+            Connection::open(&incoming)?.execute_batch("PRAGMA journal_mode = OFF")?;
+            File::open(&incoming)?.sync_all()?;
+
+            let path = self.location.blocking_write();
+            self.db.execute_batch("PRAGMA journal_mode = DELETE")?;
+            // The old WAL must be gone from the disk before the new database appears.
+            let directory = File::open(path.with_file_name("."))?;
+            directory.sync_all()?;
+            fs::rename(&incoming, &*path)?;
+            directory.sync_all()?;
+            (self.db, self.file) = (writer(&path)?, Arc::new(File::open(&*path)?));
+            Ok(())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,278 @@
+use tempfile::TempDir;
+
+use super::*;
+
+/// Returns a database in which `sql` has run.
+fn database(sql: &str) -> (Database, TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = Database::open(directory.path()).unwrap();
+    execute(&mut database, sql).unwrap();
+    (database, directory)
+}
+
+/// Runs the commands in one transaction, as `apply` does.
+fn batch(database: &mut Database, commands: &[&str]) -> io::Result<Vec<Outcome>> {
+    database.db.execute_batch("BEGIN").unwrap();
+    let mut done = Vec::new();
+    let outcomes = commands.iter().map(|sql| database.execute(&sql.to_string().into(), &mut done));
+    let outcomes = outcomes.collect::<io::Result<_>>()?;
+    database.db.execute_batch("COMMIT").unwrap();
+    Ok(outcomes)
+}
+
+fn execute(database: &mut Database, sql: &str) -> Outcome {
+    batch(database, &[sql]).unwrap().remove(0)
+}
+
+fn select(database: &Database, sql: &str) -> String {
+    query(&database.location, sql).unwrap().unwrap()
+}
+
+/// Checks that each command fails for this reason, and undoes a statement that comes before it.
+#[track_caller]
+fn assert_refused(reason: &str, commands: &[&str]) {
+    let (mut database, _directory) = database("CREATE TABLE t(a)");
+    let state = |database: &Database| select(database, "SELECT * FROM t; SELECT sql FROM sqlite_schema");
+    let before = state(&database);
+    for sql in commands {
+        let outcome = execute(&mut database, &format!("INSERT INTO t VALUES (1); {sql}"));
+        assert!(outcome.as_ref().is_err_and(|error| error.contains(reason)), "{sql}: {outcome:?}");
+        assert_eq!(state(&database), before, "{sql}");
+    }
+}
+
+/// Returns a statement that inserts `rows` rows of 1,000 bytes into `t`.
+fn fill(rows: u32) -> String {
+    format!(
+        "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < {rows})
+        INSERT INTO t SELECT zeroblob(1000) FROM n"
+    )
+}
+
+#[test]
+fn ordinary_sql_works() {
+    let (mut database, _directory) = database(
+        "CREATE TABLE t(id INTEGER PRIMARY KEY, day UNIQUE, note DEFAULT 'now', year AS (strftime('%Y', day)));
+        CREATE INDEX by_day ON t(unixepoch(day));
+        CREATE TABLE copy AS SELECT id FROM t;
+        CREATE VIEW v AS SELECT id, year FROM t;
+        CREATE TRIGGER copying AFTER INSERT ON t BEGIN INSERT INTO copy VALUES (new.id); END",
+    );
+    for (sql, rows) in [
+        (
+            "INSERT INTO t(day) VALUES (date('2024-02-28', '+2 days')) RETURNING id, day",
+            r#"[[1,"2024-03-01"]]"#,
+        ),
+        ("SELECT * FROM v; SELECT count(*), sum(id) OVER () FROM copy", r#"[[1,"2024"],[1,1]]"#),
+        ("SELECT NULL, 0.5, x'01ff', 'random()', '[7]' ->> 0", r#"[[null,0.5,"01ff","random()",7]]"#),
+        ("SELECT time(0, 'unixepoch', 'subsec'), date(NULL)", r#"[["00:00:00.000",null]]"#),
+        ("SELECT value FROM json_each('[1, 2]') WHERE value LIKE '2'", "[[2]]"),
+        ("SELECT rootpage FROM sqlite_schema WHERE name = 't'", "[[null]]"),
+        ("ALTER TABLE t ADD b; ALTER TABLE t RENAME b TO c; ALTER TABLE t DROP c; REINDEX t", "[]"),
+        ("ALTER TABLE t RENAME TO u; UPDATE u SET note = 1; DELETE FROM u -- comment", "[]"),
+        ("DROP TRIGGER copying; DROP VIEW v; DROP INDEX by_day; DROP TABLE u", "[]"),
+    ] {
+        assert_eq!(execute(&mut database, sql).as_deref(), Ok(rows), "{sql}");
+    }
+}
+
+#[test]
+fn impure_expressions_are_refused_wherever_they_are() {
+    #[rustfmt::skip]
+    let expressions = [
+        "random()", "\"RANDOM\"()", "randomblob(4)", "changes()", "total_changes()", "last_insert_rowid()",
+        "sqlite_version()", "sqlite_compileoption_get(0)", "CURRENT_TIME", "CURRENT_DATE", "current_timestamp",
+        "date()", "time('now')", "datetime('N' || 'ow')", "julianday(x'6e6f77')", "unixepoch('subsec')",
+        "date('now' || char(0) || 'x')", "strftime('%s')", "timediff('2000-01-01', 'now')",
+        "datetime(0, 'localtime')", "datetime('2000-01-01', 'utc')",
+    ];
+    for value in expressions {
+        let trigger = format!("CREATE TRIGGER r AFTER DELETE ON t BEGIN SELECT {value}; END; DELETE FROM t");
+        let commands = [
+            &format!("INSERT INTO t VALUES ({value})"),
+            &format!("CREATE TABLE u(a DEFAULT ({value})); INSERT INTO u DEFAULT VALUES"),
+            &format!("CREATE TABLE u(a CHECK ({value} != a)); INSERT INTO u VALUES (1)"),
+            &format!("CREATE VIEW v AS SELECT {value}; INSERT INTO t SELECT * FROM v"),
+            &trigger,
+        ];
+        assert_refused("would differ between nodes", &commands.map(String::as_str));
+    }
+}
+
+#[test]
+fn state_outside_the_replicated_tables_is_refused() {
+    assert_refused(
+        "not authorized",
+        &[
+            "ATTACH ':memory:' AS other",
+            "PRAGMA foreign_keys = ON",
+            "SELECT * FROM pragma_page_count",
+            "CREATE TEMP TABLE u(a)",
+            "CREATE TABLE temp.u(a)",
+            "CREATE VIEW temp.v AS SELECT 1",
+            "CREATE TRIGGER temp.r AFTER INSERT ON t BEGIN SELECT 1; END",
+            "CREATE VIRTUAL TABLE u USING fts5(a)",
+            "CREATE TABLE u(id INTEGER PRIMARY KEY AUTOINCREMENT)",
+            "ANALYZE",
+            "BEGIN",
+            "COMMIT",
+            "ROLLBACK",
+            "SAVEPOINT s",
+            "RELEASE command",
+        ],
+    );
+    assert_refused("cannot VACUUM", &["VACUUM"]);
+    assert_refused("may not be modified", &["DELETE FROM sqlite_schema"]);
+    assert_refused("would differ between nodes", &["EXPLAIN SELECT * FROM t"]);
+}
+
+#[test]
+fn tables_that_differ_between_nodes_are_out_of_reach() {
+    assert_refused(
+        "is prohibited",
+        &["SELECT pageno FROM dbstat", "UPDATE t SET a = (SELECT value FROM raft_records)"],
+    );
+    assert_refused(
+        "not authorized",
+        &[
+            "SELECT count(*) FROM DBSTAT",
+            "SELECT count(*) FROM main.RAFT_records",
+            "DELETE FROM raft_records",
+            "DROP TABLE raft_records",
+            "ALTER TABLE raft_records RENAME TO u",
+            "CREATE UNIQUE INDEX i ON raft_records(value)",
+            "CREATE TRIGGER r AFTER INSERT ON raft_records BEGIN SELECT 1; END",
+        ],
+    );
+    assert_refused(
+        "internal table",
+        &[
+            "SELECT count(*) FROM (SELECT x'00' AS value) JOIN raft_records USING (value)",
+            "SELECT count(*) FROM (SELECT 1 AS pageno) NATURAL JOIN dbstat",
+        ],
+    );
+}
+
+#[test]
+fn random_choices_of_sqlite_are_refused() {
+    assert_refused(
+        "is reserved",
+        &[
+            "INSERT INTO t(rowid) VALUES (9223372036854775807), (NULL)",
+            "UPDATE t SET rowid = 9223372036854775807",
+        ],
+    );
+    assert_refused("same name", &["CREATE TABLE u AS SELECT a, a, a, a, a, a FROM t"]);
+}
+
+#[test]
+fn mistakes_and_excesses_are_outcomes() {
+    let endless = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i FROM n) SELECT count(*) FROM n";
+    assert_refused("steps", &[endless, &format!("INSERT INTO t {endless}")]);
+    assert_refused("too big", &["INSERT INTO t VALUES (zeroblob(20000000))"]);
+    assert_refused("select fewer", &["SELECT hex(zeroblob(600000))"]);
+    assert_refused("syntax error", &["SELECT FROM"]);
+    assert_refused("mismatch", &["UPDATE t SET rowid = 'a'"]);
+    assert_refused("parameters", &["SELECT ?"]);
+}
+
+#[test]
+fn only_text_is_proposed() {
+    let (database, _directory) = database("");
+    let is_accepted = |command: &'static [u8]| database.check(&command.into()).is_ok();
+    assert!(
+        is_accepted(b"SELECT 1")
+            && !is_accepted(b"SELECT '\xff'")
+            && !is_accepted(b"DELETE FROM t\0 WHERE a")
+    );
+}
+
+#[test]
+fn a_failed_command_undoes_only_itself_wherever_the_batch_ends() {
+    let commands = [
+        "CREATE TABLE t(a UNIQUE); INSERT INTO t VALUES (1)",
+        "INSERT OR ROLLBACK INTO t VALUES (2), (1)",
+        "CREATE TRIGGER r AFTER INSERT ON t WHEN new.a = 4 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
+        "INSERT OR FAIL INTO t VALUES (3), (1)",
+        "UPDATE t SET a = a + 10",
+        "INSERT INTO t VALUES (4)",
+        "CREATE TABLE u(a REFERENCES t(a) DEFERRABLE INITIALLY DEFERRED); INSERT INTO u VALUES (9)",
+        "INSERT INTO t VALUES (5)",
+    ];
+    for size in 1..=commands.len() {
+        let (mut database, _directory) = database("");
+        let outcomes = commands.chunks(size).flat_map(|commands| batch(&mut database, commands).unwrap());
+        let succeeded: Vec<bool> = outcomes.map(|outcome| outcome.is_ok()).collect();
+        assert_eq!(succeeded, [true, false, true, false, true, false, true, true]);
+        assert_eq!(select(&database, "SELECT rowid, a FROM t ORDER BY rowid"), "[[1,11],[2,5]]");
+    }
+}
+
+#[test]
+fn a_full_disk_is_an_error_and_no_outcome() {
+    let (mut database, _directory) = database("CREATE TABLE t(a)");
+    database.db.execute_batch("PRAGMA max_page_count = 10").unwrap();
+    let error = batch(&mut database, &[&fill(1), &fill(100)]).unwrap_err();
+    assert!(error.to_string().contains("disk is full"), "{error}");
+    assert_eq!(select(&database, "SELECT count(*) FROM t"), "[[0]]");
+}
+
+#[test]
+fn a_query_may_read_the_clock_but_not_write() {
+    let (database, _directory) = database("CREATE TABLE t(a)");
+    assert_eq!(select(&database, "SELECT date() > '2000', typeof(random())"), r#"[[1,"integer"]]"#);
+    assert!(!matches!(query(&database.location, &fill(1)), Ok(Ok(_))));
+    assert_eq!(select(&database, "SELECT count(*) FROM t"), "[[0]]");
+}
+
+/// The first snapshot keeps SQLite from emptying the WAL, so the later ones must include it.
+#[test]
+fn snapshots_keep_their_state_while_writes_continue() {
+    let (mut sender, _directory) = database("CREATE TABLE t(a)");
+    let mut snapshots = Vec::new();
+    for round in 1..=3 {
+        // More than the 1,000 pages after which SQLite tries a checkpoint.
+        execute(&mut sender, &fill(5_000)).unwrap();
+        sender.db.execute("REPLACE INTO raft_records VALUES (1, ?)", [[round]]).unwrap();
+        snapshots.push((round, sender.snapshot().unwrap()));
+    }
+    let (mut receiver, directory) = database("CREATE TABLE old(a)");
+    for (round, snapshot) in snapshots {
+        execute(&mut sender, "UPDATE t SET a = zeroblob(length(a) - 1)").unwrap();
+        let expected = format!("[[{},1000]]", u32::from(round) * 5_000);
+        let mut bytes = Vec::new();
+        snapshot(&mut bytes).unwrap();
+        assert_eq!(bytes[..8] == [0; 8], round == 1);
+        receiver.install(&mut &bytes[..]).unwrap();
+        receiver.sync().unwrap();
+        assert_eq!(select(&receiver, "SELECT count(*), min(length(a)) FROM t"), expected);
+        assert_eq!(receiver.records().unwrap()[0].value, [round]);
+        let check = receiver.db.query_row("PRAGMA integrity_check", [], |row| row.get::<_, String>(0));
+        assert_eq!(check.unwrap(), "ok");
+        assert!(execute(&mut receiver, "SELECT random()").is_err());
+        execute(&mut receiver, &fill(1)).unwrap();
+    }
+    drop(receiver);
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn an_interrupted_install_leaves_the_old_state() {
+    struct Broken;
+    impl Read for Broken {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(io::ErrorKind::ConnectionReset.into())
+        }
+    }
+    let (mut sender, _directory) = database(&format!("CREATE TABLE t(a); {}", fill(100)));
+    let mut bytes = Vec::new();
+    sender.snapshot().unwrap()(&mut bytes).unwrap();
+    let (mut receiver, directory) = database("CREATE TABLE t(a); INSERT INTO t VALUES (1)");
+    receiver.install(&mut bytes[..bytes.len() / 2].chain(Broken)).unwrap_err();
+    drop(receiver);
+
+    let mut receiver = Database::open(directory.path()).unwrap();
+    assert_eq!(select(&receiver, "SELECT * FROM t"), "[[1]]");
+    receiver.install(&mut &bytes[..]).unwrap();
+    assert_eq!(select(&receiver, "SELECT count(*) FROM t"), "[[100]]");
+}

@@ -1,0 +1,93 @@
+//! A replicated SQLite database that takes statements and queries on any node. Start each node in a terminal
+//! of its own, and type `execute SQL` or `query SQL`:
+//!
+//! ```text
+//! cargo run -p raft-example-sqlite -- 1 sqlite-data/1 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
+//! cargo run -p raft-example-sqlite -- 2 sqlite-data/2 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
+//! cargo run -p raft-example-sqlite -- 3 sqlite-data/3 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
+//! ```
+
+mod database;
+mod sql;
+
+use std::error::Error;
+use std::io::stdin;
+use std::path::Path;
+
+use raft_host::{Consistency, Host, OnDisk, Options, RequestId};
+use tokio::runtime::Runtime;
+use tokio::task::spawn_blocking;
+
+use database::{Database, Location};
+
+type Node = Host<OnDisk<Database>>;
+
+async fn respond(node: &Node, location: Location, line: &str) -> Result<String, Box<dyn Error>> {
+    let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
+    match (verb, &rest.splitn(3, ' ').collect::<Vec<_>>()[..]) {
+        ("execute", _) => Ok(node.write(rest.to_owned()).await??),
+        ("once", [client, serial, sql]) => {
+            let id = RequestId { client: client.parse()?, serial: serial.parse()? };
+            Ok(node.write_once(id, sql.to_string()).await??)
+        }
+        ("query", _) => {
+            node.confirm(Consistency::Linearizable).await?;
+            let sql = rest.to_owned();
+            Ok(spawn_blocking(move || database::query(&location, &sql)).await???)
+        }
+        ("add", [id, addr]) => {
+            let changed = node.add_voter_with(id.parse()?, *addr, |progress| eprintln!("{progress}")).await?;
+            Ok(format!("voters: {:?}", changed.now.voters))
+        }
+        ("remove", [id]) => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),
+        ("ready", _) => Ok(node.ready().await.map(|()| "the cluster can lose a node".to_owned())?),
+        _ => {
+            Err("type execute SQL, once CLIENT SERIAL SQL, query SQL, add ID ADDRESS, remove ID or ready"
+                .into())
+        }
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    let joins = arguments.iter().position(|argument| argument == "--join").map(|at| arguments.remove(at));
+    let [id, directory, members @ ..] = arguments.as_slice() else {
+        return Err("usage: raft-example-sqlite ID [--join] DIRECTORY ID=ADDRESS...".into());
+    };
+    let (id, directory, mut nodes) = (id.parse()?, Path::new(directory), Vec::new());
+    for member in members {
+        let (id, addr) = member.split_once('=').ok_or("a member is ID=ADDRESS")?;
+        nodes.push((id.parse::<u64>()?, addr));
+    }
+    let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
+    let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
+    let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
+
+    let (runtime, database) = (Runtime::new()?, Database::open(directory)?);
+    let location = database.location.clone();
+    let node = runtime.block_on(Host::start(options, OnDisk::new(database)))?.with_forwarding();
+    let watched = node.clone();
+    runtime.spawn(async move {
+        if let Err(error) = watched.ended().await {
+            eprintln!("the node failed: {error}");
+            std::process::exit(1);
+        }
+    });
+    println!("node {id} is running");
+    for line in stdin().lines() {
+        let (node, location, line) = (node.clone(), location.clone(), line?);
+        // Lines that start with `once` run concurrently, so their responses name the client.
+        let client = line.strip_prefix("once ").and_then(|rest| rest.split(' ').next());
+        let label = client.map(|client| format!("client {client}: "));
+        let is_concurrent = label.is_some();
+        let task = runtime.spawn(async move {
+            let response =
+                respond(&node, location, &line).await.unwrap_or_else(|error| format!("error: {error}"));
+            println!("{}{response}", label.unwrap_or_default());
+        });
+        if !is_concurrent {
+            runtime.block_on(task)?;
+        }
+    }
+    Ok(runtime.block_on(node.stop())?)
+}
