@@ -70,7 +70,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub(super) fn deliver(&mut self) -> Result<(), Fatal> {
         loop {
             self.take_reports()?;
-            if !self.hand_over()? {
+            if !self.pass_on()? {
                 return Ok(());
             }
         }
@@ -93,8 +93,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Ok(())
     }
 
-    /// Hands over entries until one has to wait for the applier. Returns whether there were any.
-    fn hand_over(&mut self) -> Result<bool, Fatal> {
+    /// Passes entries to the applier until one has to wait for it. Returns whether there were any.
+    fn pass_on(&mut self) -> Result<bool, Fatal> {
         let (before, mut commands) = (self.delivery.handed, Vec::new());
         while let Some(next) = self.delivery.committed.front()
             && (matches!(next.payload, Payload::Normal(_))
@@ -128,7 +128,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Queues a task that concerns the state after all entries that were handed over.
+    /// Queues a task that concerns the state after all entries that the applier has got.
     pub(super) fn push_at_position(&self, task: fn(SnapshotMetadata, AddressBook) -> Task<M::Output>) {
         let LogPosition { term, index } = self.delivery.handed;
         let metadata = SnapshotMetadata { conf_state: self.roster.conf_state.clone(), index, term };

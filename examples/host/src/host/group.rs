@@ -95,7 +95,7 @@ impl<M: Machine> Drop for Group<M> {
             (now.is_established, now.has_ended) = (false, true);
         });
         self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // No thread would run these tasks, and their callers would wait in vain.
+        // No thread would run these tasks, and their callers would wait until their deadline.
         if self.shared.mailbox.claim() {
             self.shared.mailbox.close();
         }
