@@ -191,18 +191,19 @@ impl Driver {
     /// Checks that a membership change is accepted and takes effect.
     fn check_change<P: Parts>(&mut self, world: &mut World<P>, election: u64) -> Check {
         // The operator removes these nodes as soon as the premises allow it, if need be during the check.
-        let has_corrupt = |world: &World<P>| {
+        let corrupt_members = |world: &World<P>| -> Set {
             let members = world.oracle.newest_members();
-            world.nodes.iter().any(|node| node.corrupt && members.contains(node.id))
+            let corrupt = world.nodes.iter().filter(|node| node.corrupt && members.contains(node.id));
+            corrupt.map(|node| &node.id).collect()
         };
         for _ in 0..PATIENCE {
-            if !has_corrupt(world) {
+            if corrupt_members(world).is_empty() {
                 break;
             }
             self.retire(world)?;
             self.run_until(world, world.now + election)?;
         }
-        let is_only_change = !has_corrupt(world);
+        let corrupt = corrupt_members(world);
         let Some(leader) = settled(world) else { return Ok(()) };
         let members = world.oracle.newest_members();
         let stranger = world.nodes.iter().find(|node| node.raw.is_some() && !members.contains(node.id));
@@ -223,8 +224,8 @@ impl Driver {
         }
         self.perform(world, Action::Ping(leader))?;
         self.settle(world, election, "after a membership change")?;
-        let wanted = members.after(&change.to_v2());
-        if is_only_change && wanted != Some(world.oracle.newest_members()) {
+        let others = |members: Members| corrupt.iter().fold(members, without);
+        if members.after(&change.to_v2()).map(others) != Some(others(world.oracle.newest_members())) {
             return broken(
                 Invariant::Convergence,
                 format!("the change of {members} resulted in {}", world.oracle.newest_members()),
@@ -468,6 +469,17 @@ impl Driver {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns a configuration without one node.
+fn without(members: Members, id: NodeId) -> Members {
+    Members {
+        voters: members.voters.without(id),
+        outgoing: members.outgoing.without(id),
+        learners: members.learners.without(id),
+        learners_next: members.learners_next.without(id),
+        auto_leave: members.auto_leave,
     }
 }
 
