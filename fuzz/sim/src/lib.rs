@@ -91,7 +91,11 @@
 //!
 //! A failure contains the seed, the violated invariant and the last events. [`Failure::shrink_with`] searches
 //! for a short schedule that still fails.
+//!
+//! [`simulation::run_bytes_with`] runs the same parts, but a fuzzer's bytes decide what happens. The module
+//! [`program`] tests your event loop, too, from a seed or from bytes.
 
+pub mod choices;
 pub mod cluster;
 pub mod coverage;
 pub mod disk;

@@ -9,14 +9,17 @@
 //! cluster checks that all nodes apply the same commands in the same order.
 //!
 //! If you also implement [`Service`], [`run`] sends requests to the nodes, makes random faults, and checks
-//! the answers. `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
+//! the answers. [`run_bytes`] lets a fuzzer choose the requests and the faults.
+//! `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
 //! `examples/host/tests/it/simulated/driver.rs` tests the one of raft-host.
 
 mod cluster;
+mod from_bytes;
 mod hardware;
 mod service;
 
 pub use cluster::{Cluster, Traffic};
+pub use from_bytes::run_bytes;
 pub use hardware::{Event, Flight, Hardware};
 pub use service::{Service, run};
 

@@ -27,7 +27,7 @@ mod world;
 pub use self::action::MessageId;
 pub use self::failure::Failure;
 pub use self::fault::Fault;
-pub use self::from_bytes::run_bytes;
+pub use self::from_bytes::{run_bytes, run_bytes_with};
 pub use self::observe::Moment;
 pub use self::replay::{replay, replay_with};
 pub use self::report::{Options, Report};

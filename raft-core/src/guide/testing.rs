@@ -122,6 +122,7 @@
 //!     let options = Options { seconds: 20, ..Options::default() };
 //!     run_with(seed, &options, &Service).unwrap_or_else(|failure| panic!("{failure}"));
 //! }
+//! # raft_sim::simulation::run_bytes_with(b"the fuzz target below", &Service).unwrap();
 //! ```
 //!
 //! `cargo doc -p raft-sim --open` has an example with a machine that recognises repeated commands.
@@ -140,3 +141,30 @@
 //!
 //! Wait for conditions, never for a time. In tests, call [`campaign`](crate::RawNode::campaign) to elect a
 //! leader without waiting.
+//!
+//! # Fuzzing
+//!
+//! A seed picks faults blindly. A fuzzer sees which inputs reach new branches of your code, and builds on
+//! them. So each kit also takes bytes, which decide step by step what happens. Run `cargo fuzz init`, and add
+//! `raft-sim` to the new crate. This target tests the state machine and the storage of `Service` above:
+//!
+//! ```text
+//! #![no_main]
+//!
+//! libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+//!     raft_sim::simulation::run_bytes_with(data, &Service).unwrap_or_else(|failure| panic!("{failure}"));
+//! });
+//! ```
+//!
+//! This one tests an event loop, `Server`. It takes the same `disks` and state machine as `program::run`:
+//!
+//! ```text
+//! #![no_main]
+//! use raft_sim::program::run_bytes;
+//! libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+//!     run_bytes::<Server, _>(data, disks, || Counter(0)).unwrap_or_else(|failure| panic!("{failure}"));
+//! });
+//! ```
+//!
+//! Run a target with `cargo +nightly fuzz run -s none NAME -- -len_control=0 -max_len=1000`. The last two
+//! options allow long inputs from the start, because a cluster needs many steps until it applies a command.

@@ -44,16 +44,26 @@ pub fn run<P: Service, M: StateMachine>(
     disks: impl Fn() -> Vec<P::Disk>,
     machine: impl Fn() -> M,
 ) -> Result<u64, Box<Failure>> {
-    let attempt = |remember| attempt::<P, M>(seed, seconds, disks(), machine(), remember);
+    run_through::<P, M>(seed, disks, machine, |run| run.suffer(seconds * 1_000_000))
+}
+
+/// Lets `faults` disturb a new cluster, repairs it, and waits for the answers. Returns their number.
+pub(super) fn run_through<P: Service, M: StateMachine>(
+    seed: u64,
+    disks: impl Fn() -> Vec<P::Disk>,
+    machine: impl Fn() -> M,
+    faults: impl Fn(&mut Run<P, M>) -> Check,
+) -> Result<u64, Box<Failure>> {
+    let attempt = |remember| attempt(seed, disks(), machine(), &faults, remember);
     // Remembering events is slow, so only a second run of a failed seed does it.
     attempt(false).map_err(|failure| attempt(true).err().unwrap_or(failure))
 }
 
 fn attempt<P: Service, M: StateMachine>(
     seed: u64,
-    seconds: u64,
     disks: Vec<P::Disk>,
     machine: M,
+    faults: impl Fn(&mut Run<P, M>) -> Check,
     remember: bool,
 ) -> Result<u64, Box<Failure>> {
     let fail = |at, violation, trail| Box::new(Failure { seed, at, violation, trail, schedule: None });
@@ -72,14 +82,15 @@ fn attempt<P: Service, M: StateMachine>(
         requests: 0,
         repairs: Vec::new(),
     };
-    match run.all(seconds * 1_000_000) {
+    match faults(&mut run).and_then(|()| run.recover()) {
         Ok(()) => Ok(run.answers),
         Err(violation) => Err(fail(run.cluster.now(), *violation, run.cluster.trail())),
     }
 }
 
-struct Run<P: Program, M> {
-    cluster: Cluster<P>,
+/// A cluster with its clients.
+pub(super) struct Run<P: Program, M> {
+    pub(super) cluster: Cluster<P>,
     rng: Rng,
     machine: M,
     /// The right answer to each command in the log.
@@ -107,18 +118,19 @@ struct Request {
 }
 
 impl<P: Service, M: StateMachine> Run<P, M> {
-    fn all(&mut self, micros: u64) -> Check {
+    /// Runs with random faults for this long.
+    fn suffer(&mut self, micros: u64) -> Check {
         let end = self.cluster.now() + micros;
         while self.cluster.now() < end {
             self.make_trouble()?;
             self.step()?;
         }
-        self.cluster.repair()?;
-        self.wait_for_answers()
+        Ok(())
     }
 
-    /// Runs until each client has got another answer.
-    fn wait_for_answers(&mut self) -> Check {
+    /// Repairs the cluster, and runs until each client has got another answer.
+    fn recover(&mut self) -> Check {
+        self.cluster.repair()?;
         let (end, wanted) =
             (self.cluster.now() + PATIENCE, self.clients.each_ref().map(|it| it.sequence + 2));
         while self.clients.iter().zip(wanted).any(|(client, wanted)| client.sequence < wanted) {
@@ -130,10 +142,16 @@ impl<P: Service, M: StateMachine> Run<P, M> {
         Ok(())
     }
 
-    fn step(&mut self) -> Check {
-        (0..CLIENTS).try_for_each(|client| self.send(client))?;
+    /// Lets all clients send their commands to random nodes, and lets some milliseconds pass.
+    pub(super) fn step(&mut self) -> Check {
+        (0..CLIENTS).try_for_each(|client| self.send(client, None))?;
         let pause = self.rng.u64(1_000..20_000);
-        self.cluster.run_for(pause)?;
+        self.wait(pause)
+    }
+
+    /// Lets time pass, and checks the answers.
+    pub(super) fn wait(&mut self, micros: u64) -> Check {
+        self.cluster.run_for(micros)?;
         for at in 0..self.cluster.size() {
             for (number, answer) in self.cluster.call(at, P::answers)?.unwrap_or_default() {
                 self.receive(number, answer)?;
@@ -142,8 +160,8 @@ impl<P: Service, M: StateMachine> Run<P, M> {
         Ok(())
     }
 
-    /// Lets a client send its command, unless it waits for the answer.
-    fn send(&mut self, client: usize) -> Check {
+    /// Lets a client send its command to a node, or to a random one, unless it waits for the answer.
+    pub(super) fn send(&mut self, client: usize, to: Option<usize>) -> Check {
         let now = self.cluster.now();
         let Client { sequence, request } = &mut self.clients[client];
         if request.as_ref().is_some_and(|request| request.until > now) {
@@ -155,7 +173,7 @@ impl<P: Service, M: StateMachine> Run<P, M> {
         let number = self.requests;
         *request = Some(Request { number, after, until: now + 1_000_000 });
         let command = self.command(client);
-        let at = self.rng.index(0..self.cluster.size());
+        let at = to.unwrap_or_else(|| self.rng.index(0..self.cluster.size()));
         self.cluster.call(at, |program| program.request(number, command))?;
         Ok(())
     }

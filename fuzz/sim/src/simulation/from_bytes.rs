@@ -8,9 +8,11 @@ use super::action::{Action, Change, MessageId};
 use super::failure::Failure;
 use super::replay;
 use super::report::{Options, Report};
+use crate::choices::Choices;
 use crate::cluster::CrashPoint;
 use crate::disk::ReadFault;
-use crate::parts::CLIENTS;
+use crate::oracle::{Clients, Request};
+use crate::parts::{CLIENTS, Own, Parts};
 
 /// The number of nodes. Some of them aren't members if the membership changes.
 const NODES: usize = 7;
@@ -24,15 +26,25 @@ const TICK: u64 = 100_000;
 /// # Errors
 /// Returns the first violation of an invariant, with the schedule that led to it.
 pub fn run_bytes(data: &[u8]) -> Result<Report, Box<Failure>> {
-    let mut choices = Choices(data);
+    run_bytes_with(data, &Own)
+}
+
+/// Runs the cluster of [`run_bytes`] on nodes made of a user's [`Parts`]. Call it from a fuzz target to fuzz
+/// your own state machine or storage.
+///
+/// # Errors
+/// Returns the first violation of an invariant, with the last events and the schedule that led to it. The
+/// same bytes always fail in the same way, if the parts are deterministic.
+pub fn run_bytes_with<P: Parts>(data: &[u8], parts: &P) -> Result<Report, Box<Failure>> {
+    let mut choices = Choices::new(data);
     let changes = choices.flag();
     let options = Options { changes: Some(changes), ..Options::default() };
     let seed = choices.below(1 << 16) as u64;
-    let (mut now, mut written) = (0, [0; CLIENTS]);
+    let mut now = 0;
     // A single action rarely leads far. So some choices let the cluster work undisturbed for a while.
     let mut quiet: VecDeque<Action> = (0..NODES).map(Action::Start).collect();
     let mut undisturbed = 0;
-    replay::drive(seed, &options, &mut |in_flight| {
+    replay::drive(seed, &options, parts, &mut |in_flight, clients| {
         if let Some(action) = quiet.pop_front() {
             return Some((now, action));
         }
@@ -46,7 +58,7 @@ pub fn run_bytes(data: &[u8]) -> Result<Report, Box<Failure>> {
                 },
             ));
         }
-        if choices.0.is_empty() {
+        if choices.is_empty() {
             return None;
         }
         if choices.below(4) == 0 {
@@ -56,34 +68,12 @@ pub fn run_bytes(data: &[u8]) -> Result<Report, Box<Failure>> {
             return Some((now, Action::Start(choices.below(NODES))));
         }
         now += choices.pick([0, TICK / 100, TICK / 10]);
-        Some((now, choices.action(in_flight, changes, &mut written)))
+        Some((now, choices.action(in_flight, clients, changes)))
     })
 }
 
-/// Reads bytes as decisions. When they run out, each decision is the first choice.
-struct Choices<'a>(&'a [u8]);
-
 impl Choices<'_> {
-    /// Returns a number below `count`, which must not be zero. Uses two bytes for more than 256 choices.
-    fn below(&mut self, count: usize) -> usize {
-        let mut number = 0;
-        for _ in 0..=usize::from(count > 256) {
-            if let Some((first, rest)) = self.0.split_first() {
-                (number, self.0) = (number << 8 | usize::from(*first), rest);
-            }
-        }
-        number % count
-    }
-
-    fn pick<T: Copy, const N: usize>(&mut self, choices: [T; N]) -> T {
-        choices[self.below(N)]
-    }
-
-    fn flag(&mut self) -> bool {
-        self.below(2) == 1
-    }
-
-    fn action(&mut self, in_flight: &[MessageId], changes: bool, written: &mut [u32; CLIENTS]) -> Action {
+    fn action(&mut self, in_flight: &[MessageId], clients: &Clients, changes: bool) -> Action {
         let at = self.below(NODES);
         match self.below(32) {
             0..6 => Action::Tick(at),
@@ -97,8 +87,11 @@ impl Choices<'_> {
             20 | 21 => Action::Apply(at),
             22 | 23 => {
                 let (client, count) = (self.below(CLIENTS), self.pick([1, 3]));
-                let first = written[client] + 1;
-                written[client] += count;
+                let (first, count) = match clients.request(client) {
+                    // A client that waits repeats its commands, which must take effect only once.
+                    Some((Request::Write { first, count }, _)) => (first, count),
+                    _ => (clients.next_command(client), count),
+                };
                 Action::Write { at, client, first, count, padding: self.pick([0, 300]) }
             }
             24 => Action::Read { at, client: self.below(CLIENTS), lease: false },

@@ -18,6 +18,7 @@ use super::setup;
 use super::trail::Trail;
 use super::world::World;
 use crate::invariant::Invariant;
+use crate::oracle::Clients;
 use crate::parts::{Own, Parts};
 use crate::violation::{Check, Violation};
 
@@ -56,7 +57,7 @@ pub fn replay_with<P: Parts>(schedule: &Schedule, parts: &P) -> Result<(), Box<F
     let trail = Some(Trail::default());
     let Schedule { seed, options, actions, .. } = schedule;
     let mut actions = actions.iter().copied();
-    let Err((world, violation)) = attempt(*seed, options, &mut |_| actions.next(), trail, parts) else {
+    let Err((world, violation)) = attempt(*seed, options, &mut |_, _| actions.next(), trail, parts) else {
         return Ok(());
     };
     let trail = world.as_ref().and_then(|world| world.trail.as_ref()).map_or(Vec::new(), Trail::lines);
@@ -69,16 +70,25 @@ pub fn replay_with<P: Parts>(schedule: &Schedule, parts: &P) -> Result<(), Box<F
 ///
 /// # Errors
 /// Returns the first violation of an invariant.
-pub(super) fn drive(seed: u64, options: &Options, next: Next) -> Result<Report, Box<Failure>> {
+pub(super) fn drive<P: Parts>(
+    seed: u64,
+    options: &Options,
+    parts: &P,
+    next: Next,
+) -> Result<Report, Box<Failure>> {
     let mut actions = Vec::new();
-    let mut recorded = |in_flight: &[MessageId]| next(in_flight).inspect(|action| actions.push(*action));
-    let (world, violation) = match attempt(seed, options, &mut recorded, None, &Own) {
+    let mut recorded = |in_flight: &[MessageId], clients: &Clients| {
+        next(in_flight, clients).inspect(|action| actions.push(*action))
+    };
+    let (world, violation) = match attempt(seed, options, &mut recorded, None, parts) {
         Ok(report) => return Ok(report),
         Err(broken) => broken,
     };
     let at = world.map_or(0, |world| world.now);
-    let schedule = Some(Schedule { seed, options: options.clone(), actions });
-    Err(Box::new(Failure { seed, at, violation, trail: Vec::new(), schedule }))
+    let schedule = Schedule { seed, options: options.clone(), actions };
+    // Recording the trail is slow, so only a second run of a failed schedule does it.
+    let trail = replay_with(&schedule, parts).err().map_or(Vec::new(), |again| again.trail);
+    Err(Box::new(Failure { seed, at, violation, trail, schedule: Some(schedule) }))
 }
 
 /// Leaves out parts of a schedule as long as it still violates the same invariant. Returns `None` if the
@@ -87,7 +97,7 @@ pub(super) fn shrink<P: Parts>(schedule: &Schedule, invariant: Invariant, parts:
     // Returns how many actions it takes until the invariant is violated.
     let fails = |actions: &[(u64, Action)]| {
         let mut rest = actions.iter().copied();
-        let result = attempt(schedule.seed, &schedule.options, &mut |_| rest.next(), None, parts);
+        let result = attempt(schedule.seed, &schedule.options, &mut |_, _| rest.next(), None, parts);
         let is_violated = matches!(result, Err((_, violation)) if violation.invariant == invariant);
         is_violated.then(|| actions.len() - rest.len())
     };
@@ -135,8 +145,9 @@ pub(super) fn shrink<P: Parts>(schedule: &Schedule, invariant: Invariant, parts:
     Some(Schedule { actions, ..schedule.clone() })
 }
 
-/// Chooses the next action and its time in microseconds, given the messages in flight. `None` ends the run.
-pub(super) type Next<'a> = &'a mut dyn FnMut(&[MessageId]) -> Option<(u64, Action)>;
+/// Chooses the next action and its time in microseconds, given the messages in flight and the clients'
+/// pending requests. `None` ends the run.
+pub(super) type Next<'a> = &'a mut dyn FnMut(&[MessageId], &Clients) -> Option<(u64, Action)>;
 
 type Broken<P> = (Option<Box<World<P>>>, Violation);
 
@@ -166,7 +177,7 @@ fn all_of<P: Parts>(world: &mut World<P>, driver: &mut Driver, seed: u64, next: 
     let mut sent: BTreeMap<MessageId, Sent> = BTreeMap::new();
     let mut in_flight: Vec<MessageId> = Vec::new();
     let mut ticked = vec![0; world.nodes.len()];
-    while let Some((now, action)) = next(&in_flight) {
+    while let Some((now, action)) = next(&in_flight, &world.oracle.clients) {
         if !exists(world, action) {
             continue;
         }

@@ -3,6 +3,7 @@
 mod course;
 mod explore;
 mod histories;
+mod inputs;
 mod ledger;
 mod program;
 mod seeds;

@@ -10,7 +10,9 @@ use raft_sim::Failure;
 use raft_sim::disk::Disk;
 use raft_sim::invariant::Invariant;
 use raft_sim::parts::{Command, StateMachine};
-use raft_sim::program::{DiskWrite, Program, Service, Work, run};
+use raft_sim::program::{DiskWrite, Program, Service, Work, run, run_bytes};
+
+use crate::inputs::inputs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
@@ -21,6 +23,13 @@ enum Mistake {
     /// Forgets the messages that wait for the disk.
     LosesMessages,
 }
+
+/// Each mistake, and an invariant that it violates.
+const MISTAKES: [(Mistake, Invariant); 3] = [
+    (Mistake::SendsTooEarly, Invariant::StateMachineSafety),
+    (Mistake::IgnoresTerms, Invariant::Linearizability),
+    (Mistake::LosesMessages, Invariant::Convergence),
+];
 
 /// Numbers the commands in the order in which they take effect.
 #[derive(Default)]
@@ -143,13 +152,19 @@ impl Service for Server {
     }
 }
 
+/// Returns the disks of a new cluster of three nodes.
+fn disks(mistake: Option<Mistake>) -> Vec<(Disk, Option<Mistake>)> {
+    let ids = || (1..=3).filter_map(NodeId::new);
+    ids().map(|id| (Disk::new(id, ConfState::of_voters(ids()), ()), mistake)).collect()
+}
+
 /// Runs the seeds, and returns those that fail.
 fn failures(mistake: Option<Mistake>, seeds: Range<u64>) -> impl Iterator<Item = Box<Failure>> {
-    let ids = || (1..=3).filter_map(NodeId::new);
-    let disk = move |id| (Disk::new(id, ConfState::of_voters(ids()), ()), mistake);
-    seeds.filter_map(move |seed| {
-        run::<Server, Queue>(seed, 60, || ids().map(disk).collect(), Queue::default).err()
-    })
+    seeds.filter_map(move |seed| run::<Server, Queue>(seed, 60, || disks(mistake), Queue::default).err())
+}
+
+fn fuzz(mistake: Option<Mistake>, data: &[u8]) -> Result<u64, Box<Failure>> {
+    run_bytes::<Server, Queue>(data, || disks(mistake), Queue::default)
 }
 
 #[test]
@@ -161,12 +176,7 @@ fn a_correct_event_loop_passes() {
 
 #[test]
 fn mistakes_of_an_event_loop_are_found() {
-    let mistakes = [
-        (Mistake::SendsTooEarly, Invariant::StateMachineSafety),
-        (Mistake::IgnoresTerms, Invariant::Linearizability),
-        (Mistake::LosesMessages, Invariant::Convergence),
-    ];
-    for (mistake, invariant) in mistakes {
+    for (mistake, invariant) in MISTAKES {
         // A mistake can have several consequences.
         let failure =
             failures(Some(mistake), 40..240).find(|failure| failure.violation.invariant == invariant);
@@ -174,4 +184,36 @@ fn mistakes_of_an_event_loop_are_found() {
         assert!(failure.to_string().starts_with(&format!("seed {} at", failure.seed)), "{failure}");
         assert!(!failure.trail.is_empty());
     }
+}
+
+#[test]
+fn a_correct_event_loop_passes_with_any_bytes() {
+    let short = [vec![], vec![0], vec![0; 300], vec![255; 300]];
+    for data in short.into_iter().chain(inputs(cases::of(15))) {
+        fuzz(None, &data).unwrap_or_else(|failure| panic!("{data:?}: {failure}"));
+    }
+}
+
+#[test]
+fn bytes_find_the_mistakes_of_an_event_loop() {
+    for (mistake, invariant) in MISTAKES {
+        let fails = |data: &[u8]| fuzz(Some(mistake), data).err();
+        let found =
+            inputs(1_000).find(|data| fails(data).is_some_and(|it| it.violation.invariant == invariant));
+        let data = found.unwrap_or_else(|| panic!("{mistake:?} isn't found"));
+        let (first, second) = (fails(&data).unwrap(), fails(&data).unwrap());
+        assert!(!first.trail.is_empty());
+        assert_eq!(first.to_string(), second.to_string());
+    }
+}
+
+/// A fuzzer can only build on an input if a change of its end keeps what happened before.
+#[test]
+fn later_bytes_leave_the_beginning_of_a_run_unchanged() {
+    let fails = |data: &[u8]| fuzz(Some(Mistake::IgnoresTerms), data).err().map(|it| it.to_string());
+    let mut data = inputs(1_000).find(|data| fails(data).is_some()).unwrap();
+    let failure = fails(&data);
+    assert_eq!(fails(&data[..2]), None, "the failure needs the faults that the bytes choose");
+    data.extend(inputs(1).flatten());
+    assert_eq!(fails(&data), failure);
 }

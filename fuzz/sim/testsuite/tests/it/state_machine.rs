@@ -8,7 +8,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_core::{ConfState, Index, NodeId};
 use raft_sim::invariant::Invariant;
 use raft_sim::parts::{Command, Parts, StateMachine};
+use raft_sim::simulation::run_bytes_with;
 use raft_sim::{Failure, Options, Report, run_with};
+
+use crate::inputs::inputs;
 
 /// The ways in which the state machine can be faulty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,4 +183,32 @@ fn a_failure_of_a_state_machine_is_reduced_to_a_short_schedule() {
     let again = raft_sim::simulation::replay_with(&short, &parts).unwrap_err();
     assert_eq!(again.violation.invariant, failure.violation.invariant);
     raft_sim::simulation::replay(&short).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn a_state_machine_without_a_fault_passes_with_any_bytes() {
+    let mut sum = Report::default();
+    for data in inputs(cases::of(60)) {
+        sum.add(&run_bytes_with(&data, &Registers(None)).unwrap_or_else(|failure| panic!("{failure}")));
+    }
+    assert!(sum.committed > 100 && sum.crashes > 10, "{sum:?}");
+}
+
+#[test]
+fn bytes_find_the_faults_of_a_state_machine() {
+    let faults = [
+        (Fault::AnswersByChance, Invariant::StateMachineSafety),
+        (Fault::ChangesByChance, Invariant::StateMachineSafety),
+        (Fault::AppliesAgain, Invariant::Linearizability),
+        (Fault::AnswersAgain, Invariant::Linearizability),
+        (Fault::ForgetsSessions, Invariant::StateMachineSafety),
+        (Fault::RestoresNothing, Invariant::SnapshotContents),
+    ];
+    for (fault, invariant) in faults {
+        let parts = Registers(Some(fault));
+        let failure = inputs(200).find_map(|data| run_bytes_with(&data, &parts).err());
+        let failure = failure.unwrap_or_else(|| panic!("{fault:?} passes"));
+        assert_eq!(failure.violation.invariant, invariant, "{fault:?}: {failure}");
+        assert!(!failure.trail.is_empty() && failure.schedule.is_some());
+    }
 }
