@@ -117,6 +117,11 @@ impl<C, T> Hardware<C, T> {
         self.schedule(self.now.saturating_add(after), Due::Timer(timer));
     }
 
+    /// Cancels and drops the timers for which `chosen` returns true.
+    pub fn cancel_timers(&mut self, chosen: impl Fn(&T) -> bool) {
+        self.due.retain(|_, due| !matches!(due, Due::Timer(timer) if chosen(timer)));
+    }
+
     fn schedule(&mut self, at: u64, due: Due<T>) {
         self.scheduled += 1;
         self.due.insert((at, self.scheduled), due);
