@@ -67,6 +67,7 @@
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
 //! | follow changes | [`Host::events`] |
+//! | test or fuzz your state machine under crashes | `simulation::simulate` |
 //! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
 //! | connect nodes through a network | [`Options::tls`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
@@ -92,6 +93,7 @@
 //! | `aws-lc-rs` | yes | encrypts the connections between nodes; compiles C code |
 //! | `ring` | no | the same with a library that builds faster, and supports fewer kinds of keys |
 //! | `faults` | yes | lets tests partition nodes, delay messages and record them |
+//! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
 
 mod address_book;
 mod applier;
@@ -105,6 +107,8 @@ mod host;
 mod machine;
 mod recovery;
 mod relay;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod transport;
 mod write;
 

@@ -11,7 +11,6 @@
 //! If you also implement [`Service`], [`run`] sends requests to the nodes, makes random faults, and checks
 //! the answers. [`run_bytes`] lets a fuzzer choose the requests and the faults.
 //! `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
-//! `examples/host/tests/it/simulated/driver.rs` tests the one of raft-host.
 
 mod cluster;
 mod from_bytes;

@@ -7,6 +7,9 @@
 //! raft-sim = { path = "../raft/fuzz/sim" }
 //! ```
 //!
+//! If your service runs on raft-host, you need none of this chapter. One call of
+//! `raft_host::simulation::simulate` tests the state machine that you ship, in memory or on disk.
+//!
 //! # A storage
 //!
 //! Implement `StorageUnderTest` for your storage. It says how your program writes, syncs and compacts, and
@@ -133,7 +136,7 @@
 //! Both kits have a loop of their own. Three ways to test yours:
 //!
 //! - **Simulated nodes.** `raft_sim::program` runs your loop on simulated networks, disks and clocks, sends
-//!   requests, and checks the answers. `examples/host/tests/it/simulated/driver.rs` shows it.
+//!   requests, and checks the answers. `fuzz/sim/testsuite/tests/it/program.rs` shows it.
 //! - **Several nodes in one test.** [`first_service`](super::first_service) does it with a `Vec` as the
 //!   network. Lose some messages, and drop a server and start it again from its storage.
 //! - **Real processes.** `examples/counter/tests/kill.rs` kills the leader with `SIGKILL`, writes on, starts

@@ -8,3 +8,4 @@ mod disk;
 mod nodes;
 mod open_files;
 mod simulated;
+mod simulation;

@@ -7,7 +7,6 @@
 //! simulator.
 
 mod data_dir;
-mod driver;
 
 use raft_core::{ConfState, NodeId};
 use raft_sim::coverage::Mark;

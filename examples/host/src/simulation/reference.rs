@@ -1,0 +1,142 @@
+//! The committed log, and a machine that applies each of its commands once, without any fault.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::path::Path;
+
+use bytes::Bytes;
+use raft_proto::{Entry, Index, LogPosition, Payload};
+
+use super::outcome::Check;
+use super::subject::{Comparable, Subject};
+use crate::address_book::Uid;
+use crate::group::GroupId;
+use crate::machine::{Batch, Bookmark, Command, Machine, RequestId, Sessions};
+
+/// A committed command.
+pub(super) struct Committed {
+    /// Its bytes in the log.
+    pub(super) bytes: Bytes,
+    pub(super) position: LogPosition,
+    pub(super) effect: Effect,
+}
+
+/// The right result of a committed command. Outputs are in their `Debug` form.
+#[derive(Debug)]
+pub(super) enum Effect {
+    Applied(String),
+    /// It repeats its client's last `write_once`, which had this output.
+    Repeated(String),
+    /// Its client has sent a later `write_once` since.
+    Outdated,
+}
+
+/// The truth that nodes and clients are compared with.
+pub(super) struct Reference<'a, M: Machine, V> {
+    subject: &'a Subject<'a, M, V>,
+    machine: M,
+    /// The last entry that is known to be committed.
+    last: Index,
+    commands: BTreeMap<Index, Committed>,
+    /// The state before the first command, and after each one that took effect.
+    first_state: V,
+    states: BTreeMap<Index, V>,
+    /// The serial and the output of each client's last `write_once`. This is the naive twin of [`Sessions`].
+    clients: BTreeMap<u64, (u64, String)>,
+}
+
+impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
+    /// Opens the reference machine in an empty directory.
+    pub(super) fn open(subject: &'a Subject<'a, M, V>, directory: &Path) -> Check<Self> {
+        let machine = (subject.open)(directory)
+            .map_err(|error| format!("the state machine can't be opened in an empty directory: {error}"))?;
+        Ok(Reference {
+            subject,
+            first_state: subject.view_of(&machine),
+            machine,
+            last: Index::ZERO,
+            commands: BTreeMap::new(),
+            states: BTreeMap::new(),
+            clients: BTreeMap::new(),
+        })
+    }
+
+    /// Returns the index of the last entry that is known to be committed.
+    pub(super) fn last(&self) -> Index {
+        self.last
+    }
+
+    /// Returns the index of the last command that took effect, or zero.
+    pub(super) fn last_effect(&self) -> Index {
+        self.states.last_key_value().map_or(Index::ZERO, |(index, _)| *index)
+    }
+
+    pub(super) fn command_at(&self, index: Index) -> Option<&Committed> {
+        self.commands.get(&index)
+    }
+
+    /// Returns the commands that were committed after this index.
+    pub(super) fn commands_after(&self, index: Index) -> impl Iterator<Item = &Committed> {
+        self.commands.range(index.next()..).map(|(_, command)| command)
+    }
+
+    /// Returns the number of commands that took effect.
+    pub(super) fn effects(&self) -> u64 {
+        self.states.len() as u64
+    }
+
+    /// Applies the next committed entry.
+    pub(super) fn commit(&mut self, entry: &Entry) -> Check {
+        self.last = entry.index;
+        let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
+        let position = entry.position();
+        let effect = match RequestId::unwrap(bytes).filter(|_| M::OUTPUTS.is_some()) {
+            None => Effect::Applied(self.apply(position, bytes.clone())?),
+            Some((id, command)) => match self.clients.get(&id.client) {
+                Some((serial, _)) if id.serial < *serial => Effect::Outdated,
+                Some((serial, output)) if id.serial == *serial => Effect::Repeated(output.clone()),
+                _ => {
+                    let output = self.apply(position, command)?;
+                    self.clients.insert(id.client, (id.serial, output.clone()));
+                    Effect::Applied(output)
+                }
+            },
+        };
+        self.commands.insert(entry.index, Committed { bytes: bytes.clone(), position, effect });
+        Ok(())
+    }
+
+    /// Applies one command in a batch of its own. Returns its output.
+    fn apply(&mut self, position: LogPosition, bytes: Bytes) -> Check<String> {
+        let (commands, mut sessions) = ([Command { position, bytes, caller: None }], Sessions::default());
+        let bookmark = Bookmark { directory: Uid(0), group: GroupId::FIRST, position };
+        let mut batch = Batch::new(&commands, &mut sessions, None, bookmark);
+        let failed = |why: &dyn ToString| {
+            let (index, command) = (position.index, &commands[0].bytes);
+            format!("the command {command:?} at index {index} fails without any fault: {}", why.to_string())
+        };
+        M::apply_batch(&mut self.machine, &mut batch).map_err(|error| failed(&error))?;
+        let Some(Ok(output)) = batch.finish().and_then(|mut outputs| outputs.pop()) else {
+            return Err(failed(&"`apply` must call `Batch::run`, and return its error"));
+        };
+        self.states.insert(position.index, self.subject.view_of(&self.machine));
+        Ok(format!("{output:?}"))
+    }
+
+    /// Checks the state of a machine that claims to include the log up to `applied`. The error continues a
+    /// sentence about its node.
+    pub(super) fn compare(&self, machine: &M, applied: Index) -> Check {
+        if applied > self.last {
+            return Err(format!("has applied index {applied}, but only {} is committed", self.last));
+        }
+        let found = self.subject.view_of(machine);
+        let right = self.states.range(..=applied).next_back().map_or(&self.first_state, |(_, state)| state);
+        if found == *right {
+            return Ok(());
+        }
+        Err(format!(
+            "has the state {found:?} at index {applied}, but applying each command up to there once gives \
+             {right:?}"
+        ))
+    }
+}

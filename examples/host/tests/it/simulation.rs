@@ -1,0 +1,147 @@
+//! Tests `raft_host::simulation`, and with it the driver and the applier: correct state machines pass, and
+//! each bug is found.
+//!
+//! `RAFT_HOST_SEEDS` sets the number of seeds for the correct ones:
+//!
+//! ```text
+//! RAFT_HOST_SEEDS=1000 cargo test --release -p raft-host --test it simulation
+//! ```
+
+mod durable;
+mod in_memory;
+
+use std::io;
+
+use raft_host::simulation::{Failure, Report, Rng, simulate, simulate_bytes};
+
+use durable::{Behaviour, Database};
+use in_memory::{CORRECT, Chain, Counter, HIDDEN_STATE, LOSSY_CODEC};
+
+type Outcome = Result<Report, Failure>;
+
+/// Returns a command that differs from all others.
+fn number(rng: &mut Rng) -> Vec<u8> {
+    rng.u64(..).to_be_bytes().to_vec()
+}
+
+fn chain<const BUG: u8>(seed: u64) -> Outcome {
+    simulate(seed, |_| Ok(Chain::<BUG>::default()), number, |chain| chain.hash)
+}
+
+fn database(seed: u64, behaviour: Behaviour) -> Outcome {
+    simulate(seed, |directory| Database::open(directory, behaviour), number, Database::state)
+}
+
+/// Runs seeds that must pass, from `first` on. Returns a function that sums a count of their reports.
+fn pass(first: u64, run: impl Fn(u64) -> Outcome) -> impl Fn(fn(&Report) -> u64) -> u64 {
+    let count = std::env::var("RAFT_HOST_SEEDS").map_or(cases::of(30), |text| text.parse().unwrap());
+    let reports: Vec<Report> = (first..first + count).map(|seed| run(seed).unwrap()).collect();
+    move |count| reports.iter().map(count).sum()
+}
+
+/// Asserts that the runs have reached the situations that they are meant to test.
+fn assert_eventful(sum: &impl Fn(fn(&Report) -> u64) -> u64) {
+    assert!(sum(|it| it.commands) > 300 && sum(|it| it.forwarded) > 100 && sum(|it| it.reads) > 30);
+    assert!(sum(|it| it.never_applied) > 50 && sum(|it| it.unknown) > 5);
+    assert!(sum(|it| it.crashes) > 50 && sum(|it| it.installed) > 3 && sum(|it| it.changes) > 5);
+}
+
+/// Returns the first failure. Asserts that it has these words, and that it can be repeated.
+fn find(words: &str, run: impl Fn(u64) -> Outcome) -> Failure {
+    let failure = (1..=40).find_map(|seed| run(seed).err()).unwrap_or_else(|| panic!("not found: {words}"));
+    assert!(failure.reason.contains(words), "expected \"{words}\": {failure}");
+    assert_eq!(run(failure.seed.unwrap()).as_ref(), Err(&failure));
+    failure
+}
+
+#[test]
+fn a_machine_in_memory_passes() {
+    let sum = pass(0, chain::<CORRECT>);
+    assert_eventful(&sum);
+    assert!(sum(|it| it.repeated) > 10);
+}
+
+#[test]
+fn a_machine_with_equal_and_refused_commands_and_without_a_codec_passes() {
+    let command = |rng: &mut Rng| if rng.bool() { "+1" } else { "-1" };
+    let sum = pass(1_000_000, |seed| simulate(seed, |_| Ok(Counter::in_memory()), command, |it| it.count));
+    assert_eventful(&sum);
+    assert_eq!(sum(|it| it.repeated), 0);
+}
+
+#[test]
+fn a_machine_on_disk_passes() {
+    let sum = pass(2_000_000, |seed| database(seed, Behaviour::WritesEachBatch));
+    assert_eventful(&sum);
+    assert!(sum(|it| it.repeated) > 10 && sum(|it| it.starts_ahead) > 2);
+}
+
+#[test]
+fn a_machine_that_forgets_unsynced_batches_passes() {
+    assert_eventful(&pass(3_000_000, |seed| database(seed, Behaviour::WritesAtSync)));
+}
+
+#[test]
+fn a_count_in_a_file_is_found_with_the_remedy() {
+    let failure =
+        find("implement `DurableMachine`", |seed| simulate(seed, Counter::in_file, |_| "+1", |it| it.count));
+    let text = failure.to_string();
+    assert!(
+        text.contains("crashes") && text.ends_with(&format!("seed {}.", failure.seed.unwrap())),
+        "{text}"
+    );
+}
+
+#[test]
+fn wrong_outputs_are_found() {
+    find("and applying each command once gives", chain::<HIDDEN_STATE>);
+    find("it repeats a `write_once` whose output was", chain::<LOSSY_CODEC>);
+}
+
+#[test]
+fn the_bugs_of_a_machine_on_disk_are_found() {
+    for (behaviour, words) in [
+        (Behaviour::WritesAtDrop, "must keep both once `sync` has returned"),
+        (Behaviour::IgnoresRecords, "`records` doesn't return the records"),
+        (Behaviour::LosesRecords, "must store each batch and its records"),
+        (Behaviour::KeepsOldRecords, "records"),
+        (Behaviour::SnapshotLacksCount, "A snapshot must hold the whole state"),
+        (Behaviour::SnapshotLacksRecords, "must include the records of that moment"),
+        (Behaviour::SnapshotIsLate, "must include the records of that moment"),
+    ] {
+        find(words, |seed| database(seed, behaviour));
+    }
+}
+
+#[test]
+fn errors_and_panics_of_the_three_functions_are_failures() {
+    let open = |_: &_| Ok(Counter::in_memory());
+    let unopened = |_: &_| Err::<Counter, _>(io::Error::other("no licence"));
+    find("can't be opened in an empty directory: no licence", |seed| {
+        simulate(seed, unopened, |_| "+1", |_| ())
+    });
+    find("`check` refuses 1000 commands in a row", |seed| simulate(seed, open, |_| "-1", |_| ()));
+    find("panics: too many", |seed| simulate(seed, open, |_| "+1", |it| assert!(it.count < 3, "too many")));
+}
+
+#[test]
+fn any_bytes_are_a_valid_run() {
+    for data in [vec![], vec![0; 200], vec![255; 200], (0..=255).collect(), (0..=255).rev().collect()] {
+        let report =
+            simulate_bytes(&data, |_| Ok(Chain::<CORRECT>::default()), number, |it| it.hash).unwrap();
+        assert!(report.acknowledged > 0 && report.reads > 0, "{report:?}");
+    }
+}
+
+#[test]
+fn bytes_choose_each_step() {
+    let settings = [0; 8];
+    // Each action begins with its node.
+    let (wait, write, restart) = ([0, 0, 5], [0, 18, 0, 0], [0, 51, 1]);
+    let run = |data: &[u8]| simulate_bytes(data, Counter::in_file, |_| "+1", |it| it.count);
+    let ten = [&settings[..], &wait.repeat(5), &write.repeat(10), &wait].concat();
+    assert!(run(&ten).is_ok());
+    let failure = run(&[&ten[..], &restart].concat()).unwrap_err();
+    assert!(failure.reason.starts_with("node 1 starts and has the state 10 at index 0"), "{failure}");
+    assert!(failure.to_string().ends_with("with the same bytes."));
+}

@@ -1,0 +1,98 @@
+//! State machines that keep their state in memory, or should.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::{fs, mem};
+
+use bytes::Buf;
+use raft_host::{Bytes, Codec, Index, StateMachine, WriteSnapshot};
+use raft_sim::hash::mix;
+
+fn write_number(number: u64) -> WriteSnapshot {
+    Box::new(move |to| to.write_all(&number.to_be_bytes()))
+}
+
+fn read_number(from: &mut dyn Read) -> io::Result<u64> {
+    let mut number = [0; 8];
+    from.read_exact(&mut number).map(|()| u64::from_be_bytes(number))
+}
+
+/// Counts the commands "+1", and refuses all others. It has no codec.
+pub(super) struct Counter {
+    pub(super) count: u64,
+    file: Option<PathBuf>,
+}
+
+impl Counter {
+    pub(super) fn in_memory() -> Counter {
+        Counter { count: 0, file: None }
+    }
+
+    /// Returns a counter that continues with the count in its file. The node applies its log again, so 10
+    /// becomes 20.
+    pub(super) fn in_file(directory: &Path) -> io::Result<Counter> {
+        let file = directory.join("count");
+        let count = if file.try_exists()? { read_number(&mut fs::File::open(&file)?)? } else { 0 };
+        Ok(Counter { count, file: Some(file) })
+    }
+}
+
+impl StateMachine for Counter {
+    type Output = u64;
+
+    fn check(&self, command: &Bytes) -> Result<(), String> {
+        if command == "+1" { Ok(()) } else { Err("an unknown command".to_owned()) }
+    }
+
+    fn apply(&mut self, _: Index, _: &Bytes) -> u64 {
+        self.count += 1;
+        self.file.iter().for_each(|file| fs::write(file, self.count.to_be_bytes()).unwrap());
+        self.count
+    }
+
+    fn snapshot(&mut self) -> WriteSnapshot {
+        write_number(self.count)
+    }
+
+    fn restore(from: &mut dyn Read) -> io::Result<Counter> {
+        Ok(Counter { count: read_number(from)?, file: None })
+    }
+}
+
+pub(super) const CORRECT: u8 = 0;
+/// The output is the previous command, which snapshots lack.
+pub(super) const HIDDEN_STATE: u8 = 1;
+/// The codec keeps only half of an output.
+pub(super) const LOSSY_CODEC: u8 = 2;
+
+/// Hashes its commands, so that its state depends on their order.
+#[derive(Default)]
+pub(super) struct Chain<const BUG: u8> {
+    pub(super) hash: u64,
+    previous: u64,
+}
+
+impl<const BUG: u8> StateMachine for Chain<BUG> {
+    type Output = u64;
+
+    const OUTPUT_CODEC: Option<Codec<u64>> = Some(match BUG {
+        LOSSY_CODEC => {
+            Codec::new(|hash| hash.to_be_bytes()[4..].to_vec(), |mut half| Some(half.get_u32().into()))
+        }
+        _ => Codec::JSON,
+    });
+
+    fn apply(&mut self, _: Index, command: &Bytes) -> u64 {
+        let number = command.clone().get_u64();
+        self.hash = mix(self.hash, number);
+        if BUG == HIDDEN_STATE { mem::replace(&mut self.previous, number) } else { self.hash }
+    }
+
+    fn snapshot(&mut self) -> WriteSnapshot {
+        write_number(self.hash)
+    }
+
+    fn restore(from: &mut dyn Read) -> io::Result<Self> {
+        Ok(Chain { hash: read_number(from)?, previous: 0 })
+    }
+}
