@@ -16,6 +16,7 @@ mod calls;
 mod cluster;
 mod corpus;
 mod dice;
+mod host;
 mod lying;
 #[path = "../../../raft-proto/tests/prost/mod.rs"]
 mod prost;
@@ -26,6 +27,7 @@ mod wire;
 pub use calls::any_calls;
 pub use cluster::cluster;
 pub use corpus::{corpus, vary};
+pub use host::host_machine;
 pub use lying::lying_storage;
 pub use step::step_any;
 pub use wire::wire_decode;
@@ -34,10 +36,11 @@ pub use wire::wire_decode;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 6] = [
     ("wire_decode", wire_decode),
     ("step_any", step_any),
     ("lying_storage", lying_storage),
     ("any_calls", any_calls),
     ("cluster", cluster),
+    ("host_machine", host_machine),
 ];
