@@ -121,7 +121,7 @@ fn main() -> Result<()> {
         return node(id.parse()?, dir, addrs);
     }
     let usage = "usage: write_cost [SECONDS [ROUNDS]]";
-    let seconds: f64 = arguments.first().map_or(Ok(2.0), |text| text.parse()).map_err(|_| usage)?;
+    let seconds: f64 = arguments.first().map_or(Ok(1.0), |text| text.parse()).map_err(|_| usage)?;
     let count: usize = arguments.get(1).map_or(Ok(7), |text| text.parse()).map_err(|_| usage)?;
     let dir = tempfile::tempdir()?;
     let free = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<Vec<_>>>()?;

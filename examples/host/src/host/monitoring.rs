@@ -59,7 +59,8 @@ impl<M: Machine> Host<M> {
         links
     }
 
-    /// Returns the address at which clients reach this node or another one: its [`Options::service_addr`].
+    /// Returns the address at which clients reach this node or another one: its
+    /// [`Options::service_addr`](crate::Options::service_addr).
     /// `None` if the node hasn't connected yet.
     pub fn service_addr(&self, id: NodeId) -> Option<String> {
         self.node.transport.service_addr(id)

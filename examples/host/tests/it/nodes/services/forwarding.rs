@@ -14,7 +14,8 @@ async fn ten_thousand_writers_on_distant_nodes_each_see_their_own_write() {
     let faults: LinkFaults = links.map(|link| (link, LinkFault::Delay(Duration::from_millis(10)))).collect();
     nodes.iter().for_each(|node| node.set_link_faults(faults.clone()));
     let mut writers = JoinSet::new();
-    for node in nodes.iter().cycle().take(10_000).cloned() {
+    for number in 0..10_000 {
+        let node = nodes[number % 3].clone();
         writers.spawn(async move {
             let count = node.write("+1").await;
             assert!(count.iter().all(|count| node.read_stale(InMemory::count) >= *count));
