@@ -76,8 +76,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
+    /// Returns whether the applier has a task of this driver, or a report for it. Most turns of most groups can
+    /// spare the lock of the mailbox.
+    pub(crate) fn uses_applier(&self) -> bool {
+        self.delivery.applied < self.delivery.handed.index || self.snapshots.is_busy()
+    }
+
     /// Catches up with the applier. Runs it first, if it belongs to this driver.
     pub(crate) fn take_reports(&mut self) -> Result<(), Fatal> {
+        if !self.uses_applier() {
+            self.reads.applied(self.delivery.applied);
+            return Ok(());
+        }
         if let Some(applier) = &mut self.applier {
             while applier.run_next() {}
         }
@@ -186,7 +196,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 while applier.run_next() {}
             }
         }
-        self.mailbox.reports(|reports| reports.snapshot.take())
+        self.snapshots.is_busy().then(|| self.mailbox.reports(|reports| reports.snapshot.take()))?
     }
 
     /// Returns the index that the applier must reach before this driver has something to do.

@@ -98,7 +98,9 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
         let mut unused = Vec::new();
         let Some(offers) = &self.raft.storage().offers else { return unused };
         let mut offers = offers.borrow_mut();
-        if let Some(offer) = self.mailbox.reports(|reports| reports.offer.take()) {
+        if offers.in_progress
+            && let Some(offer) = self.mailbox.reports(|reports| reports.offer.take())
+        {
             if let Err(reason) = &offer {
                 error!(self.log, "can't make a snapshot"; "reason" => reason);
             }

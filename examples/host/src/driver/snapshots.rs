@@ -98,6 +98,11 @@ impl Snapshots {
         self.wanted = true;
     }
 
+    /// Returns whether a snapshot is in progress or offered.
+    pub(super) fn is_busy(&self) -> bool {
+        self.in_progress || self.held.is_some()
+    }
+
     /// Returns whether a peer waits for a snapshot that isn't complete.
     pub(super) fn is_awaited(&self) -> bool {
         self.held.is_some() || (self.in_progress && (self.wanted || self.is_for_peer))

@@ -385,11 +385,13 @@ impl<M: Machine> EventLoop<M> {
             let _ = self.pool.run_aside("cleanup", || drop(unused));
         }
         let snapshot = group.driver.due_snapshot();
-        if group.shared.mailbox.await_applied(group.driver.awaited()) {
-            mark(group, &mut self.due);
-        }
-        if group.shared.mailbox.is_unclaimed() {
-            self.to_apply.push(group.shared.clone());
+        if group.driver.uses_applier() {
+            if group.shared.mailbox.await_applied(group.driver.awaited()) {
+                mark(group, &mut self.due);
+            }
+            if group.shared.mailbox.is_unclaimed() {
+                self.to_apply.push(group.shared.clone());
+            }
         }
         if let Some(job) = snapshot {
             self.make_snapshot(id, job);

@@ -19,6 +19,8 @@ pub(super) struct Group<M: Machine> {
     pub(super) shared: Arc<SharedGroup<M>>,
     /// The last known leader, and its term.
     pub(super) led_by: Option<(NodeId, Term)>,
+    /// The view that the handles know, and whether it is that of an established leader.
+    published: (View, bool),
     /// The index of a received snapshot that the state machine hasn't installed yet.
     pub(super) installing: Option<Index>,
     /// The requests of this turn. A follower forwards only the second kind of writes.
@@ -32,7 +34,17 @@ impl<M: Machine> Group<M> {
     pub(super) fn new(id: GroupId, driver: HostedDriver<M>, applier: Applier<M>) -> Group<M> {
         let shared = Arc::new(SharedGroup::new(id, driver.view(), applier));
         let (writes, reads) = Default::default();
-        Group { id, driver, shared, led_by: None, installing: None, writes, reads, is_due: false }
+        Group {
+            id,
+            published: (driver.view(), false),
+            driver,
+            shared,
+            led_by: None,
+            installing: None,
+            writes,
+            reads,
+            is_due: false,
+        }
     }
 
     /// Takes a request. Writes and reads wait for the others of the same turn.
@@ -76,15 +88,15 @@ impl<M: Machine> Group<M> {
         if let Some(founders) = self.driver.founders().filter(|_| is_first) {
             transport.add_founders(founders);
         }
-        let (view, is_established) = (self.driver.view(), self.driver.raft().has_applied_in_term());
-        self.shared.published.send_if_modified(|now| {
-            let has_changed = (now.view, now.is_established) != (view, is_established) || members.is_some();
-            (now.view, now.is_established) = (view, is_established);
-            if let Some(members) = members {
-                now.members = members;
-            }
-            has_changed
-        });
+        let new = (self.driver.view(), self.driver.raft().has_applied_in_term());
+        if std::mem::replace(&mut self.published, new) != new || members.is_some() {
+            self.shared.published.send_modify(|now| {
+                (now.view, now.is_established) = new;
+                if let Some(members) = members {
+                    now.members = members;
+                }
+            });
+        }
     }
 }
 
