@@ -24,6 +24,7 @@ mod events;
 mod calls;
 mod joining;
 mod operators;
+mod running;
 
 mod monitoring;
 

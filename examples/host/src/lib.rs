@@ -127,7 +127,7 @@ pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
-pub use raft_proto::{ConfState, Index, NodeId, Term};
+pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use recovery::Survivor;
 pub use transport::PeerLink;
 #[cfg(feature = "tls")]

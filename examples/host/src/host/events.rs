@@ -17,7 +17,9 @@ use crate::machine::Machine;
 
 /// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
 /// little behind the latest one.
-const POLLS: usize = 10;
+const POLLS: u32 = 10;
+/// The timeout of the first poll. Later ones get longer, in case the network is that slow.
+const POLL: Duration = Duration::from_secs(1);
 
 /// A change of a group on this node: see [`Host::events`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,14 +103,12 @@ impl<M: Machine> Host<M> {
         self.confirm_read(ReadMode::Quorum, self.deadline()).await.ok()?;
         let commit = self.query(|driver| driver.raft().commit_index()).await?;
         let members = self.group.published.borrow().members.clone();
-        let options = &self.node.starter.options;
-        let patience = options.timeout.min(options.tick.saturating_mul(options.election_ticks));
         let mut missing = members.voters.clone();
         let spared = missing.len().saturating_sub(missing.len() / 2 + 2);
-        for _ in 0..POLLS {
+        for round in 1..=POLLS {
             let mut polls = JoinSet::new();
             for voter in missing.clone() {
-                let (host, until) = (self.clone(), Instant::now() + patience);
+                let (host, until) = (self.clone(), Instant::now() + POLL * round);
                 let poll = move |driver: &mut HostedDriver<M>, answer| driver.poll(voter, commit, answer);
                 polls.spawn(async move { host.admin(until, poll).await.map(|_| voter) });
             }
@@ -118,7 +118,7 @@ impl<M: Machine> Host<M> {
                     return Some(members.voters_outgoing.is_empty());
                 }
             }
-            sleep(options.tick).await;
+            sleep(self.node.starter.options.tick).await;
         }
         Some(false)
     }

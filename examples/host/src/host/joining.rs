@@ -8,7 +8,7 @@ use raft_core::PeerState;
 use raft_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 use slog::info;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::handle::Host;
 use super::remote::Operation;
@@ -107,14 +107,20 @@ impl<M: Machine> Host<M> {
             let mut attempt = pin!(self.set_member(member.clone(), self.deadline()));
             let mut has_moved = false;
             let outcome = loop {
-                if let Ok(outcome) = timeout(pause, &mut attempt).await {
-                    break outcome;
+                let outcome = timeout(pause, &mut attempt).await.ok();
+                if matches!(
+                    outcome,
+                    None | Some(Err(AdminError::StillLearner { .. } | AdminError::Unknown(_)))
+                ) {
+                    let asked =
+                        self.operate(Operation::CatchUp(id), self.deadline(), || self.catch_up_here(id));
+                    if let Ok(Some(now)) = asked.await {
+                        has_moved |= furthest.is_progress(&now);
+                        report(&now);
+                    }
                 }
-                let asked =
-                    self.operate(Operation::CatchUp(id), Instant::now() + pause, || self.catch_up_here(id));
-                if let Ok(Some(now)) = asked.await {
-                    has_moved |= furthest.is_progress(&now);
-                    report(&now);
+                if let Some(outcome) = outcome {
+                    break outcome;
                 }
             };
             // The steps of the request follow from the configuration, so it continues where it has stopped.

@@ -1,14 +1,13 @@
-//! Starts and stops a node and its groups.
+//! Starts a node and its threads.
 
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_proto::{ConfState, NodeId};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::assemble::{Assembled, assemble};
@@ -18,10 +17,7 @@ use super::input::Input;
 use super::options::Options;
 use super::serve;
 use crate::disk::Disk;
-use crate::files::TlsFiles;
-use crate::group::GroupId;
 use crate::machine::Machine;
-use crate::transport::Tls;
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.
@@ -128,66 +124,5 @@ impl<M: Machine> Host<M> {
     #[must_use]
     pub fn with_forwarding(self) -> Host<M> {
         Host { forwards: true, ..self }
-    }
-
-    /// Starts another group on this node, which shares the threads, the disk and the connections. Returns a
-    /// handle to it, which has its own commands, leader and members.
-    ///
-    /// Call this at each start, for each group of this node. If the group isn't in the data directory yet, it
-    /// begins with these voters, and with `machine` as the state before the first command. Pass the same
-    /// voters on all of them, and none on a node that will be added to the group. All of them must be members
-    /// of the cluster, which is what the first group's members are.
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used.
-    pub async fn group(
-        &self,
-        id: GroupId,
-        voters: impl IntoIterator<Item = NodeId>,
-        machine: M,
-    ) -> Result<Host<M>, StartError> {
-        let group = self.node.starter.start(id, ConfState::of_voters(voters), machine)?;
-        let host = Host { group: group.shared.clone(), ..self.clone() };
-        let (answer, answered) = oneshot::channel();
-        let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
-        match answered.await {
-            Ok(true) => Ok(host),
-            Ok(false) => Err(StartError::Options(format!("group {id} runs already"))),
-            Err(_) => Err(StartError::Options("the node has stopped".to_owned())),
-        }
-    }
-
-    /// Uses these certificates for new connections to other nodes. Existing connections stay open.
-    ///
-    /// # Errors
-    /// Returns an error if a file can't be used, if the other nodes would refuse the new certificate but
-    /// accept the old one, or if the node was started without [`Options::tls`]. Nothing has changed then.
-    pub fn set_certificates(&self, files: &TlsFiles) -> Result<(), StartError> {
-        let set = Tls::load(files).and_then(|tls| self.node.transport.set_tls(tls));
-        set.map_err(StartError::Options)
-    }
-
-    /// Finishes the pending disk writes and the running commands, and stops the node. The port and the data
-    /// directory are free again once all handles are dropped. Call [`transfer`](Host::transfer) first if it
-    /// leads, or the cluster has no leader for an election timeout.
-    ///
-    /// # Errors
-    /// Returns the reason if the node has failed.
-    pub async fn stop(&self) -> Result<(), String> {
-        // Fails if the node has stopped already.
-        let _ = self.node.inputs.send(Input::Stop).await;
-        self.ended().await
-    }
-
-    /// Waits until the node has stopped.
-    ///
-    /// # Errors
-    /// Returns the reason if the node has failed, for example because the disk has.
-    pub async fn ended(&self) -> Result<(), String> {
-        let mut ended = self.node.ended.clone();
-        let result = ended.wait_for(Option::is_some).await.map(|ended| ended.clone());
-        self.node.transport.ended().await;
-        let panicked = || Err("the node's thread panicked; see standard error for details".to_owned());
-        result.ok().flatten().unwrap_or_else(panicked)
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Peer {
     terms: Mutex<HashMap<GroupId, Term>>,
     /// Whether the node is in the configuration, as far as this node knows.
     pub(super) member: AtomicBool,
-    /// Whether the node at the other end of `appends` knows relays.
+    /// Whether the process to which this node has last connected knows relays.
     pub(super) knows_relays: AtomicBool,
     /// Changes when this node should connect to the peer at once: it has just connected to this one, or has
     /// another address.

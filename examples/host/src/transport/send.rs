@@ -72,12 +72,18 @@ impl Transport {
     /// # Errors
     /// Returns the reason if the relay will certainly not arrive.
     pub(crate) fn relay(&self, group: GroupId, to: NodeId, relay: &Relay) -> Result<(), Unsent> {
-        let peer = self.peer(to).filter(|peer| peer.appends.is_connected()).ok_or(Unsent::Unreachable)?;
+        let peer = self.peer(to).ok_or(Unsent::Unreachable)?;
+        // The two connections open at different times, and a caller would wait long for a lost reply.
+        let avoids_appends = !peer.appends.is_connected() && !matches!(relay, Relay::Propose { .. });
+        let lane = if avoids_appends { &peer.control } else { &peer.appends };
+        if !lane.is_connected() {
+            return Err(Unsent::Unreachable);
+        }
         if !peer.knows_relays.load(Ordering::Acquire) {
             return Err(Unsent::Unsupported);
         }
         let passed = self.links.pass_packet(self.own.id, to, Packet::Relay(group, relay.clone()));
-        if passed.is_none_or(|packet| peer.appends.push(packet)) { Ok(()) } else { Err(Unsent::Unreachable) }
+        if passed.is_none_or(|packet| lane.push(packet)) { Ok(()) } else { Err(Unsent::Unreachable) }
     }
 
     /// Sends an `InstallSnapshot` message whose state has no file.

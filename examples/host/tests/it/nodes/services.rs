@@ -101,6 +101,12 @@ impl Site {
     }
 }
 
+/// Waits until a node has applied the whole log of the first one. It can't become the leader before.
+async fn level<M: Machine>(nodes: &[Host<M>], number: usize) {
+    let is_applied = async || status(&nodes[number - 1]).await.applied == status(&nodes[0]).await.last;
+    until("the last entry", is_applied).await;
+}
+
 /// Stops the leader, which is the first node, and lets the others campaign in turn until one of them leads.
 async fn replace_leader<M: Machine>(nodes: &mut Vec<Host<M>>) {
     stop([nodes.remove(0)]).await;

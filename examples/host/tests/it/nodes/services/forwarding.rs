@@ -78,6 +78,7 @@ async fn a_follower_changes_the_members_and_the_leader() {
     soon(nodes[3].ready()).await.unwrap();
     // The leader may be recording the new node's identity.
     until("the removal", async || nodes[3].remove(id(3)).await.is_ok()).await;
+    level(&nodes, 2).await;
     nodes[3].transfer(Some(id(2)), deadline()).await.unwrap();
     assert_eq!(nodes[3].write("+1").await, Ok(1));
     assert_eq!(

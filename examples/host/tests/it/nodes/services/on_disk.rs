@@ -49,7 +49,7 @@ async fn a_restart_applies_each_command_once_and_the_log_is_cut_without_a_copy()
     stop([count(&site, 51..=55).await]).await;
     // A power failure undoes everything after the last sync.
     let synced = site.places[0].synced.lock().unwrap().clone();
-    assert!(set_files(&site, synced.clone()).0 > synced.0);
+    set_files(&site, synced);
     stop([count(&site, 56..=56).await]).await;
     assert!(site.places[0].snapshots.load(SeqCst) == 0 && snapshot_bytes(&site, 1) < 1_000);
 

@@ -23,6 +23,8 @@ async fn repeat_everywhere<M: Kind>() {
     nodes[0].add_voter(id(4), site.addr(4)).await.unwrap();
     while !matches!(soon(events.next()).await.unwrap(), Event::Restored(_)) {}
     soon(nodes[3].ready()).await.unwrap();
+    level(&nodes, 4).await;
+    // The leader refuses until it knows that the new node has caught up.
     until("the transfer", async || nodes[0].transfer(Some(id(4)), deadline()).await.is_ok()).await;
     assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
 
