@@ -10,7 +10,7 @@ mod slow;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use raft_host::{Host, Machine, NodeId, Options, StartError, Status};
+use raft_host::{Host, Machine, NodeId, Options, RoleKind, StartError, Status};
 use tempfile::TempDir;
 
 use super::{LIMIT, addresses, starts};
@@ -107,17 +107,17 @@ async fn level<M: Machine>(nodes: &[Host<M>], number: usize) {
     until("the last entry", is_applied).await;
 }
 
-/// Stops the leader, which is the first node, and lets the others campaign in turn until one of them leads.
-async fn replace_leader<M: Machine>(nodes: &mut Vec<Host<M>>) {
-    stop([nodes.remove(0)]).await;
+/// Lets the nodes campaign in turn whenever none of them leads, until the condition holds. A late campaign
+/// can depose the winner of another.
+async fn keep_led<M: Machine>(nodes: &[Host<M>], is_done: impl Fn() -> bool) {
     let (mut pause, start) = (Duration::from_millis(50), Instant::now());
-    for node in nodes.iter().cycle() {
-        let _ = node.campaign().await;
-        if tokio::time::timeout(pause, node.leader_other_than(Some(id(1)))).await.is_ok() {
-            return;
+    for node in nodes.iter().cycle().take_while(|_| !is_done()) {
+        assert!(start.elapsed() < LIMIT, "no leader lasts");
+        if nodes.iter().all(|node| node.view().role != RoleKind::Leader) {
+            let _ = node.campaign().await;
+            pause = pause * 3 / 2;
         }
-        assert!(start.elapsed() < LIMIT, "no other node is elected");
-        pause = pause * 3 / 2;
+        tokio::time::sleep(pause).await;
     }
 }
 

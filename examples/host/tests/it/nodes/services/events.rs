@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use raft_host::{Event, LinkFault, RoleKind, Term};
+use raft_host::{Event, LinkFault, Term};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

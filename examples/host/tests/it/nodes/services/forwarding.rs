@@ -59,10 +59,11 @@ async fn writes_that_a_dead_leader_never_got_end_with_the_next_leader() {
     let single = tokio::spawn(async move { first.write_by(deadline(), 1, "+1".into()).await });
     let retried = tokio::spawn(async move { second.write("+1").await });
     until("the writes", async || status(&nodes[1]).await.waiting_writes == 2).await;
-    replace_leader(&mut nodes).await;
+    stop([nodes.remove(0)]).await;
+    keep_led(&nodes, || single.is_finished() && retried.is_finished()).await;
     assert!(matches!(single.await.unwrap(), Err(WriteError::Superseded { .. })));
     assert_eq!(retried.await.unwrap(), Ok(1));
-    assert_eq!(nodes[1].write("+1").await, Ok(2));
+    assert!(nodes.iter().all(|node| node.read_stale(InMemory::count) <= 1));
     stop(nodes).await;
 }
 
