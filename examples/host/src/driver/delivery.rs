@@ -76,8 +76,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Returns whether the applier has a task of this driver, or a report for it. Most turns of most groups can
-    /// spare the lock of the mailbox.
+    /// Returns whether the applier has a task of this driver, or a report for it. Most turns of most groups
+    /// can spare the lock of the mailbox.
     pub(crate) fn uses_applier(&self) -> bool {
         self.delivery.applied < self.delivery.handed.index || self.snapshots.is_busy()
     }
