@@ -262,9 +262,10 @@ impl<S: Storage> Raft<S> {
                 self.become_next(next);
             }
             // After a lost disk, this node may follow an old leader that now follows this node. The two would
-            // pass the requests of others back and forth.
+            // pass the requests of others back and forth. With full standing, a node's term is at least the
+            // last one that it led, so terms rise along the path of a request.
             (Prepared::Plain(Body::Propose(_) | Body::ReadIndex(_)), Role::Follower(_))
-                if common.standing() == Standing::CatchingUp =>
+                if common.standing() != Standing::Full =>
             {
                 common.count_dropped();
             }

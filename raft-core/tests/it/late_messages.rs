@@ -361,28 +361,34 @@ fn a_request_to_catch_up_waits_for_the_end_of_a_transfer() {
     assert_eq!((cluster.leader(), cluster.status(3).standing), (Some(2), Standing::Full));
 }
 
-/// Node 1 follows node 2, which has lost its disk and takes node 1 for the leader because of an old
-/// heartbeat.
+/// Node 1 follows node 2, which has lost its disk and takes node 1 for the leader because of an old heartbeat.
+/// A heartbeat that counts on no entry leaves node 2 blank.
 #[test]
 fn forwarded_requests_do_not_circle_between_two_former_leaders() {
-    let mut cluster = led(3, |config| config.forward_proposals = true);
-    let to_2 = |message: &&Message| is_heartbeat(message) && message.to == id(2);
-    let old = cluster.sent.iter().find(to_2).unwrap().clone();
-    cluster.propose(3, "x").unwrap();
-    cluster.node_mut(3).read_index("r".into(), ReadMode::Quorum).unwrap();
-    cluster.pump(3);
-    let requests = cluster.take_all();
-    assert_eq!(requests.len(), 2);
-    cluster.node_mut(1).transfer_leader(id(2)).unwrap();
-    cluster.settle();
-    cluster.wipe(2, MemoryStorage::joining());
-    cluster.deliver(old);
-    assert_eq!([1, 2].map(|n| cluster.status(n).leader), [Some(id(2)), Some(id(1))]);
+    for standing in [Standing::CatchingUp, Standing::Blank] {
+        let mut cluster = led(3, |config| config.forward_proposals = true);
+        let to_2 = |message: &&Message| is_heartbeat(message) && message.to == id(2);
+        let mut old = cluster.sent.iter().find(to_2).unwrap().clone();
+        if standing == Standing::Blank {
+            old.body = Body::Heartbeat(raft_core::Heartbeat::default());
+        }
+        cluster.propose(3, "x").unwrap();
+        cluster.node_mut(3).read_index("r".into(), ReadMode::Quorum).unwrap();
+        cluster.pump(3);
+        let requests = cluster.take_all();
+        assert_eq!(requests.len(), 2);
+        cluster.node_mut(1).transfer_leader(id(2)).unwrap();
+        cluster.settle();
+        cluster.wipe(2, MemoryStorage::joining());
+        cluster.deliver(old);
+        assert_eq!([1, 2].map(|n| cluster.status(n).leader), [Some(id(2)), Some(id(1))]);
+        assert_eq!(cluster.status(2).standing, standing);
 
-    for request in requests {
-        cluster.take_all();
-        cluster.deliver(request);
-        assert!(cluster.deliver_next(), "node 1 forwards the request");
-        assert_eq!(cluster.take_all(), []);
+        for request in requests {
+            cluster.take_all();
+            cluster.deliver(request);
+            assert!(cluster.deliver_next(), "node 1 forwards the request");
+            assert_eq!(cluster.take_all(), []);
+        }
     }
 }
