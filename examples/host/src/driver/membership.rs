@@ -7,14 +7,15 @@
 //! A new voter counts at once, so commits could have to wait for it. That is why it is a learner first.
 //!
 //! Each step follows from the configuration. So a repeated request continues where the last one stopped, even
-//! on another leader.
+//! on another leader. A new or deposed leader may have an outdated configuration, so each request begins with
+//! a linearizable read.
 
-use raft_core::{PeerState, PeerStatus, RoleKind, Storage};
+use raft_core::{PeerState, PeerStatus, ReadError, ReadMode, RoleKind, Storage};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::{AdminError, Change, Changed, Driver};
+use super::{AdminError, Change, Changed, Driver, Read};
 use crate::address_book::{AddressBook, members};
 use crate::group::GroupId;
 use crate::machine::Machine;
@@ -66,6 +67,8 @@ pub(super) struct Unfinished {
     member: Member,
     /// The tick at which to give up.
     until: u64,
+    /// Receives the confirmation that the configuration is current. `None` once it has arrived.
+    confirmed: Option<oneshot::Receiver<Result<(), ReadError>>>,
     /// Receives the outcome of the proposed change.
     proposed: Option<oneshot::Receiver<Result<Changed, AdminError>>>,
     /// The index of the last change that this request has made.
@@ -79,6 +82,7 @@ pub(super) struct Unfinished {
 
 /// The leader's knowledge that decides about the next step.
 struct Situation<'a> {
+    group: GroupId,
     leads: bool,
     tick: u64,
     state: &'a ConfState,
@@ -166,9 +170,20 @@ fn check_addr(addr: &str) -> Result<(), String> {
 }
 
 impl Unfinished {
-    fn new(SetMember { member, ticks, answer }: SetMember, tick: u64) -> Unfinished {
-        let until = tick.saturating_add(ticks);
-        Unfinished { member, until, proposed: None, changed: None, delayed: None, goal: None, answer }
+    /// Returns the request, and the read that must be confirmed before its first step.
+    fn new(SetMember { member, ticks, answer }: SetMember, tick: u64) -> (Unfinished, Read) {
+        let (confirm, confirmed) = oneshot::channel();
+        let request = Unfinished {
+            member,
+            until: tick.saturating_add(ticks),
+            confirmed: Some(confirmed),
+            proposed: None,
+            changed: None,
+            delayed: None,
+            goal: None,
+            answer,
+        };
+        (request, Read { mode: ReadMode::Quorum, answer: confirm })
     }
 
     /// Returns whether the caller no longer waits.
@@ -179,6 +194,18 @@ impl Unfinished {
     /// Returns the next step.
     fn step(&mut self, now: &Situation) -> Step {
         let late = now.tick >= self.until;
+        if let Some(confirmed) = &mut self.confirmed {
+            let checked = match confirmed.try_recv() {
+                Ok(Ok(())) => self.member.check(now.state, now.group).map_err(AdminError::Refused),
+                Err(TryRecvError::Empty) if !late => return Step::Wait,
+                _ if !now.leads => Err(AdminError::NotLeader),
+                _ => Err(AdminError::NotDone("no majority confirmed this leader in time".to_owned())),
+            };
+            self.confirmed = None;
+            if let Err(error) = checked {
+                return Step::End(Err(error));
+            }
+        }
         if let Some(proposed) = &mut self.proposed {
             let outcome = match proposed.try_recv() {
                 Ok(outcome) => outcome,
@@ -255,16 +282,13 @@ impl Unfinished {
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Adds a member, or changes its role or address. A new voter is a learner until it has caught up.
     pub fn set_member(&mut self, request: SetMember) {
-        self.wake();
-        let refused = if self.raft.role() == RoleKind::Leader {
-            request.member.check(&self.roster.conf_state, self.group).err().map(AdminError::Refused)
-        } else {
-            Some(AdminError::NotLeader)
-        };
-        match refused {
-            Some(error) => drop(request.answer.send(Err(error))),
-            None => self.admin.members.push(Unfinished::new(request, self.ticks)),
+        if self.raft.role() != RoleKind::Leader {
+            self.wake();
+            return drop(request.answer.send(Err(AdminError::NotLeader)));
         }
+        let (request, read) = Unfinished::new(request, self.ticks);
+        self.read(vec![read]);
+        self.admin.members.push(request);
     }
 
     /// Takes the steps that are possible now.
@@ -289,6 +313,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     fn situation(&self, id: NodeId) -> Situation<'_> {
         Situation {
+            group: self.group,
             leads: self.raft.role() == RoleKind::Leader,
             tick: self.ticks,
             state: &self.roster.conf_state,
@@ -347,7 +372,9 @@ mod tests {
         /// Carries out a request. Returns its changes and its outcome.
         fn set(&mut self, member: Member) -> (String, Result<Changed, AdminError>) {
             let (answer, _answered) = oneshot::channel();
-            let mut request = Unfinished::new(SetMember { member: member.clone(), ticks: 5, answer }, 0);
+            let (mut request, read) =
+                Unfinished::new(SetMember { member: member.clone(), ticks: 5, answer }, 0);
+            read.answer.send(Ok(())).unwrap();
             let mut steps = Vec::new();
             let mut tick = 0;
             loop {
@@ -368,6 +395,7 @@ mod tests {
                     window_full: false,
                 };
                 let step = request.step(&Situation {
+                    group: GroupId::FIRST,
                     leads: true,
                     tick,
                     state: &self.state,

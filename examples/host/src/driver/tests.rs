@@ -19,6 +19,7 @@ use crate::machine::WriteSnapshot;
 
 mod backlog;
 mod copies;
+mod membership;
 mod succession;
 
 const NODES: u64 = 3;
