@@ -1,59 +1,33 @@
 //! `raft-kv`: a durable, replicated key-value server, and tools to run and inspect a cluster of them.
 //!
-//! * [`options`]: the command line
-//! * [`config`]: the configuration file of a server
-//! * [`serve`]: one server, assembled from
-//!   * [`http`], the clients' API
-//!   * [`etcd`], the same data in etcd's protocol
-//!   * [`raft_host`], which runs the Raft node
-//!   * [`raft_kv::machine`], the data that the nodes agree on
+//! * [`server`]: one node, which serves the HTTP API and etcd's protocol
 //! * [`cluster`]: several servers on this machine, one process each
-//! * [`data`]: commands that read and write data
-//! * [`backups`]: commands that save and restore all data
-//! * [`recover`]: a new cluster from the survivors of a lost one
-//! * [`admin`]: commands for a running cluster
-//! * [`certificates`]: certificates for encrypted connections between nodes
-//! * [`bench`](mod@bench), [`raft_live`]: measure and test real servers
-//! * [`watch`]: the whole cluster as a stream, for pages and tools
+//! * [`commands`]: clients that read and write data, and operate a cluster
+//!
+//! They share these modules:
+//!
+//! * [`options`], [`config`]: the command line and the configuration file
+//! * [`web`]: connections, error responses, the page and the lab
+//! * [`access`]: rights, tokens and certificates
 //! * [`faults`]: faults that are injected on purpose
-//! * [`timeline`]: the events of a cluster as lines
-//! * [`page`]: the page that shows a cluster at work
-//! * [`live`]: the settings that change while a server runs
-//! * [`https`]: encryption of clients' connections
-//! * [`raft_kv_client`]: requests to servers, and what all commands share
-//! * [`lab`]: a simulated cluster to watch and to break
-//! * [`logging`]: the structured log
 //! * [`task`]: starts tasks
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-mod admin;
-mod backups;
-mod bench;
-mod certificates;
+mod access;
 mod cluster;
+mod commands;
 mod config;
-mod data;
-mod etcd;
 mod faults;
-mod http;
-mod https;
-mod lab;
-mod live;
-mod logging;
 mod options;
-mod page;
-mod recover;
-mod requests;
-mod serve;
-mod status;
+mod server;
 mod task;
-mod timeline;
-mod watch;
+mod web;
 
 use std::process::ExitCode;
 
+use commands::{admin, backups, bench, certificates, data, recover, requests, status, timeline};
 use options::{Cli, Command};
 use raft_kv_client::{Exit, Signals, output, say};
 
@@ -77,7 +51,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> Result<(), Exit> {
     match command {
         Command::Cluster(options) => cluster::run(&options),
-        Command::Serve(options) => serve::run(&options),
+        Command::Serve(options) => server::run(&options),
         Command::Get(options) => data::get(&options),
         Command::Put(options) => data::put(&options),
         Command::Delete(options) => data::delete(&options),
@@ -97,7 +71,7 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Certificates(options) => certificates::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Torture(options) => raft_live::torture::run(&options, backups::values),
-        Command::Lab(options) => lab::run(&options),
+        Command::Lab(options) => web::lab::run(&options),
         Command::Completions { shell } => output::print(&completions(shell)),
     }
 }

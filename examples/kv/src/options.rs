@@ -18,7 +18,7 @@ use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum};
 use raft_kv_client::time;
 use raft_proto::NodeId;
 
-use crate::http::Right;
+use crate::access::Right;
 
 pub(crate) use bench::BenchOptions;
 pub(crate) use data::{

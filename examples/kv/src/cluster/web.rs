@@ -22,10 +22,12 @@ use tokio::sync::watch as latest;
 
 use super::supervisor::{Refused, Supervisor};
 use crate::Exit;
-use crate::http::{Failure, Hosts, connections, faults, json_response};
 use crate::task::spawn;
-use crate::watch::{self, Source};
-use crate::{lab, page};
+use crate::web::failure::{Failure, json as json_response};
+use crate::web::origin::Hosts;
+use crate::web::watch::{self, Source};
+use crate::web::{connections, orders};
+use crate::web::{lab, page};
 
 /// The maximum size of a request's body.
 const MAX_BODY: usize = raft_kv::command::MAX_VALUE + (64 << 10);
@@ -90,11 +92,11 @@ async fn frames(State(web): State<Web>) -> Response {
 }
 
 async fn list(State(web): State<Web>) -> Response {
-    faults::in_force(true, &web.supervisor.faults())
+    orders::in_force(true, &web.supervisor.faults())
 }
 
 async fn inject(State(web): State<Web>, headers: HeaderMap, body: Body) -> Result<Response, Failure> {
-    let order = faults::order(headers.get(header::CONTENT_TYPE), body).await?;
+    let order = orders::order(headers.get(header::CONTENT_TYPE), body).await?;
     // The order is carried out completely even if the client doesn't wait.
     let supervisor = web.supervisor.clone();
     let happened = spawn(async move { supervisor.obey(&order).await }).await;

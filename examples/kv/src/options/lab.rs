@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 
-use crate::http::text;
+use crate::web::text;
 
 /// Options of `raft-kv lab`.
 #[derive(Clone, Debug, Args)]

@@ -1,0 +1,187 @@
+//! Commands that look after a running cluster: `raft-kv member`, `transfer`, `fault` and others.
+
+mod adding;
+
+use std::fmt::Write;
+use std::time::{Duration, Instant};
+
+use axum::http::{Method, StatusCode};
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::Exit;
+use crate::commands::requests::{ask, ask_json, exchange, number, refused, run, text};
+use crate::commands::status::or_dash;
+use crate::faults::Fault;
+use crate::options::{
+    FaultOptions, HealthOptions, LogLevelOptions, MemberCommand, MemberRole, MetricsOptions, Server,
+    TransferOptions, Urls,
+};
+use crate::output::{print, remark, show};
+use adding::{Adding, Unfinished};
+
+/// Timeout for removals and transfers.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The time after which the cluster says what a new member waits for.
+const STEP: Duration = Duration::from_secs(4);
+/// Pause before repeating a request.
+const AGAIN: Duration = Duration::from_millis(100);
+/// Timeout for requests that the node answers by itself.
+const SOON: Duration = Duration::from_secs(5);
+
+/// Runs `raft-kv member`.
+///
+/// # Errors
+/// Returns an error if no node can be reached, or if it refuses the request.
+pub(crate) fn member(command: &MemberCommand) -> Result<(), Exit> {
+    match command {
+        MemberCommand::Add { server, id, raft_addr, role, replaces } => {
+            let role = match role {
+                MemberRole::Learner => "learner",
+                MemberRole::Voter => "voter",
+            };
+            let mut body = json!({ "id": id.get(), "role": role });
+            if let (Some(addr), Some(fields)) = (raft_addr, body.as_object_mut()) {
+                fields.insert("raft_addr".to_string(), json!(addr));
+            }
+            if let (Some(old), Some(fields)) = (replaces, body.as_object_mut()) {
+                fields.insert("replaces".to_string(), json!(old.get()));
+            }
+            let added = run(add(&server.url, &body)).map_err(|exit| match (exit, replaces) {
+                (Exit::Unavailable(why), Some(old)) => Exit::Unavailable(format!(
+                    "{why}. Keep node {old} as long as `raft-kv member list` shows it"
+                )),
+                (exit, _) => exit,
+            })?;
+            show(server.json, &added, &describe(&added))
+        }
+        MemberCommand::Remove { server, id, force } => {
+            let force = if *force { "?force" } else { "" };
+            change(server, Method::DELETE, &format!("/members/{id}{force}"), None)
+        }
+        MemberCommand::List { server } => {
+            let members = run(ask_json(&server.url, Method::GET, "/members", None, SOON))?;
+            show(server.json, &members, &table(&members))
+        }
+    }
+}
+
+/// Runs `raft-kv transfer`.
+///
+/// # Errors
+/// Returns an error if no node can be reached, or if it refuses the request.
+pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
+    change(&options.server, Method::POST, "/transfer", Some(&json!({ "to": options.to.get() })))
+}
+
+/// Runs `raft-kv health`.
+///
+/// # Errors
+/// Returns an error if the node isn't healthy.
+pub(crate) fn health(options: &HealthOptions) -> Result<(), Exit> {
+    let path = if options.ready { "/ready" } else { "/health" };
+    let health = run(ask_json(&options.server.url, Method::GET, path, None, SOON))?;
+    show(options.server.json, &health, text(&health, "status").unwrap_or("ok"))
+}
+
+/// Runs `raft-kv metrics`.
+///
+/// # Errors
+/// Returns an error if the node doesn't respond.
+pub(crate) fn metrics(options: &MetricsOptions) -> Result<(), Exit> {
+    print(&run(ask(&options.url, Method::GET, "/metrics", Bytes::new(), SOON))?)
+}
+
+/// Runs `raft-kv fault`.
+///
+/// # Errors
+/// Returns an error if no node can be reached, or if it refuses the request.
+pub(crate) fn fault(options: &FaultOptions) -> Result<(), Exit> {
+    let server = &options.server;
+    if let Some(order) = &options.order {
+        return change(server, Method::POST, "/faults", Some(&json!(order)));
+    }
+    let answer = run(ask_json(&server.url, Method::GET, "/faults", None, SOON))?;
+    let faults: Vec<Fault> = Deserialize::deserialize(&answer["faults"]).map_err(Exit::failed)?;
+    let mut lines: Vec<String> = faults.iter().map(Fault::to_string).collect();
+    if lines.is_empty() {
+        lines.push("nothing is broken".to_owned());
+    }
+    show(server.json, &answer, &lines.join("\n"))
+}
+
+/// Runs `raft-kv log-level`.
+///
+/// # Errors
+/// Returns an error if the node doesn't respond, or if the token doesn't give the right.
+pub(crate) fn log_level(options: &LogLevelOptions) -> Result<(), Exit> {
+    let (method, body) = match options.level {
+        Some(level) => (Method::PUT, Bytes::from(level.name())),
+        None => (Method::GET, Bytes::new()),
+    };
+    let answer = run(ask(&options.server.url, method, "/log-level", body, SOON))?;
+    let level = serde_json::from_slice(&answer).unwrap_or(Value::Null);
+    show(options.server.json, &level, text(&level, "level").unwrap_or_default())
+}
+
+/// Sends a request that changes the members or the leader, and prints the result.
+fn change(server: &Server, method: Method, path: &str, body: Option<&Value>) -> Result<(), Exit> {
+    let answer = run(ask_json(&server.url, method, path, body, PATIENCE))?;
+    show(server.json, &answer, &describe(&answer))
+}
+
+/// Describes the result of a change.
+fn describe(answer: &Value) -> String {
+    let mut line = text(answer, "happened").unwrap_or("done").to_string();
+    if let (Some(voters), Some(learners)) = (answer.get("voters"), answer.get("learners")) {
+        // Writing to a string can't fail.
+        let _ = write!(line, "; voters {voters}, learners {learners}");
+    }
+    line
+}
+
+/// Adds a member or changes it, and waits until that is done. Says on standard error what it waits for.
+async fn add(urls: &Urls, member: &Value) -> Result<Value, Exit> {
+    let (start, mut adding) = (Instant::now(), Adding::default());
+    // A learner can be started afterwards. A voter has to catch up first.
+    let path = if text(member, "role") == Some("voter") { "/members?if-reachable" } else { "/members" };
+    loop {
+        let body = Bytes::from(member.to_string());
+        let unfinished = match exchange(urls, Method::POST, path, body, STEP).await {
+            Ok((head, body)) => {
+                let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let why = text(&answer, "happened").or_else(|| text(&answer, "error")).unwrap_or_default();
+                let responds = answer.get("responds") != Some(&Value::Bool(false));
+                let begun = match head.status {
+                    StatusCode::OK => return Ok(answer),
+                    StatusCode::ACCEPTED | StatusCode::GATEWAY_TIMEOUT => true,
+                    StatusCode::SERVICE_UNAVAILABLE => false,
+                    status => return Err(refused(status, &body)),
+                };
+                Unfinished { why: why.to_owned(), begun, responds: begun && responds }
+            }
+            // The request can be repeated.
+            Err(Exit::Unknown(why)) => Unfinished { why, begun: true, responds: false },
+            Err(exit) => return Err(exit),
+        };
+        if let Some(why) = adding.after(unfinished, start.elapsed())? {
+            remark(format_args!("raft-kv: waiting: {why}"));
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+fn table(answer: &Value) -> String {
+    let leader = number(answer, "leader");
+    let mut table = String::new();
+    for member in answer.get("members").and_then(Value::as_array).into_iter().flatten() {
+        let id = number(member, "id");
+        let role = if id.is_some() && id == leader { "leader" } else { text(member, "role").unwrap_or("-") };
+        let raft = text(member, "raft_addr").unwrap_or("-");
+        let http = text(member, "http_addr").map_or_else(|| "-".to_string(), |http| format!("http://{http}"));
+        let _ = writeln!(table, "node {:<3} {role:<14} raft {raft:<22} {http}", or_dash(id));
+    }
+    table
+}

@@ -1,0 +1,355 @@
+//! Runs one server: opens its data directory, starts its parts, and stops them in order.
+
+mod etcd;
+mod http;
+mod live;
+mod logging;
+
+use std::fs;
+use std::io::{BufRead, Write};
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_host::disk::{Disk, DiskError};
+use raft_host::files::CertificateError;
+use raft_host::{Host, Options, StartError};
+use raft_kv::machine::Machine;
+use raft_kv_client::connect::NAME;
+use slog::{Logger, error, info, o, warn};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::faults::{Line, Links};
+use crate::options::{LogTo, ServeOptions};
+use crate::task::spawn;
+use crate::web::watch::Monitor;
+use crate::{Exit, output};
+use etcd::Api;
+use http::{App, Server};
+use live::{Credentials, Live, tls_files};
+use logging::{LevelSwitch, LogWriter};
+
+/// Timeout for transferring leadership when the server stops.
+const LAST_TRANSFER: Duration = Duration::from_secs(2);
+/// Timeout for requests in flight when the server stops.
+const LAST_REQUESTS: Duration = Duration::from_secs(3);
+/// Timeout for disk writes when the server stops.
+const LAST_WRITES: Duration = Duration::from_secs(10);
+
+/// The problem with a file that this server reads, but other programs don't.
+const MARKED: &str = "the file begins with a byte order mark, with which openssl, curl and earlier versions of \
+    raft-kv can't read it; save it as UTF-8 without one";
+
+/// Runs a server until it is asked to stop.
+///
+/// # Errors
+/// Returns an error if the server can't start with these options, or if it fails later.
+pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
+    options.validate().map_err(Exit::Usage)?;
+    check_certificate(options)?;
+    let credentials = Credentials::load(options).map_err(Exit::Usage)?;
+    if options.only_check {
+        for file in exposed(options) {
+            output::remark(format_args!(
+                "raft-kv: warning: other users of this machine can read {}",
+                file.display()
+            ));
+        }
+        for file in marked(options) {
+            output::remark(format_args!("raft-kv: note: {}: {MARKED}", file.display()));
+        }
+        return output::print(b"the options are valid\n");
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .worker_threads(2)
+        .build()
+        .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
+    let result = runtime.block_on(serve(options, credentials));
+    // Gives up connections to other nodes and those that clients still hold open.
+    runtime.shutdown_timeout(Duration::from_millis(200));
+    result
+}
+
+/// Checks that the other nodes accept this node's certificate.
+///
+/// An expired certificate keeps no node from starting: a cluster that goes on with fewer nodes is worse than
+/// a loud warning. `--check` is stricter.
+fn check_certificate(options: &ServeOptions) -> Result<(), Exit> {
+    let Some(files) = tls_files(options) else { return Ok(()) };
+    let mut checked = files.check(&format!("node-{}.raft", options.id));
+    if options.only_check && options.https {
+        checked = checked.and_then(|()| files.check(NAME));
+    }
+    let Err(error) = checked else { return Ok(()) };
+    let alone = options.cluster.iter().count() == 1;
+    if options.only_check || !(alone || matches!(error, CertificateError::Date(_))) {
+        return Err(Exit::usage(error));
+    }
+    output::remark(format_args!("raft-kv: warning: other nodes refuse this one: {error}"));
+    Ok(())
+}
+
+/// Returns the files with secrets that all users of this machine can read.
+fn exposed(options: &ServeOptions) -> Vec<&Path> {
+    let secrets = [&options.raft_key, &options.tokens].into_iter().flatten().map(PathBuf::as_path);
+    let is_exposed = |path: &&Path| fs::metadata(path).is_ok_and(|file| file.mode() & 0o004 != 0);
+    secrets.filter(is_exposed).collect()
+}
+
+/// Returns the files that begin with a byte order mark.
+fn marked(options: &ServeOptions) -> Vec<&Path> {
+    let files = [&options.raft_ca, &options.raft_cert, &options.raft_key, &options.tokens];
+    let is_marked = |path: &&Path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"\xef\xbb\xbf"));
+    files.into_iter().flatten().map(PathBuf::as_path).filter(is_marked).collect()
+}
+
+async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), Exit> {
+    let (stop, lines) = stop_signals(options.stop_on_stdin_eof)?;
+    // Until the server can reload its settings, this signal must not end it.
+    let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
+    let http_listener = bind(options.http_addr, "--http-addr").await?;
+    let etcd_listener = match options.etcd_addr {
+        Some(addr) => Some(bind(addr, "--etcd-addr").await?),
+        None => None,
+    };
+    let raft_listener = bind(options.raft_addr, "--raft-addr").await?;
+    let mut node = node_options(options);
+    let disk = open_disk(&node)?;
+    let (log, level, log_writer) = open_log(options)?;
+    node.log = log.clone();
+    info!(log, "server starting"; "http" => %options.http_addr, "advertised" => options.advertised(), "raft" => %options.raft_addr,
+        "cluster" => &options.cluster_id, "pid" => std::process::id(), "version" => env!("CARGO_PKG_VERSION"));
+    for file in exposed(options) {
+        warn!(log, "other users of this machine can read a secret"; "file" => %file.display());
+    }
+    for file in marked(options) {
+        info!(log, "{}", MARKED; "file" => %file.display());
+    }
+
+    let parts =
+        Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines };
+    let result = run_parts(options, parts, stop).await;
+    match &result {
+        Ok(()) => info!(log, "server stopped"),
+        Err(exit) => error!(log, "server failed"; "reason" => exit.message()),
+    }
+    finish(log_writer).await;
+    result
+}
+
+async fn finish(log_writer: LogWriter) {
+    // Blocks until the logging thread has written its queue.
+    let _ = tokio::task::spawn_blocking(move || log_writer.finish()).await;
+}
+
+async fn bind(addr: SocketAddr, option: &str) -> Result<TcpListener, Exit> {
+    TcpListener::bind(addr)
+        .await
+        .map_err(|error| Exit::usage(format!("can't listen on {addr} ({option}): {error}")))
+}
+
+fn node_options(options: &ServeOptions) -> Options {
+    let (tuning, members) = (&options.tuning, options.cluster.iter());
+    let node = Options::new(options.id.get(), &options.data_dir);
+    let node = if options.join { node.join(members) } else { node.new_cluster(members) };
+    Options {
+        tls: tls_files(options),
+        plain_text: options.plain_text,
+        cluster: options.cluster_id.clone(),
+        listen: options.raft_addr.to_string(),
+        advertise: options.cluster.addr(options.id).map(str::to_owned),
+        service_addr: options.advertised(),
+        tick: Duration::from_millis(tuning.tick_ms),
+        election_ticks: tuning.election_ticks,
+        heartbeat_ticks: tuning.heartbeat_ticks,
+        pre_vote: tuning.pre_vote,
+        snapshot_every: tuning.snapshot_every,
+        timeout: Duration::from_millis(tuning.request_timeout_ms),
+        vouch: options.vouch,
+        ..node
+    }
+}
+
+fn open_disk(node: &Options) -> Result<Disk, Exit> {
+    node.open_disk().map_err(|error| match error {
+        StartError::Options(_) => Exit::usage(error),
+        StartError::Disk(
+            DiskError::WrongNode { .. }
+            | DiskError::WrongCluster { .. }
+            | DiskError::Locked { .. }
+            | DiskError::NotADataDir { .. }
+            | DiskError::UnknownFormat { .. },
+        ) => Exit::usage(error),
+        _ => Exit::failed(error),
+    })
+}
+
+fn open_log(options: &ServeOptions) -> Result<(Logger, LevelSwitch, LogWriter), Exit> {
+    let level = options.tuning.log_level.to_slog();
+    let opened = match options.tuning.log_to {
+        LogTo::File => logging::to_file(&options.data_dir.join("log.jsonl"), level),
+        LogTo::Stderr => logging::to_stderr(level),
+    };
+    let (root, level, writer) =
+        opened.map_err(|error| Exit::failed(format!("can't open the log: {error}")))?;
+    Ok((root.new(o!("node" => options.id.get())), level, writer))
+}
+
+/// Everything that was opened before the node starts.
+struct Parts {
+    node: Options,
+    http_listener: TcpListener,
+    etcd_listener: Option<TcpListener>,
+    raft_listener: TcpListener,
+    disk: Disk,
+    credentials: Credentials,
+    level: LevelSwitch,
+    hangup: Signal,
+    lines: mpsc::UnboundedReceiver<Line>,
+}
+
+async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Result<(), Exit> {
+    let Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines } =
+        parts;
+    let log = node.log.clone();
+    let raft_addr = node.advertise.clone().unwrap_or_default();
+    let started = Host::start_with(node, disk, raft_listener, Machine::new());
+    let node = started.map_err(|error| match error {
+        StartError::Options(_) => Exit::usage(error),
+        _ => Exit::failed(error),
+    })?;
+    if options.etcd_addr.is_some() {
+        // etcd's clients don't repeat writes that fail during an election.
+        node.replace_lost_leaders().await;
+    }
+    spawn(obey(node.clone(), lines));
+    let (drain, mut draining) = watch::channel(false);
+    let (sender, credentials) = watch::channel(Arc::new(credentials));
+    let app = App {
+        id: options.id,
+        raft_addr,
+        node: node.clone(),
+        max_body: options.tuning.max_body,
+        request_timeout: Duration::from_millis(options.tuning.request_timeout_ms),
+        allowed_hosts: options.allowed_hosts(),
+        browser_writes: options.browser_writes,
+        etcd_url: options.etcd_url(),
+        https: options.https,
+        credentials: credentials.clone(),
+        level: level.clone(),
+        supervisor: options.supervisor,
+        monitor: Monitor::new(node.clone(), options.tuning.tick_ms),
+        stopping: draining.clone(),
+        log: log.clone(),
+    };
+    let server = Server::new(app);
+    let mut etcd = spawn(etcd::serve(Api::new(server.clone(), &options.cluster_id), etcd_listener));
+    let until = async move {
+        let _ = draining.wait_for(|draining| *draining).await;
+    };
+    let mut http = spawn(crate::web::connections::serve(
+        http_listener,
+        http::router(server),
+        move || credentials.borrow().tls.clone(),
+        until,
+        log.clone(),
+    ));
+    let live =
+        Live { options: options.clone(), node: node.clone(), credentials: sender, level, log: log.clone() };
+    spawn(live.reload_at(hangup));
+    announce_ready(options);
+
+    tokio::select! {
+        biased;
+        reason = stop.wait_for(Option::is_some) => {
+            let reason = reason.ok().and_then(|reason| *reason).unwrap_or("stop requested");
+            info!(log, "server stopping"; "reason" => reason);
+        }
+        ended = node.ended() => {
+            return Err(Exit::Failed(ended.err().unwrap_or_else(|| "the node stopped unexpectedly".to_owned())));
+        }
+        ended = &mut http => {
+            let _ = timeout(LAST_WRITES, node.stop()).await;
+            return Err(Exit::failed(format!("the HTTP server ended unexpectedly: {ended:?}")));
+        }
+    }
+    // If this node leads, the others needn't wait for an election timeout. Without a successor it just stops.
+    let _ = node.transfer(None, Instant::now() + LAST_TRANSFER).await;
+    // Finish the requests before the node stops, because they still need it.
+    drain.send_replace(true);
+    let _ = timeout(LAST_REQUESTS, &mut http).await;
+    http.abort();
+    let _ = timeout(LAST_REQUESTS, &mut etcd).await;
+    etcd.abort();
+    match timeout(LAST_WRITES, node.stop()).await {
+        Ok(stopped) => stopped.map_err(Exit::Failed),
+        Err(_) => Err(Exit::failed("the disk writes didn't finish in time")),
+    }
+}
+
+/// Tells the parent process that the server is ready.
+fn announce_ready(options: &ServeOptions) {
+    let mut out = std::io::stdout();
+    let scheme = if options.https { "https" } else { "http" };
+    let _ = writeln!(out, "raft-kv: node {} serves {scheme}://{}", options.id, options.http_addr);
+    let _ = out.flush();
+}
+
+/// Injects the faults that the parent process asks for.
+async fn obey(node: Host<Machine>, mut lines: mpsc::UnboundedReceiver<Line>) {
+    while let Some(line) = lines.recv().await {
+        match line {
+            Line::Links(faults) => node.set_link_faults(Links::of(faults).to_host()),
+            // The parent process sees in the status whether there is an election.
+            Line::Timeout => drop(node.campaign().await),
+        }
+    }
+}
+
+fn no_signals(error: std::io::Error) -> Exit {
+    Exit::failed(format!("can't listen for signals: {error}"))
+}
+
+/// Receives the reason when the server must stop.
+type Stop = watch::Receiver<Option<&'static str>>;
+
+/// Returns channels that receive the reason when the server must stop, and the faults that the parent process
+/// asks for on standard input.
+fn stop_signals(on_stdin_eof: bool) -> Result<(Stop, mpsc::UnboundedReceiver<Line>), Exit> {
+    let (sender, receiver) = watch::channel(None);
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
+    let (eof, ended) = oneshot::channel::<()>();
+    let (line, lines) = mpsc::unbounded_channel();
+    // Unless stdin is watched, this sender stays open and `ended` never completes.
+    let mut eof = Some(eof);
+    if on_stdin_eof {
+        // Uses a thread, because a read from standard input can't be cancelled.
+        let eof = eof.take();
+        std::thread::spawn(move || {
+            for text in std::io::stdin().lock().split(b'\n').map_while(Result::ok) {
+                // Ignores text that is typed in a terminal. Sending fails if the server is stopping.
+                if let Ok(asked) = serde_json::from_slice(&text) {
+                    let _ = line.send(asked);
+                }
+            }
+            drop(eof);
+        });
+    }
+    spawn(async move {
+        let reason = tokio::select! {
+            _ = interrupt.recv() => "interrupted (SIGINT)",
+            _ = terminate.recv() => "terminated (SIGTERM)",
+            _ = ended => "standard input closed",
+        };
+        let _ = sender.send(Some(reason));
+        drop(eof);
+    });
+    Ok((receiver, lines))
+}

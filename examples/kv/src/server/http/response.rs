@@ -1,0 +1,152 @@
+//! Responses to clients.
+
+use axum::body::Body;
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use raft_host::Applied;
+use raft_kv::machine::{Machine, Outcome};
+use serde::Serialize;
+
+use super::request::conditions::Current;
+pub(super) use crate::web::failure::{Failure, OUTCOME, json};
+use crate::web::text;
+
+/// The position of a write in the log.
+pub(super) const INDEX: HeaderName = HeaderName::from_static("x-raft-index");
+pub(super) const TERM: HeaderName = HeaderName::from_static("x-raft-term");
+/// For a read: the index of the last command that the state includes, and the index of the write that set the
+/// value.
+pub(super) const APPLIED: HeaderName = HeaderName::from_static("x-raft-applied");
+pub(super) const MODIFIED: HeaderName = HeaderName::from_static("x-raft-modified");
+/// The node that responded.
+pub(super) const NODE: HeaderName = HeaderName::from_static("x-raft-node");
+/// After a failed compare-and-set: whether the key is `present` or `absent`.
+pub(super) const CURRENT: HeaderName = HeaderName::from_static("x-raft-current");
+/// Tells a node that forwarded a request that nothing was done and another node leads.
+pub(super) const NOT_LEADER: HeaderName = HeaderName::from_static("x-raft-not-leader");
+
+/// Formats a number as a header value.
+pub(super) fn number(number: u64) -> HeaderValue {
+    HeaderValue::from(number)
+}
+
+/// Creates a response with a stored value as its body.
+fn value(status: StatusCode, bytes: Bytes) -> Response {
+    let kind = HeaderValue::from_static("application/octet-stream");
+    (status, [(header::CONTENT_TYPE, kind)], Body::from(bytes)).into_response()
+}
+
+/// Lets a browser show a value. It saves other types as files, and must not take a value for a page.
+pub(super) fn show_as_text(response: &mut Response) {
+    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    response.headers_mut().insert(header::CONTENT_TYPE, plain);
+    response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+}
+
+/// Creates the response to a write that was applied.
+pub(super) fn of_write(applied: &Applied<Outcome>) -> Response {
+    let mut response = match &applied.output {
+        Outcome::Done | Outcome::Swapped | Outcome::Deleted { existed: true } => {
+            StatusCode::NO_CONTENT.into_response()
+        }
+        Outcome::Deleted { existed: false } => Failure::not_found("there is no such key").into_response(),
+        Outcome::NotSwapped { current } => not_swapped(current.clone()),
+        Outcome::StaleSerial => Failure::new(
+            StatusCode::CONFLICT,
+            "the outcome is unknown: this client has used a later serial, and only the latest is remembered",
+            Some("unknown"),
+        )
+        .into_response(),
+        Outcome::Malformed | Outcome::AlreadyApplied => Failure::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the state machine refused the command; this is a bug in the server",
+            Some("none"),
+        )
+        .into_response(),
+    };
+    response.headers_mut().insert(INDEX, number(applied.index.get()));
+    response.headers_mut().insert(TERM, number(applied.term.get()));
+    response
+}
+
+fn not_swapped(current: Option<Bytes>) -> Response {
+    let word = HeaderValue::from_static(if current.is_some() { "present" } else { "absent" });
+    let mut response = value(StatusCode::PRECONDITION_FAILED, current.clone().unwrap_or_default());
+    response.headers_mut().insert(CURRENT, word);
+    response.extensions_mut().insert(Current(current));
+    response
+}
+
+/// Creates the response to a read.
+pub(super) fn of_read(machine: &Machine, key: &[u8]) -> Response {
+    let mut response = match machine.get(key) {
+        Some(found) => {
+            let mut response = value(StatusCode::OK, found.value.clone());
+            response.headers_mut().insert(MODIFIED, number(found.modified.get()));
+            response.extensions_mut().insert(Current(Some(found.value.clone())));
+            response
+        }
+        None => Failure::not_found("there is no such key").into_response(),
+    };
+    response.headers_mut().insert(APPLIED, number(machine.applied().get()));
+    response
+}
+
+/// The response to `GET /kv`.
+#[derive(Serialize)]
+struct List {
+    keys: Vec<Listed>,
+    /// The value of `after` for the next page. `None` if this is the last one.
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    /// Percent-encoded, because a key can have any bytes.
+    key: String,
+    /// The length of the value.
+    bytes: usize,
+    /// The index of the write that set the value.
+    modified: u64,
+}
+
+/// A page ends after the key with which its keys exceed this number of bytes.
+const MAX_PAGE: usize = 1 << 20;
+
+/// Creates the response to a request for a list of keys.
+pub(super) fn of_list(machine: &Machine, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Response {
+    let mut range = machine.range(prefix, after);
+    let mut keys: Vec<Listed> = Vec::new();
+    let mut size: usize = 0;
+    while keys.len() < limit
+        && size <= MAX_PAGE
+        && let Some((key, found)) = range.next()
+    {
+        let key = text::encode(key);
+        size = size.saturating_add(key.len());
+        keys.push(Listed { key, bytes: found.value.len(), modified: found.modified.get() });
+    }
+    let next = keys.last().filter(|_| range.next().is_some()).map(|last| last.key.clone());
+    let mut response = json(StatusCode::OK, &List { keys, next });
+    response.headers_mut().insert(APPLIED, number(machine.applied().get()));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_proto::{Index, Term};
+
+    use super::*;
+
+    /// The write may have been applied before the later one.
+    #[tokio::test]
+    async fn the_outcome_of_an_outdated_serial_is_unknown() {
+        let applied = Applied { term: Term::new(1), index: Index::new(2), output: Outcome::StaleSerial };
+        let response = of_write(&applied);
+        assert_eq!(response.status(), StatusCode::CONFLICT);
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(body["outcome"], "unknown");
+    }
+}

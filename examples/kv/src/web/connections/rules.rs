@@ -1,0 +1,83 @@
+//! The rules of HTTP for all requests and responses, whatever they are about.
+
+use axum::http::{HeaderValue, Request, Response, StatusCode, Version, header};
+
+use crate::web::failure::Failure;
+use crate::web::origin::FORWARDED;
+
+/// The paths that operators and health checks use. They are served although clients hold all other places.
+/// The responses must end soon, so that a few places are enough.
+const VITAL: [&str; 7] = ["/status", "/health", "/ready", "/metrics", "/members", "/transfer", "/log-level"];
+
+/// Returns whether the cluster depends on this request.
+pub(super) fn is_vital<B>(request: &Request<B>) -> bool {
+    let path = request.uri().path();
+    request.headers().contains_key(FORWARDED) || VITAL.contains(&path) || path.starts_with("/members/")
+}
+
+/// Checks that the request names its host once (RFC 9112 §3.2).
+///
+/// # Errors
+/// Returns the response for a request that doesn't.
+pub(super) fn check<B>(request: &Request<B>) -> Result<(), Failure> {
+    let hosts = request.headers().get_all(header::HOST).iter().count();
+    match hosts {
+        1 => Ok(()),
+        0 if request.version() < Version::HTTP_11 => Ok(()),
+        0 => Err(Failure::bad_request("the header `host` is missing")),
+        _ => Err(Failure::bad_request("the header `host` occurs twice")),
+    }
+}
+
+/// Adds the headers that a response lacks.
+pub(super) fn complete<B>(response: &mut Response<B>) {
+    let status = response.status();
+    let headers = response.headers_mut();
+    // A cache could otherwise choose for how long it returns an old value (RFC 9111 §4.2.2).
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    if status == StatusCode::METHOD_NOT_ALLOWED {
+        // The router knows the methods of every path, except that `/set` has no HEAD.
+        headers.entry(header::ALLOW).or_insert(HeaderValue::from_static("GET"));
+    }
+    if status == StatusCode::UNAUTHORIZED {
+        headers.entry(header::WWW_AUTHENTICATE).or_insert(HeaderValue::from_static("Bearer"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_names_its_host_once() {
+        let check = |version: Version, hosts: &[&str]| {
+            let request =
+                hosts.iter().fold(Request::builder().version(version), |it, host| it.header("host", *host));
+            check(&request.body(()).unwrap()).is_ok()
+        };
+        assert!(check(Version::HTTP_11, &["a"]) && check(Version::HTTP_10, &[]));
+        assert!(!check(Version::HTTP_11, &[]) && !check(Version::HTTP_11, &["a", "a"]));
+        assert!(!check(Version::HTTP_10, &["a", "b"]));
+    }
+
+    #[test]
+    fn operators_health_checks_and_other_nodes_are_vital() {
+        let vital = |path: &str, header: &str| {
+            is_vital(&Request::builder().uri(path).header(header, "1").body(()).unwrap())
+        };
+        assert!(vital("/status", "x") && vital("/members/2?force", "x") && vital("/kv/k", FORWARDED));
+        assert!(!vital("/kv/status", "x") && !vital("/", "x"));
+        // A few watchers would hold these places forever.
+        assert!(!vital("/watch", "x") && !vital("/watch/node", "x"));
+    }
+
+    #[test]
+    fn refusals_say_what_the_client_needs() {
+        for (status, name, value) in [(401, header::WWW_AUTHENTICATE, "Bearer"), (405, header::ALLOW, "GET")]
+        {
+            let mut response = Response::builder().status(status).body(()).unwrap();
+            complete(&mut response);
+            assert_eq!(response.headers()[name], value);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Refuses requests that a web page makes through a visitor's browser.
+//!
+//! A browser sends requests to any address that a page names, also to servers that only its own machine or
+//! network can reach. The page of another origin must therefore neither change data nor, with a host name
+//! that resolves to this server (DNS rebinding), read it.
+
+use std::net::IpAddr;
+
+use axum::http::{HeaderMap, HeaderName, header};
+
+use super::failure::Failure;
+
+/// The header with the id of the node that forwarded a request.
+pub(crate) const FORWARDED: &str = "x-raft-forwarded-by";
+const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// The names under which clients reach this server.
+#[derive(Clone, Debug)]
+pub(crate) struct Hosts(Vec<String>);
+
+/// Returns the host of `HOST:PORT`.
+fn host(authority: &str) -> &str {
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => host,
+        _ => authority,
+    }
+}
+
+impl Hosts {
+    /// Creates the list from the advertised address and the other names that the operator allows. IP
+    /// addresses and `localhost` are always allowed, because no attacker can register them.
+    pub(crate) fn new(advertised: &str, others: &[String]) -> Hosts {
+        let names = [host(advertised)].into_iter().chain(others.iter().map(String::as_str));
+        Hosts(names.chain(["localhost"]).map(str::to_ascii_lowercase).collect())
+    }
+
+    fn allow(&self, name: &str) -> bool {
+        let address = name.trim_start_matches('[').trim_end_matches(']');
+        address.parse::<IpAddr>().is_ok() || self.0.contains(&name.to_ascii_lowercase())
+    }
+
+    /// Checks the headers with which a browser says where a request comes from. Other clients don't send
+    /// them.
+    ///
+    /// # Errors
+    /// Returns the response for a request of another origin.
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), Failure> {
+        let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let authority = text(header::HOST).unwrap_or_default();
+        if !authority.is_empty() && !self.allow(host(&authority)) {
+            let name = host(&authority);
+            return Err(Failure::forbidden(format!(
+                "this server isn't known as {name}: if clients may use this name, start it with --allow-host {name}"
+            )));
+        }
+        if let Some(origin) = text(header::ORIGIN)
+            && origin.split_once("://").is_none_or(|(_, origin)| origin != authority)
+        {
+            return Err(Failure::forbidden(format!("pages of {origin} may not use this server")));
+        }
+        match text(SITE).as_deref() {
+            None | Some("same-origin" | "none") => Ok(()),
+            Some(_) => Err(Failure::forbidden("pages of other sites may not use this server")),
+        }
+    }
+}
+
+/// Returns whether a browser would have said which site sends this request, so that `Hosts::check` was able
+/// to check it. Browsers leave that out if the connection is neither encrypted nor within their machine.
+pub(crate) fn is_traceable(headers: &HeaderMap) -> bool {
+    let authority = headers.get(header::HOST).map(|host| String::from_utf8_lossy(host.as_bytes()));
+    let host = host(authority.as_deref().unwrap_or_default()).trim_start_matches('[').trim_end_matches(']');
+    let local = host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    // A page of another site can't send the header of a forwarded request.
+    local || headers.contains_key(SITE) || headers.contains_key(FORWARDED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_pages_of_this_server_are_served() {
+        let hosts = Hosts::new("kv.example:7001", &["Other.example".to_owned()]);
+        let check = |headers: &[(&'static str, &'static str)]| {
+            let headers = headers.iter().map(|(name, value)| {
+                (header::HeaderName::from_static(name), header::HeaderValue::from_static(value))
+            });
+            hosts.check(&headers.collect()).is_ok()
+        };
+        for host in
+            ["127.0.0.1:7001", "[::1]:7001", "10.0.0.1", "localhost:1", "KV.example:7001", "other.example"]
+        {
+            assert!(check(&[("host", host)]), "{host}");
+        }
+        assert!(check(&[]) && !check(&[("host", "rebound.example:7001")]));
+        let with = |name, value| check(&[("host", "127.0.0.1:7001"), (name, value)]);
+        assert!(with("origin", "http://127.0.0.1:7001") && with("sec-fetch-site", "none"));
+        assert!(!with("origin", "http://127.0.0.1:80") && !with("origin", "null"));
+        assert!(!with("sec-fetch-site", "cross-site") && !with("sec-fetch-site", "same-site"));
+    }
+
+    #[test]
+    fn browsers_say_who_sends_a_request_only_to_some_servers() {
+        let traceable = |host: &str, other: &'static str| {
+            let other = (HeaderName::from_static(other), "none".parse().unwrap());
+            is_traceable(&[(header::HOST, host.parse().unwrap()), other].into_iter().collect())
+        };
+        for host in ["127.34.0.21:7001", "[::1]:7001", "localhost"] {
+            assert!(traceable(host, "accept"), "{host}");
+        }
+        for host in ["kv.example:7001", "10.0.0.1:7001", "localhost.example"] {
+            assert!(!traceable(host, "accept"), "{host}");
+            assert!(traceable(host, "sec-fetch-site") && traceable(host, FORWARDED));
+        }
+    }
+}

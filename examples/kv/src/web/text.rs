@@ -1,0 +1,145 @@
+//! Decoding of URLs.
+
+use std::fmt::{self, Write};
+
+/// An invalid part of a URL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TextError {
+    /// A `%` isn't followed by two hexadecimal digits.
+    Percent,
+    /// This path doesn't have this parameter.
+    Unknown(String),
+    /// A parameter occurs twice.
+    Twice(String),
+}
+
+impl fmt::Display for TextError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TextError::Percent => f.write_str("a % in the URL must be followed by two hexadecimal digits"),
+            TextError::Unknown(name) => write!(f, "the parameter `{name}` is unknown for this path"),
+            TextError::Twice(name) => write!(f, "the parameter `{name}` occurs twice"),
+        }
+    }
+}
+
+/// Decodes percent-encoded text. A plus is a space in a query, but a plus in a path.
+///
+/// # Errors
+/// Returns [`TextError::Percent`] if a `%` isn't followed by two hexadecimal digits.
+pub(crate) fn decode(text: &str, plus_is_space: bool) -> Result<Vec<u8>, TextError> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        bytes.push(match byte {
+            b'%' => {
+                let mut digit = || rest.next().and_then(|digit| char::from(digit).to_digit(16));
+                let (Some(high), Some(low)) = (digit(), digit()) else { return Err(TextError::Percent) };
+                // Two hexadecimal digits: at most 255.
+                (high * 16 + low) as u8
+            }
+            b'+' if plus_is_space => b' ',
+            other => other,
+        });
+    }
+    Ok(bytes)
+}
+
+/// Encodes a key so that it can be part of a path or a query.
+///
+/// Slashes stay as they are, except next to a segment `.` or `..`: clients would resolve it before they send
+/// the request, and reach another key.
+pub(crate) fn encode(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    let mut after_dots = false;
+    for (number, segment) in bytes.split(|byte| *byte == b'/').enumerate() {
+        let dots = matches!(segment, b"." | b"..");
+        if number > 0 {
+            text.push_str(if dots || after_dots { "%2F" } else { "/" });
+        }
+        after_dots = dots;
+        for byte in segment {
+            match byte {
+                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
+                    text.push(char::from(*byte));
+                }
+                // Writing to a string can't fail.
+                _ => drop(write!(text, "%{byte:02X}")),
+            }
+        }
+    }
+    text
+}
+
+/// Parses a query. Returns the decoded value of each parameter in `known`, or `None` if it is absent.
+///
+/// # Errors
+/// Returns an error if a parameter is unknown, occurs twice or can't be decoded.
+pub(crate) fn query<const N: usize>(
+    text: Option<&str>,
+    known: [&str; N],
+) -> Result<[Option<Vec<u8>>; N], TextError> {
+    let mut values = [const { None }; N];
+    for pair in text.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let name = decode(name, true)?;
+        let slot = known.iter().zip(&mut values).find(|(known, _)| known.as_bytes() == name);
+        let Some((known, slot)) = slot else {
+            return Err(TextError::Unknown(String::from_utf8_lossy(&name).into_owned()));
+        };
+        if slot.replace(decode(value, true)?).is_some() {
+            return Err(TextError::Twice((*known).to_string()));
+        }
+    }
+    Ok(values)
+}
+
+/// Formats at most 64 bytes for people. Escapes everything but printable ASCII.
+pub(crate) fn printable(bytes: &[u8]) -> String {
+    let shown = &bytes[..bytes.len().min(64)];
+    let more = if shown.len() < bytes.len() { "…" } else { "" };
+    format!("{}{more}", shown.escape_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percent_encoding_can_express_any_bytes() {
+        assert_eq!(decode("a%2Fb%00%ff+", false), Ok(b"a/b\0\xff+".to_vec()));
+        assert_eq!(decode("a+b%2b", true), Ok(b"a b+".to_vec()));
+        let all: Vec<u8> = (0..=255).collect();
+        for plus_is_space in [false, true] {
+            assert_eq!(decode(&encode(&all), plus_is_space), Ok(all.clone()));
+        }
+        for wrong in ["%", "%1", "%g0", "%0g", "a%%41", "%é"] {
+            assert_eq!(decode(wrong, false), Err(TextError::Percent), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn clients_do_not_resolve_the_dots_of_a_key() {
+        for (key, encoded) in [
+            ("a/../b", "a%2F..%2Fb"),
+            ("../members/9", "..%2Fmembers/9"),
+            ("a/./b/..", "a%2F.%2Fb%2F.."),
+            ("/..", "%2F.."),
+            ("a/.b/c../d", "a/.b/c../d"),
+            ("a//b/", "a//b/"),
+        ] {
+            assert_eq!(encode(key.as_bytes()), encoded);
+        }
+    }
+
+    #[test]
+    fn unknown_and_repeated_parameters_are_refused() {
+        let known = ["key", "value"];
+        assert_eq!(query(None, known), Ok([None, None]));
+        assert_eq!(query(Some("value=&key=a%3Db=c"), known), Ok([Some(b"a=b=c".to_vec()), Some(vec![])]));
+        assert_eq!(query(Some("key"), known), Ok([Some(vec![]), None]));
+        assert_eq!(query(Some("keys=1"), known), Err(TextError::Unknown("keys".into())));
+        assert_eq!(query(Some("key=1&key=1"), known), Err(TextError::Twice("key".into())));
+        assert_eq!(query(Some("key=%"), known), Err(TextError::Percent));
+    }
+}
