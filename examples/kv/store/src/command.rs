@@ -11,6 +11,7 @@
 //! too.
 
 pub mod etcd;
+pub mod leases;
 #[cfg(test)]
 mod tests;
 
@@ -27,7 +28,7 @@ pub const MAX_CLIENT_ID: usize = 64;
 
 /// The latest version of commands that this program knows: see
 /// [`StateMachine::COMMAND_VERSION`](raft_host::StateMachine::COMMAND_VERSION).
-pub const KNOWN: u32 = etcd::MEASURED_SINCE;
+pub const KNOWN: u32 = leases::SINCE;
 
 /// The version of the encoding. A node that knows only an earlier one stops at every command.
 const VERSION: u8 = 1;
@@ -38,6 +39,9 @@ const COMPARE_AND_SET: u8 = 3;
 const ETCD: u8 = 4;
 /// A transaction of etcd's protocol follows, which is undone if its response is too large.
 const ETCD_MEASURED: u8 = 5;
+/// Commands about leases: see [`leases`].
+const RENEW: u8 = 6;
+const TICK: u8 = 7;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

@@ -7,8 +7,11 @@
 //! Snapshots hardly disturb the server: [`Machine::freeze`] shares the map instead of copying it, and copies
 //! only the sessions (at most [`MAX_SESSIONS`]).
 
+mod deadlines;
 mod history;
+mod leases;
 mod range;
+mod replica;
 mod revisions;
 mod sessions;
 mod snapshot;
@@ -21,18 +24,22 @@ mod view;
 use std::io::{self, Read};
 
 use bytes::Bytes;
-use raft_etcd::messages::WriteOutcome;
+use raft_etcd::Error;
+use raft_etcd::messages::{WriteOutcome, Written};
 use raft_host::{StateMachine, WriteSnapshot};
 use raft_proto::Index;
 use tokio::sync::watch;
 
+pub use leases::{Renewed, Ticked};
 pub use range::Reading;
+pub use replica::Replica;
 pub use revisions::{Lease, MAX_DATA, MIN_HISTORY};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use snapshot::{Frozen, RestoreError};
 pub use txn::MAX_RESPONSE;
 pub use view::View;
 
+use crate::command::leases::LeaseCommand;
 use crate::command::{self, Command, CommandError, Operation};
 use history::Change;
 use revisions::Revisions;
@@ -48,8 +55,8 @@ pub enum Outcome {
     Swapped,
     /// The key had another value. Nothing changed.
     ///
-    /// This also carries the answers to [writes of etcd's protocol](command::etcd), so that programs which
-    /// match all outcomes still compile.
+    /// From [`Machine::apply`], this also carries the encoded answers to [writes of etcd's
+    /// protocol](command::etcd). [`Machine::answer`] returns them as they are.
     NotSwapped {
         /// The current value, or the answer for [`command::etcd::answer`].
         current: Option<Bytes>,
@@ -66,6 +73,21 @@ pub enum Outcome {
     Malformed,
     /// This index or a later one was already applied, which is a mistake of the caller. Nothing changed.
     AlreadyApplied,
+}
+
+/// The result of a command of any kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Answer {
+    /// The outcome of a [`Command`], or of bytes that are no command.
+    Plain(Outcome),
+    /// The result of a [write of etcd's protocol](command::etcd). An error means that nothing changed, unless
+    /// its code is [`Unknown`](raft_etcd::Code::Unknown).
+    Etcd(Result<Written, Error>),
+    /// The result of [`LeaseCommand::Renew`].
+    Renewed(Renewed),
+    /// The result of [`LeaseCommand::Tick`], or `None` if the tick had no effect.
+    Ticked(Option<Ticked>),
 }
 
 /// A value with the index that set it.
@@ -142,27 +164,38 @@ impl Machine {
         self.news.subscribe()
     }
 
+    /// Applies a committed command like [`answer`](Machine::answer), and converts the result.
+    pub fn apply(&mut self, index: Index, data: &Bytes) -> Outcome {
+        match self.answer(index, data) {
+            Answer::Plain(outcome) => outcome,
+            Answer::Etcd(answer) => Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) },
+            Answer::Renewed(_) | Answer::Ticked(_) => Outcome::Done,
+        }
+    }
+
     /// Applies a committed command. Commands must be applied in order.
     ///
     /// Stored keys and values are copies, so that a small value doesn't keep its whole message in memory.
-    pub fn apply(&mut self, index: Index, data: &Bytes) -> Outcome {
+    pub fn answer(&mut self, index: Index, data: &Bytes) -> Answer {
         if index <= self.applied {
-            return Outcome::AlreadyApplied;
+            return Answer::Plain(Outcome::AlreadyApplied);
         }
         self.applied = index;
         self.store.settle();
-        let outcome = match command::etcd::decode(data) {
-            Some(Ok(write)) => {
-                let answer = self.apply_etcd(index, write, command::etcd::is_measured(data));
-                Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) }
-            }
-            Some(Err(_)) => Outcome::Malformed,
-            None => self.apply_command(index, data),
+        let answer = match command::etcd::decode(data) {
+            Some(Ok(write)) => Answer::Etcd(self.apply_etcd(index, write, command::etcd::is_measured(data))),
+            Some(Err(_)) => Answer::Plain(Outcome::Malformed),
+            None => match LeaseCommand::decode(data) {
+                Some(Ok(LeaseCommand::Renew(ids))) => Answer::Renewed(self.renew(index, &ids)),
+                Some(Ok(LeaseCommand::Tick(tick))) => Answer::Ticked(self.tick(index, &tick)),
+                Some(Err(_)) => Answer::Plain(Outcome::Malformed),
+                None => Answer::Plain(self.apply_command(index, data)),
+            },
         };
         self.revisions.settle(&self.store);
         let now = self.revisions.current;
         self.news.send_if_modified(|known| std::mem::replace(known, now) != now);
-        outcome
+        answer
     }
 
     fn apply_command(&mut self, index: Index, data: &Bytes) -> Outcome {
@@ -245,6 +278,7 @@ impl StateMachine for Machine {
     fn check(&self, command: &Bytes) -> Result<(), String> {
         let decoded = match command::etcd::decode(command) {
             Some(write) => write.map(drop),
+            None if LeaseCommand::decode(command).is_some() => Ok(()),
             None => Command::decode(command.clone()).map(drop),
         };
         match decoded {

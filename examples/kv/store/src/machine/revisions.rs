@@ -8,6 +8,7 @@ use bytes::Bytes;
 use raft_etcd::Error;
 use raft_proto::Index;
 
+use super::deadlines::Deadlines;
 use super::history::History;
 use super::store::{Record, Revised, Store, lease_of};
 
@@ -54,6 +55,7 @@ pub(super) struct Revisions {
     pub(super) compacted: i64,
     pub(super) history: History,
     pub(super) leases: BTreeMap<i64, Lease>,
+    pub(super) deadlines: Deadlines,
     pub(super) limits: Limits,
 }
 
@@ -78,6 +80,11 @@ impl Revisions {
             self.command = index;
             self.current += 1;
         }
+    }
+
+    /// Ends the present revision, so that further changes of the same command get another one.
+    pub(super) fn end_revision(&mut self) {
+        self.command = Index::ZERO;
     }
 
     /// Begins the revision of a command that sets a key. Returns the key's new revisions, version and lease.

@@ -19,6 +19,14 @@
 //! 'c' i64 revision, then 'k' or 'v', or 'a' key  a change, and the key before it ('a' if it was absent)
 //! ```
 //!
+//! Once the clock of the leases has ticked, the version is 5, and these records follow the leases.
+//!
+//! ```text
+//! 't' u64 ticks, u64 microseconds                the clock
+//! 'd' i64 lease, u64 microseconds                the time at which a lease ends
+//! 'n' i64 lease, u64 index                       a lease whose time hasn't begun
+//! ```
+//!
 //! Versions 1 and 2 can also have addresses of nodes: 'p' u64 id, address.
 //!
 //! Numbers are little-endian. Byte strings start with their length as a `u32`. The file that contains the
@@ -32,6 +40,7 @@ use bytes::Bytes;
 use raft_proto::Index;
 use tokio::sync::watch;
 
+use super::deadlines::Deadline;
 use super::history::Log;
 use super::revisions::{Lease, Revisions};
 use super::sessions::{Last, Sessions};
@@ -42,12 +51,16 @@ use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
 const MAGIC: &[u8; 8] = b"RKVSTATE";
 const VERSION: u8 = 3;
 const WITH_REVISIONS: u8 = 4;
+const WITH_DEADLINES: u8 = 5;
 const FIRST_VERSION: u8 = 1;
 const SESSION: u8 = b's';
 const KEY: u8 = b'k';
 const ADDRESS: u8 = b'p';
 const REVISIONS: u8 = b'r';
 const LEASE: u8 = b'l';
+const CLOCK: u8 = b't';
+const DEADLINE: u8 = b'd';
+const PENDING: u8 = b'n';
 const REVISED_KEY: u8 = b'v';
 const CHANGE: u8 = b'c';
 const ABSENT_KEY: u8 = b'a';
@@ -63,6 +76,9 @@ pub struct Frozen {
     compacted: i64,
     /// The id and the duration of each lease.
     leases: Vec<(i64, i64)>,
+    /// The number of ticks, and their time.
+    clock: [u64; 2],
+    deadlines: Vec<(Deadline, i64)>,
     changes: Log,
 }
 
@@ -90,7 +106,7 @@ impl fmt::Display for RestoreError {
             RestoreError::UnknownVersion(v) => {
                 write!(
                     f,
-                    "the snapshot's content has version {v}, but this program supports only {WITH_REVISIONS}"
+                    "the snapshot's content has version {v}, but this program supports only {WITH_DEADLINES}"
                 )
             }
             RestoreError::BadRecord(what) => write!(f, "the snapshot contains an invalid record: {what}"),
@@ -126,6 +142,8 @@ impl Machine {
             revision: revisions.current,
             compacted: revisions.compacted,
             leases: revisions.leases.iter().map(|(id, lease)| (*id, lease.ttl)).collect(),
+            clock: [revisions.deadlines.ticks, revisions.deadlines.now],
+            deadlines: revisions.deadlines.iter().collect(),
             changes: revisions.history.log().clone(),
         }
     }
@@ -140,7 +158,7 @@ impl Machine {
             return Err(RestoreError::NotAMachine);
         }
         match read_u8(from)? {
-            FIRST_VERSION..=WITH_REVISIONS => {}
+            FIRST_VERSION..=WITH_DEADLINES => {}
             other => return Err(RestoreError::UnknownVersion(other)),
         }
         let applied = Index::new(read_u64(from)?);
@@ -168,6 +186,21 @@ impl Machine {
                 LEASE => {
                     let (id, ttl) = (read_i64(from)?, read_i64(from)?);
                     revisions.leases.insert(id, Lease { ttl, ..Lease::default() });
+                }
+                CLOCK => {
+                    [revisions.deadlines.ticks, revisions.deadlines.now] = [read_u64(from)?, read_u64(from)?]
+                }
+                kind @ (DEADLINE | PENDING) => {
+                    let (lease, number) = (read_i64(from)?, read_u64(from)?);
+                    if !revisions.leases.contains_key(&lease) {
+                        return Err(RestoreError::BadRecord("deadline"));
+                    }
+                    let deadline = if kind == DEADLINE {
+                        Deadline::At(number)
+                    } else {
+                        Deadline::Pending(Index::new(number))
+                    };
+                    revisions.deadlines.set(lease, deadline);
                 }
                 CHANGE => {
                     let revision = read_i64(from)?;
@@ -219,7 +252,9 @@ impl Frozen {
         let to = &mut to;
         to.write_all(MAGIC)?;
         let counts_revisions = self.revision != 0;
-        to.write_all(&[if counts_revisions { WITH_REVISIONS } else { VERSION }])?;
+        let [ticks, now] = self.clock;
+        let earlier = if counts_revisions { WITH_REVISIONS } else { VERSION };
+        to.write_all(&[if ticks > 0 { WITH_DEADLINES } else { earlier }])?;
         write_u64(to, self.applied.get())?;
         for (client, last) in self.sessions.iter() {
             to.write_all(&[SESSION])?;
@@ -235,6 +270,20 @@ impl Frozen {
         for (id, ttl) in &self.leases {
             to.write_all(&[LEASE])?;
             write_i64s(to, [*id, *ttl])?;
+        }
+        if ticks > 0 {
+            to.write_all(&[CLOCK])?;
+            write_u64(to, ticks)?;
+            write_u64(to, now)?;
+        }
+        for (deadline, lease) in &self.deadlines {
+            let (kind, number) = match deadline {
+                Deadline::At(end) => (DEADLINE, *end),
+                Deadline::Pending(index) => (PENDING, index.get()),
+            };
+            to.write_all(&[kind])?;
+            write_i64s(to, [*lease])?;
+            write_u64(to, number)?;
         }
         for (key, record) in self.map.iter() {
             write_key(to, key, record)?;

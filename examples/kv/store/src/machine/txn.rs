@@ -125,10 +125,7 @@ impl Machine {
             Write::Txn(request) => Written::Txn(self.txn(index, &request, measured)?),
             Write::LeaseGrant(request) => Written::LeaseGrant(self.grant(index, request)?),
             Write::LeaseRevoke(LeaseRevokeRequest { id }) => {
-                let lease = self.revisions.leases.remove(&id).ok_or(Error::LEASE_NOT_FOUND)?;
-                for key in &lease.keys {
-                    self.remove(index, key);
-                }
+                self.revoke(index, id).ok_or(Error::LEASE_NOT_FOUND)?;
                 Written::LeaseRevoke(LeaseRevokeResponse { header: Some(self.header()) })
             }
             Write::Compact(request) => {
@@ -302,6 +299,7 @@ impl Machine {
         };
         let ttl = request.ttl.max(MIN_TTL);
         leases.insert(id, Lease { ttl, granted: index, ..Lease::default() });
+        self.revisions.deadlines.renew(id, index);
         Ok(LeaseGrantResponse { header: Some(self.header()), id, ttl, error: String::new() })
     }
 }
