@@ -90,6 +90,8 @@ errors! {
     PERMISSION_DENIED = PermissionDenied "permission denied";
     /// The user doesn't exist, or the password is wrong.
     AUTH_FAILED = InvalidArgument "authentication failed, invalid user ID or password";
+    /// The client has sent no token.
+    USER_EMPTY = InvalidArgument "user name is empty";
     /// The client's token is invalid.
     INVALID_AUTH_TOKEN = Unauthenticated "invalid auth token";
     /// The server has no users and roles.
@@ -98,6 +100,8 @@ errors! {
     NO_LEADER = Unavailable "no leader";
     /// The leader changed while it processed the request.
     LEADER_CHANGED = Unavailable "leader changed";
+    /// The node isn't a member of the cluster.
+    MEMBER_REMOVED = Unavailable "the member has been permanently removed from the cluster";
     /// The server is about to stop.
     STOPPED = Unavailable "server stopped";
     /// The request timed out. The outcome of a write is unknown.

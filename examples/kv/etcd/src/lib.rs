@@ -4,11 +4,12 @@
 //! * [`wire`]: their framing in HTTP bodies
 //! * [`json`]: their JSON form
 //! * [`check`]: the validation of requests
-//! * [`watches`]: the watches of a stream, and the events that each has seen
-//! * [`lessor`]: the deadlines of leases
+//! * [`hub`]: the watches of a node, and the events that each has seen
+//! * [`lessor`]: the deadlines of leases, in a cluster with nodes that don't replicate them
 
 pub mod check;
 pub mod error;
+pub mod hub;
 pub mod json;
 mod keys;
 pub mod lessor;

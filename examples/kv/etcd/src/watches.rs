@@ -1,26 +1,23 @@
-//! The watches of a stream.
+//! The watches of a single stream. The server uses a [`Hub`](crate::hub::Hub) instead.
+
+#![allow(deprecated)]
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::Message;
 
 use crate::Keys;
+use crate::hub::fetch::{NO_WATCH, divide, response};
 use crate::messages::{
-    Event, EventType, FilterType, RequestUnion, ResponseHeader, WatchCreateRequest, WatchRequest,
+    Event, EventType, FilterType, RequestUnion, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
-
-/// A response with more bytes than this is divided if the client allows it.
-const FRAGMENT: usize = 1 << 20;
-
-/// The id in responses that are about no single watch.
-const NO_WATCH: i64 = -1;
 
 /// The watches of a stream, and the events that each of them has seen.
 ///
 /// The events themselves stay in the store. So a client that reads slowly needs no memory, and its watches
 /// end when the store has forgotten what they need.
+#[deprecated(note = "every change visits every watch; use `hub::Hub`")]
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     watches: BTreeMap<i64, Watch>,
@@ -36,12 +33,6 @@ struct Watch {
     next: i64,
     /// Whether something was sent since the last report of progress.
     active: bool,
-}
-
-/// Returns a response about the store at this revision.
-fn response(watch_id: i64, revision: i64) -> WatchResponse {
-    let header = ResponseHeader { revision, ..ResponseHeader::default() };
-    WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
 }
 
 impl Watches {
@@ -175,27 +166,10 @@ impl Watch {
     }
 }
 
-/// Divides a response that is too large.
-fn divide(whole: WatchResponse, parts: &mut Vec<WatchResponse>) {
-    let WatchResponse { events, .. } = whole;
-    let mut part = WatchResponse { events: Vec::new(), ..whole };
-    let mut size = 0_usize;
-    for event in events {
-        let bytes = event.encoded_len();
-        if size.saturating_add(bytes) > FRAGMENT && !part.events.is_empty() {
-            let events = std::mem::take(&mut part.events);
-            parts.push(WatchResponse { events, fragment: true, ..part.clone() });
-            size = 0;
-        }
-        size = size.saturating_add(bytes);
-        part.events.push(event);
-    }
-    parts.push(part);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hub::fetch::FRAGMENT;
     use crate::messages::{KeyValue, WatchCancelRequest, WatchProgressRequest};
 
     fn create(key: &'static str, end: &'static str) -> WatchCreateRequest {
