@@ -5,6 +5,7 @@
 //! in snake case or in camel case.
 
 mod schema;
+mod write;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
@@ -12,6 +13,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 use serde_json::{Map, Number, Value};
 
 pub use schema::{Call, call};
+pub use write::write_json;
 
 /// A message: the number, name and kind of each field.
 pub type Fields = &'static [Field];
@@ -23,6 +25,13 @@ pub struct Field {
     name: &'static str,
     kind: Kind,
     repeated: bool,
+}
+
+impl Field {
+    /// Returns whether the field is a list of numbers, which can be encoded as a single value.
+    fn is_packed(&self) -> bool {
+        self.repeated && matches!(self.kind, Kind::Enum(_))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +46,8 @@ enum Kind {
     Message(&'static Fields),
 }
 
-/// The deepest nesting of messages, which limits transactions in transactions.
-const DEPTH: u32 = 32;
+/// The deepest nesting of messages in a request. Each level of transactions takes two.
+const DEPTH: u32 = 64;
 
 /// Converts an encoded message to JSON.
 ///
@@ -47,16 +56,10 @@ const DEPTH: u32 = 32;
 pub fn to_json(fields: Fields, mut bytes: &[u8]) -> Result<Value, String> {
     let mut json = Map::new();
     while !bytes.is_empty() {
-        let (number, wire) = decode_key(&mut bytes).map_err(|error| error.to_string())?;
-        let content = match wire {
-            WireType::Varint => Content::Number(number_of(&mut bytes)?),
-            WireType::LengthDelimited => Content::Bytes(slice_of(&mut bytes)?),
-            _ => return Err(format!("field {number} has an unknown type")),
-        };
+        let (number, content) = next_field(&mut bytes)?;
         let Some(field) = fields.iter().find(|field| field.number == number) else { continue };
         match content {
-            // A list of numbers is a single field.
-            Content::Bytes(mut packed) if field.repeated && matches!(field.kind, Kind::Enum(_)) => {
+            Content::Bytes(mut packed) if field.is_packed() => {
                 while !packed.is_empty() {
                     let value = value_of(field.kind, &Content::Number(number_of(&mut packed)?))?;
                     add(&mut json, field, value);
@@ -71,6 +74,15 @@ pub fn to_json(fields: Fields, mut bytes: &[u8]) -> Result<Value, String> {
 enum Content<'a> {
     Number(u64),
     Bytes(&'a [u8]),
+}
+
+/// Reads the number and the content of a field.
+fn next_field<'a>(bytes: &mut &'a [u8]) -> Result<(u32, Content<'a>), String> {
+    match decode_key(bytes).map_err(|error| error.to_string())? {
+        (number, WireType::Varint) => Ok((number, Content::Number(number_of(bytes)?))),
+        (number, WireType::LengthDelimited) => Ok((number, Content::Bytes(slice_of(bytes)?))),
+        (number, _) => Err(format!("field {number} has an unknown type")),
+    }
 }
 
 fn number_of(bytes: &mut &[u8]) -> Result<u64, String> {
@@ -254,6 +266,60 @@ mod tests {
         let Kind::Message(create) = watch[0].kind else { panic!("no message") };
         let json = json!({ "filters": ["NODELETE", "NOPUT"] });
         assert_eq!(to_json(create, &request.encode_to_vec()).unwrap(), json);
+    }
+
+    /// Checks that both functions return the same JSON, or both fail.
+    fn assert_same_json(fields: Fields, message: &[u8]) {
+        let mut out = b"start".to_vec();
+        let result = write_json(fields, message, &mut out);
+        let expected = to_json(fields, message).map(|json| json.to_string());
+        assert_eq!(result.is_ok(), expected.is_ok(), "{message:?}");
+        assert_eq!(String::from_utf8(out).unwrap(), format!("start{}", expected.unwrap_or_default()));
+    }
+
+    #[test]
+    fn written_json_is_that_of_the_tree_even_for_damaged_messages() {
+        let [request, response] = fields("/v3/watch");
+        let kv = json!({ "key": "YQ==", "value": "YWJjZA==", "mod_revision": 3, "lease": -1 });
+        let events = json!({ "header": { "member_id": u64::MAX }, "canceled": true, "cancel_reason": "\"\n",
+            "events": [{ "kv": kv }, { "type": "DELETE", "kv": kv, "prev_kv": {} }, { "type": 7 }] });
+        let events = from_json(response, &events).unwrap();
+        // A watch with an empty, a packed and a single filter, and a key in between.
+        let create = vec![10, 11, 42, 0, 42, 2, 1, 0, 10, 1, 97, 40, 1];
+        for (fields, message) in [(request, create), (response, events.repeat(2)), (response, events)] {
+            assert!(to_json(fields, &message).is_ok());
+            assert_same_json(fields, &message);
+            for index in 0..message.len() {
+                assert_same_json(fields, &message[..index]);
+                for bit in 0..8 {
+                    let mut damaged = message.clone();
+                    damaged[index] ^= 1 << bit;
+                    assert_same_json(fields, &damaged);
+                }
+            }
+        }
+        assert_same_json(request, &[10, 2, 42, 0]);
+    }
+
+    #[test]
+    fn written_json_takes_little_spare_memory() {
+        let [_, range] = fields("/v3/kv/range");
+        let message = from_json(range, &json!({ "kvs": [{ "value": "YWJj".repeat(100) }] })).unwrap();
+        let mut out = Vec::new();
+        write_json(range, &message.repeat(100), &mut out).unwrap();
+        assert!(out.len() > 40_000 && out.capacity() < out.len() + 100);
+    }
+
+    #[test]
+    fn transactions_can_be_nested_sixteen_deep() {
+        let [request, response] = fields("/v3/kv/txn");
+        for (fields, list, kind) in [(request, "success", "request"), (response, "responses", "response")] {
+            let put = json!({ list: [{ format!("{kind}_put"): {} }] });
+            let nested = (0..16).fold(put, |inner, _| json!({ list: [{ format!("{kind}_txn"): inner }] }));
+            let message = from_json(fields, &serde_json::from_str(&nested.to_string()).unwrap()).unwrap();
+            assert_eq!(to_json(fields, &message).unwrap(), nested);
+            assert_same_json(fields, &message);
+        }
     }
 
     #[test]
