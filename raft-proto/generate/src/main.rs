@@ -7,6 +7,8 @@
 //! With `--check`, it changes nothing, and fails if a file is out of date. The code is committed, because the
 //! generators take longer to build than everything that uses their output.
 
+mod etcd;
+
 use std::error::Error;
 use std::fs;
 use std::path::Path;
@@ -16,8 +18,12 @@ use std::process::ExitCode;
 type Generator = fn(&Path) -> Result<(), Box<dyn Error>>;
 
 /// The generated files.
-const FILES: [(&str, Generator); 2] =
-    [("raft-proto/tests/prost/raftpb.rs", messages), ("examples/tonic/src/generated/peer.rs", service)];
+const FILES: [(&str, Generator); 4] = [
+    ("raft-proto/tests/prost/raftpb.rs", messages),
+    ("examples/tonic/src/generated/peer.rs", service),
+    ("examples/kv/etcd/src/messages/generated.rs", etcd::structs),
+    ("examples/kv/etcd/src/json/generated.rs", etcd::tables),
+];
 
 /// Generates the messages whose encoding the tests and the fuzzer compare with that of raft-proto.
 fn messages(directory: &Path) -> Result<(), Box<dyn Error>> {

@@ -4,7 +4,8 @@
 //! requests, such a number can also be a number, an enum a name or a number, and each field can have its name
 //! in snake case or in camel case.
 
-mod schema;
+#[rustfmt::skip]
+mod generated;
 mod write;
 
 use base64::Engine;
@@ -12,8 +13,25 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use serde_json::{Map, Number, Value};
 
-pub use schema::{Call, call};
 pub use write::write_json;
+
+/// A call of the gateway.
+#[derive(Debug)]
+pub struct Call {
+    /// The path over HTTP/1.1.
+    pub path: &'static str,
+    /// The path of the same method of gRPC.
+    pub method: &'static str,
+    /// The fields of the request.
+    pub request: Fields,
+    /// The fields of the response.
+    pub response: Fields,
+}
+
+/// Returns the call with this path over HTTP/1.1.
+pub fn call(path: &str) -> Option<&'static Call> {
+    generated::CALLS.iter().find(|call| call.path == path)
+}
 
 /// A message: the number, name and kind of each field.
 pub type Fields = &'static [Field];
@@ -28,6 +46,14 @@ pub struct Field {
 }
 
 impl Field {
+    const fn single(number: u32, name: &'static str, kind: Kind) -> Field {
+        Field { number, name, kind, repeated: false }
+    }
+
+    const fn list(number: u32, name: &'static str, kind: Kind) -> Field {
+        Field { number, name, kind, repeated: true }
+    }
+
     /// Returns whether the field is a list of numbers, which can be encoded as a single value.
     fn is_packed(&self) -> bool {
         self.repeated && matches!(self.kind, Kind::Enum(_))

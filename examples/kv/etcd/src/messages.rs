@@ -5,34 +5,12 @@
 //! Several requests select keys with two fields, `key` and `range_end`. If `range_end` is empty, they select
 //! only `key`. If it is a single zero byte, they select `key` and all keys after it. Otherwise, they select
 //! the keys from `key` up to `range_end`, without the latter.
+//!
+//! [`WriteRequest`], [`WriteOutcome`] and their parts aren't etcd's: they are the writes as raft-kv
+//! replicates them. All types are generated from `proto/etcd.proto`.
 
-mod auth;
-mod cluster;
-mod kv;
-mod lease;
+#[rustfmt::skip]
+mod generated;
 mod log;
-mod watch;
 
-pub use auth::*;
-pub use cluster::*;
-pub use kv::*;
-pub use lease::*;
-pub use log::*;
-pub use watch::*;
-
-/// The start of every response.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
-pub struct ResponseHeader {
-    /// The cluster that answers.
-    #[prost(uint64, tag = "1")]
-    pub cluster_id: u64,
-    /// The member that answers.
-    #[prost(uint64, tag = "2")]
-    pub member_id: u64,
-    /// The store's revision after the request.
-    #[prost(int64, tag = "3")]
-    pub revision: i64,
-    /// The term of the member that answers.
-    #[prost(uint64, tag = "4")]
-    pub raft_term: u64,
-}
+pub use generated::*;
