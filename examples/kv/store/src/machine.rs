@@ -7,10 +7,15 @@
 //! Snapshots hardly disturb the server: [`Machine::freeze`] shares the map instead of copying it, and copies
 //! only the sessions (at most [`MAX_SESSIONS`]).
 
+mod cost;
 mod deadlines;
+mod events;
 mod history;
 mod leases;
+mod pinned;
+mod plan;
 mod range;
+mod reading;
 mod replica;
 mod revisions;
 mod sessions;
@@ -18,8 +23,10 @@ mod snapshot;
 mod store;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod txn;
 mod view;
+mod work;
 
 use std::io::{self, Read};
 
@@ -30,14 +37,18 @@ use raft_host::{StateMachine, WriteSnapshot};
 use raft_proto::Index;
 use tokio::sync::watch;
 
+pub use cost::Cost;
 pub use leases::{Renewed, Ticked};
-pub use range::Reading;
+pub use pinned::Pinned;
+pub use reading::Reading;
 pub use replica::Replica;
 pub use revisions::{Lease, MAX_DATA, MIN_HISTORY};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use snapshot::{Frozen, RestoreError};
+pub use store::Versioned;
 pub use txn::MAX_RESPONSE;
 pub use view::View;
+pub use work::{MAX_READ_WORK, MAX_WRITE_WORK};
 
 use crate::command::leases::LeaseCommand;
 use crate::command::{self, Command, CommandError, Operation};
@@ -90,15 +101,6 @@ pub enum Answer {
     Ticked(Option<Ticked>),
 }
 
-/// A value with the index that set it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Versioned {
-    /// The value.
-    pub value: Bytes,
-    /// The index of the command that set the value.
-    pub modified: Index,
-}
-
 /// The state machine. See the [module](self).
 #[derive(Debug, Default)]
 pub struct Machine {
@@ -147,13 +149,22 @@ impl Machine {
         prefix: &'a [u8],
         after: Option<&'a [u8]>,
     ) -> impl Iterator<Item = (&'a Bytes, &'a Versioned)> {
-        self.store.list(prefix, after).map(|(key, record)| (key, &record.versioned))
+        self.store
+            .starting(prefix, after)
+            .take_while(move |(key, _)| key.starts_with(prefix))
+            .map(|(key, record)| (key, &record.versioned))
     }
 
     /// Returns the keys as etcd's protocol shows them, or `None` until the first write of that protocol. Any
     /// such write will do, for example [`Write::Enable`](raft_etcd::messages::Write::Enable).
     pub fn view(&self) -> Option<View<'_>> {
         self.revisions.started().then(|| View::new(&self.store, &self.revisions))
+    }
+
+    /// Returns the state of [`view`](Machine::view) in a form that later commands don't change. This takes
+    /// constant time.
+    pub fn pin(&self) -> Option<Pinned> {
+        self.revisions.started().then(|| Pinned::new(&self.store, &self.revisions))
     }
 
     /// Returns a receiver that is notified of each new revision, and contains the latest one.
@@ -181,7 +192,6 @@ impl Machine {
             return Answer::Plain(Outcome::AlreadyApplied);
         }
         self.applied = index;
-        self.store.settle();
         let answer = match command::etcd::decode(data) {
             Some(Ok(write)) => Answer::Etcd(self.apply_etcd(index, write, command::etcd::is_measured(data))),
             Some(Err(_)) => Answer::Plain(Outcome::Malformed),
@@ -236,35 +246,30 @@ impl Machine {
 
     /// Sets the value of a key, and attaches the key to the lease, unless it is 0.
     fn put(&mut self, index: Index, key: &[u8], value: &[u8], lease: i64) {
-        let current = self.store.get(key);
-        let before = current.map(|(_, record)| record.revised());
         let revisions = &mut self.revisions;
-        let revised = revisions.started().then(|| Box::new(revisions.revise(index, before, lease)));
-        let key = current.map_or_else(|| Bytes::copy_from_slice(key), |(key, _)| key.clone());
-        let versioned = Versioned { value: Bytes::copy_from_slice(value), modified: index };
-        self.set(key, Some(Record { versioned, revised }));
+        let (key, before) = self.store.put(key, |before| {
+            let revised =
+                revisions.started().then(|| revisions.revise(index, before.map(Record::revised), lease));
+            Record::new(Versioned { value: Bytes::copy_from_slice(value), modified: index }, revised)
+        });
+        revisions.record_put(key, before, lease);
     }
 
     /// Removes a key. Returns whether it existed.
     fn remove(&mut self, index: Index, key: &[u8]) -> bool {
-        let Some((key, _)) = self.store.get(key) else { return false };
-        let key = key.clone();
-        self.revisions.begin(index);
-        self.set(key, None);
+        let Some((key, before)) = self.store.remove(key) else { return false };
+        self.revisions.record_delete(index, key, before);
         true
-    }
-
-    fn set(&mut self, key: Bytes, record: Option<Record>) {
-        let lease = lease_of(record.as_ref());
-        let before = self.store.set(key.clone(), record);
-        self.revisions.record(key, before, lease);
     }
 
     /// Undoes the changes that the present command has made. `revision` is the revision before that command.
     fn undo(&mut self, revision: i64) {
         while let Some(Change { key, before, .. }) = self.revisions.history.pop_after(revision) {
             let lease = lease_of(before.as_ref());
-            let undone = self.store.set(key.clone(), before);
+            let undone = match before {
+                Some(before) => self.store.put(&key, |_| before).1,
+                None => self.store.remove(&key).map(|(_, record)| record),
+            };
             self.revisions.reattach(&key, lease_of(undone.as_ref()), lease);
         }
         self.revisions.current = revision;

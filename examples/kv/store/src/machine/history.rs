@@ -1,189 +1,244 @@
-//! The changes since the compacted revision, each with the key's state before it.
+//! The changes since the compacted revision, each with the key's state before it. Clones share them.
 //!
 //! The state of a key at an earlier revision is the one before its first change after that revision. So each
 //! value is stored once, here or in the [store](super::store), and old changes can be dropped at any time.
+//!
+//! Changes are numbered in their order. The numbers, and how many compacted changes are still in memory, differ
+//! between nodes, so neither may decide the effect of a command.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::ops::Range;
 
 use bytes::Bytes;
+use raft_etcd::Keys;
 
-use super::store::{Record, size};
+use super::store::{Record, positions, size};
+use super::tree::{Iter, Tree};
 
-/// The number of changes that snapshots share as a whole.
-const CHUNK: u64 = 256;
 /// The number of compacted changes that each command frees, so that no command has to wait long.
 const FREED_AT_ONCE: u64 = 1024;
+/// The number of changes that are faster to scan than to look up in the index.
+const FEW: u64 = 8;
 
 /// A change of a key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    pub(super) revision: i64,
     pub(super) key: Bytes,
     /// The key's state before. `None` means that it was absent.
     pub(super) before: Option<Record>,
+    /// Whether the key exists after the change.
+    pub(super) exists: bool,
     /// The size of all changes before this one, in bytes.
     offset: u64,
 }
 
-/// The changes, numbered in their order. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Log {
-    /// Each has [`CHUNK`] changes, except for the last one. Changes before `freed` are empty.
-    chunks: VecDeque<Arc<Vec<Change>>>,
-    freed: u64,
-    /// The first change that isn't compacted.
-    start: u64,
-    end: u64,
-    /// The size of all changes that there ever were, in bytes.
-    size: u64,
-}
-
-impl Log {
-    /// Returns the chunk that has this change, and the position in it.
-    fn place(&self, number: u64) -> (usize, usize) {
-        (position(number / CHUNK - self.freed / CHUNK), position(number % CHUNK))
-    }
-
-    fn get(&self, number: u64) -> Option<&Change> {
-        let (chunk, at) = self.place(number);
-        self.chunks.get(chunk)?.get(at)
-    }
-
-    /// Returns the changes from this number on.
-    fn from(&self, number: u64) -> impl Iterator<Item = &Change> {
-        let (chunk, at) = self.place(number);
-        self.chunks.range(chunk.min(self.chunks.len())..).flat_map(|chunk| chunk.iter()).skip(at)
-    }
-
-    /// Returns the changes that aren't compacted.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Change> {
-        self.from(self.start)
-    }
-
-    /// Returns the number of the first change after a revision.
-    fn after(&self, revision: i64) -> u64 {
-        let (mut low, mut high) = (self.start, self.end);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if self.get(middle).is_some_and(|change| change.revision <= revision) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
-    }
-
-    fn push(&mut self, mut change: Change) {
-        change.offset = self.size;
-        self.size += size(change.key.len(), change.before.as_ref());
-        match self.chunks.back_mut() {
-            Some(last) if !self.end.is_multiple_of(CHUNK) => Arc::make_mut(last).push(change),
-            _ => self.chunks.push_back(Arc::new(vec![change])),
-        }
-        self.end += 1;
-    }
-
-    /// Removes the last change, unless it is compacted.
-    fn pop(&mut self) -> Option<Change> {
-        if self.end == self.start {
-            return None;
-        }
-        let change = Arc::make_mut(self.chunks.back_mut()?).pop()?;
-        self.end -= 1;
-        self.size = change.offset;
-        if self.end.is_multiple_of(CHUNK) {
-            self.chunks.pop_back();
-        }
-        Some(change)
-    }
-
-    /// Frees the next compacted change.
-    fn free(&mut self) -> Option<Change> {
-        if self.freed == self.start {
-            return None;
-        }
-        let (first, at) = (self.chunks.front_mut()?, position(self.freed % CHUNK));
-        let change = Arc::make_mut(first).get_mut(at).map(std::mem::take);
-        self.freed += 1;
-        if self.freed.is_multiple_of(CHUNK) {
-            self.chunks.pop_front();
-        }
-        change
-    }
+/// A change with its number and its revision.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Numbered<'a> {
+    pub(super) number: u64,
+    pub(super) revision: i64,
+    pub(super) change: &'a Change,
 }
 
 /// The changes, with an index of their keys.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    log: Log,
-    by_key: BTreeSet<(Bytes, u64)>,
+    /// The changes with their revisions, in order.
+    log: Tree<i64, Change>,
+    /// The key and the number of each change in `log`.
+    by_key: Tree<(Bytes, u64), ()>,
+    /// The number of the first change in `log`.
+    freed: u64,
+    /// The number of the first change that isn't compacted.
+    start: u64,
+    /// The size of all changes that there ever were, in bytes.
+    size: u64,
+    /// The part of `size` that is compacted.
+    compacted_size: u64,
 }
 
 impl History {
-    pub(super) fn log(&self) -> &Log {
-        &self.log
+    /// Returns the number of the next change.
+    pub(super) fn end(&self) -> u64 {
+        self.freed + self.log.len() as u64
     }
 
-    /// Adds a change.
-    pub(super) fn push(&mut self, revision: i64, key: Bytes, before: Option<Record>) {
-        self.by_key.insert((key.clone(), self.log.end));
-        self.log.push(Change { revision, key, before, offset: 0 });
+    /// Returns the number of the first change after a revision that isn't compacted.
+    pub(super) fn after(&self, revision: i64) -> u64 {
+        self.start.max(self.freed + self.log.rank(|other| *other <= revision) as u64)
     }
 
-    /// Removes the last change if it was made after this revision.
-    pub(super) fn pop_after(&mut self, revision: i64) -> Option<Change> {
-        self.log.chunks.back()?.last().filter(|last| last.revision > revision)?;
-        let change = self.log.pop()?;
-        self.by_key.remove(&(change.key.clone(), self.log.end));
-        Some(change)
+    /// Returns the numbers of the changes after a revision that aren't compacted.
+    pub(super) fn since(&self, revision: i64) -> Range<u64> {
+        self.after(revision)..self.end()
     }
 
     /// Returns the size of the changes that aren't compacted, in bytes.
     pub(super) fn size(&self) -> u64 {
-        self.log.size - self.log.get(self.log.start).map_or(self.log.size, |first| first.offset)
-    }
-
-    /// Returns the changes after a revision, with their numbers.
-    pub(super) fn after(&self, revision: i64) -> impl Iterator<Item = (u64, &Change)> {
-        let first = self.log.after(revision);
-        (first..).zip(self.log.from(first))
-    }
-
-    /// Returns the first change of a key from this number on.
-    pub(super) fn next_of(&self, key: &Bytes, number: u64) -> Option<&Change> {
-        let (found, number) = self.by_key.range((key.clone(), number)..).next()?;
-        if found == key { self.log.get(*number) } else { None }
-    }
-
-    /// Returns the first change of a key after a revision.
-    pub(super) fn first_after(&self, key: &Bytes, revision: i64) -> Option<&Change> {
-        self.next_of(key, self.log.after(revision))
-    }
-
-    /// Compacts the changes before a revision.
-    pub(super) fn compact(&mut self, revision: i64) {
-        self.log.start = self.log.after(revision - 1);
+        self.size - self.compacted_size
     }
 
     /// Returns the revision of the first change that isn't compacted.
     pub(super) fn first(&self) -> Option<i64> {
-        self.log.get(self.log.start).map(|first| first.revision)
+        self.get(self.start).map(|first| first.revision)
     }
 
-    /// Frees some compacted changes. Returns whether there may be more.
-    pub(super) fn settle(&mut self) -> bool {
-        for _ in 0..FREED_AT_ONCE {
-            let number = self.log.freed;
-            let Some(change) = self.log.free() else { return false };
-            self.by_key.remove(&(change.key, number));
+    fn position(&self, number: u64) -> usize {
+        usize::try_from(number - self.freed).unwrap_or(usize::MAX)
+    }
+
+    fn get(&self, number: u64) -> Option<Numbered<'_>> {
+        self.log.at(self.position(number)).map(|(revision, change)| Numbered {
+            number,
+            revision: *revision,
+            change,
+        })
+    }
+
+    /// Returns the changes with these numbers.
+    pub(super) fn changes(&self, numbers: Range<u64>) -> impl Iterator<Item = Numbered<'_>> + use<'_> {
+        let changes = self.log.slice(self.position(numbers.start)..self.position(numbers.end));
+        numbers.zip(changes).map(|(number, (revision, change))| Numbered {
+            number,
+            revision: *revision,
+            change,
+        })
+    }
+
+    /// Returns the position in the index of the first change of a key from this number on.
+    fn rank(&self, key: &[u8], number: u64) -> usize {
+        self.by_key.rank(|(other, at)| (&other[..], *at) < (key, number))
+    }
+
+    /// Returns the first change of a key from this number on.
+    pub(super) fn next_of(&self, key: &[u8], number: u64) -> Option<&Change> {
+        let ((found, number), ()) = self.by_key.at(self.rank(key, number))?;
+        if found == key { self.get(*number).map(|next| next.change) } else { None }
+    }
+
+    /// Selects the changes of some keys among those with these numbers, from the log or from the index,
+    /// whichever has fewer entries to visit.
+    pub(super) fn select<'a, 'k>(&'a self, keys: Keys<'k>, numbers: Range<u64>) -> Selection<'a, 'k> {
+        let logged = numbers.end.saturating_sub(numbers.start);
+        let indexed = (logged > FEW).then(|| match keys.single() {
+            Some(key) => self.rank(key, numbers.start)..self.rank(key, numbers.end),
+            None => positions(&self.by_key, keys, |(key, _)| key),
+        });
+        let indexed = indexed.filter(|positions| (positions.len() as u64) < logged);
+        Selection { history: self, keys, numbers, indexed: indexed.map(|found| self.by_key.slice(found)) }
+    }
+
+    /// Adds a change, after which the key `exists` or not.
+    pub(super) fn push(&mut self, revision: i64, key: Bytes, before: Option<Record>, exists: bool) {
+        let number = self.end();
+        self.by_key.upsert(|other| order(other, &key, number), |_| Some(((key.clone(), number), ())));
+        let offset = self.size;
+        self.size += size(key.len(), before.as_ref());
+        self.log.push(revision, Change { key, before, exists, offset });
+    }
+
+    /// Corrects [`Change::exists`] of each change that isn't the last of its key. A snapshot doesn't store it.
+    pub(super) fn link(&mut self) {
+        for (((key, number), ()), ((next_key, next), ())) in
+            self.by_key.iter().zip(self.by_key.iter().skip(1))
+        {
+            if key == next_key {
+                let exists = self.get(*next).is_some_and(|next| next.change.before.is_some());
+                if let Some(change) = self.log.at_mut(self.position(*number)) {
+                    change.exists = exists;
+                }
+            }
         }
-        true
+    }
+
+    /// Removes the last change if it was made after this revision, and isn't compacted.
+    pub(super) fn pop_after(&mut self, revision: i64) -> Option<Change> {
+        let number = self.since(revision).next_back()?;
+        let (_, change) = self.log.remove_at(self.position(number))?;
+        self.by_key.remove(|other| order(other, &change.key, number));
+        self.size = change.offset;
+        Some(change)
+    }
+
+    /// Compacts the changes before a revision.
+    pub(super) fn compact(&mut self, revision: i64) {
+        self.start = self.after(revision - 1);
+        self.compacted_size = self.get(self.start).map_or(self.size, |first| first.change.offset);
+    }
+
+    /// Frees some compacted changes. Returns whether there are more.
+    pub(super) fn settle(&mut self) -> bool {
+        let count = self.position(self.start.min(self.freed + FREED_AT_ONCE));
+        self.log.drain(0..count, |_, change| {
+            self.by_key.remove(|other| order(other, &change.key, self.freed));
+            self.freed += 1;
+        });
+        self.freed < self.start
     }
 }
 
-/// Converts the position in a list.
-fn position(number: u64) -> usize {
-    usize::try_from(number).unwrap_or(usize::MAX)
+/// Compares an entry of the index with a key and a number.
+fn order(entry: &(Bytes, u64), key: &[u8], number: u64) -> std::cmp::Ordering {
+    (&entry.0[..], entry.1).cmp(&(key, number))
+}
+
+/// The changes of some keys: see [`History::select`].
+pub(super) struct Selection<'a, 'k> {
+    history: &'a History,
+    keys: Keys<'k>,
+    numbers: Range<u64>,
+    /// The entries of the index to visit, or `None` if the log is scanned.
+    indexed: Option<Iter<'a, (Bytes, u64), ()>>,
+}
+
+impl<'a, 'k> Selection<'a, 'k> {
+    /// Returns the number of entries that are visited to find all changes.
+    pub(super) fn visits(&self) -> u64 {
+        let logged = self.numbers.end.saturating_sub(self.numbers.start);
+        self.indexed.as_ref().map_or(logged, |indexed| indexed.len() as u64)
+    }
+
+    /// Returns the changes in any order, without allocating.
+    pub(super) fn unordered(self) -> impl Iterator<Item = Numbered<'a>> + use<'a, 'k> {
+        let Selection { history, keys, numbers, indexed } = self;
+        let logged =
+            history.changes(if indexed.is_some() { numbers.end..numbers.end } else { numbers.clone() });
+        let indexed = indexed.into_iter().flatten().map(|((_, number), ())| *number);
+        let indexed = indexed.filter(move |number| numbers.contains(number));
+        let logged = logged.filter(move |found| keys.contains(&found.change.key));
+        logged.chain(indexed.filter_map(|number| history.get(number)))
+    }
+
+    /// Returns the changes in their order.
+    pub(super) fn ordered(self) -> impl Iterator<Item = Numbered<'a>> + use<'a, 'k> {
+        let (history, mut sorted) = (self.history, Vec::new());
+        let in_order = if self.indexed.is_some() && self.keys.single().is_none() {
+            let numbers = self.indexed.into_iter().flatten().map(|((_, number), ())| *number);
+            sorted.extend(numbers.filter(|number| self.numbers.contains(number)));
+            sorted.sort_unstable();
+            None
+        } else {
+            Some(self.unordered())
+        };
+        in_order.into_iter().flatten().chain(sorted.into_iter().filter_map(|number| history.get(number)))
+    }
+
+    /// Shortens the selection so that it visits at most `most` entries. Returns the revision of the first
+    /// change that may be missing then.
+    pub(super) fn shorten(&mut self, most: u64) -> Option<i64> {
+        if self.visits() <= most {
+            return None;
+        }
+        let end = match (self.keys.single(), self.indexed.take()) {
+            (Some(key), Some(_)) => {
+                let start = self.history.rank(key, self.numbers.start);
+                let end = start + usize::try_from(most).ok()?;
+                self.indexed = Some(self.history.by_key.slice(start..end));
+                self.history.by_key.at(end)?.0.1
+            }
+            // The index has the changes of a range in another order, so only the log has a beginning.
+            _ => self.numbers.start + most,
+        };
+        self.numbers.end = end;
+        self.history.get(end).map(|first| first.revision)
+    }
 }

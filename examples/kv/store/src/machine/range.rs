@@ -1,155 +1,173 @@
-//! Reads of keys, at once or in steps.
+//! Reads of keys at any revision.
+//!
+//! The keys at a revision are the current ones that weren't modified since, and the earlier states in the
+//! history that were set up to that revision and replaced after it.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::cmp::Ordering;
 
 use bytes::Bytes;
 use raft_etcd::messages::{KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget};
 use raft_etcd::{Error, Keys};
 
-use super::history::Change;
-use super::store::{Record, merge};
+use super::store::{Record, Revised};
 use super::view::View;
+use super::work::Work;
 
-/// A read in steps, between which the store can change. The response shows a single revision.
-#[derive(Debug)]
-pub struct Reading<'r> {
-    request: &'r RangeRequest,
-    response: RangeResponse,
-    /// The last key that was read.
-    last: Option<Bytes>,
-    /// The selected keys that have changed since the revision to read, in their state then.
-    older: BTreeMap<Bytes, Option<Record>>,
-    /// The revision up to which `older` is complete. `None` before the first step.
-    known: Option<i64>,
-}
+/// A key in its state at the revision that is read.
+pub(super) type Found<'a> = (&'a Bytes, &'a Record);
 
-impl<'r> Reading<'r> {
-    /// Starts a read. The caller has [checked](raft_etcd::check::range) the request.
-    pub fn new(request: &'r RangeRequest) -> Reading<'r> {
-        let (response, older) = (RangeResponse::default(), BTreeMap::new());
-        Reading { request, response, last: None, older, known: None }
-    }
-
-    /// Returns the response, after [`View::read`] has returned true.
-    pub fn finish(self) -> RangeResponse {
-        let Reading { request, mut response, .. } = self;
-        let kvs = &mut response.kvs;
-        let target = request.sort_target();
-        let compare = |a: &KeyValue, b: &KeyValue| match target {
-            SortTarget::Key => a.key.cmp(&b.key),
-            SortTarget::Version => a.version.cmp(&b.version),
-            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-            SortTarget::Value => a.value.cmp(&b.value),
-        };
-        match request.sort_order() {
-            SortOrder::Descend => kvs.sort_by(|a, b| compare(b, a)),
-            SortOrder::None | SortOrder::Ascend if target != SortTarget::Key => kvs.sort_by(compare),
-            SortOrder::None | SortOrder::Ascend => {}
-        }
-        if let Some(limit) = limit(request) {
-            response.more = kvs.len() > limit;
-            kvs.truncate(limit);
-            // A transaction keeps many responses, and each may have sorted all keys.
-            kvs.shrink_to_fit();
-        }
-        if request.keys_only {
-            kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
-        }
-        response
-    }
-}
-
-impl View<'_> {
-    /// Reads keys at once. The caller has [checked](raft_etcd::check::range) the request.
+impl<'a> View<'a> {
+    /// Reads keys. The caller has [checked](raft_etcd::check::range) the request.
+    ///
+    /// With a limit, and sorted by key or not at all, the time depends on the limit and not on the size of the
+    /// range. A read of an earlier revision also visits the changes since then, or the history of the range if
+    /// that is shorter. [`range_cost`](View::range_cost) tells the work in advance.
     ///
     /// # Errors
     /// Returns an error if the revision was compacted, or doesn't exist yet.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
-        let mut reading = Reading::new(request);
-        self.read(&mut reading, usize::MAX)?;
-        Ok(reading.finish())
+        self.check(request.revision)?;
+        let wanted = wanted(request);
+        let order = |a: &Found<'_>, b: &Found<'_>| {
+            if cuts_before_sorting(request) { a.0.cmp(b.0) } else { order(request, a, b) }
+        };
+        let mut found = Vec::new();
+        let keep_first = |found: &mut Vec<_>| {
+            if found.len() > wanted {
+                found.select_nth_unstable_by(wanted, order);
+                found.truncate(wanted);
+            }
+        };
+        let count = self.scan(request, &mut Work::unlimited(), |key, _| {
+            found.push(key);
+            if found.len() / 2 >= wanted {
+                keep_first(&mut found);
+            }
+            Some(())
+        });
+        keep_first(&mut found);
+        Ok(RangeResponse { header: Some(self.header()), ..respond(request, found, count.unwrap_or(0)) })
     }
 
-    /// Reads the next keys, at most `most`. Returns whether there are no more.
-    ///
-    /// # Errors
-    /// Returns an error if the revision was compacted, or doesn't exist yet.
-    pub fn read(&self, reading: &mut Reading<'_>, most: usize) -> Result<bool, Error> {
-        if reading.known.is_some_and(|known| known + 1 < self.compacted()) {
-            // The changes since the last step were compacted.
-            *reading = Reading::new(reading.request);
-        }
-        let Reading { request, response, last, older, known } = reading;
-        let since = match *known {
-            Some(known) => known,
-            None => {
-                self.check(request.revision)?;
-                response.header = Some(self.header());
-                if request.revision > 0 { request.revision } else { self.revision() }
-            }
-        };
-        *known = Some(self.revision());
+    /// Passes all keys that can be in the response to `found`, in any order. Returns the number of keys in the
+    /// range, or `None` once `work` is exceeded or `found` returns `None`. The revision must be readable.
+    pub(super) fn scan(
+        &self,
+        request: &RangeRequest,
+        work: &mut Work,
+        mut found: impl FnMut(Found<'a>, &mut Work) -> Option<()>,
+    ) -> Option<usize> {
         let keys = Keys::new(&request.key, &request.range_end);
-        // A key's state at a revision is that before its first change afterwards.
-        let mut note = |change: &Change| {
-            older.entry(change.key.clone()).or_insert_with(|| change.before.clone());
+        let revision = if request.revision > 0 { request.revision } else { self.revision() };
+        let is_listed = |record: &Record| {
+            let revised = record.revised();
+            !request.count_only && revised.modified <= revision && fits(request, &revised)
         };
-        match keys.single() {
-            Some(key) => {
-                self.history()
-                    .first_after(&Bytes::copy_from_slice(key), since)
-                    .into_iter()
-                    .for_each(&mut note);
-            }
-            None => {
-                let changes = self.history().after(since).map(|(_, change)| change);
-                changes.filter(|change| keys.contains(&change.key)).for_each(&mut note);
-            }
+        if let Some(key) = keys.single() {
+            work.add(1)?;
+            let state = self.state_at(key, revision);
+            state.filter(|(_, record)| is_listed(record)).map_or(Some(()), |state| found(state, work))?;
+            return Some(usize::from(state.is_some()));
         }
-        let (start, end) = keys.bounds();
-        let before = last.take();
-        let bounds = (before.as_deref().map_or(start, Bound::Excluded), end);
-        let older = older.range::<[u8], _>(bounds).map(|(key, record)| (key, record.as_ref()));
-        let (enough, mut count) = (enough(request), 0);
-        for (key, record) in merge(self.store().range(bounds), older).take(most) {
-            count += 1;
-            if response.kvs.len() < enough {
-                let kv = record.message(key);
-                if fits(request, &kv) {
-                    response.kvs.push(kv);
+        let mut current = self.store().select(keys);
+        let (mut count, mut created) = (current.len(), 0);
+        if revision < self.revision() {
+            let changes = self.history().select(keys, self.history().since(revision));
+            work.add(changes.visits())?;
+            for change in changes.unordered().map(|numbered| numbered.change) {
+                count += usize::from(change.before.is_some());
+                created += usize::from(change.exists);
+                if let Some(before) = change.before.as_ref().filter(|before| is_listed(before)) {
+                    found((&change.key, before), work)?;
                 }
             }
-            if count == most {
-                *last = Some(key.clone());
+        }
+        let mut missing = if stops_early(request) { wanted(request) } else { usize::MAX };
+        // Each key is counted before it is visited, so that a large range is refused at once.
+        let mut paid = missing.min(current.len());
+        work.add(paid as u64)?;
+        let descends = request.sort_order() == SortOrder::Descend && stops_early(request);
+        while missing > 0
+            && let Some((key, record)) = if descends { current.next_back() } else { current.next() }
+        {
+            work.add(u64::from(paid == 0))?;
+            paid = paid.saturating_sub(1);
+            if is_listed(record) {
+                found((key, record), work)?;
+                missing -= 1;
             }
         }
-        response.count += i64::try_from(count).unwrap_or(i64::MAX);
-        Ok(count < most)
+        Some(count.saturating_sub(created))
+    }
+
+    /// Returns a key in its state at a revision that can be read.
+    fn state_at(&self, key: &[u8], revision: i64) -> Option<Found<'a>> {
+        let current = self.store().get(key).map(|(key, record)| (key, record));
+        if revision >= self.revision() || current.is_some_and(|(_, now)| now.revised().modified <= revision) {
+            return current;
+        }
+        let change = self.history().next_of(key, self.history().after(revision))?;
+        Some((&change.key, change.before.as_ref()?))
     }
 }
 
-fn limit(request: &RangeRequest) -> Option<usize> {
+/// Sorts the keys and cuts them to the limit. Returns them as a response without a header.
+pub(super) fn respond(request: &RangeRequest, mut found: Vec<Found<'_>>, count: usize) -> RangeResponse {
+    found.sort_by(|a, b| order(request, a, b));
+    let limit = limit(request).unwrap_or(usize::MAX);
+    let message = |(key, record): &Found<'_>| {
+        if request.keys_only { record.message_without_value(key) } else { record.message(key) }
+    };
+    let kvs: Vec<KeyValue> = found.iter().take(limit).map(message).collect();
+    RangeResponse {
+        header: None,
+        kvs,
+        more: found.len() > limit,
+        count: i64::try_from(count).unwrap_or(i64::MAX),
+    }
+}
+
+/// Compares two keys in the order of the response. Keys with equal fields ascend in both directions.
+fn order(request: &RangeRequest, (a_key, a): &Found<'_>, (b_key, b): &Found<'_>) -> Ordering {
+    let order = match request.sort_target() {
+        SortTarget::Key => a_key.cmp(b_key),
+        SortTarget::Version => a.revised().version.cmp(&b.revised().version),
+        SortTarget::Create => a.revised().created.cmp(&b.revised().created),
+        SortTarget::Mod => a.revised().modified.cmp(&b.revised().modified),
+        SortTarget::Value => a.versioned.value.cmp(&b.versioned.value),
+    };
+    let order = if request.sort_order() == SortOrder::Descend { order.reverse() } else { order };
+    order.then_with(|| a_key.cmp(b_key))
+}
+
+/// Returns the most keys in the response.
+pub(super) fn limit(request: &RangeRequest) -> Option<usize> {
     usize::try_from(request.limit).ok().filter(|limit| *limit > 0)
 }
 
-/// Returns the number of keys after which the others are only counted.
-fn enough(request: &RangeRequest) -> usize {
-    let filters = [
-        request.min_mod_revision,
-        request.max_mod_revision,
-        request.min_create_revision,
-        request.max_create_revision,
-    ];
-    // Like etcd, this takes the first keys before it sorts them, if the request has a target but no order.
-    let in_order = request.sort_order() == SortOrder::None && filters == [0; 4];
-    if request.count_only { 0 } else { limit(request).filter(|_| in_order).map_or(usize::MAX, |n| n + 1) }
+/// Returns the number of keys that decide the response: one beyond the limit tells that there are more.
+pub(super) fn wanted(request: &RangeRequest) -> usize {
+    if request.count_only { 0 } else { limit(request).map_or(usize::MAX, |limit| limit.saturating_add(1)) }
+}
+
+/// Returns whether the request leaves out keys because of their revisions.
+pub(super) fn filters(request: &RangeRequest) -> bool {
+    let modified = [request.min_mod_revision, request.max_mod_revision];
+    modified != [0; 2] || [request.min_create_revision, request.max_create_revision] != [0; 2]
+}
+
+/// Returns whether the first keys are taken before they are sorted, as etcd does if a request has no order.
+pub(super) fn cuts_before_sorting(request: &RangeRequest) -> bool {
+    request.sort_order() == SortOrder::None && !filters(request)
+}
+
+/// Returns whether the [`wanted`] keys are found at one end of the range.
+pub(super) fn stops_early(request: &RangeRequest) -> bool {
+    request.count_only || request.sort_target() == SortTarget::Key || cuts_before_sorting(request)
 }
 
 /// Returns whether a key has the revisions that a request wants.
-fn fits(request: &RangeRequest, kv: &KeyValue) -> bool {
-    let (modified, created) = (kv.mod_revision, kv.create_revision);
+pub(super) fn fits(request: &RangeRequest, &Revised { modified, created, .. }: &Revised) -> bool {
     modified >= request.min_mod_revision
         && (request.max_mod_revision == 0 || modified <= request.max_mod_revision)
         && created >= request.min_create_revision

@@ -60,6 +60,12 @@ pub(super) struct Revisions {
 }
 
 impl Revisions {
+    /// Returns a copy that shares the history and has no leases. This takes constant time.
+    pub(super) fn without_leases(&self) -> Revisions {
+        let Revisions { current, compacted, limits, .. } = *self;
+        Revisions { current, compacted, limits, history: self.history.clone(), ..Revisions::default() }
+    }
+
     /// Returns whether revisions are counted.
     pub(super) fn started(&self) -> bool {
         self.current != 0
@@ -75,7 +81,7 @@ impl Revisions {
     }
 
     /// Begins the revision of a command that changes a key, unless it has begun already.
-    pub(super) fn begin(&mut self, index: Index) {
+    fn begin(&mut self, index: Index) {
         if self.started() && self.command != index {
             self.command = index;
             self.current += 1;
@@ -97,13 +103,21 @@ impl Revisions {
         }
     }
 
-    /// Notes that a key was changed in the current revision.
-    pub(super) fn record(&mut self, key: Bytes, before: Option<Record>, lease: i64) {
-        if !self.started() {
-            return;
+    /// Notes that a key was set in the current revision, with this lease.
+    pub(super) fn record_put(&mut self, key: Bytes, before: Option<Record>, lease: i64) {
+        if self.started() {
+            self.reattach(&key, lease_of(before.as_ref()), lease);
+            self.history.push(self.current, key, before, true);
         }
-        self.reattach(&key, lease_of(before.as_ref()), lease);
-        self.history.push(self.current, key, before);
+    }
+
+    /// Notes that a command has deleted a key.
+    pub(super) fn record_delete(&mut self, index: Index, key: Bytes, before: Record) {
+        if self.started() {
+            self.begin(index);
+            self.reattach(&key, before.revised().lease, 0);
+            self.history.push(self.current, key, Some(before), false);
+        }
     }
 
     /// Moves a key from one lease to another. 0 stands for no lease.

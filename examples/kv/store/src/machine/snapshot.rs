@@ -34,17 +34,17 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::sync::Arc;
 
 use bytes::Bytes;
+use raft_etcd::Keys;
 use raft_proto::Index;
 use tokio::sync::watch;
 
 use super::deadlines::Deadline;
-use super::history::Log;
+use super::history::{History, Numbered};
 use super::revisions::{Lease, Revisions};
 use super::sessions::{Last, Sessions};
-use super::store::{Map, Record, Revised, Store};
+use super::store::{Record, Revised, Store};
 use super::{Machine, Outcome, Versioned};
 use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
 
@@ -70,7 +70,7 @@ const END: u8 = b'e';
 #[derive(Debug)]
 pub struct Frozen {
     applied: Index,
-    pub(super) map: Arc<Map>,
+    pub(super) map: Store,
     sessions: Sessions,
     revision: i64,
     compacted: i64,
@@ -79,7 +79,7 @@ pub struct Frozen {
     /// The number of ticks, and their time.
     clock: [u64; 2],
     deadlines: Vec<(Deadline, i64)>,
-    changes: Log,
+    changes: History,
 }
 
 /// The reason why a stream can't be restored.
@@ -137,14 +137,14 @@ impl Machine {
         let revisions = &self.revisions;
         Frozen {
             applied: self.applied,
-            map: self.store.freeze(),
+            map: self.store.clone(),
             sessions: self.sessions.clone(),
             revision: revisions.current,
             compacted: revisions.compacted,
             leases: revisions.leases.iter().map(|(id, lease)| (*id, lease.ttl)).collect(),
             clock: [revisions.deadlines.ticks, revisions.deadlines.now],
             deadlines: revisions.deadlines.iter().collect(),
-            changes: revisions.history.log().clone(),
+            changes: revisions.history.clone(),
         }
     }
 
@@ -164,7 +164,7 @@ impl Machine {
         let applied = Index::new(read_u64(from)?);
         let mut sessions = Sessions::default();
         let mut revisions = Revisions::default();
-        let mut map = Map::new();
+        let mut map = Store::default();
         loop {
             match read_u8(from)? {
                 SESSION => {
@@ -175,12 +175,10 @@ impl Machine {
                 }
                 kind @ (KEY | REVISED_KEY) => {
                     let (key, record) = read_key(from, kind)?;
-                    let ascends = map.last_key_value().is_none_or(|(last, _)| *last < key);
                     let attached = revisions.attach(&key, &record);
-                    if !ascends || !attached || record.versioned.modified > applied {
+                    if !attached || record.versioned.modified > applied || !map.push(key, record) {
                         return Err(RestoreError::BadRecord("key"));
                     }
-                    map.insert(key, record);
                 }
                 REVISIONS => [revisions.current, revisions.compacted] = [read_i64(from)?, read_i64(from)?],
                 LEASE => {
@@ -209,8 +207,9 @@ impl Machine {
                         kind => read_key(from, kind).map(|(key, record)| (key, Some(record)))?,
                     };
                     // Most changed keys still exist, and share their memory.
-                    let key = map.get_key_value(&key).map_or(key, |(known, _)| known.clone());
-                    revisions.history.push(revision, key, before);
+                    let known = map.get(&key).map(|(known, _)| known.clone());
+                    let exists = known.is_some();
+                    revisions.history.push(revision, known.unwrap_or(key), before, exists);
                 }
                 // Today, raft-host keeps them.
                 ADDRESS => drop((read_u64(from)?, read_bytes(from, MAX_KEY)?)),
@@ -219,8 +218,9 @@ impl Machine {
                     if counts != [count(sessions.len()), count(map.len())] || from.read(&mut [0])? != 0 {
                         return Err(RestoreError::WrongCounts);
                     }
+                    revisions.history.link();
                     let news = watch::Sender::new(revisions.current);
-                    return Ok(Machine { applied, store: Store::of(map), sessions, revisions, news });
+                    return Ok(Machine { applied, store: map, sessions, revisions, news });
                 }
                 _ => return Err(RestoreError::BadRecord("unknown kind")),
             }
@@ -241,7 +241,7 @@ impl Frozen {
 
     /// Returns whether there are no keys.
     pub fn is_empty(&self) -> bool {
-        self.map.is_empty()
+        self.map.len() == 0
     }
 
     /// Writes the state machine as a stream of records.
@@ -285,12 +285,12 @@ impl Frozen {
             write_i64s(to, [*lease])?;
             write_u64(to, number)?;
         }
-        for (key, record) in self.map.iter() {
+        for (key, record) in self.map.select(Keys::ALL) {
             write_key(to, key, record)?;
         }
-        for change in self.changes.iter() {
+        for Numbered { revision, change, .. } in self.changes.changes(self.changes.since(i64::MIN)) {
             to.write_all(&[CHANGE])?;
-            write_i64s(to, [change.revision])?;
+            write_i64s(to, [revision])?;
             match &change.before {
                 Some(before) => write_key(to, &change.key, before)?,
                 None => {
@@ -352,8 +352,8 @@ fn read_session(from: &mut impl Read) -> Result<(ClientId, Last), RestoreError> 
 }
 
 fn write_key(to: &mut impl Write, key: &[u8], record: &Record) -> io::Result<()> {
-    if let Some(revised) = record.revised.as_deref() {
-        let Revised { created, modified, version, lease } = *revised;
+    if record.is_revised() {
+        let Revised { created, modified, version, lease } = record.revised();
         to.write_all(&[REVISED_KEY])?;
         write_i64s(to, [created, modified, version, lease])?;
     } else {
@@ -368,17 +368,17 @@ fn write_key(to: &mut impl Write, key: &[u8], record: &Record) -> io::Result<()>
 fn read_key(from: &mut impl Read, kind: u8) -> Result<(Bytes, Record), RestoreError> {
     let revised = match kind {
         KEY => None,
-        REVISED_KEY => Some(Box::new(Revised {
+        REVISED_KEY => Some(Revised {
             created: read_i64(from)?,
             modified: read_i64(from)?,
             version: read_i64(from)?,
             lease: read_i64(from)?,
-        })),
+        }),
         _ => return Err(RestoreError::BadRecord("unknown kind of key")),
     };
     let (key, value) = (read_bytes(from, MAX_KEY)?, read_bytes(from, MAX_VALUE)?);
     let versioned = Versioned { value, modified: Index::new(read_u64(from)?) };
-    Ok((key, Record { versioned, revised }))
+    Ok((key, Record::new(versioned, revised)))
 }
 
 fn count(n: usize) -> u64 {

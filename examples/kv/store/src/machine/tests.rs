@@ -36,11 +36,11 @@ fn restored(machine: &mut Machine) -> Machine {
 }
 
 fn contents(machine: &mut Machine) -> BTreeMap<Bytes, Versioned> {
-    versions(&machine.store.freeze())
+    versions(&machine.store)
 }
 
-fn versions(map: &store::Map) -> BTreeMap<Bytes, Versioned> {
-    map.iter().map(|(key, record)| (key.clone(), record.versioned.clone())).collect()
+fn versions(map: &Store) -> BTreeMap<Bytes, Versioned> {
+    map.starting(b"", None).map(|(key, record)| (key.clone(), record.versioned.clone())).collect()
 }
 
 /// Applies commands at consecutive indexes.
@@ -182,25 +182,6 @@ fn a_frozen_machine_does_not_change_when_the_original_does() {
 }
 
 #[test]
-fn a_key_left_in_the_overlay_does_not_hide_later_writes() {
-    let write =
-        |n| Record { versioned: Versioned { value: bytes("v"), modified: Index::new(n) }, revised: None };
-    let mut store = Store::default();
-    store.set(bytes("a"), Some(write(1)));
-    let frozen = store.freeze();
-    store.set(bytes("a"), Some(write(2)));
-    store.set(bytes("b"), Some(write(3)));
-    drop(frozen);
-    store.set(bytes("a"), Some(write(4)));
-    store.set(bytes("b"), None);
-    for _ in 0..2 {
-        assert_eq!(store.get(b"a"), Some((&bytes("a"), &write(4))));
-        assert_eq!((store.get(b"b"), store.len()), (None, 1));
-        store.settle();
-    }
-}
-
-#[test]
 fn invalid_streams_are_refused() {
     let mut at = At(Machine::new(), 0);
     for n in 0..3 {
@@ -249,7 +230,7 @@ fn steps() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A simple model of the state machine, without layers and eviction.
+/// A simple model of the state machine, without eviction.
 #[derive(Default)]
 struct Model {
     map: BTreeMap<Bytes, Versioned>,

@@ -1,14 +1,15 @@
 //! Writes of etcd's protocol.
 
 use raft_etcd::messages::{
-    CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, Request, RequestOp,
-    Response, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, Write, Written,
+    CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
+    LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse, Request, Response, ResponseHeader,
+    TxnRequest, TxnResponse, Write, Written,
 };
 use raft_etcd::{Code, Error, Keys};
 use raft_proto::Index;
 
 use super::Machine;
+use super::plan::Plan;
 use super::revisions::Lease;
 use super::store::{OVERHEAD, size};
 use super::view::View;
@@ -21,70 +22,6 @@ const MIN_TTL: i64 = 2;
 pub const MAX_RESPONSE: u64 = 32 << 20;
 /// The longest lease, in seconds, as in etcd.
 const MAX_TTL: i64 = 9_000_000_000;
-
-/// The operations of a transaction whose turn it is, once all conditions are decided.
-pub(super) struct Plan<'a> {
-    /// Whether the conditions of each transaction hold, first the outer one.
-    succeeded: Vec<bool>,
-    /// The operations, without those that only contain others.
-    pub(super) requests: Vec<&'a Request>,
-}
-
-impl<'a> Plan<'a> {
-    /// Decides the conditions. Even in nested transactions, they refer to the state before the first
-    /// operation.
-    pub(super) fn new(txn: &'a TxnRequest, view: &View<'_>) -> Plan<'a> {
-        let mut plan = Plan { succeeded: Vec::new(), requests: Vec::new() };
-        plan.add(txn, view);
-        plan
-    }
-
-    fn add(&mut self, txn: &'a TxnRequest, view: &View<'_>) {
-        let succeeded = txn.compare.iter().all(|compare| view.holds(compare));
-        self.succeeded.push(succeeded);
-        for request in chosen(txn, succeeded).iter().filter_map(|operation| operation.request.as_ref()) {
-            match request {
-                Request::RequestTxn(nested) => self.add(nested, view),
-                _ => self.requests.push(request),
-            }
-        }
-    }
-
-    /// Returns the response to the transaction from those to its operations.
-    pub(super) fn response(
-        self,
-        txn: &TxnRequest,
-        responses: Vec<Response>,
-        header: ResponseHeader,
-    ) -> TxnResponse {
-        let response = assemble(txn, &mut self.succeeded.into_iter(), &mut responses.into_iter());
-        TxnResponse { header: Some(header), ..response }
-    }
-}
-
-fn chosen(txn: &TxnRequest, succeeded: bool) -> &[RequestOp] {
-    if succeeded { &txn.success } else { &txn.failure }
-}
-
-fn assemble(
-    txn: &TxnRequest,
-    succeeded: &mut impl Iterator<Item = bool>,
-    responses: &mut impl Iterator<Item = Response>,
-) -> TxnResponse {
-    let succeeds = succeeded.next().unwrap_or_default();
-    let response_to = |operation: &RequestOp| {
-        let response = match &operation.request {
-            Some(Request::RequestTxn(nested)) => {
-                Some(Response::ResponseTxn(assemble(nested, succeeded, responses)))
-            }
-            Some(_) => responses.next(),
-            None => None,
-        };
-        ResponseOp { response }
-    };
-    let responses = chosen(txn, succeeds).iter().map(response_to).collect();
-    TxnResponse { header: Some(ResponseHeader::default()), succeeded: succeeds, responses }
-}
 
 /// Returns the size of the keys and values in a response, as it counts towards [`MAX_RESPONSE`].
 fn response_size(response: &Response) -> u64 {
@@ -253,7 +190,9 @@ impl Machine {
     }
 
     fn put_etcd(&mut self, index: Index, request: &PutRequest) -> PutResponse {
-        let before = self.store.get(&request.key).map(|(key, record)| record.message(key));
+        let needed = request.prev_kv || request.ignore_value || request.ignore_lease;
+        let before = if needed { self.store.get(&request.key) } else { None };
+        let before = before.map(|(key, record)| record.message(key));
         let (mut value, mut lease) = (&request.value, request.lease);
         if let Some(before) = &before {
             if request.ignore_value {
@@ -268,16 +207,15 @@ impl Machine {
     }
 
     fn delete_range(&mut self, index: Index, request: &DeleteRangeRequest) -> DeleteRangeResponse {
-        let keys = Keys::new(&request.key, &request.range_end);
-        let found: Vec<KeyValue> = self.store.select(keys).map(|(key, record)| record.message(key)).collect();
-        for kv in &found {
-            self.remove(index, &kv.key);
-        }
-        DeleteRangeResponse {
-            header: Some(self.header()),
-            deleted: i64::try_from(found.len()).unwrap_or(i64::MAX),
-            prev_kvs: if request.prev_kv { found } else { Vec::new() },
-        }
+        let mut response = DeleteRangeResponse::default();
+        self.store.drain(Keys::new(&request.key, &request.range_end), |key, record| {
+            response.deleted += 1;
+            if request.prev_kv {
+                response.prev_kvs.push(record.message(&key));
+            }
+            self.revisions.record_delete(index, key, record);
+        });
+        DeleteRangeResponse { header: Some(self.header()), ..response }
     }
 
     fn grant(&mut self, index: Index, request: LeaseGrantRequest) -> Result<LeaseGrantResponse, Error> {

@@ -301,7 +301,7 @@ fn compacted_values_are_freed() {
     for n in 0..3_000 {
         at.set("a", &format!("{n}")).unwrap();
     }
-    let old = at.0.revisions.history.log().iter().nth(10).unwrap().before.clone().unwrap();
+    let old = at.0.revisions.history.next_of(b"a", 10).unwrap().before.clone().unwrap();
     let frozen = at.0.freeze();
     at.write(Write::Compact(CompactionRequest { revision: 3_000, physical: false })).unwrap();
     drop(frozen);

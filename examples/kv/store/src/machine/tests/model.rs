@@ -339,7 +339,7 @@ impl Model {
             assert!(lease.keys.iter().eq(attached));
         }
         assert!(view.leases().iter().map(|(id, lease)| (id, &lease.ttl)).eq(&self.leases));
-        let size = |(key, record): (&Bytes, &Record)| store::size(key.len(), Some(record));
+        let size = |(key, record): &(Bytes, Record)| store::size(key.len(), Some(record));
         assert_eq!(view.sizes().0, machine.store.select(Keys::ALL).map(size).sum::<u64>());
     }
 }

@@ -1,0 +1,74 @@
+//! The cost of reads, known before they are executed.
+
+use raft_etcd::Error;
+use raft_etcd::messages::{KeyValue, RangeRequest, SortTarget, TxnRequest};
+
+use super::plan::{Plan, only_reads};
+use super::range::{limit, wanted};
+use super::view::View;
+use super::work::Work;
+
+/// The memory for a key of a response beyond its own bytes and its value: its message, 64 bytes for the other
+/// encoded fields, and 64 bytes for the reference counts of the key and the value.
+const PER_KEY: u64 = size_of::<KeyValue>() as u64 + 128;
+/// The memory for a key while keys are selected and sorted: two references in a vector that may be growing.
+const PER_CANDIDATE: u64 = 48;
+/// The memory for the response to an operation or a transaction without its keys, built and encoded.
+const PER_RESPONSE: u64 = 1024;
+
+/// The cost of a read: see [`View::range_cost`] and [`View::txn_cost`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cost {
+    /// The number of keys and changes that the read visits. A comparison of values counts once more for each
+    /// KiB that it may compare.
+    pub keys: u64,
+    /// An upper bound on the memory for building the response and encoding it once as protobuf, in bytes.
+    pub bytes: u64,
+}
+
+impl View<'_> {
+    /// Returns the cost of [`range`](View::range), or `None` as soon as it would visit more than `most` keys
+    /// and changes. This allocates nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the revision was compacted, or doesn't exist yet.
+    pub fn range_cost(&self, request: &RangeRequest, most: u64) -> Result<Option<Cost>, Error> {
+        self.check(request.revision)?;
+        let mut work = Work::within(most);
+        Ok(self.range_bytes(request, &mut work).map(|bytes| Cost { keys: work.done(), bytes }))
+    }
+
+    /// Returns the cost of [`txn`](View::txn), or `None` as soon as it would visit more than `most` keys and
+    /// changes. This decides the conditions, and allocates a few bytes for each operation.
+    ///
+    /// # Errors
+    /// Returns an error if an operation fails or would write.
+    pub fn txn_cost(&self, request: &TxnRequest, most: u64) -> Result<Option<Cost>, Error> {
+        let mut work = Work::within(most);
+        let Some(plan) = Plan::within(request, self, &mut work) else { return Ok(None) };
+        let mut bytes = plan.transactions() as u64 * PER_RESPONSE;
+        for request in &plan.requests {
+            let request = only_reads(request)?;
+            self.check(request.revision)?;
+            let Some(more) = self.range_bytes(request, &mut work) else { return Ok(None) };
+            bytes = bytes.saturating_add(more);
+        }
+        Ok(Some(Cost { keys: work.done(), bytes }))
+    }
+
+    /// Returns [`Cost::bytes`] of a read whose revision can be read.
+    fn range_bytes(&self, request: &RangeRequest, work: &mut Work) -> Option<u64> {
+        let (mut candidates, mut total, mut largest) = (0_u64, 0, 0);
+        let compares_values = request.sort_target() == SortTarget::Value;
+        self.scan(request, work, |(key, record), work| {
+            let value = record.versioned.value.len();
+            let size = PER_KEY + (key.len() + if request.keys_only { 0 } else { value }) as u64;
+            (candidates, total, largest) = (candidates + 1, total + size, size.max(largest));
+            work.compare(if compares_values { value } else { 0 })
+        })?;
+        let listed = limit(request).map_or(total, |limit| total.min(largest.saturating_mul(limit as u64)));
+        let held = candidates.min((wanted(request) as u64).saturating_mul(2));
+        Some(PER_RESPONSE + listed + held * PER_CANDIDATE)
+    }
+}

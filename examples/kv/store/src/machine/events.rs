@@ -1,0 +1,121 @@
+//! The history as the events of watches.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use raft_etcd::messages::{Event, EventType, KeyValue};
+use raft_etcd::{Error, Keys};
+
+use super::history::Numbered;
+use super::view::View;
+
+/// An upper bound on the encoding of a key in an event beyond its own bytes and its value, with the event's own
+/// tags and length, in bytes.
+const FRAMING: usize = 72;
+
+impl<'a> View<'a> {
+    /// Returns the events from a revision on, in their order. Those of keys that existed have the value
+    /// before the revision, unless it was compacted.
+    ///
+    /// This visits the changes since `from`, or the history of the keys if that is shorter. For a range it may
+    /// then allocate 8 bytes for each event, before it returns.
+    ///
+    /// # Errors
+    /// Returns [`Error::COMPACTED`] if the revision was compacted.
+    pub fn events(&self, from: i64, keys: Keys<'a>) -> Result<impl Iterator<Item = Event> + use<'a>, Error> {
+        let (view, numbers) = (*self, self.first_change(from)?..self.history().end());
+        Ok(self.history().select(keys, numbers).ordered().map(move |change| view.event(change)))
+    }
+
+    /// Returns the [`events`](View::events) of the first of these revisions, with bounded work, and the
+    /// revision up to which they are complete. That revision is at most the current one.
+    ///
+    /// This visits at most `most` changes, and the events take at most `bytes` bytes in an encoded response.
+    /// Revisions are never split. If the first revision with events alone exceeds a limit, the result has no
+    /// events, and is complete up to the revision before that one. So it may make no progress: use
+    /// [`events`](View::events) on a [`Pinned`](super::Pinned) state then.
+    ///
+    /// Changes of other keys are visited only if they are fewer than those of `keys`, or if a range has more
+    /// than `most` changes in the whole history.
+    ///
+    /// # Errors
+    /// Returns [`Error::COMPACTED`] if the first revision was compacted.
+    pub fn events_within(
+        &self,
+        revisions: RangeInclusive<i64>,
+        keys: Keys<'_>,
+        most: u64,
+        bytes: usize,
+    ) -> Result<(Vec<Event>, i64), Error> {
+        let (start, end) = revisions.into_inner();
+        let (first, end) = (self.first_change(start)?, end.min(self.revision()));
+        let mut changes = self.history().select(keys, first..self.history().after(end).max(first));
+        let mut complete = changes.shorten(most).map_or(end, |incomplete| incomplete - 1);
+        let (mut events, mut left) = (Vec::new(), bytes);
+        // The latest revision with events, and the number of events before it.
+        let mut latest = (0, 0);
+        for change in changes.ordered() {
+            if change.revision > complete {
+                break;
+            }
+            if change.revision != latest.0 {
+                latest = (change.revision, events.len());
+            }
+            let event = self.event(change);
+            let Some(rest) = left.checked_sub(encoded_size(&event)) else {
+                events.truncate(latest.1);
+                complete = change.revision - 1;
+                break;
+            };
+            left = rest;
+            events.push(event);
+        }
+        Ok((events, complete))
+    }
+
+    /// Returns the revision and the key of each change from a revision on, in their order.
+    ///
+    /// # Errors
+    /// Returns [`Error::COMPACTED`] if the revision was compacted.
+    pub fn changed_keys(&self, from: i64) -> Result<impl Iterator<Item = (i64, &'a Bytes)> + use<'a>, Error> {
+        let changes = self.history().changes(self.first_change(from)?..self.history().end());
+        Ok(changes.map(|found| (found.revision, &found.change.key)))
+    }
+
+    /// Returns the number of the first change from a revision on.
+    fn first_change(&self, from: i64) -> Result<u64, Error> {
+        if from < self.compacted() {
+            return Err(Error::COMPACTED);
+        }
+        Ok(self.history().after(from.saturating_sub(1)))
+    }
+
+    fn event(&self, Numbered { number, revision, change }: Numbered<'_>) -> Event {
+        let (key, history) = (&change.key, self.history());
+        let after = change.exists.then(|| {
+            let current = self.store().get(key).map(|(_, record)| record);
+            // A revision sets a key at most once.
+            let current = current.filter(|record| record.revised().modified == revision);
+            current.or_else(|| history.next_of(key, number + 1)?.before.as_ref())
+        });
+        let mut before = change.before.as_ref().filter(|_| revision > self.compacted());
+        if before.is_some_and(|record| record.revised().modified == revision) {
+            // A transaction has set the key, and deletes it now.
+            before =
+                history.next_of(key, history.after(revision - 1)).and_then(|first| first.before.as_ref());
+        }
+        let (kind, kv) = match after.flatten() {
+            Some(record) => (EventType::Put, record.message(key)),
+            None => (
+                EventType::Delete,
+                KeyValue { key: key.clone(), mod_revision: revision, ..KeyValue::default() },
+            ),
+        };
+        Event { r#type: kind.into(), kv: Some(kv), prev_kv: before.map(|record| record.message(key)) }
+    }
+}
+
+/// Returns an upper bound on the size of an event in an encoded response, in bytes.
+fn encoded_size(event: &Event) -> usize {
+    event.kv.iter().chain(&event.prev_kv).map(|kv| kv.key.len() + kv.value.len() + FRAMING).sum()
+}

@@ -1,0 +1,131 @@
+//! Compares the tree with `BTreeMap`.
+
+use std::collections::BTreeMap;
+
+use fastrand::Rng;
+
+use super::*;
+
+/// A tree with narrow nodes, so that few entries make it deep.
+type Narrow = Tree<u32, u32, 8>;
+
+fn set(tree: &mut Narrow, key: u32, value: u32) -> Option<u32> {
+    let mut before = None;
+    tree.upsert(
+        |other| other.cmp(&key),
+        |entry| {
+            before = entry.map(|(_, old)| mem::replace(old, value));
+            before.is_none().then_some((key, value))
+        },
+    );
+    before
+}
+
+/// Checks the invariants of a node whose keys must be in `keys`. Returns its depth and its number of entries.
+fn check_node(node: &Node<u32, u32>, keys: Range<u32>) -> (usize, usize) {
+    assert!(node.width() <= 8);
+    match node {
+        Node::Leaf(entries) => {
+            assert!(entries.iter().all(|(key, _)| keys.contains(key)));
+            (0, entries.len())
+        }
+        Node::Branch(children) => {
+            assert!(children.len() >= 2);
+            let depths = children.iter().enumerate().map(|(at, child)| {
+                let start = if at == 0 { keys.start } else { child.bound };
+                let end = children.get(at + 1).map_or(keys.end, |next| next.bound);
+                let (depth, len) = check_node(&child.node, start..end);
+                assert!(len == child.len && len > 0);
+                depth
+            });
+            let depths: Vec<_> = depths.collect();
+            assert!(depths.iter().all(|depth| *depth == depths[0]));
+            (depths[0] + 1, children.iter().map(|child| child.len).sum())
+        }
+    }
+}
+
+fn check(tree: &Narrow, map: &BTreeMap<u32, u32>, rng: &mut Rng) -> usize {
+    let (depth, len) = check_node(&tree.root, 0..u32::MAX);
+    assert_eq!((len, tree.len()), (map.len(), map.len()));
+    let all: Vec<_> = map.iter().map(|(key, value)| (*key, *value)).collect();
+    assert!(tree.iter().eq(&all));
+    let (start, end) = (rng.usize(..len + 2), rng.usize(..len + 2));
+    assert_eq!(tree.at(start), all.get(start));
+    let mut expected = all.get(start..end.min(len)).unwrap_or_default().iter();
+    let mut found = tree.slice(start..end);
+    for _ in 0..expected.len() + 2 {
+        assert_eq!(found.len(), expected.len());
+        if rng.bool() {
+            assert_eq!(found.next(), expected.next());
+        } else {
+            assert_eq!(found.next_back(), expected.next_back());
+        }
+    }
+    depth
+}
+
+#[test]
+fn the_tree_and_its_clones_behave_like_ordered_maps() {
+    let mut deepest = 0;
+    for seed in 0..cases::of(24) {
+        let rng = &mut Rng::with_seed(seed);
+        let (mut tree, mut map) = (Narrow::default(), BTreeMap::new());
+        let mut clones = Vec::new();
+        for step in 0..3_000 {
+            // The tree grows, and then shrinks.
+            let adds = if step < 2_000 { 90 } else { 20 };
+            let key = match seed % 3 {
+                0 => rng.u32(..3_000),
+                1 => step + rng.u32(..4),
+                _ => 3_000 - step + rng.u32(..4),
+            };
+            assert_eq!(tree.find(|other| other.cmp(&key)).map(|(_, value)| value), map.get(&key));
+            let position = rng.usize(..map.len() + 2);
+            match rng.u8(..100) {
+                dice if dice < adds => assert_eq!(set(&mut tree, key, step), map.insert(key, step)),
+                dice if dice < 96 => assert_eq!(tree.remove(|other| other.cmp(&key)), map.remove_entry(&key)),
+                96 => {
+                    tree.at_mut(position).into_iter().for_each(|value| *value = step);
+                    map.values_mut().nth(position).into_iter().for_each(|value| *value = step);
+                }
+                97 => clones.push((tree.clone(), map.clone())),
+                _ => {
+                    let count = rng.usize(..if step < 2_000 { 20 } else { 400 });
+                    let mut expected = map.keys().skip(position).take(count).copied().collect::<Vec<_>>();
+                    expected.reverse();
+                    tree.drain(position..position + count, |key, value| {
+                        assert_eq!((expected.pop(), map.remove(&key)), (Some(key), Some(value)));
+                    });
+                    assert!(expected.is_empty());
+                }
+            }
+            if step % 100 == 0 {
+                assert_eq!(tree.rank(|other| *other < key), map.range(..key).count());
+                deepest = deepest.max(check(&tree, &map, rng));
+            }
+        }
+        tree.drain(0..usize::MAX, |_, _| {});
+        clones.push((tree, BTreeMap::new()));
+        for (tree, map) in &clones {
+            check(tree, map, rng);
+        }
+    }
+    assert!(deepest >= 3);
+}
+
+#[test]
+fn a_change_copies_only_shared_nodes_on_its_path() {
+    let mut tree = Tree::<u32, Arc<()>>::default();
+    let value = Arc::new(());
+    (0..10_000).for_each(|key| tree.push(key, Arc::clone(&value)));
+    let place = |tree: &Tree<u32, Arc<()>>| tree.at(5_000).map(std::ptr::from_ref);
+    let before = place(&tree);
+    tree.at_mut(5_000);
+    assert_eq!(place(&tree), before);
+
+    let clone = tree.clone();
+    tree.at_mut(5_000);
+    assert_eq!(place(&clone), before);
+    assert!((10_002..=10_033).contains(&Arc::strong_count(&value)));
+}
