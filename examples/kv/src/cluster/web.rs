@@ -23,10 +23,11 @@ use tokio::sync::watch as latest;
 use super::supervisor::{Refused, Supervisor};
 use crate::Exit;
 use crate::task::spawn;
+use crate::web::connections::{self, Pool, Routes};
 use crate::web::failure::{Failure, json as json_response};
+use crate::web::orders;
 use crate::web::origin::Hosts;
 use crate::web::watch::{self, Source};
-use crate::web::{connections, orders};
 use crate::web::{lab, page};
 
 /// The maximum size of a request's body.
@@ -67,7 +68,8 @@ pub(super) fn start(
         .merge(lab::router());
     let mut stop = stopping;
     let until = async move { drop(stop.wait_for(|stopping| *stopping).await) };
-    spawn(connections::serve(listener, router, || None, until, Logger::root(Discard, o!())));
+    let pool = Pool::new(Logger::root(Discard, o!()));
+    spawn(connections::serve(listener, Routes::new(router, || None), pool, until));
     Ok(())
 }
 

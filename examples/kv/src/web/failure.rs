@@ -73,7 +73,7 @@ impl Failure {
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, error, Some("none"))
     }
 
-    /// Refuses a request because all places for clients are taken. It can be retried.
+    /// Refuses a request because all slots for clients are taken. It can be retried.
     pub(crate) fn too_many_clients() -> Failure {
         let error = "nothing was done: the server has too many clients; try again later";
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, error, Some("none"))

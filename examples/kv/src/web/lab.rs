@@ -23,9 +23,10 @@ use raft_lab::Lab;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
+use super::connections::{self, Pool, Routes};
 use super::failure::{Failure, json as json_response};
 use super::origin::Hosts;
-use super::{connections, page, text};
+use super::{page, text};
 use crate::options::LabOptions;
 use crate::{Exit, Signals, say};
 
@@ -101,7 +102,8 @@ async fn serve(options: &LabOptions) -> Result<(), Exit> {
         signals.next().await;
     };
     let log = slog::Logger::root(slog::Discard, slog::o!());
-    connections::serve(listener, router().merge(page::router("lab")), || None, stop, log).await;
+    let routes = Routes::new(router().merge(page::router("lab")), || None);
+    connections::serve(listener, routes, Pool::new(log), stop).await;
     Ok(())
 }
 

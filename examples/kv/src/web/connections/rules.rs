@@ -3,17 +3,6 @@
 use axum::http::{HeaderValue, Request, Response, StatusCode, Version, header};
 
 use crate::web::failure::Failure;
-use crate::web::origin::FORWARDED;
-
-/// The paths that operators and health checks use. They are served although clients hold all other places.
-/// The responses must end soon, so that a few places are enough.
-const VITAL: [&str; 7] = ["/status", "/health", "/ready", "/metrics", "/members", "/transfer", "/log-level"];
-
-/// Returns whether the cluster depends on this request.
-pub(super) fn is_vital<B>(request: &Request<B>) -> bool {
-    let path = request.uri().path();
-    request.headers().contains_key(FORWARDED) || VITAL.contains(&path) || path.starts_with("/members/")
-}
 
 /// Checks that the request names its host once (RFC 9112 §3.2).
 ///
@@ -58,17 +47,6 @@ mod tests {
         assert!(check(Version::HTTP_11, &["a"]) && check(Version::HTTP_10, &[]));
         assert!(!check(Version::HTTP_11, &[]) && !check(Version::HTTP_11, &["a", "a"]));
         assert!(!check(Version::HTTP_10, &["a", "b"]));
-    }
-
-    #[test]
-    fn operators_health_checks_and_other_nodes_are_vital() {
-        let vital = |path: &str, header: &str| {
-            is_vital(&Request::builder().uri(path).header(header, "1").body(()).unwrap())
-        };
-        assert!(vital("/status", "x") && vital("/members/2?force", "x") && vital("/kv/k", FORWARDED));
-        assert!(!vital("/kv/status", "x") && !vital("/", "x"));
-        // A few watchers would hold these places forever.
-        assert!(!vital("/watch", "x") && !vital("/watch/node", "x"));
     }
 
     #[test]

@@ -1,28 +1,51 @@
-//! A client's socket. Notices when a request begins, and closes without destroying the last response.
+//! A client's socket. Notices when a request begins and when the client leaves, and closes without destroying
+//! the last response.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use super::Visit;
+use super::pool::Connection;
 
 /// Limits for reading the rest of a request that was refused: the pause between two packets, the total time,
 /// and the number of bytes.
 const PAUSE: Duration = Duration::from_secs(2);
 const TOTAL: Duration = Duration::from_secs(10);
 const BYTES: usize = 64 << 20;
+/// The time without traffic after which the system probes the client, and the interval between probes.
+const KEEPALIVE: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(10)];
+/// Timeout for a client to read more of its response, in milliseconds.
+#[cfg(target_os = "linux")]
+const UNREAD: u32 = 30_000;
+/// The time for which a response may pause after the client has closed its side.
+const HALF_CLOSED: Duration = Duration::from_secs(2);
+
+/// Sets the options of a new connection. It is usable even if the system refuses one.
+pub(super) fn configure(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    // Frees the slot of a quiet watch whose client has lost power or its network.
+    let _ = sockopt::set_socket_keepalive(stream, true);
+    let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE[0]);
+    let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE[1]);
+    // Closes the connection if the client stops reading its response, which would otherwise stay in memory.
+    #[cfg(target_os = "linux")]
+    let _ = sockopt::set_tcp_user_timeout(stream, UNREAD);
+}
 
 /// The socket. See the [module](self).
 pub(super) struct Socket {
     stream: TcpStream,
-    visit: Arc<Visit>,
+    connection: Arc<Connection>,
     rest: Option<Rest>,
+    /// Runs while a response pauses although the client may have closed its side.
+    departure: Option<Pin<Box<Sleep>>>,
 }
 
 /// The rest of a request that was answered before it was complete.
@@ -37,8 +60,30 @@ struct Rest {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, visit: Arc<Visit>) -> Socket {
-        Socket { stream, visit, rest: None }
+    pub(super) fn new(stream: TcpStream, connection: Arc<Connection>) -> Socket {
+        Socket { stream, connection, rest: None, departure: None }
+    }
+
+    /// Completes if the client has closed its side, and the response has paused for [`HALF_CLOSED`].
+    ///
+    /// A client that has left looks like one that has only finished sending, until something is written to
+    /// it. A quiet watch would therefore keep its slot forever.
+    fn poll_departure(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            if let Some(departure) = &mut self.departure {
+                ready!(departure.as_mut().poll(context));
+                self.departure = None;
+                // Unread bytes can precede the end, such as the alert that closes a TLS session.
+                let readiness = pin!(self.stream.ready(Interest::READABLE)).poll(context);
+                if matches!(readiness, Poll::Ready(Ok(readiness)) if readiness.is_read_closed()) {
+                    return Poll::Ready(());
+                }
+            }
+            if ready!(self.stream.poll_peek(context, &mut ReadBuf::new(&mut [0]))).is_err() {
+                return Poll::Ready(());
+            }
+            self.departure = Some(Box::pin(sleep(HALF_CLOSED)));
+        }
     }
 }
 
@@ -51,7 +96,7 @@ impl AsyncRead for Socket {
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
         if buffer.filled().len() > before {
-            self.visit.receives();
+            self.connection.receive();
         }
         Poll::Ready(read)
     }
@@ -63,6 +108,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.departure = None;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -71,6 +117,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.departure = None;
         Pin::new(&mut self.stream).poll_write_vectored(context, buffers)
     }
 
@@ -78,18 +125,26 @@ impl AsyncWrite for Socket {
         self.stream.is_write_vectored()
     }
 
+    /// Fails if the client has left. hyper calls this whenever it waits for more of a response.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.connection.is_paused() && self.poll_departure(context).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
     /// Ends the response, and reads and drops what the client still sends.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, visit, rest } = &mut *self;
+        let Socket { stream, connection, rest, .. } = &mut *self;
         if rest.is_none() {
             ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
-            if !visit.is_sending() {
+            if !connection.is_sending() {
                 return Poll::Ready(Ok(()));
             }
+        }
+        // Another client needs the file.
+        if connection.signal().is_evicted() {
+            return Poll::Ready(Ok(()));
         }
         let now = Instant::now();
         let rest = rest.get_or_insert_with(|| Rest {

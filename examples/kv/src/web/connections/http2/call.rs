@@ -1,0 +1,149 @@
+//! Serves one stream: passes its request to the protocol, and sends the response as fast as the client reads.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::SystemTime;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Method, Request, header};
+use axum::response::Response;
+use bytes::Bytes;
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream, SendStream};
+use hyper::body::Body as _;
+use tokio::task::coop::has_budget_remaining;
+
+use super::inbox::{self, Inbox};
+use crate::web::connections::protocol::{Client, Protocol};
+use crate::web::connections::rules;
+
+/// The number of bytes that a call queues between two checks that h2 holds less than this number for it.
+pub(super) const CHUNK: usize = 16 << 10;
+/// The memory that h2 needs for a frame besides its bytes.
+const OVERHEAD: usize = 256;
+
+/// Serves a call, or sends its refusal. Ends early if the client cancels the call.
+pub(super) async fn serve<P: Protocol>(
+    protocol: &Arc<P>,
+    client: &Client,
+    request: Request<RecvStream>,
+    refusal: Option<Box<Response>>,
+    mut respond: SendResponse<Bytes>,
+) {
+    let (head, stream) = request.into_parts();
+    let wants_body = head.method != Method::HEAD;
+    let (body, inbox) = inbox::open(stream);
+    let mut response = match refusal {
+        Some(refusal) => *refusal,
+        None => {
+            let mut answer = pin!(protocol.clone().answer(client, Request::from_parts(head, body)));
+            let answered = poll_fn(|context| {
+                ready!(poll_turn(inbox.as_ref(), context));
+                if respond.poll_reset(context).is_ready() {
+                    return Poll::Ready(None);
+                }
+                answer.as_mut().poll(context).map(Some)
+            });
+            let Some(response) = answered.await else { return };
+            response
+        }
+    };
+    complete(&mut response);
+    let (head, body) = response.into_parts();
+    let has_body = wants_body && !body.is_end_stream();
+    // If this fails, dropping the stream resets it.
+    let Ok(stream) = respond.send_response(Response::from_parts(head, ()), !has_body) else { return };
+    if has_body {
+        let mut sender = Sender { body, stream, next: None, unchecked: 0 };
+        let sent = poll_fn(|context| {
+            ready!(poll_turn(inbox.as_ref(), context));
+            sender.poll(context)
+        });
+        if sent.await.is_err() {
+            sender.stream.send_reset(Reason::INTERNAL_ERROR);
+        }
+    }
+}
+
+/// Takes the request's new frames, and returns whether the call may work in this turn.
+fn poll_turn(inbox: Option<&Inbox>, context: &mut Context<'_>) -> Poll<()> {
+    if let Some(inbox) = inbox {
+        inbox.fill(context);
+    }
+    if has_budget_remaining() {
+        return Poll::Ready(());
+    }
+    // A call that wakes itself ends the round. Otherwise every remaining call would be polled in vain.
+    context.waker().wake_by_ref();
+    Poll::Pending
+}
+
+/// Adds the headers that a response lacks, unless it is gRPC, whose clients need none.
+fn complete(response: &mut Response) {
+    let is_grpc = |kind: &HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
+    if response.headers().get(header::CONTENT_TYPE).is_some_and(is_grpc) {
+        return;
+    }
+    rules::complete(response);
+    let length = response.body().size_hint().exact().filter(|length| *length > 0);
+    let headers = response.headers_mut();
+    // HTTP/2 forbids this header.
+    headers.remove(header::CONNECTION);
+    if let Some(length) = length {
+        headers.entry(header::CONTENT_LENGTH).or_insert(length.into());
+    }
+    if let Ok(date) = httpdate::fmt_http_date(SystemTime::now()).try_into() {
+        headers.insert(header::DATE, date);
+    }
+}
+
+/// Sends the body of a response.
+struct Sender {
+    body: Body,
+    stream: SendStream<Bytes>,
+    /// The bytes that wait for the client to read earlier ones.
+    next: Option<Bytes>,
+    /// The memory that was queued since the last check.
+    unchecked: usize,
+}
+
+impl Sender {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        loop {
+            if self.next.is_some() && self.unchecked >= CHUNK {
+                ready!(self.poll_room(context))?;
+                self.unchecked = 0;
+            }
+            if let Some(bytes) = self.next.take() {
+                let is_last = self.body.is_end_stream();
+                self.unchecked += bytes.len() + OVERHEAD;
+                self.stream.send_data(bytes, is_last)?;
+                if is_last {
+                    return Poll::Ready(Ok(()));
+                }
+            }
+            let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
+                return self.stream.poll_reset(context).map_ok(drop);
+            };
+            let Some(frame) = frame else { return Poll::Ready(self.stream.send_data(Bytes::new(), true)) };
+            match frame.map_err(|_| Reason::INTERNAL_ERROR)?.into_data() {
+                // Clients count empty frames as an attack.
+                Ok(bytes) => self.next = Some(bytes).filter(|bytes| !bytes.is_empty()),
+                Err(frame) => {
+                    return Poll::Ready(self.stream.send_trailers(frame.into_trailers().unwrap_or_default()));
+                }
+            }
+        }
+    }
+
+    /// Waits until the client's window is open, and h2 holds less than [`CHUNK`] for this stream.
+    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        self.stream.reserve_capacity(1);
+        while self.stream.capacity() == 0 {
+            ready!(self.stream.poll_capacity(context)).ok_or(Reason::CANCEL)??;
+        }
+        Poll::Ready(Ok(()))
+    }
+}

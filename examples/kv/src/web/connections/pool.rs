@@ -1,0 +1,264 @@
+//! Shares the [slots](super::slots) among listeners and connections, and counts and logs refusals.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use slog::{Logger, warn};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::files::Shares;
+use super::signal::Signal;
+use super::slots::{Admission, Phase, Slots};
+use super::throttle::Throttle;
+
+/// The time after which a full server looks again for a slot.
+pub(super) const AGAIN: Duration = Duration::from_millis(50);
+/// The number of times that a request looks again before it is refused.
+const RETRIES: usize = 4;
+/// The number of HTTP/2 streams that all connections together can have open.
+const STREAMS: usize = 100_000;
+
+/// All connections of a process, shared by its listeners.
+pub(crate) struct Pool {
+    slots: Mutex<Slots>,
+    /// Notified when a connection has closed.
+    freed: Notify,
+    listeners: AtomicUsize,
+    streams: AtomicUsize,
+    max_streams: usize,
+    refused: AtomicU64,
+    warnings: Mutex<Warnings>,
+    log: Logger,
+}
+
+/// The figures of a [`Pool`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stats {
+    /// The number of open connections. Probes and clients that are being refused can take it over the limit.
+    pub(crate) open: u64,
+    /// The number of slots for clients.
+    pub(crate) limit: u64,
+    /// The number of requests that were refused because there were too many connections or streams.
+    pub(crate) refused: u64,
+}
+
+#[derive(Default)]
+struct Warnings {
+    accept: Throttle,
+    certificate: Throttle,
+    slots: Throttle,
+    streams: Throttle,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Pool {
+    /// Creates a pool with as many slots as the limit on open files allows. Raises that limit first.
+    pub(crate) fn new(log: Logger) -> Arc<Pool> {
+        let shares = Shares::of_process();
+        Pool::with_limits(Slots::new(shares.clients, shares.reserved), STREAMS, log)
+    }
+
+    pub(super) fn with_limits(slots: Slots, max_streams: usize, log: Logger) -> Arc<Pool> {
+        Arc::new(Pool {
+            slots: Mutex::new(slots),
+            freed: Notify::new(),
+            listeners: AtomicUsize::new(0),
+            streams: AtomicUsize::new(0),
+            max_streams,
+            refused: AtomicU64::new(0),
+            warnings: Mutex::default(),
+            log,
+        })
+    }
+
+    pub(crate) fn stats(&self) -> Stats {
+        let slots = lock(&self.slots);
+        Stats { open: slots.open() as u64, limit: slots.limit() as u64, refused: self.refused.load(Relaxed) }
+    }
+
+    pub(super) fn log(&self) -> &Logger {
+        &self.log
+    }
+
+    /// Returns the id of a new listener.
+    pub(super) fn add_listener(&self) -> usize {
+        self.listeners.fetch_add(1, Relaxed)
+    }
+
+    /// Waits for a slot of any kind.
+    pub(super) async fn enter(self: &Arc<Pool>, listener: usize) -> Arc<Connection> {
+        let signal = Arc::default();
+        loop {
+            let entered = lock(&self.slots).enter(listener, &signal, Instant::now());
+            if let Some(id) = entered {
+                let [idle, sending, paused] = [true, false, false].map(AtomicBool::new);
+                let (pool, streams) = (self.clone(), AtomicUsize::new(0));
+                return Arc::new(Connection { pool, id, signal, idle, sending, paused, streams });
+            }
+            let _ = timeout(AGAIN, self.freed.notified()).await;
+        }
+    }
+
+    /// See [`Slots::close_overdue`].
+    pub(super) fn close_overdue(&self) {
+        lock(&self.slots).close_overdue(Instant::now());
+    }
+
+    /// See [`Slots::stop`].
+    pub(super) fn stop(&self, listener: usize) {
+        lock(&self.slots).stop(listener);
+    }
+
+    /// See [`Slots::close_all`].
+    pub(super) fn close_all(&self, listener: usize) {
+        lock(&self.slots).close_all(listener);
+    }
+
+    /// Logs that a listener failed, and frees a file, because most likely too many are open.
+    pub(super) fn accept_failed(&self, error: &io::Error) {
+        lock(&self.slots).evict_any(Instant::now());
+        if let Some(count) = self.count(|warnings| &mut warnings.accept) {
+            warn!(self.log, "can't accept a client connection"; "reason" => %error, "count" => count);
+        }
+    }
+
+    /// Logs a failed TLS handshake if the cause is the client's certificate.
+    pub(super) fn handshake_failed(&self, address: Option<SocketAddr>, error: &io::Error) {
+        use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        if matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented))
+            && let Some(count) = self.count(|warnings| &mut warnings.certificate)
+        {
+            let from = address.map(|address| address.to_string()).unwrap_or_default();
+            warn!(self.log, "refused a client's certificate"; "from" => from, "reason" => %error, "count" => count);
+        }
+    }
+
+    /// Counts and logs a request that is refused because its connection has no slot.
+    pub(super) fn refuse_connection(&self) {
+        self.refused.fetch_add(1, Relaxed);
+        if let Some(count) = self.count(|warnings| &mut warnings.slots) {
+            let limit = self.stats().limit;
+            warn!(self.log, "refused a client: too many connections"; "limit" => limit, "count" => count);
+        }
+    }
+
+    /// Counts and logs a request that is refused because too many streams are open.
+    pub(super) fn refuse_stream(&self) {
+        self.refused.fetch_add(1, Relaxed);
+        if let Some(count) = self.count(|warnings| &mut warnings.streams) {
+            warn!(self.log, "refused a call: too many streams"; "limit" => self.max_streams, "count" => count);
+        }
+    }
+
+    fn count(&self, kind: fn(&mut Warnings) -> &mut Throttle) -> Option<u64> {
+        kind(&mut lock(&self.warnings)).count(Instant::now())
+    }
+}
+
+/// A connection that has a slot. Dropping it frees the slot.
+pub(super) struct Connection {
+    pool: Arc<Pool>,
+    id: usize,
+    signal: Arc<Signal>,
+    /// Whether the connection waits for the next request.
+    idle: AtomicBool,
+    /// Whether the client may still be sending a request.
+    sending: AtomicBool,
+    /// Whether an HTTP/1.1 response has begun, and waits for more to send.
+    paused: AtomicBool,
+    /// The connection's part of the pool's streams.
+    streams: AtomicUsize,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.set_streams(0);
+        lock(&self.pool.slots).leave(self.id);
+        self.pool.freed.notify_one();
+    }
+}
+
+impl Connection {
+    pub(super) fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    pub(super) fn signal(&self) -> &Signal {
+        &self.signal
+    }
+
+    pub(super) fn phase(&self) -> Option<Phase> {
+        lock(&self.pool.slots).phase(self.id)
+    }
+
+    /// Notes that data arrived. If the connection was idle, a request begins.
+    pub(super) fn receive(&self) {
+        if self.idle.swap(false, Relaxed) {
+            self.sending.store(true, Relaxed);
+            lock(&self.pool.slots).set_phase(self.id, Phase::Head, Instant::now());
+        }
+    }
+
+    pub(super) fn is_sending(&self) -> bool {
+        self.sending.load(Relaxed)
+    }
+
+    /// Notes that a request is complete.
+    pub(super) fn end_request(&self) {
+        self.sending.store(false, Relaxed);
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused.load(Relaxed)
+    }
+
+    pub(super) fn set_paused(&self, paused: bool) {
+        self.paused.store(paused, Relaxed);
+    }
+
+    /// Notes that the connection waits for the next request.
+    pub(super) fn become_idle(&self) {
+        self.idle.store(true, Relaxed);
+        lock(&self.pool.slots).set_phase(self.id, Phase::Idle, Instant::now());
+    }
+
+    /// Decides about a request at once.
+    pub(super) fn try_admit(&self, vital: bool) -> Admission {
+        self.idle.store(false, Relaxed);
+        lock(&self.pool.slots).admit(self.id, vital, Instant::now())
+    }
+
+    /// Decides about a request, and waits briefly if a slot is about to become free.
+    pub(super) async fn admit(&self, vital: bool) -> Admission {
+        for _ in 0..RETRIES {
+            match self.try_admit(vital) {
+                Admission::Later => sleep(AGAIN).await,
+                decided => return decided,
+            }
+        }
+        self.try_admit(vital)
+    }
+
+    /// Returns whether the pool has room for another stream, if this connection has `open` streams now.
+    pub(super) fn has_room_for_stream(&self, open: usize) -> bool {
+        self.pool.streams.load(Relaxed) + open < self.pool.max_streams + self.streams.load(Relaxed)
+    }
+
+    /// Reports this connection's number of streams to the pool.
+    pub(super) fn set_streams(&self, open: usize) {
+        let before = self.streams.swap(open, Relaxed);
+        if open != before {
+            // The addition wraps around, so it also subtracts.
+            self.pool.streams.fetch_add(open.wrapping_sub(before), Relaxed);
+        }
+    }
+}
