@@ -1,0 +1,196 @@
+// One run: a workload on a new cluster.
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+// The time limit for the start of a cluster, including its keys and watches.
+const startTimeout = time.Minute
+
+// A result has the figures of one run.
+type result struct {
+	// Requests per second.
+	rate float64
+	// CPU time per request, in µs.
+	serverCPU, clientCPU float64
+	// Latencies, in ms.
+	p50, p99 float64
+	// The sum of the servers' peak resident memory, in MiB.
+	memory float64
+}
+
+// run measures a row on a new cluster.
+func run(ctx context.Context, o options, s server, r row) (_ result, err error) {
+	var c cluster
+	defer c.stop()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer func() {
+		if err != nil {
+			if cause := context.Cause(ctx); cause != nil && cause != err {
+				err = fmt.Errorf("%w: %w", cause, err)
+			}
+			err = fmt.Errorf("%w%s", err, c.logs())
+		}
+		cancel(nil)
+	}()
+	late := time.AfterFunc(startTimeout, func() { cancel(fmt.Errorf("not ready after %v", startTimeout)) })
+	defer late.Stop()
+	if err := c.start(s, o.dir); err != nil {
+		return result{}, err
+	}
+	if err := c.awaitListeners(ctx); err != nil {
+		return result{}, err
+	}
+	var clients []*clientv3.Client
+	for len(clients) < min(o.connections, r.clients) {
+		// This opens one connection to each node.
+		client, err := clientv3.New(clientv3.Config{Endpoints: c.endpoints(), Logger: zap.NewNop()})
+		if err != nil {
+			return result{}, err
+		}
+		defer client.Close()
+		if err := awaitNodes(ctx, client); err != nil {
+			return result{}, err
+		}
+		clients = append(clients, client)
+	}
+	if err := fill(ctx, clients[0]); err != nil {
+		return result{}, err
+	}
+	watches, err := watch(ctx, clients, r.streams)
+	if err != nil {
+		return result{}, err
+	}
+	late.Stop()
+	fmt.Fprintf(os.Stderr, "(processes %s)", c.pids())
+	figures, err := measure(ctx, o, &c, clients, r)
+	if err != nil {
+		return result{}, err
+	}
+	return figures, checkIdle(watches)
+}
+
+// awaitNodes waits until the client has got a linearizable read from each node.
+func awaitNodes(ctx context.Context, client *clientv3.Client) error {
+	members := map[uint64]bool{}
+	return retry(ctx, func(ctx context.Context) error {
+		response, err := client.Get(ctx, keys[0])
+		if err != nil {
+			return err
+		}
+		if members[response.Header.MemberId] = true; len(members) < nodeCount {
+			return fmt.Errorf("only %d nodes respond", len(members))
+		}
+		return nil
+	})
+}
+
+// retry repeats a short attempt until it succeeds or ctx ends.
+func retry(ctx context.Context, attempt func(context.Context) error) error {
+	for {
+		short, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
+		err := attempt(short)
+		cancel()
+		if err == nil || sleep(ctx, 10*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+func sleep(ctx context.Context, duration time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(duration):
+		return nil
+	}
+}
+
+// measure runs the row's clients, and measures the time after the warm-up.
+func measure(ctx context.Context, o options, c *cluster, clients []*clientv3.Client, r row) (result, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var counting atomic.Bool
+	var running sync.WaitGroup
+	latencies := make([][]time.Duration, r.clients)
+	for index := range latencies {
+		running.Add(1)
+		go func(send request, latencies *[]time.Duration) {
+			defer running.Done()
+			// Without a context for each client, all requests would contend for the lock of one.
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			for {
+				sent := time.Now()
+				if err := send(ctx); err != nil {
+					cancel(err)
+					return
+				}
+				if counting.Load() {
+					*latencies = append(*latencies, time.Since(sent))
+				}
+			}
+		}(r.newClient(clients[index%len(clients)], index), &latencies[index])
+	}
+
+	before, err := sampleAfter(ctx, o.warmUp, c)
+	if err != nil {
+		return result{}, err
+	}
+	counting.Store(true)
+	after, err := sampleAfter(ctx, o.duration, c)
+	if err != nil {
+		return result{}, err
+	}
+	counting.Store(false)
+	cancel(nil)
+	running.Wait()
+
+	all := slices.Concat(latencies...)
+	if len(all) == 0 {
+		return result{}, errors.New("no request was completed")
+	}
+	slices.Sort(all)
+	count := float64(len(all))
+	return result{
+		rate:      count / after.time.Sub(before.time).Seconds(),
+		serverCPU: (after.serverCPU - before.serverCPU).Seconds() * 1e6 / count,
+		clientCPU: (after.clientCPU - before.clientCPU).Seconds() * 1e6 / count,
+		p50:       all[len(all)/2].Seconds() * 1e3,
+		p99:       all[len(all)*99/100].Seconds() * 1e3,
+		memory:    float64(after.memory) / (1 << 20),
+	}, nil
+}
+
+// A sample has the counters of all processes at one time.
+type sample struct {
+	time                 time.Time
+	serverCPU, clientCPU time.Duration
+	memory               int64
+}
+
+// sampleAfter waits, and then reads the counters.
+func sampleAfter(ctx context.Context, wait time.Duration, c *cluster) (sample, error) {
+	if err := sleep(ctx, wait); err != nil {
+		return sample{}, err
+	}
+	var own syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &own); err != nil {
+		return sample{}, err
+	}
+	cpu, memory, err := c.usage()
+	return sample{time.Now(), cpu, time.Duration(own.Utime.Nano() + own.Stime.Nano()), memory}, err
+}

@@ -1,0 +1,143 @@
+// The workloads.
+
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	// The number of keys that puts and reads choose from.
+	keyCount         = 1000
+	valueSize        = 128
+	objectSize       = 2048
+	watchesPerStream = 10
+)
+
+// A request sends a client's next request, and checks the response.
+type request func(ctx context.Context) error
+
+// A row is a workload.
+type row struct {
+	name    string
+	title   string
+	clients int
+	// The number of watch streams. The clients write none of the watched keys.
+	streams int
+	// newClient returns the requests of the client with this index.
+	newClient func(kv clientv3.KV, index int) request
+}
+
+var rows = []row{
+	{"put512", "puts, 512 clients", 512, 0, putter},
+	{"put64", "puts, 64 clients", 64, 0, putter},
+	{"cas64", "compare-and-swap with 2 KB, 64 clients", 64, 0, swapper},
+	{"read64", "linearizable reads, 64 clients", 64, 0, reader},
+	{"put1", "puts, one client", 1, 0, putter},
+	{"read1", "linearizable reads, one client", 1, 0, reader},
+	{"watches", "puts beside 600 streams with 6,000 watches, 64 clients", 64, 600, putter},
+}
+
+var keys = func() (keys [keyCount]string) {
+	for i := range keys {
+		keys[i] = fmt.Sprintf("/keys/%04d", i)
+	}
+	return keys
+}()
+
+func randomValue(size int) string {
+	value := make([]byte, size)
+	rand.Read(value)
+	return string(value)
+}
+
+func putter(kv clientv3.KV, index int) request {
+	value := randomValue(valueSize)
+	return func(ctx context.Context) error {
+		index = (index + 7) % keyCount
+		_, err := kv.Put(ctx, keys[index], value)
+		return err
+	}
+}
+
+func reader(kv clientv3.KV, index int) request {
+	return func(ctx context.Context) error {
+		index = (index + 7) % keyCount
+		response, err := kv.Get(ctx, keys[index])
+		if err == nil && (len(response.Kvs) != 1 || len(response.Kvs[0].Value) != valueSize) {
+			return fmt.Errorf("the value of %s is missing", keys[index])
+		}
+		return err
+	}
+}
+
+// swapper updates an object of its own with the transaction that Kubernetes' API server sends.
+func swapper(kv clientv3.KV, index int) request {
+	key, value := fmt.Sprintf("/registry/pods/default/pod-%d", index), randomValue(objectSize)
+	var revision int64
+	return func(ctx context.Context) error {
+		response, err := kv.Txn(ctx).
+			If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).
+			Then(clientv3.OpPut(key, value)).
+			Else(clientv3.OpGet(key)).
+			Commit()
+		if err != nil {
+			return err
+		}
+		if !response.Succeeded {
+			return fmt.Errorf("%s no longer has the revision %d", key, revision)
+		}
+		revision = response.Header.Revision
+		return nil
+	}
+}
+
+// fill writes all keys, in transactions that stay below etcd's limit of 128 operations.
+func fill(ctx context.Context, kv clientv3.KV) error {
+	var puts []clientv3.Op
+	for i, key := range keys {
+		puts = append(puts, clientv3.OpPut(key, randomValue(valueSize)))
+		if len(puts) == 100 || i == keyCount-1 {
+			if _, err := kv.Txn(ctx).Then(puts...).Commit(); err != nil {
+				return err
+			}
+			puts = nil
+		}
+	}
+	return nil
+}
+
+// watch opens the streams, whose watches last as long as ctx. Each watch selects a prefix of its own.
+func watch(ctx context.Context, clients []*clientv3.Client, streams int) ([]clientv3.WatchChan, error) {
+	var watches []clientv3.WatchChan
+	for stream := 0; stream < streams; stream++ {
+		// A watcher has one stream, and a client opens its streams on each node in turn.
+		watcher := clientv3.NewWatcher(clients[stream%len(clients)])
+		context.AfterFunc(ctx, func() { watcher.Close() })
+		for i := 0; i < watchesPerStream; i++ {
+			prefix := fmt.Sprintf("/watched/%d/%d/", stream, i)
+			responses := watcher.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+			if response := <-responses; !response.Created || response.Err() != nil {
+				return nil, fmt.Errorf("the watch of %s didn't start: %v", prefix, response.Err())
+			}
+			watches = append(watches, responses)
+		}
+	}
+	return watches, nil
+}
+
+// checkIdle returns an error if a watch has ended or has received an event.
+func checkIdle(watches []clientv3.WatchChan) error {
+	for _, responses := range watches {
+		select {
+		case response := <-responses:
+			return fmt.Errorf("an idle watch has ended or received a response: %+v", response)
+		default:
+		}
+	}
+	return nil
+}
