@@ -4,12 +4,9 @@ pub(crate) mod tls;
 
 use std::path::Path;
 
-use axum::http::{HeaderMap, Method, header};
 use clap::ValueEnum;
 use raft_host::files::read_text;
 use subtle::ConstantTimeEq;
-
-use crate::web::failure::Failure;
 
 /// The minimum length of a token in bytes. Shorter ones can be guessed.
 const SHORTEST: usize = 16;
@@ -25,11 +22,47 @@ pub(crate) enum Right {
     Admin,
 }
 
+/// The reason why a client may not make a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denied {
+    NoToken,
+    UnknownToken,
+    /// The client is known, but lacks the right.
+    Insufficient,
+}
+
+/// The means by which a client proves its right.
+#[derive(Clone, Copy)]
+pub(crate) struct Identity<'a> {
+    pub(crate) token: Option<&'a [u8]>,
+    /// The right of its certificate.
+    pub(crate) certified: Option<Right>,
+}
+
+impl Identity<'_> {
+    /// Returns the higher right of its token and its certificate. A server without tokens gives all rights to
+    /// clients without a certificate.
+    pub(crate) fn right(self, tokens: Option<&Tokens>) -> Result<Right, Denied> {
+        let by_token = self.token.zip(tokens).and_then(|(sent, tokens)| tokens.right_of(sent));
+        match (by_token.max(self.certified), tokens, self.token) {
+            (Some(right), ..) => Ok(right),
+            (None, None, _) => Ok(Right::Admin),
+            (None, Some(_), None) => Err(Denied::NoToken),
+            (None, Some(_), Some(_)) => Err(Denied::UnknownToken),
+        }
+    }
+}
+
 /// The known tokens. Has no `Debug`, so that none gets into a log.
 #[derive(Clone)]
 pub(crate) struct Tokens(Vec<(Vec<u8>, Right)>);
 
 impl Right {
+    /// Checks that this right includes another one.
+    pub(crate) fn allows(self, needed: Right) -> Result<(), Denied> {
+        if self >= needed { Ok(()) } else { Err(Denied::Insufficient) }
+    }
+
     /// Returns the name that a client's certificate has to have for this right.
     pub(crate) fn host(self) -> &'static str {
         match self {
@@ -88,12 +121,6 @@ impl Tokens {
         }
     }
 
-    /// Returns the right of the token in the header `authorization: Bearer TOKEN`.
-    fn right(&self, headers: &HeaderMap) -> Option<Right> {
-        let (scheme, sent) = headers.get(header::AUTHORIZATION)?.as_bytes().split_at_checked(7)?;
-        if scheme.eq_ignore_ascii_case(b"Bearer ") { self.right_of(sent.trim_ascii_start()) } else { None }
-    }
-
     /// Returns the right of a token. Takes the same time for all wrong tokens of the same length.
     pub(crate) fn right_of(&self, sent: &[u8]) -> Option<Right> {
         let mut found = None;
@@ -109,19 +136,6 @@ impl Tokens {
     /// has a certificate.
     pub(crate) fn with_right(&self, needed: Right) -> Option<&[u8]> {
         self.0.iter().find(|(_, right)| *right >= needed).map(|(token, _)| token.as_slice())
-    }
-
-    /// Checks that the client may make this request.
-    ///
-    /// # Errors
-    /// Returns the response for a client that may not.
-    pub(crate) fn check(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<(), Failure> {
-        let Some(needed) = needed(method, path) else { return Ok(()) };
-        match self.right(headers) {
-            Some(right) if right >= needed => Ok(()),
-            Some(_) => Err(Failure::forbidden("your token doesn't have the right to do this")),
-            None => Err(Failure::unauthorized()),
-        }
     }
 }
 
@@ -145,50 +159,27 @@ fn without_comment(text: &str) -> &str {
     marks.find(|before| before.ends_with([' ', '\t'])).unwrap_or(text).trim_end()
 }
 
-/// Returns the right that a request needs. Load balancers can check a server's health without a token.
-fn needed(method: &Method, path: &str) -> Option<Right> {
-    match path {
-        "/health" | "/ready" => None,
-        "/set" => Some(Right::Write),
-        _ if method == Method::GET || method == Method::HEAD => Some(Right::Read),
-        _ if path.starts_with("/kv") || path.starts_with("/etcd/") => Some(Right::Write),
-        _ => Some(Right::Admin),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_token_gives_its_right_and_those_before_it() {
-        let tokens = "# ours\nread rrrrrrrrrrrrrrrr\nwrite wwwwwwwwwwwwwwww\n\nadmin aaaaaaaaaaaaaaaa\n";
-        let tokens = Tokens::parse(tokens).map_err(|(line, why)| format!("{line}: {why}")).unwrap();
-        let may = |letter: &str, method: Method, path: &str| {
-            let value = format!("Bearer {}", letter.repeat(16)).parse().unwrap();
-            tokens.check(&method, path, &HeaderMap::from_iter([(header::AUTHORIZATION, value)])).is_ok()
-        };
-        for (method, path, allowed) in [
-            (Method::GET, "/kv/x", "rwa"),
-            (Method::GET, "/status", "rwa"),
-            (Method::GET, "/set", "wa"),
-            (Method::PUT, "/kv/x", "wa"),
-            (Method::POST, "/etcd/command", "wa"),
-            (Method::DELETE, "/members/1", "a"),
-            (Method::POST, "/transfer", "a"),
-            (Method::GET, "/health", "rwax"),
+    fn tokens_and_certificates_give_the_same_rights() {
+        use Right::{Admin, Read, Write};
+        let tokens = Tokens::parse("read rrrrrrrrrrrrrrrr\nadmin aaaaaaaaaaaaaaaa").ok();
+        let (read, admin): (&[u8], &[u8]) = (b"rrrrrrrrrrrrrrrr", b"aaaaaaaaaaaaaaaa");
+        for (tokens, token, certified, expected) in [
+            (&tokens, Some(read), None, Ok(Read)),
+            (&tokens, Some(read), Some(Write), Ok(Write)),
+            (&tokens, Some(admin), Some(Write), Ok(Admin)),
+            (&tokens, Some(b"x"), Some(Read), Ok(Read)),
+            (&tokens, None, None, Err(Denied::NoToken)),
+            (&tokens, Some(b"x"), None, Err(Denied::UnknownToken)),
+            (&None, None, Some(Read), Ok(Read)),
+            (&None, None, None, Ok(Admin)),
         ] {
-            for letter in ["r", "w", "a", "x"] {
-                assert_eq!(
-                    may(letter, method.clone(), path),
-                    allowed.contains(letter),
-                    "{letter} {method} {path}"
-                );
-            }
+            assert_eq!(Identity { token, certified }.right(tokens.as_ref()), expected, "{token:?}, {certified:?}");
         }
-        assert!(tokens.check(&Method::GET, "/kv/x", &HeaderMap::new()).is_err());
-        let other_form = (header::AUTHORIZATION, "bearer  rrrrrrrrrrrrrrrr".parse().unwrap());
-        assert!(tokens.check(&Method::GET, "/kv/x", &HeaderMap::from_iter([other_form])).is_ok());
     }
 
     #[test]

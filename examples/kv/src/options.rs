@@ -237,6 +237,12 @@ pub(crate) struct Tuning {
     /// Largest accepted value, at most 8 MiB.
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=MAX_BODY))]
     pub(crate) max_body: u64,
+    /// Memory that large responses may use together, at least 64 MiB. Large events have as much again.
+    #[arg(long, default_value_t = 512 << 20, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(64 << 20..=1 << 40))]
+    pub(crate) max_response_memory: u64,
+    /// Interval of progress reports to those watches of etcd's clients that ask for them and have no events.
+    #[arg(long, default_value_t = 600_000, value_name = "MS", value_parser = time::millis(10..=86_400_000))]
+    pub(crate) watch_progress_ms: u64,
     /// Request timeout. Clients can override it with the `X-Raft-Timeout-Ms` header, up to one minute.
     #[arg(long, default_value_t = 5_000, value_name = "MS", value_parser = time::millis(1..=60_000))]
     pub(crate) request_timeout_ms: u64,
@@ -272,6 +278,8 @@ impl Tuning {
             ("--pre-vote", self.pre_vote.to_string()),
             ("--snapshot-every", self.snapshot_every.to_string()),
             ("--max-body", self.max_body.to_string()),
+            ("--max-response-memory", self.max_response_memory.to_string()),
+            ("--watch-progress-ms", self.watch_progress_ms.to_string()),
             ("--request-timeout-ms", self.request_timeout_ms.to_string()),
             ("--log-level", self.log_level.name().to_string()),
             ("--log-to", self.log_to.name().to_string()),

@@ -1,9 +1,21 @@
 //! Runs one server: opens its data directory, starts its parts, and stops them in order.
+//!
+//! ```text
+//!   http ──┐
+//!          ├──► service ──► raft_host
+//!   etcd ──┘       └──────► earlier ──► a node of an earlier version
+//! ```
 
+mod budget;
+mod credentials;
+mod earlier;
+mod error;
 mod etcd;
 mod http;
 mod live;
 mod logging;
+mod peers;
+mod service;
 
 use std::fs;
 use std::io::{BufRead, Write};
@@ -16,12 +28,12 @@ use std::time::Duration;
 use raft_host::disk::{Disk, DiskError};
 use raft_host::files::CertificateError;
 use raft_host::{Host, Options, StartError};
-use raft_kv::machine::Machine;
+use raft_kv::machine::Replica;
 use raft_kv_client::connect::NAME;
 use slog::{Logger, error, info, o, warn};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::faults::{Line, Links};
@@ -29,9 +41,11 @@ use crate::options::{LogTo, ServeOptions};
 use crate::task::spawn;
 use crate::web::watch::Monitor;
 use crate::{Exit, output};
-use etcd::Api;
-use http::{App, Server};
-use live::{Credentials, Live, tls_files};
+use credentials::{Credentials, tls_files};
+use live::Live;
+use service::{Service, Settings};
+use crate::web::connections::{self, Pool, Routes};
+use crate::web::origin::Hosts;
 use logging::{LevelSwitch, LogWriter};
 
 /// Timeout for transferring leadership when the server stops.
@@ -67,13 +81,19 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
-        .worker_threads(2)
+        .worker_threads(processors())
         .build()
         .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
     let result = runtime.block_on(serve(options, credentials));
     // Gives up connections to other nodes and those that clients still hold open.
     runtime.shutdown_timeout(Duration::from_millis(200));
     result
+}
+
+/// Returns the number of threads that serve clients, and of those that do long reads.
+fn processors() -> usize {
+    // With one thread, a client that waits for the state machine would hold up the health checks.
+    std::thread::available_parallelism().map_or(2, |count| count.get().max(2))
 }
 
 /// Checks that the other nodes accept this node's certificate.
@@ -219,7 +239,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         parts;
     let log = node.log.clone();
     let raft_addr = node.advertise.clone().unwrap_or_default();
-    let started = Host::start_with(node, disk, raft_listener, Machine::new());
+    let started = Host::start_with(node, disk, raft_listener, Replica::default());
     let node = started.map_err(|error| match error {
         StartError::Options(_) => Exit::usage(error),
         _ => Exit::failed(error),
@@ -229,37 +249,41 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         node.replace_lost_leaders().await;
     }
     spawn(obey(node.clone(), lines));
-    let (drain, mut draining) = watch::channel(false);
+    let (drain, stopping) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));
-    let app = App {
+    let settings = Settings {
         id: options.id,
         raft_addr,
-        node: node.clone(),
-        max_body: options.tuning.max_body,
-        request_timeout: Duration::from_millis(options.tuning.request_timeout_ms),
-        allowed_hosts: options.allowed_hosts(),
-        browser_writes: options.browser_writes,
         etcd_url: options.etcd_url(),
         https: options.https,
+        hosts: Hosts::new(&options.advertised(), &options.allowed_hosts()),
+        max_body: options.tuning.max_body,
+        max_response_memory: options.tuning.max_response_memory,
+        request_timeout: Duration::from_millis(options.tuning.request_timeout_ms),
         credentials: credentials.clone(),
-        level: level.clone(),
-        supervisor: options.supervisor,
+        stopping,
         monitor: Monitor::new(node.clone(), options.tuning.tick_ms),
-        stopping: draining.clone(),
         log: log.clone(),
     };
-    let server = Server::new(app);
-    let mut etcd = spawn(etcd::serve(Api::new(server.clone(), &options.cluster_id), etcd_listener));
-    let until = async move {
-        let _ = draining.wait_for(|draining| *draining).await;
+    let (service, pool) = (Service::new(settings, node.clone(), processors()), Pool::new(log.clone()));
+    spawn(service.clone().run());
+    let stopped = || {
+        let service = service.clone();
+        async move { service.stopped().await }
     };
-    let mut http = spawn(crate::web::connections::serve(
-        http_listener,
-        http::router(server),
-        move || credentials.borrow().tls.clone(),
-        until,
-        log.clone(),
-    ));
+    let progress = Duration::from_millis(options.tuning.watch_progress_ms);
+    let api = etcd::Api::new(service.clone(), &options.cluster_id, progress);
+    let etcd = etcd_listener.map(|listener| spawn(connections::serve(listener, api, pool.clone(), stopped())));
+    let api = http::Api {
+        service: service.clone(),
+        browser_writes: options.browser_writes,
+        level: level.clone(),
+        supervisor: options.supervisor,
+        news: broadcast::Sender::new(64),
+        connections: pool.clone(),
+    };
+    let routes = Routes::new(http::router(Arc::new(api)), move || credentials.borrow().tls.clone());
+    let mut http = spawn(connections::serve(http_listener, routes, pool, stopped()));
     let live =
         Live { options: options.clone(), node: node.clone(), credentials: sender, level, log: log.clone() };
     spawn(live.reload_at(hangup));
@@ -283,10 +307,10 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     let _ = node.transfer(None, Instant::now() + LAST_TRANSFER).await;
     // Finish the requests before the node stops, because they still need it.
     drain.send_replace(true);
-    let _ = timeout(LAST_REQUESTS, &mut http).await;
-    http.abort();
-    let _ = timeout(LAST_REQUESTS, &mut etcd).await;
-    etcd.abort();
+    for mut listener in [http].into_iter().chain(etcd) {
+        let _ = timeout(LAST_REQUESTS, &mut listener).await;
+        listener.abort();
+    }
     match timeout(LAST_WRITES, node.stop()).await {
         Ok(stopped) => stopped.map_err(Exit::Failed),
         Err(_) => Err(Exit::failed("the disk writes didn't finish in time")),
@@ -302,7 +326,7 @@ fn announce_ready(options: &ServeOptions) {
 }
 
 /// Injects the faults that the parent process asks for.
-async fn obey(node: Host<Machine>, mut lines: mpsc::UnboundedReceiver<Line>) {
+async fn obey(node: Host<Replica>, mut lines: mpsc::UnboundedReceiver<Line>) {
     while let Some(line) = lines.recv().await {
         match line {
             Line::Links(faults) => node.set_link_faults(Links::of(faults).to_host()),

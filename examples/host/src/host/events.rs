@@ -46,9 +46,16 @@ pub struct Events {
     members: Option<ConfState>,
     restored: Index,
     applied: Option<Index>,
+    follows_progress: bool,
 }
 
 impl Events {
+    /// Leaves out [`Event::Applied`] and [`Event::Restored`], so that writes don't wake the receiver.
+    #[must_use]
+    pub fn without_progress(self) -> Events {
+        Events { follows_progress: false, ..self }
+    }
+
     /// Waits for the next event. Returns `None` once the node has ended; the last view before that has no
     /// leader. No event is lost if you cancel the call.
     pub async fn next(&mut self) -> Option<Event> {
@@ -59,9 +66,9 @@ impl Events {
                 return Some(Event::View(now.view));
             } else if self.members.as_ref() != Some(&now.members) {
                 return Some(Event::Members(self.members.insert(now.members).clone()));
-            } else if std::mem::replace(&mut self.restored, restored) != restored {
+            } else if self.follows_progress && std::mem::replace(&mut self.restored, restored) != restored {
                 return Some(Event::Restored(restored));
-            } else if self.applied.replace(applied) != Some(applied) {
+            } else if self.follows_progress && self.applied.replace(applied) != Some(applied) {
                 return Some(Event::Applied(applied));
             } else if now.has_ended {
                 return None;
@@ -69,7 +76,7 @@ impl Events {
             tokio::select! {
                 // An error means that the node has ended, which the next round finds.
                 _ = self.published.changed() => {}
-                _ = self.progress.changed() => {}
+                _ = self.progress.changed(), if self.follows_progress => {}
             }
         }
     }
@@ -151,7 +158,7 @@ impl<M: Machine> Host<M> {
         let (published, progress) =
             (self.group.published.subscribe(), self.group.mailbox.progress.subscribe());
         let restored = progress.borrow().restored;
-        Events { published, progress, view: None, members: None, restored, applied: None }
+        Events { published, progress, view: None, members: None, restored, applied: None, follows_progress: true }
     }
 
     /// Returns the current role, term and leader. A node that has ended is a follower without a leader.

@@ -8,14 +8,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use http_body::{Body, Frame};
+use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty};
 use prost::Message;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::json::{Fields, to_json};
+use crate::json::{Fields, to_json, write_json};
 use crate::{Code, Error};
 
 /// The number of bytes before a message.
@@ -101,7 +101,7 @@ impl Requests {
     }
 }
 
-fn put_prefix(to: &mut BytesMut, length: usize) {
+fn put_prefix(to: &mut impl BufMut, length: usize) {
     to.put_u8(0);
     // Messages are far smaller than 4 GiB.
     to.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
@@ -135,18 +135,79 @@ pub enum Form {
     Json(Fields),
 }
 
+impl Form {
+    /// Appends a message of a stream.
+    pub fn write(self, message: &impl Message, to: &mut Vec<u8>) {
+        match self {
+            Form::Grpc => {
+                let length = message.encoded_len();
+                to.reserve(PREFIX + length);
+                put_prefix(to, length);
+                message.encode_raw(to);
+            }
+            Form::Json(fields) => {
+                to.extend_from_slice(b"{\"result\":");
+                // The messages are our own, so they are valid.
+                let _ = write_json(fields, &message.encode_to_vec(), to);
+                to.extend_from_slice(b"}\n");
+            }
+        }
+    }
+
+    /// Encodes the only response to a call.
+    pub fn whole(self, message: &impl Message) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        match self {
+            Form::Grpc => self.write(message, &mut bytes),
+            // The messages are our own, so they are valid.
+            Form::Json(fields) => drop(write_json(fields, &message.encode_to_vec(), &mut bytes)),
+        }
+        bytes
+    }
+}
+
 /// The body of a response. It is complete once the sender is dropped or has sent an error.
 #[derive(Debug)]
 pub struct Replies {
-    replies: mpsc::Receiver<Reply>,
+    /// The next one, before those of the channel.
+    first: Option<Reply>,
+    replies: Option<mpsc::Receiver<Reply>>,
     form: Form,
+    /// Whether the replies are bytes of the body, instead of messages with their prefix.
+    are_parts: bool,
     ended: bool,
 }
 
 impl Replies {
     /// Creates a body from the messages of this channel.
     pub fn new(replies: mpsc::Receiver<Reply>, form: Form) -> Replies {
-        Replies { replies, form, ended: false }
+        Replies { first: None, replies: Some(replies), form, are_parts: false, ended: false }
+    }
+
+    /// Creates a body from bytes of [`Form::write`] or [`Form::whole`], in parts of any size.
+    pub fn of_parts(parts: mpsc::Receiver<Reply>, form: Form) -> Replies {
+        Replies { are_parts: true, ..Replies::new(parts, form) }
+    }
+
+    /// Creates a body from the bytes of [`Form::whole`].
+    pub fn whole(bytes: Bytes, form: Form) -> Replies {
+        Replies { first: Some(Ok(bytes)), replies: None, form, are_parts: true, ended: false }
+    }
+
+    /// Creates a body of gRPC that has only an error.
+    pub fn failed(error: Error) -> Replies {
+        Replies { first: Some(Err(error)), replies: None, form: Form::Grpc, are_parts: true, ended: false }
+    }
+
+    /// Waits for the first reply. Loses nothing if the future is dropped.
+    ///
+    /// # Errors
+    /// Returns the error if that comes first.
+    pub async fn begin(&mut self) -> Result<(), Error> {
+        if let (None, Some(replies)) = (&self.first, &mut self.replies) {
+            self.first = replies.recv().await;
+        }
+        self.first.clone().transpose().map(drop)
     }
 }
 
@@ -161,24 +222,34 @@ impl Body for Replies {
         if self.ended {
             return Poll::Ready(None);
         }
-        let reply = ready!(self.replies.poll_recv(context));
+        let reply = match (self.first.take(), &mut self.replies) {
+            (None, Some(replies)) => ready!(replies.poll_recv(context)),
+            (first, _) => first,
+        };
         self.ended = !matches!(reply, Some(Ok(_)));
         let frame = match (&self.form, reply) {
-            (Form::Grpc, Some(Ok(message))) => Some(Frame::data(message)),
+            (Form::Json(fields), Some(Ok(message))) if !self.are_parts => {
+                Some(line(&json!({ "result": reply_to_json(fields, &message) })))
+            }
+            (_, Some(Ok(bytes))) => Some(Frame::data(bytes)),
             (Form::Grpc, Some(Err(error))) => Some(Frame::trailers(trailers(&error))),
             (Form::Grpc, None) => {
                 let done = (HeaderName::from_static("grpc-status"), HeaderValue::from_static("0"));
                 Some(Frame::trailers(HeaderMap::from_iter([done])))
             }
-            (Form::Json(fields), Some(Ok(message))) => {
-                Some(line(&json!({ "result": reply_to_json(fields, &message) })))
-            }
             (Form::Json(_), Some(Err(Error { code, text }))) => {
-                Some(line(&json!({ "error": { "grpc_code": code as i32, "message": text } })))
+                Some(line(&json!({ "error": { "code": code as i32, "grpc_code": code as i32, "message": text } })))
             }
             (Form::Json(_), None) => None,
         };
         Poll::Ready(frame.map(Ok))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match (&self.first, &self.replies, self.form) {
+            (Some(Ok(whole)), None, Form::Json(_)) => SizeHint::with_exact(whole.len() as u64),
+            _ => SizeHint::default(),
+        }
     }
 }
 

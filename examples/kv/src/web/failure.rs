@@ -5,6 +5,10 @@ use axum::response::{IntoResponse, Response};
 use raft_host::WriteError;
 use serde::Serialize;
 
+/// The node that responded. For a write, it is the one that led.
+pub(crate) const NODE: HeaderName = HeaderName::from_static("x-raft-node");
+/// The index of a write in the log.
+pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-raft-index");
 /// The outcome of a failed write, as in the body, for nodes that forwarded it.
 pub(crate) const OUTCOME: HeaderName = HeaderName::from_static("x-raft-outcome");
 
@@ -168,12 +172,17 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Creates a JSON response. It ends with a newline, for people who read it in a terminal.
+/// Creates a JSON response.
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], pretty(body)).into_response()
+}
+
+/// Encodes a body as JSON. It ends with a newline, for people who read it in a terminal.
+pub(crate) fn pretty(body: &impl Serialize) -> Vec<u8> {
     // Serializing our own structs of strings and numbers can't fail.
     let mut text = serde_json::to_vec_pretty(body).unwrap_or_default();
     text.push(b'\n');
-    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], text).into_response()
+    text
 }
 
 /// Checks the type of the body. A web page can't send JSON to another origin without asking first.

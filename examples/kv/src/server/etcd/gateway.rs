@@ -6,62 +6,63 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use raft_core::ReadMode;
 use raft_etcd::json::{self, Call, from_json};
-use raft_etcd::wire::{Form, Replies, Requests, reply_to_json};
+use raft_etcd::wire::{Form, Requests};
 use raft_etcd::{Code, Error};
 use serde_json::{Deserializer, Value, json};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
-use super::{Api, VERSION};
-use crate::access::Right;
-use crate::server::http::Held;
+use super::api::{Api, Caller, VERSION};
+use super::calls;
+use crate::server::budget::{Held, Unread};
+use crate::server::service::Service;
 
 /// Answers a request.
-pub(super) async fn answer(api: &Arc<Api>, right: Option<Right>, head: &Parts, body: Body) -> Response {
-    if let Err(failure) = api.server.check_origin(&head.headers) {
+pub(super) async fn answer(api: &Arc<Api>, caller: Caller, head: &Parts, body: Body) -> Response {
+    let service = &api.service;
+    if let Err(failure) = service.settings.hosts.check(&head.headers) {
         return failure.into_response();
     }
     match head.uri.path() {
-        "/version" => {
-            return respond(StatusCode::OK, &json!({ "etcdserver": VERSION, "etcdcluster": VERSION }));
-        }
+        "/version" => respond(StatusCode::OK, &json!({ "etcdserver": VERSION, "etcdcluster": VERSION })),
         "/health" => {
-            let health = api.confirm().await.is_ok();
+            let health = service.confirm(ReadMode::Quorum, service.deadline()).await.is_ok();
             let status = if health { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            return respond(status, &json!({ "health": health.to_string() }));
+            respond(status, &json!({ "health": health.to_string() }))
         }
-        _ => {}
-    }
-    let Some(call) = json::call(head.uri.path()) else {
-        return refuse(&Error::new(Code::NotFound, "there is no such path; the calls are below /v3/"));
-    };
-    let method = call.method.trim_start_matches("/etcdserverpb.");
-    if let Err(error) = api.admit(method, right, &head.headers) {
-        return refuse(&error);
-    }
-    // The body counts towards the memory of all requests until the response begins.
-    let (requests, _body) = match read(api, call, body).await {
-        Ok(read) => read,
-        Err(error) => return refuse(&error),
-    };
-    let mut replies = api.call(method, right, &head.headers, requests).await;
-    if super::is_stream(method) {
-        let body = Body::new(Replies::new(replies, Form::Json(call.response)));
-        return ([(header::CONTENT_TYPE, "application/json")], body).into_response();
-    }
-    match replies.recv().await {
-        Some(Ok(reply)) => respond(StatusCode::OK, &reply_to_json(call.response, &reply)),
-        Some(Err(error)) => refuse(&error),
-        None => refuse(&Error::STOPPED),
+        path => call(api, caller, path, body).await.unwrap_or_else(|error| refuse(&error)),
     }
 }
 
+async fn call(api: &Arc<Api>, caller: Caller, path: &str, body: Body) -> Result<Response, Error> {
+    let unknown = Error::new(Code::NotFound, "there is no such path; the calls are below /v3/");
+    let call = json::call(path).ok_or(unknown)?;
+    let method = call.method.trim_start_matches("/etcdserverpb.");
+    // A client without the right doesn't get to use the memory for bodies.
+    calls::admit(api, method, &caller)?;
+    // The body counts towards the memory of all requests until the response begins.
+    let (requests, _body) = read(&api.service, call, body).await?;
+    let mut replies = calls::start(api, method, caller, requests, Form::Json(call.response)).await?;
+    if calls::is_stream(method) {
+        // The status tells of an error in place of the first response. A watch may have no response at all.
+        let patience = api.service.deadline() + api.service.settings.request_timeout;
+        timeout_at(patience, replies.begin()).await.unwrap_or(Ok(()))?;
+    }
+    Ok(([(header::CONTENT_TYPE, "application/json")], Body::new(replies)).into_response())
+}
+
 /// Reads the requests in a body: usually one, and several for a stream.
-async fn read(api: &Api, call: &Call, body: Body) -> Result<(Requests, Held), Error> {
-    let deadline = Instant::now() + api.server.app.request_timeout;
+async fn read(service: &Service, call: &Call, body: Body) -> Result<(Requests, Held), Error> {
     // Base64 needs a third more.
-    let limit = api.limit().saturating_mul(3) / 2;
-    let body = timeout_at(deadline, api.server.receive(body, limit)).await.map_err(|_| Error::TIMEOUT)??;
+    let limit = service.request_limit() as u64 * 3 / 2;
+    // In HTTP/2, a request that waits for its turn would hold up the others of its connection.
+    let body = timeout_at(service.deadline(), service.requests.read(body, limit, None)).await;
+    let body = body.map_err(|_| Error::TIMEOUT)?.map_err(|unread| match unread {
+        Unread::TooLarge => Error::REQUEST_TOO_LARGE,
+        Unread::OverBudget => Error::TOO_MANY_REQUESTS,
+        Unread::BrokeOff => Error::new(Code::Cancelled, "the request is incomplete"),
+    })?;
     let invalid = |why: String| Error::new(Code::InvalidArgument, why);
     let mut messages = Vec::new();
     for value in Deserializer::from_slice(&body.bytes).into_iter::<Value>() {
@@ -79,7 +80,7 @@ fn respond(status: StatusCode, body: &Value) -> Response {
 }
 
 /// Reports an error with the status that etcd's gateway gives it.
-fn refuse(error: &Error) -> Response {
+pub(super) fn refuse(error: &Error) -> Response {
     let status = match error.code {
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::NotFound => StatusCode::NOT_FOUND,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_kv::backup;
@@ -14,9 +14,10 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::Shared;
+use super::api::Shared;
+use super::data;
 use super::request::{self, Consistency, Head};
-use super::response::Failure;
+use crate::web::failure::Failure;
 use crate::web::chunks::Chunks;
 use crate::web::text;
 
@@ -26,17 +27,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const CHUNK: usize = 64 << 10;
 
 /// Handles `GET /backup`.
-pub(super) async fn download(State(server): Shared, head: Head) -> Result<Response, Failure> {
+pub(super) async fn download(State(api): Shared, head: Head) -> Result<Response, Failure> {
     let [consistency] = text::query(head.uri.query(), ["consistency"]).map_err(Failure::bad_request)?;
     let consistency = request::consistency(consistency.as_deref())?;
     if consistency == Consistency::Lease {
         return Err(Failure::bad_request("the consistency of a backup must be linearizable or stale"));
     }
-    server.read(&head, consistency, |_| StatusCode::OK.into_response()).await?;
+    data::confirm(&api, &head, consistency).await?;
 
     let (sender, chunks) = mpsc::channel(4);
-    let write = server.app.node.snapshot();
-    let (log, runtime) = (server.app.log.clone(), Handle::current());
+    let write = api.service.node.snapshot();
+    let (log, runtime) = (api.service.settings.log.clone(), Handle::current());
     info!(log, "sending a backup");
     tokio::task::spawn_blocking(move || {
         let to = Chunked { sender: sender.clone(), runtime: runtime.clone() };

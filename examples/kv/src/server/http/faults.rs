@@ -12,41 +12,40 @@ use raft_kv::view::{Event, EventKind};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::forward::Forwarded;
-use super::request::{self, Head};
-use super::response::{self, Failure};
-use super::{Server, Shared};
+use super::api::{Api, Shared};
+use super::request::Head;
+use crate::server::peers::{Outgoing, Unanswered};
 use crate::faults::{Action, Links};
-use crate::web::failure::check_json;
+use crate::web::failure::{Failure, check_json, json};
 use crate::web::orders::{MAX_BODY, in_force, order};
 
 /// The time that the slowest order can take: a new node must catch up.
 const SLOWEST: Duration = Duration::from_secs(60);
 
 /// Handles `GET /faults`.
-pub(super) async fn list(State(server): Shared, head: Head) -> Result<Response, Failure> {
-    if server.app.supervisor.is_some() {
-        return server.ask_supervisor(&head, Bytes::new()).await;
+pub(super) async fn list(State(api): Shared, head: Head) -> Result<Response, Failure> {
+    if api.supervisor.is_some() {
+        return ask_supervisor(&api, &head, Bytes::new()).await;
     }
-    let faults = Links::from_host(&server.app.node.link_faults()).list();
-    Ok(in_force(server.app.credentials.borrow().tokens.is_some(), &faults))
+    let faults = Links::from_host(&api.service.node.link_faults()).list();
+    Ok(in_force(api.service.settings.credentials.borrow().tokens.is_some(), &faults))
 }
 
 /// Handles `POST /faults`. Without a supervisor, this node can break only its own links, and only for
 /// administrators.
-pub(super) async fn inject(State(server): Shared, head: Head, body: Body) -> Result<Response, Failure> {
-    if server.app.supervisor.is_some() {
+pub(super) async fn inject(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
+    if api.supervisor.is_some() {
         check_json(head.content_type.as_ref())?;
-        let body = request::body(body, MAX_BODY, &server.budget, &head).await?;
-        return server.ask_supervisor(&head, body.bytes.clone()).await;
+        let body = api.body(body, MAX_BODY, &head).await?;
+        return ask_supervisor(&api, &head, body.bytes.clone()).await;
     }
-    if server.app.credentials.borrow().tokens.is_none() {
+    if api.service.settings.credentials.borrow().tokens.is_none() {
         return Err(Failure::forbidden(
             "this server injects no faults: use `raft-kv cluster`, or start it with --tokens and send an admin token",
         ));
     }
     let order = order(head.content_type.as_ref(), body).await?;
-    let (node, own) = (&server.app.node, server.app.id.get());
+    let (node, own) = (&api.service.node, api.service.settings.id.get());
     let happened = match order.action {
         Action::Timeout if order.node.is_none_or(|node| node == own) => {
             node.campaign().await.map_err(Failure::conflict)?;
@@ -67,23 +66,21 @@ pub(super) async fn inject(State(server): Shared, head: Head, body: Body) -> Res
     };
     // Fails if there are no watchers.
     let event = Event { at: 0.0, node: Some(own), kind: EventKind::Fault, text: happened.clone() };
-    let _ = server.news.send(event);
-    Ok(response::json(StatusCode::OK, &json!({ "happened": happened })))
+    let _ = api.news.send(event);
+    Ok(json(StatusCode::OK, &json!({ "happened": happened })))
 }
 
-impl Server {
-    /// Passes a request on to the process that started this server.
-    async fn ask_supervisor(&self, head: &Head, body: Bytes) -> Result<Response, Failure> {
-        let addr = self.app.supervisor.map(|addr| addr.to_string()).unwrap_or_default();
-        let head = Head { deadline: Instant::now() + SLOWEST, ..head.clone() };
-        match self.forwarder.forward(&addr, &head, body, pending()).await {
-            Forwarded::Answered(response) => Ok(response),
-            Forwarded::NothingDone(_) => Err(Failure::unavailable(format!(
-                "nothing was done: the process that started this server can't be reached at {addr}"
-            ))),
-            Forwarded::Unknown(_) => Err(Failure::change_unknown(format!(
-                "the process that started this server, at {addr}, didn't respond"
-            ))),
-        }
+/// Passes a request on to the process that started this server.
+async fn ask_supervisor(api: &Api, head: &Head, body: Bytes) -> Result<Response, Failure> {
+    let addr = api.supervisor.map(|addr| addr.to_string()).unwrap_or_default();
+    let request = Outgoing { deadline: Instant::now() + SLOWEST, ..head.outgoing(body) };
+    match api.service.peers.send(&addr, &request, pending()).await {
+        Ok(response) => Ok(response.map(Body::from)),
+        Err(Unanswered::NotSent(_)) => Err(Failure::unavailable(format!(
+            "nothing was done: the process that started this server can't be reached at {addr}"
+        ))),
+        Err(Unanswered::Lost(_)) => Err(Failure::change_unknown(format!(
+            "the process that started this server, at {addr}, didn't respond"
+        ))),
     }
 }

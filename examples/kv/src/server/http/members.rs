@@ -3,21 +3,23 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use raft_core::ReadMode;
 use raft_host::driver::Members;
-use raft_host::{AddressBook, AdminError, Changed, Status};
-use raft_kv::attempts::Attempt;
+use raft_host::{AddressBook, AdminError, Changed};
+use raft_kv::attempts::{Attempt, Attempts};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use slog::info;
+use tokio::time::Instant;
 
-use super::leader::{Kind, Tried};
-use super::request::{self, Head};
-use super::response::{self, Failure};
-use super::{Server, Shared};
-use crate::web::failure::check_json;
+use super::api::{Api, Shared};
+use super::request::Head;
+use crate::server::error::Error;
+use crate::server::service::AGAIN;
+use crate::web::failure::{Failure, check_json, json};
 use crate::web::text;
 
 /// The largest accepted body.
@@ -64,11 +66,11 @@ struct Member {
 }
 
 /// Handles `GET /members`.
-pub(super) async fn list(State(server): Shared) -> Result<Response, Failure> {
-    let Some(node) = server.app.node.status().await else {
+pub(super) async fn list(State(api): Shared) -> Result<Response, Failure> {
+    let Some(node) = api.service.node.status().await else {
         return Err(Failure::unavailable("the node does not answer"));
     };
-    let links = server.app.node.links();
+    let links = api.service.node.links();
     let conf = &node.conf_state;
     let mut members: Vec<Member> = Vec::new();
     for (role, nodes) in
@@ -80,21 +82,26 @@ pub(super) async fn list(State(server): Shared) -> Result<Response, Failure> {
                 let own = *id == node.id;
                 let raft_addr = link
                     .and_then(|link| link.raft_addr.clone())
-                    .or_else(|| own.then(|| server.app.raft_addr.clone()));
-                let http_addr = NodeId::new(*id).and_then(|id| server.app.node.service_addr(id));
+                    .or_else(|| own.then(|| api.service.settings.raft_addr.clone()));
+                let http_addr = NodeId::new(*id).and_then(|id| api.service.node.service_addr(id));
                 members.push(Member { id: *id, role, raft_addr, http_addr });
             }
         }
     }
     members.sort_by_key(|member| member.id);
     let body = json!({ "leader": node.leader, "applied": node.applied, "members": members });
-    Ok(response::json(StatusCode::OK, &body))
+    Ok(json(StatusCode::OK, &body))
+}
+
+/// Handles `GET /etcd/url`, with which other nodes learn where this one serves etcd's clients.
+pub(super) async fn etcd_url(State(api): Shared) -> String {
+    api.service.settings.etcd_url.clone().unwrap_or_default()
 }
 
 /// Handles `POST /members`.
-pub(super) async fn add(State(server): Shared, head: Head, body: Body) -> Result<Response, Failure> {
+pub(super) async fn add(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
     check_json(head.content_type.as_ref())?;
-    let body = request::body(body, MAX_BODY, &server.budget, &head).await?;
+    let body = api.body(body, MAX_BODY, &head).await?;
     let Add { id, raft_addr, role, replaces } =
         serde_json::from_slice(&body.bytes).map_err(Failure::bad_request)?;
     let mut member = raft_host::Member::new(node_id(id)?, role == Role::Voter);
@@ -104,26 +111,26 @@ pub(super) async fn add(State(server): Shared, head: Head, body: Body) -> Result
     if member.replaces.is_some() && (role != Role::Voter || member.replaces == Some(member.id)) {
         return Err(Failure::bad_request("only a voter can replace a node, and not itself"));
     }
-    server.administer(&head, body.bytes.clone(), Task::Set(member)).await
+    administer(&api, &head, body.bytes.clone(), Task::Set(member)).await
 }
 
 /// Handles `DELETE /members/{id}`.
 pub(super) async fn remove(
-    State(server): Shared,
+    State(api): Shared,
     Path(id): Path<String>,
     head: Head,
 ) -> Result<Response, Failure> {
     let id = id.parse().map_err(|_| Failure::bad_request(format!("`{id}` is not a node id")))?;
     let [force] = text::query(head.uri.query(), ["force"]).map_err(Failure::bad_request)?;
-    server.administer(&head, Bytes::new(), Task::Remove { id: node_id(id)?, force: force.is_some() }).await
+    administer(&api, &head, Bytes::new(), Task::Remove { id: node_id(id)?, force: force.is_some() }).await
 }
 
 /// Handles `POST /transfer`.
-pub(super) async fn transfer(State(server): Shared, head: Head, body: Body) -> Result<Response, Failure> {
+pub(super) async fn transfer(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
     check_json(head.content_type.as_ref())?;
-    let body = request::body(body, MAX_BODY, &server.budget, &head).await?;
+    let body = api.body(body, MAX_BODY, &head).await?;
     let To { to } = serde_json::from_slice(&body.bytes).map_err(Failure::bad_request)?;
-    server.administer(&head, body.bytes.clone(), Task::Transfer(node_id(to)?)).await
+    administer(&api, &head, body.bytes.clone(), Task::Transfer(node_id(to)?)).await
 }
 
 fn node_id(id: u64) -> Result<NodeId, Failure> {
@@ -131,8 +138,8 @@ fn node_id(id: u64) -> Result<NodeId, Failure> {
 }
 
 /// Creates a success response. Describes what happened and, after a change, the new configuration.
-fn done(status: StatusCode, happened: String, applied: Option<&Changed>) -> Response {
-    response::json(status, &described(happened, applied))
+fn done(happened: String, applied: Option<&Changed>) -> Response {
+    json(StatusCode::OK, &described(happened, applied))
 }
 
 fn described(happened: String, applied: Option<&Changed>) -> Map<String, Value> {
@@ -146,81 +153,77 @@ fn described(happened: String, applied: Option<&Changed>) -> Map<String, Value> 
     body
 }
 
-impl Server {
-    /// Carries out the task on the leader.
-    async fn administer(&self, head: &Head, body: Bytes, task: Task) -> Result<Response, Failure> {
-        let here = || self.lead(head, task.clone());
-        self.insist(head, &body, Kind::Change, here).await
-    }
+/// The result of an attempt, with the response for the client.
+type Tried = Attempt<Result<Response, Error>>;
 
-    async fn lead(&self, head: &Head, task: Task) -> Tried {
-        info!(self.app.log, "administration requested"; "task" => format!("{task:?}"));
-        match task {
-            Task::Set(member) => self.set(head, member).await,
-            Task::Remove { id, force } => tried(self.remove(head, id, force).await),
-            Task::Transfer(to) => {
-                let transferred = self.app.node.transfer(Some(to), head.deadline).await;
-                let happened = format!("leadership was transferred to node {to}");
-                tried(transferred.map(|()| done(StatusCode::OK, happened, None)))
+/// Has the leader carry out a task, and tries again until the outcome is known or the deadline has come.
+async fn administer(api: &Api, head: &Head, body: Bytes, task: Task) -> Result<Response, Failure> {
+    info!(api.service.settings.log, "administration requested"; "task" => format!("{task:?}"));
+    let here = || async {
+        let mut attempts = Attempts::default();
+        loop {
+            let view = api.service.node.view();
+            let tried = attempt(api, head, task.clone()).await.unwrap_or_else(|error| Attempt::Refused(Err(error)));
+            if let Some(answer) = attempts.after(tried, Instant::now() + AGAIN >= head.deadline) {
+                return answer;
             }
+            api.service.node.changed_from(view, AGAIN).await;
         }
-    }
-
-    async fn remove(&self, head: &Head, id: NodeId, force: bool) -> Result<Response, AdminError> {
-        let conf = self.own_status().await?.conf_state;
-        if ![&conf.voters, &conf.learners, &conf.voters_outgoing].iter().any(|list| list.contains(&id.get()))
-        {
-            return Err(AdminError::Refused(format!("node {id} is not a member")));
-        }
-        let single = ConfChangeSingle { kind: ConfChangeKind::Remove, node: Some(id) };
-        let applied =
-            self.app.node.change(vec![single], AddressBook::default(), force, head.deadline).await?;
-        Ok(done(StatusCode::OK, format!("node {id} is removed"), Some(&applied)))
-    }
-
-    /// Adds a node, or changes its role or address.
-    async fn set(&self, head: &Head, member: raft_host::Member) -> Tried {
-        let before = match self.own_status().await {
-            Ok(status) => status.conf_state,
-            Err(error) => return tried(Err(error)),
-        };
-        let happened = happened(&member, &before);
-        match self.app.node.set_member(member, head.deadline).await {
-            Ok(changed) => Attempt::Decided(Ok(done(StatusCode::OK, happened, Some(&changed)))),
-            // The next leader can do the rest.
-            Err(error @ AdminError::Unknown(_)) => {
-                Attempt::Unknown { answer: Err(Failure::change_unknown(error)), repeatable: true }
-            }
-            Err(error) => tried(Err(error)),
-        }
-    }
-
-    /// Returns this node's status.
-    ///
-    /// # Errors
-    /// Returns [`AdminError::NotLeader`] if this node doesn't lead.
-    async fn own_status(&self) -> Result<Status, AdminError> {
-        let status = self.app.node.status().await;
-        status.filter(|status| status.leader == Some(status.id)).ok_or(AdminError::NotLeader)
-    }
+    };
+    api.serve(head, &body, here).await.map_err(|error| match error {
+        Error::Unknown(why) => Failure::change_unknown(why),
+        error => Failure::unavailable(format!("nothing was done: {error}")),
+    })
 }
 
-/// Returns what the result of a task says about its outcome.
-fn tried(result: Result<Response, AdminError>) -> Tried {
-    match result {
+async fn attempt(api: &Api, head: &Head, task: Task) -> Result<Tried, Error> {
+    let node = &api.service.node;
+    let (result, repeatable) = match task {
+        Task::Set(member) => {
+            let happened = happened(&member, &current_members(api, head).await?);
+            let changed = node.set_member(member, head.deadline).await;
+            // The next leader can do the rest.
+            (changed.map(|changed| done(happened, Some(&changed))), true)
+        }
+        Task::Remove { id, force } => {
+            let now = current_members(api, head).await?;
+            let is_member = [&now.voters, &now.learners, &now.voters_outgoing].iter().any(|it| it.contains(&id.get()));
+            let single = ConfChangeSingle { kind: ConfChangeKind::Remove, node: Some(id) };
+            let changed = match is_member {
+                true => node.change(vec![single], AddressBook::default(), force, head.deadline).await,
+                false => Err(AdminError::Refused(format!("node {id} is not a member"))),
+            };
+            (changed.map(|changed| done(format!("node {id} is removed"), Some(&changed))), false)
+        }
+        Task::Transfer(to) => {
+            let transferred = node.transfer(Some(to), head.deadline).await;
+            (transferred.map(|()| done(format!("leadership was transferred to node {to}"), None)), false)
+        }
+    };
+    let respond = |failure: Failure| Ok(failure.into_response());
+    Ok(match result {
         Ok(response) => Attempt::Decided(Ok(response)),
-        Err(error @ AdminError::NotLeader) => Kind::Change.not_done(error),
-        Err(AdminError::NotDone(why)) => Attempt::NotDone(Err(Failure::conflict(why))),
-        Err(AdminError::Unreachable(why)) => Attempt::Refused(Err(Failure::unavailable(why))),
+        // The host tries until the deadline, unless the leader takes no such requests from other nodes.
+        Err(AdminError::NotLeader) if Instant::now() < head.deadline => Attempt::Refused(Err(Error::EarlierLeader)),
+        Err(AdminError::NotLeader) => Attempt::NotDone(Err(Error::no_leader(node.view()))),
+        Err(AdminError::NotDone(why)) => Attempt::NotDone(respond(Failure::conflict(why))),
+        Err(AdminError::Unreachable(why)) => Attempt::Refused(respond(Failure::unavailable(why))),
         Err(ref error @ AdminError::StillLearner { ref changed, responds, .. }) => {
             let mut body = described(error.to_string(), Some(changed));
             body.insert("responds".to_string(), json!(responds));
-            Attempt::Decided(Ok(response::json(StatusCode::ACCEPTED, &body)))
+            Attempt::Decided(Ok(json(StatusCode::ACCEPTED, &body)))
         }
-        Err(AdminError::Refused(why)) => Attempt::Refused(Err(Failure::conflict(why))),
-        Err(error @ AdminError::TakenBy(_)) => Attempt::Decided(Err(Failure::taken(error))),
-        Err(error) => Kind::Change.unknown(error),
-    }
+        Err(AdminError::Refused(why)) => Attempt::Refused(respond(Failure::conflict(why))),
+        Err(error @ AdminError::TakenBy(_)) => Attempt::Decided(respond(Failure::taken(error))),
+        Err(error) => Attempt::Unknown { answer: Err(Error::Unknown(error.to_string())), repeatable },
+    })
+}
+
+/// Returns the members, with every change that was acknowledged before.
+async fn current_members(api: &Api, head: &Head) -> Result<Members, Error> {
+    api.service.confirm(ReadMode::Quorum, head.deadline).await?;
+    let status = api.service.node.status().await;
+    status.map(|status| status.conf_state).ok_or_else(|| Error::no_leader(api.service.node.view()))
 }
 
 /// Says what was done when a member is as it should be. `before` are the members at the start of the request.

@@ -6,13 +6,16 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use prometheus_client::encoding::prometheus_text;
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use raft_core::ReadMode;
 use raft_host::PeerLink;
 use raft_proto::NodeId;
 use serde::Serialize;
 
-use super::{Failure, Head, Shared, response};
+use super::api::Shared;
+use super::request::Head;
+use crate::web::failure::{Failure, json};
 
 /// `GET /status`.
 #[derive(Serialize)]
@@ -36,33 +39,33 @@ struct Peer {
     http_addr: Option<String>,
 }
 
-pub(super) async fn status(State(server): Shared) -> Result<Response, Failure> {
-    let Some(node) = server.app.node.status().await else {
+pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
+    let Some(node) = api.service.node.status().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
     let leader = node.leader.and_then(NodeId::new);
-    let (keys, sessions) = server.app.node.read_stale(|machine| (machine.len(), machine.sessions()));
+    let (keys, sessions) = api.service.node.read_stale(|machine| (machine.len(), machine.sessions()));
     let peer = |link: PeerLink| Peer { http_addr: link.service_addr.clone(), link };
     let status = Status {
         node,
         keys,
         sessions,
-        leader_http_addr: leader.and_then(|leader| server.app.node.service_addr(leader)),
-        peers: server.app.node.links().into_iter().map(peer).collect(),
+        leader_http_addr: leader.and_then(|leader| api.service.node.service_addr(leader)),
+        peers: api.service.node.links().into_iter().map(peer).collect(),
     };
-    Ok(response::json(StatusCode::OK, &status))
+    Ok(json(StatusCode::OK, &status))
 }
 
-pub(super) async fn health(State(server): Shared) -> Result<Response, Failure> {
+pub(super) async fn health(State(api): Shared) -> Result<Response, Failure> {
     // A healthy node also has a responsive event loop.
-    let Some(node) = server.app.node.status().await else {
+    let Some(node) = api.service.node.status().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
-    if let Some(trouble) = trouble(&node, server.app.node.stalled_write()) {
+    if let Some(trouble) = trouble(&node, api.service.node.stalled_write()) {
         return Err(Failure::unavailable(trouble));
     }
     let body = serde_json::json!({ "status": "ok", "role": node.role, "leader": node.leader });
-    Ok(response::json(StatusCode::OK, &body))
+    Ok(json(StatusCode::OK, &body))
 }
 
 /// Advice for a new cluster that lacks one of its voters.
@@ -99,19 +102,33 @@ fn trouble(node: &raft_host::Status, stalled: Option<Duration>) -> Option<String
     }
 }
 
-pub(super) async fn ready(State(server): Shared, head: Head) -> Result<Response, Failure> {
-    let confirmed = server.app.node.confirm_read(ReadMode::Quorum, head.deadline).await;
+pub(super) async fn ready(State(api): Shared, head: Head) -> Result<Response, Failure> {
+    let confirmed = api.service.node.confirm_read(ReadMode::Quorum, head.deadline).await;
     confirmed.map_err(Failure::read_refused)?;
-    Ok(response::json(StatusCode::OK, &serde_json::json!({ "status": "ok" })))
+    Ok(json(StatusCode::OK, &serde_json::json!({ "status": "ok" })))
 }
 
-pub(super) async fn metrics(State(server): Shared) -> Result<Response, Failure> {
-    let Some(mut all) = server.app.node.metrics().await else {
+pub(super) async fn metrics(State(api): Shared) -> Result<Response, Failure> {
+    let Some(mut all) = api.service.node.metrics().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
-    let (keys, sessions) = server.app.node.read_stale(|machine| (machine.len(), machine.sessions()));
+    let (keys, sessions) = api.service.node.read_stale(|machine| (machine.len(), machine.sessions()));
     all.register("raft_kv_keys", "Keys", ConstGauge::new(keys as u64));
     all.register("raft_kv_sessions", "Remembered clients", ConstGauge::new(sessions as u64));
+    let (connections, (streams, watches)) = (api.connections.stats(), api.service.watch_counts());
+    let [responses, events] = api.service.memory_used();
+    for (name, help, value) in [
+        ("raft_kv_connections", "Open connections of clients", connections.open),
+        ("raft_kv_connections_limit", "Connections that clients may have", connections.limit),
+        ("raft_kv_watch_streams", "Streams of watches", streams as u64),
+        ("raft_kv_watches", "Watches", watches as u64),
+        ("raft_kv_response_memory_bytes", "Memory of large responses in flight", responses),
+        ("raft_kv_event_memory_bytes", "Memory of large events in flight", events),
+    ] {
+        all.register(name, help, ConstGauge::new(value));
+    }
+    let refused = ConstCounter::new(connections.refused);
+    all.register("raft_kv_connections_refused", "Connections refused at the limit", refused);
     let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
     all.register(
         "raft_kv_optimised",

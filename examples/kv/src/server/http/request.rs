@@ -4,23 +4,20 @@ pub(super) mod conditions;
 
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
-use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use bytes::Bytes;
 use raft_kv::command::{ClientId, Command, CommandError, MAX_CLIENT_ID, Operation, Session};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::budget::{Budget, Held, Unread};
-use super::response::Failure;
+use crate::server::peers::{Outgoing, TIMEOUT};
+use crate::web::failure::Failure;
 use crate::web::origin::{FORWARDED, is_traceable};
 use crate::web::text;
 use conditions::{Change, Conditions, TaggedChange};
 
 /// The client's id and the serial number of the request. A retry with the same values is applied once.
-pub(super) const CLIENT_ID: &str = "x-client-id";
-pub(super) const SERIAL: &str = "x-serial";
-/// The request timeout that the client asks for.
-pub(super) const TIMEOUT: &str = "x-raft-timeout-ms";
+const CLIENT_ID: &str = "x-client-id";
+const SERIAL: &str = "x-serial";
 
 /// The longest timeout that a client can ask for.
 const MAX_TIMEOUT_MS: u64 = 60_000;
@@ -43,10 +40,10 @@ pub(super) struct Head {
     pub(super) uri: Uri,
     pub(super) session: Option<Session>,
     pub(super) content_type: Option<HeaderValue>,
-    /// The client's token. The leader checks it again.
+    /// The client's token.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) deadline: Instant,
-    /// Whether another node forwarded the request. It isn't forwarded again.
+    /// Whether another node forwarded the request. It doesn't go on over HTTP.
     pub(super) forwarded: bool,
     /// Whether a browser would have said which site sends the request.
     pub(super) traceable: bool,
@@ -92,9 +89,22 @@ impl Head {
         })
     }
 
-    /// Returns the time until the deadline.
-    pub(super) fn left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+    /// Returns the same request, for another server.
+    pub(super) fn outgoing(&self, body: Bytes) -> Outgoing {
+        let session = self.session.as_ref();
+        let headers = [
+            (header::CONTENT_TYPE, self.content_type.clone()),
+            (header::AUTHORIZATION, self.authorization.clone()),
+            (HeaderName::from_static(CLIENT_ID), session.and_then(|it| HeaderValue::from_bytes(it.client.as_bytes()).ok())),
+            (HeaderName::from_static(SERIAL), session.map(|it| it.serial.into())),
+        ];
+        Outgoing {
+            method: self.method.clone(),
+            target: self.uri.path_and_query().map(ToString::to_string).unwrap_or_default(),
+            headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+            body,
+            deadline: self.deadline,
+        }
     }
 }
 
@@ -200,26 +210,6 @@ pub(super) fn operation(uri: &Uri, key: Bytes, new: Option<Bytes>) -> Result<Cha
         (None, Some(value)) => Operation::Put { key, value },
         (None, None) => Operation::Delete { key },
     }))
-}
-
-/// Reads the body.
-///
-/// # Errors
-/// Returns an error if the body exceeds `limit` or the budget, arrives too late or is incomplete.
-pub(super) async fn body(body: Body, limit: u64, budget: &Budget, head: &Head) -> Result<Held, Failure> {
-    // The length that the client has announced.
-    if body.size_hint().lower() > limit {
-        return Err(Failure::too_large(limit));
-    }
-    // A write that begins later might end with an unknown outcome, which is worse than a refusal.
-    let latest = head.deadline - head.left() / 5;
-    match timeout_at(head.deadline, budget.read(body, limit, Some(latest))).await {
-        Ok(Ok(held)) => Ok(held),
-        Ok(Err(Unread::TooLarge)) => Err(Failure::too_large(limit)),
-        Ok(Err(Unread::OverBudget)) => Err(Failure::over_budget()),
-        Ok(Err(Unread::BrokeOff)) => Err(Failure::bad_request("the body is incomplete")),
-        Err(_) => Err(Failure::request_timeout()),
-    }
 }
 
 /// Encodes the command for the log.

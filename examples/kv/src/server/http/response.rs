@@ -9,22 +9,19 @@ use raft_kv::machine::{Machine, Outcome};
 use serde::Serialize;
 
 use super::request::conditions::Current;
-pub(super) use crate::web::failure::{Failure, OUTCOME, json};
+use crate::web::failure::{Failure, INDEX, pretty};
+use crate::server::error::Error;
+use crate::server::service::Charged;
 use crate::web::text;
 
-/// The position of a write in the log.
-pub(super) const INDEX: HeaderName = HeaderName::from_static("x-raft-index");
+/// The term of a write's entry.
 pub(super) const TERM: HeaderName = HeaderName::from_static("x-raft-term");
 /// For a read: the index of the last command that the state includes, and the index of the write that set the
 /// value.
 pub(super) const APPLIED: HeaderName = HeaderName::from_static("x-raft-applied");
 pub(super) const MODIFIED: HeaderName = HeaderName::from_static("x-raft-modified");
-/// The node that responded.
-pub(super) const NODE: HeaderName = HeaderName::from_static("x-raft-node");
 /// After a failed compare-and-set: whether the key is `present` or `absent`.
 pub(super) const CURRENT: HeaderName = HeaderName::from_static("x-raft-current");
-/// Tells a node that forwarded a request that nothing was done and another node leads.
-pub(super) const NOT_LEADER: HeaderName = HeaderName::from_static("x-raft-not-leader");
 
 /// Formats a number as a header value.
 pub(super) fn number(number: u64) -> HeaderValue {
@@ -111,26 +108,54 @@ struct Listed {
     modified: u64,
 }
 
-/// A page ends after the key with which its keys exceed this number of bytes.
+/// A page ends after the key with which its keys, percent-encoded, may exceed this number of bytes.
 const MAX_PAGE: usize = 1 << 20;
 
-/// Creates the response to a request for a list of keys.
-pub(super) fn of_list(machine: &Machine, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Response {
-    let mut range = machine.range(prefix, after);
-    let mut keys: Vec<Listed> = Vec::new();
-    let mut size: usize = 0;
-    while keys.len() < limit
-        && size <= MAX_PAGE
-        && let Some((key, found)) = range.next()
-    {
-        let key = text::encode(key);
-        size = size.saturating_add(key.len());
-        keys.push(Listed { key, bytes: found.value.len(), modified: found.modified.get() });
+/// A page of keys, each with the length of its value and the index that set it.
+pub(super) struct Page {
+    keys: Vec<(Bytes, usize, u64)>,
+    has_more: bool,
+    applied: u64,
+}
+
+impl Page {
+    /// The memory that building and sending any page takes at most, in bytes.
+    pub(super) const MEMORY: u64 = 6 << 20;
+
+    pub(super) fn read(machine: &Machine, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Page {
+        let (mut range, mut keys, mut size) = (machine.range(prefix, after), Vec::new(), 0);
+        while keys.len() < limit
+            && size <= MAX_PAGE
+            && let Some((key, found)) = range.next()
+        {
+            // Encoding it here would take longer under the lock.
+            size += key.iter().map(|byte| if byte.is_ascii_alphanumeric() { 1 } else { 3 }).sum::<usize>();
+            keys.push((key.clone(), found.value.len(), found.modified.get()));
+        }
+        Page { keys, has_more: range.next().is_some(), applied: machine.applied().get() }
     }
-    let next = keys.last().filter(|_| range.next().is_some()).map(|last| last.key.clone());
-    let mut response = json(StatusCode::OK, &List { keys, next });
-    response.headers_mut().insert(APPLIED, number(machine.applied().get()));
-    response
+
+    /// Creates the response, which keeps as much of the memory as it needs until it is sent.
+    pub(super) fn into_response(self, memory: Charged<()>) -> Response {
+        let listed = |(key, bytes, modified): (Bytes, _, _)| Listed { key: text::encode(&key), bytes, modified };
+        let keys: Vec<Listed> = self.keys.into_iter().map(listed).collect();
+        let next = keys.last().filter(|_| self.has_more).map(|last| last.key.clone());
+        let mut body = memory.map(|()| pretty(&List { keys, next }));
+        body.shrink_to(body.value.capacity());
+        let headers = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json")), (APPLIED, number(self.applied))];
+        (headers, Bytes::from_owner(body)).into_response()
+    }
+}
+
+impl Failure {
+    /// Reports that a write failed.
+    pub(super) fn of_unserved_write(error: Error, with_session: bool) -> Failure {
+        match error {
+            Error::Write(error) => Failure::of_write(&error, with_session),
+            Error::Unknown(why) => Failure::write_unknown(why, with_session),
+            error => Failure::write_refused(error),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -5,31 +5,31 @@ use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use raft_lab::collector::Watched;
 
-use super::Shared;
+use super::api::Shared;
 use crate::web::watch::{self, Source};
 
 /// Handles `GET /watch`.
-pub(super) async fn cluster(State(server): Shared, headers: HeaderMap) -> Response {
-    let watched = server.clone();
+pub(super) async fn cluster(State(api): Shared, headers: HeaderMap) -> Response {
+    let watched = api.service.clone();
     let nodes = move || {
-        let own = Watched { id: watched.app.id.get(), ..Watched::default() };
-        let links = watched.app.node.links().into_iter().filter(|link| link.member || link.connected);
+        let own = Watched { id: watched.settings.id.get(), ..Watched::default() };
+        let links = watched.node.links().into_iter().filter(|link| link.member || link.connected);
         let others = links.map(|link| Watched { id: link.id, addr: link.service_addr, state: None });
         others.chain([own]).collect()
     };
     watch::events(Source {
-        start: server.app.monitor.start(),
+        start: api.service.settings.monitor.start(),
         nodes: Box::new(nodes),
-        own: Some(server.app.monitor.clone()),
-        news: server.news.subscribe(),
-        client: server.app.credentials.borrow().watched.clone(),
-        scheme: server.forwarder.scheme(),
+        own: Some(api.service.settings.monitor.clone()),
+        news: api.news.subscribe(),
+        client: api.service.settings.credentials.borrow().watched.clone(),
+        scheme: api.service.peers.scheme(),
         token: headers.get(header::AUTHORIZATION).cloned(),
-        stopping: server.app.stopping.clone(),
+        stopping: api.service.settings.stopping.clone(),
     })
 }
 
 /// Handles `GET /watch/node`, from which other nodes get this one's part.
-pub(super) async fn node(State(server): Shared) -> Response {
-    watch::reports(&server.app.monitor, server.app.stopping.clone())
+pub(super) async fn node(State(api): Shared) -> Response {
+    watch::reports(&api.service.settings.monitor, api.service.settings.stopping.clone())
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_host::{Host, Traffic};
-use raft_kv::machine::Machine;
+use raft_kv::machine::Replica;
 use raft_lab::report::{Meter, Report, Sent};
 use raft_lab::view::Message;
 use tokio::sync::broadcast;
@@ -19,7 +19,7 @@ const LAG: usize = 16;
 
 /// Makes the node's reports.
 pub(crate) struct Monitor {
-    node: Host<Machine>,
+    node: Host<Replica>,
     tick_ms: u64,
     start: Instant,
     /// Whether there are receivers, so that writes are measured.
@@ -29,7 +29,7 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(node: Host<Machine>, tick_ms: u64) -> Arc<Monitor> {
+    pub(crate) fn new(node: Host<Replica>, tick_ms: u64) -> Arc<Monitor> {
         let (start, reports) = (Instant::now(), broadcast::Sender::new(LAG));
         let meter = Mutex::new(Meter::new(start));
         Arc::new(Monitor { node, tick_ms, start, active: AtomicBool::new(false), meter, reports })

@@ -1,6 +1,6 @@
 //! Conditions in the headers `If-Match` and `If-None-Match` (RFC 9110 §13).
 //!
-//! The tag of a value is its hash. The leader looks up the current value, and if the condition holds for it,
+//! The tag of a value is its hash. The node looks up the current value, and if the condition holds for it,
 //! it proposes to replace exactly this value. So the state machine decides, and needs no command for tags.
 
 use axum::http::uri::PathAndQuery;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft_kv::command::Operation;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::super::response::Failure;
+use crate::web::failure::Failure;
 use crate::web::text;
 
 /// Returns the tag of a value, with its quotes.
@@ -181,7 +181,7 @@ pub(in crate::server::http) enum Unchanged {
     ConditionFailed,
     /// There is no value to delete.
     NoSuchKey,
-    /// The value changed after the leader looked it up, and the conditions hold for the new one, too.
+    /// The value changed after the node looked it up, and the conditions hold for the new one, too.
     Overtaken,
 }
 

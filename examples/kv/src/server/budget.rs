@@ -17,6 +17,8 @@ use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::web::failure::Failure;
+
 /// The budget in bytes.
 const BYTES: usize = 256 << 20;
 
@@ -36,8 +38,8 @@ pub(super) struct Budget {
 
 /// A request body. It counts towards the budget until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Held {
-    pub(crate) bytes: Bytes,
+pub(super) struct Held {
+    pub(super) bytes: Bytes,
     _permits: Option<OwnedSemaphorePermit>,
     _turn: Option<OwnedSemaphorePermit>,
 }
@@ -105,6 +107,26 @@ impl Budget {
             bytes.extend_from_slice(&data);
         }
         Ok(Held { bytes: bytes.freeze(), _permits: permits, _turn: turn })
+    }
+
+    /// Reads the body of a request of the HTTP API.
+    ///
+    /// # Errors
+    /// Returns an error if the body exceeds `limit` or the budget, arrives too late or is incomplete.
+    pub(super) async fn read_by(&self, body: Body, limit: u64, deadline: Instant) -> Result<Held, Failure> {
+        // The length that the client has announced.
+        if body.size_hint().lower() > limit {
+            return Err(Failure::too_large(limit));
+        }
+        // A write that begins later might end with an unknown outcome, which is worse than a refusal.
+        let latest = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
+        match timeout_at(deadline, self.read(body, limit, Some(latest))).await {
+            Ok(Ok(held)) => Ok(held),
+            Ok(Err(Unread::TooLarge)) => Err(Failure::too_large(limit)),
+            Ok(Err(Unread::OverBudget)) => Err(Failure::over_budget()),
+            Ok(Err(Unread::BrokeOff)) => Err(Failure::bad_request("the body is incomplete")),
+            Err(_) => Err(Failure::request_timeout()),
+        }
     }
 
     async fn turn(&self, length: u64, latest: Instant) -> Result<OwnedSemaphorePermit, Unread> {

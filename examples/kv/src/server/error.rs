@@ -1,0 +1,67 @@
+//! The reasons why a request isn't served. Each protocol has its own words for them.
+
+use std::fmt;
+
+use raft_core::ReadError;
+use raft_host::driver::role_name;
+use raft_host::{View, WriteError};
+
+/// The reason why a request wasn't served, or may not have been.
+#[derive(Clone, Debug)]
+pub(super) enum Error {
+    /// Nothing was done, because no leader is known or reachable.
+    NoLeader(String),
+    /// Nothing was done, because the leader runs a version that takes requests only over HTTP.
+    EarlierLeader,
+    /// Nothing was done, because this node isn't a member of the cluster.
+    Removed,
+    /// A write failed. The error says whether it may still take effect.
+    Write(WriteError),
+    /// A write may have taken effect, or still may.
+    Unknown(String),
+    /// A read wasn't confirmed.
+    Read(ReadError),
+    /// Nothing was done, because the responses in flight use too much memory or processor time.
+    Busy,
+    /// The store or a limit refuses the request.
+    Refused(raft_etcd::Error),
+}
+
+impl Error {
+    /// Explains why a node with this view can't reach a leader.
+    pub(super) fn no_leader(view: View) -> Error {
+        Error::NoLeader(match view.leader {
+            Some(leader) => format!("the leader, node {leader}, can't be reached from this node"),
+            None => format!("no leader is known; this node is a {} in term {}", role_name(view.role), view.term),
+        })
+    }
+
+    /// Reports an answer of another kind than the command.
+    pub(super) fn mismatch() -> Error {
+        let text = "the state machine refused the command; this is a bug in the server";
+        Error::Refused(raft_etcd::Error::new(raft_etcd::Code::Internal, text))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::NoLeader(why) | Error::Unknown(why) => f.write_str(why),
+            Error::EarlierLeader => f.write_str("the leader runs an earlier version"),
+            Error::Removed => f.write_str("this node is not a member of the cluster"),
+            Error::Write(error) => error.fmt(f),
+            Error::Read(ReadError::LeasesAreOff) => {
+                f.write_str("lease reads are off; they need a larger --election-ticks")
+            }
+            Error::Read(error) => error.fmt(f),
+            Error::Busy => f.write_str("the responses in flight use too much memory; try again later"),
+            Error::Refused(error) => error.fmt(f),
+        }
+    }
+}
+
+impl From<raft_etcd::Error> for Error {
+    fn from(error: raft_etcd::Error) -> Error {
+        Error::Refused(error)
+    }
+}

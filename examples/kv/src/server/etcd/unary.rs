@@ -1,0 +1,108 @@
+//! The calls that have one response.
+
+use bytes::Bytes;
+use prost::Message;
+use raft_etcd::messages::{
+    AuthenticateRequest, AuthenticateResponse, DefragmentResponse, LeaseLeasesResponse, LeaseStatus,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Write, Written,
+};
+use raft_etcd::wire::Form;
+use raft_etcd::{Code, Error};
+use tokio::time::Instant;
+
+use super::api::{Api, Caller, decode};
+use super::cluster;
+use super::outlet::{encode, weight};
+use crate::access::Right;
+use crate::server::service::{Charged, Service};
+
+type Encoded = Result<Charged<Vec<u8>>, Error>;
+
+/// Answers a call, in this form.
+pub(super) async fn answer(
+    api: &Api,
+    method: &str,
+    caller: &Caller,
+    request: Bytes,
+    form: Form,
+    deadline: Instant,
+) -> Encoded {
+    let (service, weight) = (&*api.service, weight(form));
+    let write = match method {
+        "KV/Range" => {
+            let mut response = service.range(decode(request)?, weight, deadline).await?;
+            api.complete(&mut response.value.header);
+            return encode(service, response, move |response| form.whole(&response)).await;
+        }
+        "KV/Txn" => match decode(request)? {
+            txn if Service::reads_only(&txn) => {
+                let mut response = service.read_txn(txn, weight, deadline).await?;
+                api.complete(&mut response.value.header);
+                return encode(service, response, move |response| form.whole(&response)).await;
+            }
+            txn => caller.needs(Right::Write).map(|()| Write::Txn(txn))?,
+        },
+        "KV/Put" => Write::Put(decode(request)?),
+        "KV/DeleteRange" => Write::DeleteRange(decode(request)?),
+        "KV/Compact" => Write::Compact(decode(request)?),
+        "Lease/LeaseGrant" => Write::LeaseGrant(decode(request)?),
+        "Lease/LeaseRevoke" => Write::LeaseRevoke(decode(request)?),
+        _ => return Box::pin(rare(api, method, caller, request, form)).await,
+    };
+    let written = service.write(write, weight, deadline).await?;
+    let ids = api.header_at(0).unwrap_or_default();
+    macro_rules! complete {
+        ($written:expr, $($kind:ident)*) => {
+            match $written {
+                Written::Enable(header) => form.whole(&header),
+                $(Written::$kind(mut response) => {
+                    let revision = response.header.map_or(0, |header| header.revision);
+                    response.header = Some(raft_etcd::messages::ResponseHeader { revision, ..ids });
+                    form.whole(&response)
+                })*
+            }
+        };
+    }
+    encode(service, written, move |written| complete!(written, Put DeleteRange Txn LeaseGrant LeaseRevoke Compact)).await
+}
+
+/// Answers a call that isn't about keys and changes nothing.
+async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Form) -> Encoded {
+    match method {
+        "Lease/LeaseTimeToLive" => finish(api, time_to_live(api, &decode(request)?).await?, form).await,
+        "Lease/LeaseLeases" => {
+            let leases = api.service.leases().await?.into_iter().map(|id| LeaseStatus { id }).collect();
+            finish(api, LeaseLeasesResponse { header: api.header(), leases }, form).await
+        }
+        "Cluster/MemberList" => finish(api, cluster::members(api, caller, &decode(request)?).await?, form).await,
+        "Maintenance/Status" => finish(api, cluster::status(api).await?, form).await,
+        "Maintenance/Alarm" => finish(api, cluster::alarm(api, &decode(request)?).await?, form).await,
+        "Maintenance/Defragment" => finish(api, DefragmentResponse { header: api.header() }, form).await,
+        "Auth/Authenticate" => finish(api, authenticate(api, decode(request)?)?, form).await,
+        _ => {
+            let text = format!("raft-kv doesn't support {method}; its HTTP API may do what you need");
+            Err(Error::new(Code::Unimplemented, text))
+        }
+    }
+}
+
+/// Encodes a response that doesn't count towards the budget yet.
+async fn finish(api: &Api, response: impl Message + 'static, form: Form) -> Encoded {
+    let bytes = response.encoded_len() as u64 * weight(form);
+    let reserved = api.service.reserve(bytes, api.service.deadline()).await?;
+    encode(&api.service, reserved.map(|()| response), move |response| form.whole(&response)).await
+}
+
+async fn time_to_live(api: &Api, request: &LeaseTimeToLiveRequest) -> Result<LeaseTimeToLiveResponse, Error> {
+    let lease = api.service.lease(request.id, request.keys).await?;
+    let (ttl, granted_ttl, keys) = lease.map_or((-1, 0, Vec::new()), |it| (it.left, it.ttl, it.keys));
+    Ok(LeaseTimeToLiveResponse { header: api.header(), id: request.id, ttl, granted_ttl, keys })
+}
+
+/// Accepts a token as the password of any user, because etcd's clients can't send one in another way.
+fn authenticate(api: &Api, request: AuthenticateRequest) -> Result<AuthenticateResponse, Error> {
+    let credentials = api.service.settings.credentials.borrow().clone();
+    let tokens = credentials.tokens.as_ref().ok_or(Error::AUTH_NOT_ENABLED)?;
+    tokens.right_of(request.password.as_bytes()).ok_or(Error::AUTH_FAILED)?;
+    Ok(AuthenticateResponse { header: api.header(), token: request.password })
+}

@@ -1,0 +1,103 @@
+//! Renewals of leases, their remaining time, and the leader's part: it advances their clock.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::ReadMode;
+use raft_host::Term;
+use raft_kv::command::leases::LeaseCommand;
+use raft_kv::machine::Answer;
+use raft_kv_store::ticker::{INTERVAL, Ticker};
+use slog::info;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::replicated::Proposal;
+use super::state::Service;
+use crate::server::error::Error;
+
+/// A lease that exists.
+pub(in crate::server) struct Alive {
+    /// The whole seconds that it has left.
+    pub(in crate::server) left: i64,
+    /// Its full time, in seconds.
+    pub(in crate::server) ttl: i64,
+    pub(in crate::server) keys: Vec<Bytes>,
+}
+
+fn seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
+impl Service {
+    /// Gives leases their full time again, all in one write. Returns a revision at which they existed, and
+    /// the time of each in seconds, or 0 if it doesn't exist.
+    pub(in crate::server) async fn renew(&self, ids: Vec<i64>) -> Result<(i64, Vec<i64>), Error> {
+        let deadline = self.deadline();
+        if self.earlier.keeps_deadlines() {
+            let revision = self.view(|view| view.revision())?;
+            let left = self.with_leader(deadline, || self.earlier.leases(&ids, true, deadline)).await?;
+            return Ok((revision, left.into_iter().map(|left| left.map_or(0, seconds)).collect()));
+        }
+        let (command, number) = (LeaseCommand::Renew(ids).encode(), self.node.next_write());
+        let proposal = Proposal { command, number, repeatable: true, impatient: false, deadline };
+        match self.commit(&proposal).await?.0.output {
+            Answer::Renewed(renewed) => Ok((renewed.revision, renewed.ttls)),
+            _ => Err(Error::mismatch()),
+        }
+    }
+
+    /// Describes a lease. It exists exactly as long as its keys do.
+    pub(in crate::server) async fn lease(&self, id: i64, with_keys: bool) -> Result<Option<Alive>, Error> {
+        let (deadline, ids) = (self.deadline(), [id]);
+        let mut by_leader = None;
+        if self.earlier.keeps_deadlines() {
+            let left = self.with_leader(deadline, || self.earlier.leases(&ids, false, deadline)).await?;
+            by_leader = Some(left.into_iter().flatten().next().unwrap_or_default());
+        }
+        self.confirm(ReadMode::Quorum, deadline).await?;
+        Ok(self.node.read_stale(|machine| {
+            let lease = machine.view()?.leases().get(&id)?;
+            // The last tick is up to an interval old.
+            let left = by_leader.unwrap_or(machine.time_left(id)?.saturating_sub(INTERVAL));
+            let keys = if with_keys { lease.keys.iter().cloned().collect() } else { Vec::new() };
+            Some(Alive { left: seconds(left), ttl: lease.ttl, keys })
+        }))
+    }
+
+    /// Returns the ids of all leases, those with the least time left first.
+    pub(in crate::server) async fn leases(&self) -> Result<Vec<i64>, Error> {
+        self.confirm(ReadMode::Quorum, self.deadline()).await?;
+        let mut leases: Vec<_> = self
+            .node
+            .read_stale(|machine| machine.times_left().map(|(id, lease, left)| (left, lease.granted, id)).collect());
+        leases.sort_unstable();
+        Ok(leases.into_iter().map(|(.., id)| id).collect())
+    }
+
+    /// Ends leases whenever this node leads.
+    pub(super) async fn run_lease_clock(&self) {
+        self.here.while_leading(|term| self.tick_while_leading(term)).await;
+    }
+
+    async fn tick_while_leading(&self, term: Term) {
+        self.earlier.expire(term, &self.settings.log).await;
+        let (start, mut ticker, mut due) = (Instant::now(), Ticker::default(), interval(INTERVAL));
+        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            due.tick().await;
+            let Some(made) = self.here.read_stale(|machine| ticker.tick(machine, start.elapsed())) else { continue };
+            let command = LeaseCommand::Tick(made.tick).encode();
+            // If this fails, the next tick includes its time.
+            let applied = self.here.write_by(self.deadline(), self.here.next_write(), command).await;
+            let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else { continue };
+            ticker.on_ticked(made);
+            if let Some(first) = ticked.ended.first() {
+                let others = ticked.ended.len() - 1;
+                info!(self.settings.log, "lease expired"; "lease" => format!("{first:x}"), "others" => others);
+            }
+            if ticked.more {
+                due.reset_immediately();
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The settings and the parts of the service.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use raft_etcd::hub::{Hub, StreamId};
+use raft_host::Host;
+use raft_kv::machine::Replica;
+use raft_proto::NodeId;
+use slog::Logger;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+
+use super::condition::{Condition, Leaderless};
+use super::memory::{Charged, Memory};
+use crate::access::{Denied, Identity, Right};
+use crate::server::budget::Budget;
+use crate::server::credentials::Credentials;
+use crate::server::earlier::Earlier;
+use crate::server::error::Error;
+use crate::server::peers::Peers;
+use crate::web::origin::Hosts;
+use crate::web::watch::Monitor;
+
+/// The settings that both protocols need.
+pub(in crate::server) struct Settings {
+    pub(in crate::server) id: NodeId,
+    /// The address at which other nodes reach this one.
+    pub(in crate::server) raft_addr: String,
+    /// The URL at which clients of etcd's protocol reach this node.
+    pub(in crate::server) etcd_url: Option<String>,
+    /// Whether the nodes serve clients with HTTPS.
+    pub(in crate::server) https: bool,
+    /// The host names that clients may use.
+    pub(in crate::server) hosts: Hosts,
+    pub(in crate::server) max_body: u64,
+    /// The budget for responses, and that for events, in bytes.
+    pub(in crate::server) max_response_memory: u64,
+    pub(in crate::server) request_timeout: Duration,
+    /// The current certificates and tokens.
+    pub(in crate::server) credentials: watch::Receiver<Arc<Credentials>>,
+    /// Becomes true when the server stops, so that endless responses must end.
+    pub(in crate::server) stopping: watch::Receiver<bool>,
+    pub(in crate::server) monitor: Arc<Monitor>,
+    pub(in crate::server) log: Logger,
+}
+
+/// The watches of all streams, and the means to wake each stream.
+#[derive(Default)]
+pub(super) struct Watches {
+    pub(super) hub: Hub,
+    pub(super) wakers: HashMap<StreamId, Arc<Notify>>,
+}
+
+/// See the [module](super).
+pub(in crate::server) struct Service {
+    pub(in crate::server) settings: Settings,
+    /// A handle that forwards to the leader.
+    pub(in crate::server) node: Host<Replica>,
+    pub(in crate::server) peers: Peers,
+    pub(in crate::server) earlier: Arc<Earlier>,
+    /// The memory of all request bodies.
+    pub(in crate::server) requests: Budget,
+    /// A handle that doesn't forward.
+    pub(super) here: Host<Replica>,
+    pub(super) responses: Memory,
+    pub(super) events: Memory,
+    /// A permit for each thread that may do long reads.
+    readers: Arc<Semaphore>,
+    pub(super) condition: watch::Sender<Condition>,
+    /// Whether the store is known to count revisions.
+    pub(super) is_enabled: AtomicBool,
+    pub(super) watches: Mutex<Watches>,
+    /// Notified when a stream of watches opens.
+    pub(super) opened: Notify,
+}
+
+impl Service {
+    /// Creates the service. `here` must not forward, and `threads` is the number of processors.
+    pub(in crate::server) fn new(settings: Settings, here: Host<Replica>, threads: usize) -> Arc<Service> {
+        let peers = Peers { own: settings.id, credentials: settings.credentials.clone(), https: settings.https };
+        let requests = Budget::default();
+        Arc::new(Service {
+            node: here.clone().with_forwarding(),
+            earlier: Earlier::new(here.clone(), peers.clone(), requests.clone(), settings.request_timeout),
+            responses: Memory::new(settings.max_response_memory),
+            events: Memory::new(settings.max_response_memory),
+            readers: Arc::new(Semaphore::new(threads)),
+            condition: watch::Sender::default(),
+            is_enabled: AtomicBool::new(false),
+            watches: Mutex::default(),
+            opened: Notify::new(),
+            settings,
+            peers,
+            requests,
+            here,
+        })
+    }
+
+    /// Returns the time at which a request that begins now must end.
+    pub(in crate::server) fn deadline(&self) -> Instant {
+        Instant::now() + self.settings.request_timeout
+    }
+
+    /// Returns the right of a client.
+    pub(in crate::server) fn right_of(&self, client: Identity<'_>) -> Result<Right, Denied> {
+        client.right(self.settings.credentials.borrow().tokens.as_ref())
+    }
+
+    /// Waits until a client no longer has a right, because the tokens were reloaded.
+    pub(in crate::server) async fn withdrawn(&self, client: Identity<'_>, needed: Right) -> Denied {
+        let mut credentials = self.settings.credentials.clone();
+        loop {
+            credentials.mark_unchanged();
+            if let Err(denied) = self.right_of(client).and_then(|right| right.allows(needed)) {
+                return denied;
+            }
+            if credentials.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Waits until the server stops.
+    pub(in crate::server) async fn stopped(&self) {
+        // Fails if the server has stopped.
+        let _ = self.settings.stopping.clone().wait_for(|stopping| *stopping).await;
+    }
+
+    /// Returns whether this node was removed from the cluster.
+    pub(in crate::server) fn is_removed(&self) -> bool {
+        self.condition.borrow().is_removed
+    }
+
+    /// Waits until streams must move to another node, and returns the reason.
+    pub(in crate::server) async fn unfit(&self, needs_leader: bool) -> Error {
+        let is_leaderless = |now: &Condition| needs_leader && now.leaderless >= Leaderless::TooLongForStreams;
+        // The sender outlives this call.
+        let _ = self.condition.subscribe().wait_for(|now| now.is_removed || is_leaderless(now)).await;
+        if self.is_removed() { Error::Removed } else { Error::no_leader(self.node.view()) }
+    }
+
+    /// Waits until the budget of responses has these bytes.
+    pub(in crate::server) async fn reserve(&self, bytes: u64, deadline: Instant) -> Result<Charged<()>, Error> {
+        self.responses.reserve(bytes, Some(deadline)).await
+    }
+
+    /// Returns the number of bytes that large responses and events use.
+    pub(in crate::server) fn memory_used(&self) -> [u64; 2] {
+        [self.responses.used(), self.events.used()]
+    }
+
+    /// Runs long work on a thread of its own, once it is its turn. Without a deadline, it waits for that.
+    pub(in crate::server) async fn aside<T: Send + 'static>(
+        &self,
+        deadline: Option<Instant>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let turn = self.readers.clone().acquire_owned();
+        let turn = match deadline {
+            Some(deadline) => timeout_at(deadline, turn).await.map_err(|_| Error::Busy)?,
+            None => turn.await,
+        };
+        // The turn lasts until the work ends, even if the client has gone.
+        let done = tokio::task::spawn_blocking(move || (work(), turn)).await;
+        done.map(|(output, _)| output).map_err(|_| raft_etcd::Error::STOPPED.into())
+    }
+}
