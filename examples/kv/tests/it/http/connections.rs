@@ -92,8 +92,8 @@ fn the_cluster_works_although_clients_hold_all_connections() {
     let leader = cluster.leader();
     let follower = cluster.followers()[0];
     let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[follower]);
-    // More than the server has places for clients. The last ones wait.
-    let held: Vec<TcpStream> = (0..24).map(|_| hold(leader.http)).collect();
+    // The server has 24 slots for clients, and refuses the others.
+    let held: Vec<TcpStream> = (0..40).map(|_| hold(leader.http)).collect();
     for target in ["/status", "/health", "/ready", "/metrics", "/members"] {
         assert_eq!(leader.get(target).unwrap().status, 200, "{target}");
     }
@@ -103,7 +103,7 @@ fn the_cluster_works_although_clients_hold_all_connections() {
     let refused = leader.put("/kv/k", "v").unwrap();
     assert_eq!((refused.status, refused.text().contains("nothing was done")), (503, true), "{refused:?}");
     drop(held);
-    wait_until("the places are free", || leader.put("/kv/k", "v").is_ok_and(|put| put.status == 204));
+    wait_until("the slots are free", || leader.put("/kv/k", "v").is_ok_and(|put| put.status == 204));
 
     // Idle clients make room for others.
     let idle: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(leader.http).unwrap()).collect();
