@@ -178,7 +178,11 @@ mod tests {
             (&None, None, Some(Read), Ok(Read)),
             (&None, None, None, Ok(Admin)),
         ] {
-            assert_eq!(Identity { token, certified }.right(tokens.as_ref()), expected, "{token:?}, {certified:?}");
+            assert_eq!(
+                Identity { token, certified }.right(tokens.as_ref()),
+                expected,
+                "{token:?}, {certified:?}"
+            );
         }
     }
 

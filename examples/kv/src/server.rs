@@ -39,14 +39,14 @@ use tokio::time::{Instant, timeout};
 use crate::faults::{Line, Links};
 use crate::options::{LogTo, ServeOptions};
 use crate::task::spawn;
+use crate::web::connections::{self, Pool, Routes};
+use crate::web::origin::Hosts;
 use crate::web::watch::Monitor;
 use crate::{Exit, output};
 use credentials::{Credentials, tls_files};
 use live::Live;
-use service::{Service, Settings};
-use crate::web::connections::{self, Pool, Routes};
-use crate::web::origin::Hosts;
 use logging::{LevelSwitch, LogWriter};
+use service::{Service, Settings};
 
 /// Timeout for transferring leadership when the server stops.
 const LAST_TRANSFER: Duration = Duration::from_secs(2);
@@ -273,7 +273,8 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     };
     let progress = Duration::from_millis(options.tuning.watch_progress_ms);
     let api = etcd::Api::new(service.clone(), &options.cluster_id, progress);
-    let etcd = etcd_listener.map(|listener| spawn(connections::serve(listener, api, pool.clone(), stopped())));
+    let etcd =
+        etcd_listener.map(|listener| spawn(connections::serve(listener, api, pool.clone(), stopped())));
     let api = http::Api {
         service: service.clone(),
         browser_writes: options.browser_writes,

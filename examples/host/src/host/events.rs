@@ -158,7 +158,15 @@ impl<M: Machine> Host<M> {
         let (published, progress) =
             (self.group.published.subscribe(), self.group.mailbox.progress.subscribe());
         let restored = progress.borrow().restored;
-        Events { published, progress, view: None, members: None, restored, applied: None, follows_progress: true }
+        Events {
+            published,
+            progress,
+            view: None,
+            members: None,
+            restored,
+            applied: None,
+            follows_progress: true,
+        }
     }
 
     /// Returns the current role, term and leader. A node that has ended is a follower without a leader.

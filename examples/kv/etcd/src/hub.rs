@@ -133,7 +133,12 @@ impl Hub {
     }
 
     /// Handles a request, when the store has this revision.
-    pub fn request(&mut self, stream: StreamId, request: WatchRequest, revision: i64) -> Option<WatchResponse> {
+    pub fn request(
+        &mut self,
+        stream: StreamId,
+        request: WatchRequest,
+        revision: i64,
+    ) -> Option<WatchResponse> {
         if self.index.is_empty() && self.reporting.is_empty() {
             self.revision = self.revision.max(revision);
         }
@@ -141,9 +146,12 @@ impl Hub {
         match request.request_union? {
             RequestUnion::CreateRequest(request) => Some(match self.create(stream, request, revision) {
                 Ok(id) => WatchResponse { created: true, ..response(id, revision) },
-                Err(cancel_reason) => {
-                    WatchResponse { created: true, canceled: true, cancel_reason, ..response(NO_WATCH, revision) }
-                }
+                Err(cancel_reason) => WatchResponse {
+                    created: true,
+                    canceled: true,
+                    cancel_reason,
+                    ..response(NO_WATCH, revision)
+                },
             }),
             RequestUnion::CancelRequest(request) => {
                 self.remove(stream, request.watch_id)?;
@@ -171,7 +179,9 @@ impl Hub {
         } else if request.watch_id != 0 && stream.watches.contains_key(&request.watch_id) {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
         } else if self.memory + memory(&request) > MAX_WATCH_MEMORY {
-            return Err(format!("the node has too many watches (limit {MAX_WATCH_MEMORY} bytes); use another one"));
+            return Err(format!(
+                "the node has too many watches (limit {MAX_WATCH_MEMORY} bytes); use another one"
+            ));
         }
         let id = if request.watch_id == 0 { stream.free_id() } else { request.watch_id };
         let (next, floor) = match request.start_revision {
@@ -260,7 +270,13 @@ impl Hub {
     }
 
     /// Takes a watch out of the index, unless it starts after this revision.
-    fn fall_behind(&mut self, owner: StreamId, id: i64, from: i64, wake: &mut impl FnMut(StreamId)) -> Option<()> {
+    fn fall_behind(
+        &mut self,
+        owner: StreamId,
+        id: i64,
+        from: i64,
+        wake: &mut impl FnMut(StreamId),
+    ) -> Option<()> {
         let stream = self.streams.get_mut(&owner)?;
         let watch = stream.watches.get_mut(&id).filter(|watch| watch.next <= from)?;
         self.index.remove(&watch.request.key, (owner, id));

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use crate::Keys;
 use crate::hub::fetch::{NO_WATCH, divide, response};
 use crate::messages::{
-    Event, EventType, FilterType, RequestUnion, WatchCreateRequest, WatchRequest,
-    WatchResponse,
+    Event, EventType, FilterType, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 
 /// The watches of a stream, and the events that each of them has seen.

@@ -237,9 +237,9 @@ impl Body for Replies {
                 let done = (HeaderName::from_static("grpc-status"), HeaderValue::from_static("0"));
                 Some(Frame::trailers(HeaderMap::from_iter([done])))
             }
-            (Form::Json(_), Some(Err(Error { code, text }))) => {
-                Some(line(&json!({ "error": { "code": code as i32, "grpc_code": code as i32, "message": text } })))
-            }
+            (Form::Json(_), Some(Err(Error { code, text }))) => Some(line(
+                &json!({ "error": { "code": code as i32, "grpc_code": code as i32, "message": text } }),
+            )),
             (Form::Json(_), None) => None,
         };
         Poll::Ready(frame.map(Ok))

@@ -95,10 +95,17 @@ impl Earlier {
     }
 
     /// Makes a request with this node's own token, and returns the body of its answer.
-    async fn ask(&self, method: Method, target: String, body: Bytes, deadline: Instant) -> Result<Bytes, Error> {
+    async fn ask(
+        &self,
+        method: Method,
+        target: String,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, Error> {
         let credentials = self.peers.credentials.borrow().clone();
         let token = credentials.tokens.as_ref().and_then(|tokens| tokens.with_right(Right::Write));
-        let response = self.forward(&Outgoing { body, ..Outgoing::new(method, target, token, deadline) }).await?;
+        let response =
+            self.forward(&Outgoing { body, ..Outgoing::new(method, target, token, deadline) }).await?;
         match response.status() {
             StatusCode::OK | StatusCode::PRECONDITION_FAILED => Ok(response.into_body()),
             StatusCode::GATEWAY_TIMEOUT => Err(Error::Unknown("the leader timed out".to_owned())),
@@ -156,7 +163,9 @@ fn applied_at<B>(response: &axum::http::Response<B>, addr: &str) -> Result<Index
     }
     if !(status.is_success() || headers.contains_key(NODE) || headers.contains_key(OUTCOME)) {
         // A proxy between the nodes may have passed the request on before it failed.
-        return Err(Error::Unknown(format!("the leader can't be reached, only a proxy that answers {status}")));
+        return Err(Error::Unknown(format!(
+            "the leader can't be reached, only a proxy that answers {status}"
+        )));
     }
     Ok(Index::new(headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok()).unwrap_or(0)))
 }
@@ -184,7 +193,12 @@ impl Earlier {
         run(&mut of_term.1, self.start.elapsed())
     }
 
-    async fn leases_here(&self, ids: &[i64], renew: bool, deadline: Instant) -> Result<Vec<Option<Duration>>, Error> {
+    async fn leases_here(
+        &self,
+        ids: &[i64],
+        renew: bool,
+        deadline: Instant,
+    ) -> Result<Vec<Option<Duration>>, Error> {
         let view = self.node.view();
         let confirmed = self.node.confirm_read(ReadMode::Quorum, deadline).await;
         // A follower can confirm a read, too.
@@ -219,7 +233,9 @@ impl Earlier {
             });
             let mut revoked = JoinSet::new();
             for id in self.with_lessor(term, |lessor, now| lessor.expired(leases, now)) {
-                let Ok(command) = etcd::encode(Write::LeaseRevoke(LeaseRevokeRequest { id })) else { continue };
+                let Ok(command) = etcd::encode(Write::LeaseRevoke(LeaseRevokeRequest { id })) else {
+                    continue;
+                };
                 let (node, log, deadline) = (self.node.clone(), log.clone(), Instant::now() + self.timeout);
                 // If this fails, the next round tries again.
                 revoked.spawn(async move {
@@ -264,7 +280,12 @@ async fn command(State(earlier): State<Arc<Earlier>>, body: Body) -> Result<Resp
 /// Handles `GET /etcd/lease/{id}` and `POST /etcd/lease/{id}`.
 async fn lease(State(earlier): State<Arc<Earlier>>, Path(id): Path<i64>, method: Method) -> Response {
     match earlier.leases_here(&[id], method == Method::POST, Instant::now() + earlier.timeout).await {
-        Ok(left) => left.into_iter().flatten().map(|it| it.as_millis().to_string()).collect::<String>().into_response(),
+        Ok(left) => left
+            .into_iter()
+            .flatten()
+            .map(|it| it.as_millis().to_string())
+            .collect::<String>()
+            .into_response(),
         Err(_) => Earlier::not_leader(),
     }
 }
@@ -276,7 +297,8 @@ mod tests {
     #[test]
     fn only_the_leader_knows_the_outcome() {
         let said = |status: u16, headers: &[HeaderName]| {
-            let response = headers.iter().fold(Response::builder().status(status), |it, name| it.header(name, 7));
+            let response =
+                headers.iter().fold(Response::builder().status(status), |it, name| it.header(name, 7));
             match applied_at(&response.body(()).unwrap(), "leader:1") {
                 Ok(index) => index.to_string(),
                 Err(Error::NoLeader(_)) => "not done".to_owned(),

@@ -32,7 +32,9 @@ impl Error {
     pub(super) fn no_leader(view: View) -> Error {
         Error::NoLeader(match view.leader {
             Some(leader) => format!("the leader, node {leader}, can't be reached from this node"),
-            None => format!("no leader is known; this node is a {} in term {}", role_name(view.role), view.term),
+            None => {
+                format!("no leader is known; this node is a {} in term {}", role_name(view.role), view.term)
+            }
         })
     }
 

@@ -33,7 +33,8 @@ use api::Caller;
 fn is_grpc(request: &Request<Body>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
     // Web pages can't speak HTTP/2 without encryption, and so can't use a name that leads here.
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) && request.version() == Version::HTTP_2
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        && request.version() == Version::HTTP_2
 }
 
 fn grpc(replies: Replies) -> Response {
@@ -65,7 +66,8 @@ impl Protocol for Api {
         let caller = Caller::new(&self.service, certified, &head.headers);
         let method = head.uri.path().strip_prefix("/etcdserverpb.");
         if is_grpc {
-            let requests = Requests::new(body, self.service.request_limit(), self.service.requests.memory.clone());
+            let requests =
+                Requests::new(body, self.service.request_limit(), self.service.requests.memory.clone());
             let method = method.unwrap_or(head.uri.path());
             let started = calls::start(&self, method, caller, requests, Form::Grpc).await;
             grpc(started.unwrap_or_else(Replies::failed))

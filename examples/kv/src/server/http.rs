@@ -72,7 +72,12 @@ async fn name_node(State(api): Shared, request: Request, next: Next) -> Response
 async fn check_access(State(api): Shared, request: Request, next: Next) -> Result<Response, Failure> {
     let settings = &api.service.settings;
     settings.hosts.check(request.headers())?;
-    rights::check(settings.credentials.borrow().tokens.as_ref(), request.method(), request.uri().path(), request.headers())?;
+    rights::check(
+        settings.credentials.borrow().tokens.as_ref(),
+        request.method(),
+        request.uri().path(),
+        request.headers(),
+    )?;
     Ok(next.run(request).await)
 }
 

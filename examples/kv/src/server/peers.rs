@@ -47,7 +47,8 @@ impl Outgoing {
     /// Returns a request without a body, and with this token.
     pub(super) fn new(method: Method, target: String, token: Option<&[u8]>, deadline: Instant) -> Outgoing {
         let mut headers = HeaderMap::new();
-        if let Some(Ok(mut value)) = token.map(|token| HeaderValue::from_bytes(&[b"Bearer ", token].concat())) {
+        if let Some(Ok(mut value)) = token.map(|token| HeaderValue::from_bytes(&[b"Bearer ", token].concat()))
+        {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }

@@ -174,7 +174,8 @@ impl IntoResponse for Failure {
 
 /// Creates a JSON response.
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
-    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], pretty(body)).into_response()
+    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], pretty(body))
+        .into_response()
 }
 
 /// Encodes a body as JSON. It ends with a newline, for people who read it in a terminal.

@@ -22,6 +22,8 @@ mod handbook;
 mod hanging_disk;
 mod harness;
 mod http;
+#[cfg(target_os = "linux")]
+mod limits;
 mod members;
 mod messages;
 mod partitions;

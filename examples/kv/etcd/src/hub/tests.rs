@@ -98,9 +98,12 @@ fn invalid_watches_and_too_many_are_refused() {
     assert!(!hub.start(stream, with_id.clone(), 1).canceled);
     hub.memory = MAX_WATCH_MEMORY - WATCH_OVERHEAD;
     let negative = WatchCreateRequest { start_revision: -1, ..create("a", "") };
-    for (request, reason) in
-        [(with_id, "duplicate"), (create("b", "a"), "empty"), (negative, "compacted"), (create("a", ""), "too many")]
-    {
+    for (request, reason) in [
+        (with_id, "duplicate"),
+        (create("b", "a"), "empty"),
+        (negative, "compacted"),
+        (create("a", ""), "too many"),
+    ] {
         let refused = hub.start(stream, request, 1);
         assert!(refused.created && refused.canceled && refused.watch_id == -1);
         assert!(refused.cancel_reason.contains(reason), "{refused:?}");
@@ -118,7 +121,10 @@ fn responses_follow_the_options_of_the_watch() {
     };
     let all = create("a", "");
     assert_eq!(responses(all.clone()), [(3, false, false)]);
-    assert_eq!(responses(WatchCreateRequest { filters: vec![0], prev_kv: true, ..all.clone() }), [(1, false, true)]);
+    assert_eq!(
+        responses(WatchCreateRequest { filters: vec![0], prev_kv: true, ..all.clone() }),
+        [(1, false, true)]
+    );
     assert_eq!(responses(WatchCreateRequest { filters: vec![0, 1], ..all.clone() }), []);
     let parts = responses(WatchCreateRequest { fragment: true, ..all });
     assert_eq!(parts, [(1, true, false), (1, true, false), (1, false, false)]);

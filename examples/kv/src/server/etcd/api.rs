@@ -28,7 +28,11 @@ pub(in crate::server) struct Api {
 
 impl Api {
     /// Creates the API. `cluster` is the name of the cluster.
-    pub(in crate::server) fn new(service: Arc<Service>, cluster: &str, progress_interval: Duration) -> Arc<Api> {
+    pub(in crate::server) fn new(
+        service: Arc<Service>,
+        cluster: &str,
+        progress_interval: Duration,
+    ) -> Arc<Api> {
         let cluster_id = xxhash_rust::xxh3::xxh3_64(cluster.as_bytes());
         Arc::new(Api { service, cluster_id, progress_interval })
     }

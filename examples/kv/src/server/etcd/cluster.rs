@@ -111,14 +111,18 @@ pub(super) async fn alarm(api: &Api, request: &AlarmRequest) -> Result<AlarmResp
     let is_full = service.view(|view| view.is_full())?;
     let is_wanted = request.alarm() != AlarmType::Corrupt && request.action() == AlarmAction::Get;
     let alarm = AlarmMember { member_id: service.settings.id.get(), alarm: AlarmType::Nospace as i32 };
-    Ok(AlarmResponse { header: api.header(), alarms: (is_full && is_wanted).then_some(alarm).into_iter().collect() })
+    Ok(AlarmResponse {
+        header: api.header(),
+        alarms: (is_full && is_wanted).then_some(alarm).into_iter().collect(),
+    })
 }
 
 /// Sends a backup, which `raft-kv restore` reads.
 pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
     api.service.confirm(ReadMode::Quorum, api.service.deadline()).await?;
     let (node, (sender, mut blobs)) = (api.service.node.clone(), mpsc::channel(1));
-    let write = move || backup::write_for_etcd(node.snapshot(), io::BufWriter::with_capacity(BLOB, Blobs(sender)));
+    let write =
+        move || backup::write_for_etcd(node.snapshot(), io::BufWriter::with_capacity(BLOB, Blobs(sender)));
     let (written, header) = (tokio::task::spawn_blocking(write), api.header());
     let incomplete = |reason: String| {
         warn!(api.service.settings.log, "the backup is incomplete"; "reason" => &reason);

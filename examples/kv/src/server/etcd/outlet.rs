@@ -77,7 +77,8 @@ impl Outlet {
         for part in encoded.value.chunks(PART) {
             let sent = self.parts.send(Ok(Bytes::copy_from_slice(part)));
             if encoded.counts() {
-                let unread = |_| Error::new(Code::Unavailable, "the client didn't read its response for 30 s");
+                let unread =
+                    |_| Error::new(Code::Unavailable, "the client didn't read its response for 30 s");
                 timeout(PATIENCE, sent).await.map_err(unread)?.map_err(gone)?;
             } else {
                 sent.await.map_err(gone)?;

@@ -35,7 +35,8 @@ pub(super) async fn watch(api: &Api, mut requests: Requests, outlet: &Outlet) ->
             _ = idle.tick() => Charged::free(stream.idle()),
         };
         responses.value.iter_mut().for_each(|response| api.complete(&mut response.header));
-        let encoded = encode(&api.service, responses, move |responses| Outlet::frame(form, responses)).await?;
+        let encoded =
+            encode(&api.service, responses, move |responses| Outlet::frame(form, responses)).await?;
         outlet.send_encoded(encoded).await?;
     }
 }
@@ -84,7 +85,9 @@ async fn renew(api: &Api, ids: Vec<i64>, outlet: &Outlet) -> Result<(), Error> {
     let (revision, ttls) = api.service.renew(ids.clone()).await?;
     let header = api.header_at(revision);
     for (ids, ttls) in ids.chunks(REPLIES).zip(ttls.chunks(REPLIES)) {
-        outlet.send(ids.iter().zip(ttls).map(|(&id, &ttl)| LeaseKeepAliveResponse { header, id, ttl })).await?;
+        outlet
+            .send(ids.iter().zip(ttls).map(|(&id, &ttl)| LeaseKeepAliveResponse { header, id, ttl }))
+            .await?;
     }
     Ok(())
 }

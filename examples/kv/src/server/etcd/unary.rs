@@ -63,7 +63,12 @@ pub(super) async fn answer(
             }
         };
     }
-    encode(service, written, move |written| complete!(written, Put DeleteRange Txn LeaseGrant LeaseRevoke Compact)).await
+    encode(
+        service,
+        written,
+        move |written| complete!(written, Put DeleteRange Txn LeaseGrant LeaseRevoke Compact),
+    )
+    .await
 }
 
 /// Answers a call that isn't about keys and changes nothing.
@@ -74,7 +79,9 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
             let leases = api.service.leases().await?.into_iter().map(|id| LeaseStatus { id }).collect();
             finish(api, LeaseLeasesResponse { header: api.header(), leases }, form).await
         }
-        "Cluster/MemberList" => finish(api, cluster::members(api, caller, &decode(request)?).await?, form).await,
+        "Cluster/MemberList" => {
+            finish(api, cluster::members(api, caller, &decode(request)?).await?, form).await
+        }
         "Maintenance/Status" => finish(api, cluster::status(api).await?, form).await,
         "Maintenance/Alarm" => finish(api, cluster::alarm(api, &decode(request)?).await?, form).await,
         "Maintenance/Defragment" => finish(api, DefragmentResponse { header: api.header() }, form).await,

@@ -52,7 +52,9 @@ impl Api {
             match here().await {
                 Err(Error::EarlierLeader) if head.forwarded => Ok(Earlier::not_leader()),
                 Err(Error::EarlierLeader) => {
-                    Ok(Box::pin(self.service.earlier.forward(&head.outgoing(body.clone()))).await?.map(Body::from))
+                    Ok(Box::pin(self.service.earlier.forward(&head.outgoing(body.clone())))
+                        .await?
+                        .map(Body::from))
                 }
                 served => served,
             }
@@ -65,6 +67,11 @@ impl FromRequestParts<Arc<Api>> for Head {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Head, Failure> {
-        Head::read(parts.method.clone(), parts.uri.clone(), &parts.headers, api.service.settings.request_timeout)
+        Head::read(
+            parts.method.clone(),
+            parts.uri.clone(),
+            &parts.headers,
+            api.service.settings.request_timeout,
+        )
     }
 }

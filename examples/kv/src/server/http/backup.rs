@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use super::api::Shared;
 use super::data;
 use super::request::{self, Consistency, Head};
-use crate::web::failure::Failure;
 use crate::web::chunks::Chunks;
+use crate::web::failure::Failure;
 use crate::web::text;
 
 /// The time after which a download ends if the client doesn't read.

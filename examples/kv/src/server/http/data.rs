@@ -19,7 +19,12 @@ use crate::web::failure::{Failure, INDEX, NODE};
 use crate::web::text;
 
 /// Makes a change. `body` is that of the request.
-pub(super) async fn write(api: &Api, head: &Head, change: impl Into<Change>, body: Bytes) -> Result<Response, Failure> {
+pub(super) async fn write(
+    api: &Api,
+    head: &Head,
+    change: impl Into<Change>,
+    body: Bytes,
+) -> Result<Response, Failure> {
     let (change, settings) = (change.into(), &api.service.settings);
     // Only `/set` writes with GET, which the image or link of any page can do.
     if head.method == Method::GET && !(settings.https || head.traceable) {
@@ -39,13 +44,15 @@ pub(super) async fn write(api: &Api, head: &Head, change: impl Into<Change>, bod
             let command = request::encode(head, operation)?;
             api.serve(head, &body, || async { Ok(commit(api, head, number, command.clone()).await?.1) }).await
         }
-        Change::Tagged(change) => match api.serve(head, &body, || commit_tagged(api, head, number, &change)).await {
-            // This node has checked the request before.
-            Ok(refused) if refused.status() == StatusCode::BAD_REQUEST => Err(Error::NoLeader(
-                "the leader has an older version, which doesn't know this condition".to_owned(),
-            )),
-            served => served,
-        },
+        Change::Tagged(change) => {
+            match api.serve(head, &body, || commit_tagged(api, head, number, &change)).await {
+                // This node has checked the request before.
+                Ok(refused) if refused.status() == StatusCode::BAD_REQUEST => Err(Error::NoLeader(
+                    "the leader has an older version, which doesn't know this condition".to_owned(),
+                )),
+                served => served,
+            }
+        }
     };
     let mut result = served.map_err(|error| Failure::of_unserved_write(error, head.session.is_some()));
     if let Ok(response) = &mut result {
@@ -72,7 +79,12 @@ async fn commit(api: &Api, head: &Head, number: u64, command: Bytes) -> Result<(
 }
 
 /// Makes a change that depends on the tag of the current value.
-async fn commit_tagged(api: &Api, head: &Head, number: u64, change: &TaggedChange) -> Result<Response, Error> {
+async fn commit_tagged(
+    api: &Api,
+    head: &Head,
+    number: u64,
+    change: &TaggedChange,
+) -> Result<Response, Error> {
     api.service.confirm(ReadMode::Quorum, head.deadline).await?;
     let node = &api.service.node;
     let mut current = node.read_stale(|machine| machine.get(&change.key).map(|found| found.value.clone()));
@@ -116,7 +128,12 @@ pub(super) async fn confirm(api: &Api, head: &Head, consistency: Consistency) ->
 }
 
 /// Responds with the value of a key.
-pub(super) async fn read(api: &Api, head: &Head, consistency: Consistency, key: &[u8]) -> Result<Response, Failure> {
+pub(super) async fn read(
+    api: &Api,
+    head: &Head,
+    consistency: Consistency,
+    key: &[u8],
+) -> Result<Response, Failure> {
     confirm(api, head, consistency).await?;
     let mut response = api.service.node.read_stale(|machine| response::of_read(machine, key));
     conditions::tag(&mut response);

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::api::{Api, Shared};
 use super::request::Head;
-use crate::server::peers::{Outgoing, Unanswered};
 use crate::faults::{Action, Links};
+use crate::server::peers::{Outgoing, Unanswered};
 use crate::web::failure::{Failure, check_json, json};
 use crate::web::orders::{MAX_BODY, in_force, order};
 

@@ -8,8 +8,8 @@ use slog::warn;
 
 use super::api::Shared;
 use super::request::Head;
-use crate::web::failure::{Failure, json};
 use crate::options::LogLevel;
+use crate::web::failure::{Failure, json};
 
 /// The largest accepted body.
 const MAX_BODY: u64 = 64;

@@ -163,7 +163,8 @@ async fn administer(api: &Api, head: &Head, body: Bytes, task: Task) -> Result<R
         let mut attempts = Attempts::default();
         loop {
             let view = api.service.node.view();
-            let tried = attempt(api, head, task.clone()).await.unwrap_or_else(|error| Attempt::Refused(Err(error)));
+            let tried =
+                attempt(api, head, task.clone()).await.unwrap_or_else(|error| Attempt::Refused(Err(error)));
             if let Some(answer) = attempts.after(tried, Instant::now() + AGAIN >= head.deadline) {
                 return answer;
             }
@@ -187,7 +188,8 @@ async fn attempt(api: &Api, head: &Head, task: Task) -> Result<Tried, Error> {
         }
         Task::Remove { id, force } => {
             let now = current_members(api, head).await?;
-            let is_member = [&now.voters, &now.learners, &now.voters_outgoing].iter().any(|it| it.contains(&id.get()));
+            let is_member =
+                [&now.voters, &now.learners, &now.voters_outgoing].iter().any(|it| it.contains(&id.get()));
             let single = ConfChangeSingle { kind: ConfChangeKind::Remove, node: Some(id) };
             let changed = match is_member {
                 true => node.change(vec![single], AddressBook::default(), force, head.deadline).await,
@@ -204,7 +206,9 @@ async fn attempt(api: &Api, head: &Head, task: Task) -> Result<Tried, Error> {
     Ok(match result {
         Ok(response) => Attempt::Decided(Ok(response)),
         // The host tries until the deadline, unless the leader takes no such requests from other nodes.
-        Err(AdminError::NotLeader) if Instant::now() < head.deadline => Attempt::Refused(Err(Error::EarlierLeader)),
+        Err(AdminError::NotLeader) if Instant::now() < head.deadline => {
+            Attempt::Refused(Err(Error::EarlierLeader))
+        }
         Err(AdminError::NotLeader) => Attempt::NotDone(Err(Error::no_leader(node.view()))),
         Err(AdminError::NotDone(why)) => Attempt::NotDone(respond(Failure::conflict(why))),
         Err(AdminError::Unreachable(why)) => Attempt::Refused(respond(Failure::unavailable(why))),

@@ -95,7 +95,10 @@ impl Head {
         let headers = [
             (header::CONTENT_TYPE, self.content_type.clone()),
             (header::AUTHORIZATION, self.authorization.clone()),
-            (HeaderName::from_static(CLIENT_ID), session.and_then(|it| HeaderValue::from_bytes(it.client.as_bytes()).ok())),
+            (
+                HeaderName::from_static(CLIENT_ID),
+                session.and_then(|it| HeaderValue::from_bytes(it.client.as_bytes()).ok()),
+            ),
             (HeaderName::from_static(SERIAL), session.map(|it| it.serial.into())),
         ];
         Outgoing {

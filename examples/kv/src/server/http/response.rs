@@ -9,9 +9,9 @@ use raft_kv::machine::{Machine, Outcome};
 use serde::Serialize;
 
 use super::request::conditions::Current;
-use crate::web::failure::{Failure, INDEX, pretty};
 use crate::server::error::Error;
 use crate::server::service::Charged;
+use crate::web::failure::{Failure, INDEX, pretty};
 use crate::web::text;
 
 /// The term of a write's entry.
@@ -137,12 +137,16 @@ impl Page {
 
     /// Creates the response, which keeps as much of the memory as it needs until it is sent.
     pub(super) fn into_response(self, memory: Charged<()>) -> Response {
-        let listed = |(key, bytes, modified): (Bytes, _, _)| Listed { key: text::encode(&key), bytes, modified };
+        let listed =
+            |(key, bytes, modified): (Bytes, _, _)| Listed { key: text::encode(&key), bytes, modified };
         let keys: Vec<Listed> = self.keys.into_iter().map(listed).collect();
         let next = keys.last().filter(|_| self.has_more).map(|last| last.key.clone());
         let mut body = memory.map(|()| pretty(&List { keys, next }));
         body.shrink_to(body.value.capacity());
-        let headers = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json")), (APPLIED, number(self.applied))];
+        let headers = [
+            (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
+            (APPLIED, number(self.applied)),
+        ];
         (headers, Bytes::from_owner(body)).into_response()
     }
 }

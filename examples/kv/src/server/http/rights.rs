@@ -9,10 +9,17 @@ use crate::web::failure::Failure;
 ///
 /// # Errors
 /// Returns the response for a client that may not.
-pub(super) fn check(tokens: Option<&Tokens>, method: &Method, path: &str, headers: &HeaderMap) -> Result<(), Failure> {
+pub(super) fn check(
+    tokens: Option<&Tokens>,
+    method: &Method,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<(), Failure> {
     let Some(needed) = needed(method, path) else { return Ok(()) };
     let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(7));
-    let token = sent.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer ")).map(|(_, it)| it.trim_ascii_start());
+    let token = sent
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
+        .map(|(_, it)| it.trim_ascii_start());
     let right = Identity { token, certified: None }.right(tokens);
     right.and_then(|right| right.allows(needed)).map_err(|denied| match denied {
         Denied::Insufficient => Failure::forbidden("your token doesn't have the right to do this"),
@@ -41,7 +48,8 @@ mod tests {
         let tokens = Tokens::parse(tokens).map_err(|(line, why)| format!("{line}: {why}")).unwrap();
         let may = |letter: &str, method: Method, path: &str| {
             let value = format!("Bearer {}", letter.repeat(16)).parse().unwrap();
-            check(Some(&tokens), &method, path, &HeaderMap::from_iter([(header::AUTHORIZATION, value)])).is_ok()
+            check(Some(&tokens), &method, path, &HeaderMap::from_iter([(header::AUTHORIZATION, value)]))
+                .is_ok()
         };
         for (method, path, allowed) in [
             (Method::GET, "/kv/x", "rwa"),

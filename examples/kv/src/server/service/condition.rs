@@ -37,9 +37,11 @@ pub(super) struct Condition {
 
 /// Publishes the condition of a node until it ends.
 pub(super) async fn follow(node: &Host<Replica>, id: NodeId, published: &watch::Sender<Condition>) {
-    let (mut events, mut now, mut lost) = (node.events().without_progress(), Condition::default(), Instant::now());
+    let (mut events, mut now, mut lost) =
+        (node.events().without_progress(), Condition::default(), Instant::now());
     loop {
-        let next = STAGES.into_iter().find(|(stage, _)| now.leaderless != Leaderless::No && *stage > now.leaderless);
+        let next =
+            STAGES.into_iter().find(|(stage, _)| now.leaderless != Leaderless::No && *stage > now.leaderless);
         let (stage, after) = next.unwrap_or_default();
         tokio::select! {
             event = events.next() => match event {

@@ -158,7 +158,9 @@ impl Service {
             match self.commit(proposal).await.map(|(applied, _)| applied.output) {
                 Ok(Answer::Etcd(answer)) => Ok(answer?),
                 Ok(_) => Err(Error::mismatch()),
-                Err(Error::EarlierLeader) => Box::pin(self.earlier.write(proposal.command.clone(), deadline)).await,
+                Err(Error::EarlierLeader) => {
+                    Box::pin(self.earlier.write(proposal.command.clone(), deadline)).await
+                }
                 Err(error) => Err(error),
             }
         };
@@ -194,23 +196,34 @@ impl Service {
         check::txn(&request)?;
         // Conditions alone have no such flag.
         let has_ranges = !all(&request, &|_| false);
-        if !(has_ranges && all(&request, &|it| matches!(it, Request::RequestRange(range) if range.serializable))) {
+        if !(has_ranges
+            && all(&request, &|it| matches!(it, Request::RequestRange(range) if range.serializable)))
+        {
             self.confirm(ReadMode::Quorum, deadline).await?;
         }
         self.read(request, weight, deadline).await
     }
 
-    async fn read<R: Read>(&self, request: R, weight: u64, deadline: Instant) -> Result<Charged<R::Response>, Error> {
+    async fn read<R: Read>(
+        &self,
+        request: R,
+        weight: u64,
+        deadline: Instant,
+    ) -> Result<Charged<R::Response>, Error> {
         let begun = self.node.read_stale(|machine| {
             let view = machine.view().ok_or(raft_etcd::Error::NO_LEADER)?;
             match request.cost(view, UNDER_LOCK)? {
-                Some(cost) if cost.bytes.saturating_mul(weight) <= SMALL => request.execute(view).map(Begun::Done),
+                Some(cost) if cost.bytes.saturating_mul(weight) <= SMALL => {
+                    request.execute(view).map(Begun::Done)
+                }
                 cost => Ok(Begun::Pinned(machine.pin().ok_or(raft_etcd::Error::NO_LEADER)?, cost)),
             }
         })?;
         match begun {
             Begun::Done(response) => Ok(Charged::free(response)),
-            Begun::Pinned(pinned, cost) => Box::pin(self.read_pinned(request, pinned, cost, weight, deadline)).await,
+            Begun::Pinned(pinned, cost) => {
+                Box::pin(self.read_pinned(request, pinned, cost, weight, deadline)).await
+            }
         }
     }
 
@@ -225,7 +238,10 @@ impl Service {
         let is_quick = cost.as_ref().is_some_and(|cost| cost.bytes <= QUICK);
         let (cost, request, pinned) = match cost {
             Some(_) => (Ok(cost), request, pinned),
-            None => self.aside(Some(deadline), move || (request.cost(pinned.view(), R::MOST), request, pinned)).await?,
+            None => {
+                self.aside(Some(deadline), move || (request.cost(pinned.view(), R::MOST), request, pinned))
+                    .await?
+            }
         };
         let cost = cost?.ok_or_else(|| {
             let text = format!("the transaction visits too many keys (limit {}); split it", R::MOST);

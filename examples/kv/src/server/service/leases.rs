@@ -67,9 +67,14 @@ impl Service {
     /// Returns the ids of all leases, those with the least time left first.
     pub(in crate::server) async fn leases(&self) -> Result<Vec<i64>, Error> {
         self.confirm(ReadMode::Quorum, self.deadline()).await?;
-        let mut leases: Vec<_> = self
-            .node
-            .read_stale(|machine| machine.times_left().map(|(id, lease, left)| (left, lease.granted, id)).collect());
+        let mut leases: Vec<_> = self.node.read_stale(|machine| {
+            machine
+                .view()
+                .into_iter()
+                .flat_map(|view| view.leases())
+                .map(|(id, lease)| (machine.time_left(*id), lease.granted, *id))
+                .collect()
+        });
         leases.sort_unstable();
         Ok(leases.into_iter().map(|(.., id)| id).collect())
     }
@@ -85,7 +90,9 @@ impl Service {
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             due.tick().await;
-            let Some(made) = self.here.read_stale(|machine| ticker.tick(machine, start.elapsed())) else { continue };
+            let Some(made) = self.here.read_stale(|machine| ticker.tick(machine, start.elapsed())) else {
+                continue;
+            };
             let command = LeaseCommand::Tick(made.tick).encode();
             // If this fails, the next tick includes its time.
             let applied = self.here.write_by(self.deadline(), self.here.next_write(), command).await;

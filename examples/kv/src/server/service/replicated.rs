@@ -89,7 +89,9 @@ impl Service {
                     Attempt::Decided(Ok((applied, view.leader)))
                 }
                 // An earlier version takes no forwarded writes.
-                Err(WriteError::NotProposed(ProposeError::NotLeader { leader })) if Some(leader) == view.leader => {
+                Err(WriteError::NotProposed(ProposeError::NotLeader { leader }))
+                    if Some(leader) == view.leader =>
+                {
                     Attempt::Refused(Err(Error::EarlierLeader))
                 }
                 Err(WriteError::NotProposed(ProposeError::NoLeader)) => {
@@ -105,7 +107,9 @@ impl Service {
     /// Waits until this node has known no leader for longer than an election usually takes.
     async fn leader_lost(&self) {
         // The condition may lag behind a leader that was just found.
-        while self.node.view().leader.is_some() || self.condition.borrow().leaderless < Leaderless::TooLongForWrites {
+        while self.node.view().leader.is_some()
+            || self.condition.borrow().leaderless < Leaderless::TooLongForWrites
+        {
             sleep(4 * AGAIN).await;
         }
     }

@@ -80,7 +80,8 @@ pub(in crate::server) struct Service {
 impl Service {
     /// Creates the service. `here` must not forward, and `threads` is the number of processors.
     pub(in crate::server) fn new(settings: Settings, here: Host<Replica>, threads: usize) -> Arc<Service> {
-        let peers = Peers { own: settings.id, credentials: settings.credentials.clone(), https: settings.https };
+        let peers =
+            Peers { own: settings.id, credentials: settings.credentials.clone(), https: settings.https };
         let requests = Budget::default();
         Arc::new(Service {
             node: here.clone().with_forwarding(),
@@ -143,7 +144,11 @@ impl Service {
     }
 
     /// Waits until the budget of responses has these bytes.
-    pub(in crate::server) async fn reserve(&self, bytes: u64, deadline: Instant) -> Result<Charged<()>, Error> {
+    pub(in crate::server) async fn reserve(
+        &self,
+        bytes: u64,
+        deadline: Instant,
+    ) -> Result<Charged<()>, Error> {
         self.responses.reserve(bytes, Some(deadline)).await
     }
 

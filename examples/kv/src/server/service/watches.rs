@@ -119,7 +119,9 @@ impl<'a> WatchStream<'a> {
         let (mut responses, mut bytes) = (Vec::new(), 0);
         let most = usize::try_from(SMALL / self.weight).unwrap_or(usize::MAX);
         for _ in 0..64 {
-            let Some(step) = self.service.watches().hub.step(self.id) else { return Ok(Charged::free(responses)) };
+            let Some(step) = self.service.watches().hub.step(self.id) else {
+                return Ok(Charged::free(responses));
+            };
             let fetch = match step {
                 Step::Report(report) => {
                     responses.push(report);
@@ -128,7 +130,8 @@ impl<'a> WatchStream<'a> {
                 Step::Fetch(fetch) => fetch,
             };
             let found = self.service.view(|view| {
-                view.events_within(fetch.revisions(), fetch.keys(), UNDER_LOCK, most).map_err(|_| view.compacted())
+                view.events_within(fetch.revisions(), fetch.keys(), UNDER_LOCK, most)
+                    .map_err(|_| view.compacted())
             })?;
             match found {
                 Ok((_, up_to)) if up_to < *fetch.revisions().start() && responses.is_empty() => {
@@ -142,7 +145,9 @@ impl<'a> WatchStream<'a> {
                     bytes += more.iter().map(Message::encoded_len).sum::<usize>();
                     responses.extend(more);
                 }
-                Err(compacted) => responses.push(self.service.watches().hub.compacted(self.id, &fetch, compacted)),
+                Err(compacted) => {
+                    responses.push(self.service.watches().hub.compacted(self.id, &fetch, compacted))
+                }
             }
             if bytes >= most / 2 {
                 break;
