@@ -6,10 +6,16 @@ use crate::messages::{
     DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget, TxnRequest,
     Write,
 };
-use crate::{Error, Keys};
+use crate::{Code, Error, Keys};
 
 /// The maximum number of conditions or operations of a transaction, including those around it.
 pub const MAX_TXN_OPS: usize = 128;
+/// The maximum number of transactions inside each other, including the outer one. Each level nests two
+/// messages, and decoders limit that nesting, so a deeper response could be unreadable.
+pub const MAX_TXN_DEPTH: usize = 16;
+/// The maximum number of conditions and operations in a transaction and in all that it contains, whether they
+/// are executed or not. A nested transaction counts as an operation, too.
+pub const MAX_TXN_TOTAL: usize = 16_384;
 
 /// Checks a write.
 ///
@@ -38,9 +44,25 @@ pub fn range(request: &RangeRequest) -> Result<(), Error> {
 /// Checks a transaction.
 ///
 /// # Errors
-/// Returns etcd's error if the request is invalid.
+/// Returns etcd's error if the request is invalid, and an error with [`Code::InvalidArgument`] if it exceeds
+/// [`MAX_TXN_DEPTH`] or [`MAX_TXN_TOTAL`].
 pub fn txn(request: &TxnRequest) -> Result<(), Error> {
     operations(request, MAX_TXN_OPS)?;
+    let (depth, total) = extent(request);
+    if depth > MAX_TXN_DEPTH {
+        let text =
+            format!("transactions are nested {depth} deep (limit {MAX_TXN_DEPTH}); nest fewer of them");
+        return Err(Error::new(Code::InvalidArgument, format!("{}: {text}", Error::TOO_MANY_OPS)));
+    }
+    if total > MAX_TXN_TOTAL {
+        let text =
+            format!("it has {total} conditions and operations in all (limit {MAX_TXN_TOTAL}); split it");
+        return Err(Error::new(Code::InvalidArgument, format!("{}: {text}", Error::TOO_MANY_OPS)));
+    }
+    if depth == 1 && request.success.len() <= 1 && request.failure.len() <= 1 {
+        // A single operation can't change a key twice.
+        return Ok(());
+    }
     Changes::of(&request.success)?;
     Changes::of(&request.failure)?;
     Ok(())
@@ -77,6 +99,18 @@ fn operations(txn: &TxnRequest, limit: usize) -> Result<(), Error> {
         Some(Request::RequestTxn(nested)) => operations(nested, rest),
         None => Err(Error::KEY_NOT_FOUND),
     })
+}
+
+/// Returns the depth of a transaction, and the number of its conditions and operations at all levels.
+fn extent(txn: &TxnRequest) -> (usize, usize) {
+    let (mut depth, mut total) = (1, txn.compare.len() + txn.success.len() + txn.failure.len());
+    for operation in txn.success.iter().chain(&txn.failure) {
+        if let Some(Request::RequestTxn(nested)) = &operation.request {
+            let (below, more) = extent(nested);
+            (depth, total) = (depth.max(below + 1), total + more);
+        }
+    }
+    (depth, total)
 }
 
 /// The keys that a list of operations changes.
@@ -117,12 +151,12 @@ impl<'a> Changes<'a> {
         Ok(changes)
     }
 
-    fn set(&mut self, mut puts: BTreeSet<&'a [u8]>) -> Result<(), Error> {
+    fn set(&mut self, puts: BTreeSet<&'a [u8]>) -> Result<(), Error> {
         let deleted = |keys: &Keys<'_>| puts.range::<[u8], _>(keys.bounds()).next().is_some();
         if self.deletes.iter().any(deleted) || puts.iter().any(|key| self.puts.contains(key)) {
             return Err(Error::DUPLICATE_KEY);
         }
-        self.puts.append(&mut puts);
+        self.puts.extend(puts);
         Ok(())
     }
 }
