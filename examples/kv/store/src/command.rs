@@ -42,6 +42,8 @@ const ETCD_MEASURED: u8 = 5;
 /// Commands about leases: see [`leases`].
 const RENEW: u8 = 6;
 const TICK: u8 = 7;
+/// A measured transaction follows, which is refused if its work is too large.
+const ETCD_BOUNDED: u8 = 8;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

@@ -8,4 +8,5 @@
 pub mod backup;
 pub mod command;
 pub mod machine;
+mod outcome;
 pub mod ticker;

@@ -4,8 +4,8 @@
 //! node. It is kept in memory. At start it is rebuilt from the latest snapshot and the committed entries
 //! after it.
 //!
-//! Snapshots hardly disturb the server: [`Machine::freeze`] shares the map instead of copying it, and copies
-//! only the sessions (at most [`MAX_SESSIONS`]).
+//! The keys and their history are in persistent trees, whose copies share their memory. So long reads
+//! ([`Machine::pin`]) and snapshots ([`Machine::freeze`]) run beside later commands.
 
 mod cost;
 mod deadlines;
@@ -37,6 +37,7 @@ use raft_host::{StateMachine, WriteSnapshot};
 use raft_proto::Index;
 use tokio::sync::watch;
 
+pub use crate::outcome::Outcome;
 pub use cost::Cost;
 pub use leases::{Renewed, Ticked};
 pub use pinned::Pinned;
@@ -56,35 +57,6 @@ use history::Change;
 use revisions::Revisions;
 use sessions::Sessions;
 use store::{Record, Store, lease_of};
-
-/// The outcome of a command. A retry of a session's latest serial gets the original outcome.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
-    /// The value was set, or the command was empty.
-    Done,
-    /// The key had the expected value and was changed.
-    Swapped,
-    /// The key had another value. Nothing changed.
-    ///
-    /// From [`Machine::apply`], this also carries the encoded answers to [writes of etcd's
-    /// protocol](command::etcd). [`Machine::answer`] returns them as they are.
-    NotSwapped {
-        /// The current value, or the answer for [`command::etcd::answer`].
-        current: Option<Bytes>,
-    },
-    /// The key is absent now.
-    Deleted {
-        /// Whether the key existed.
-        existed: bool,
-    },
-    /// The session has already used a later serial. Nothing changed, and the original outcome is no longer
-    /// known.
-    StaleSerial,
-    /// The command couldn't be decoded. Nothing changed.
-    Malformed,
-    /// This index or a later one was already applied, which is a mistake of the caller. Nothing changed.
-    AlreadyApplied,
-}
 
 /// The result of a command of any kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,9 +164,10 @@ impl Machine {
             return Answer::Plain(Outcome::AlreadyApplied);
         }
         self.applied = index;
-        let answer = match command::etcd::decode(data) {
-            Some(Ok(write)) => Answer::Etcd(self.apply_etcd(index, write, command::etcd::is_measured(data))),
-            Some(Err(_)) => Answer::Plain(Outcome::Malformed),
+        let changes = self.revisions.history.end();
+        let answer = match command::etcd::decode(data).zip(command::etcd::rules(data)) {
+            Some((Ok(write), rules)) => Answer::Etcd(self.apply_etcd(index, write, rules)),
+            Some((Err(_), _)) => Answer::Plain(Outcome::Malformed),
             None => match LeaseCommand::decode(data) {
                 Some(Ok(LeaseCommand::Renew(ids))) => Answer::Renewed(self.renew(index, &ids)),
                 Some(Ok(LeaseCommand::Tick(tick))) => Answer::Ticked(self.tick(index, &tick)),
@@ -202,7 +175,7 @@ impl Machine {
                 None => Answer::Plain(self.apply_command(index, data)),
             },
         };
-        self.revisions.settle(&self.store);
+        self.revisions.settle(&self.store, self.revisions.history.end() - changes);
         let now = self.revisions.current;
         self.news.send_if_modified(|known| std::mem::replace(known, now) != now);
         answer
@@ -265,9 +238,9 @@ impl Machine {
     /// Undoes the changes that the present command has made. `revision` is the revision before that command.
     fn undo(&mut self, revision: i64) {
         while let Some(Change { key, before, .. }) = self.revisions.history.pop_after(revision) {
-            let lease = lease_of(before.as_ref());
+            let lease = lease_of(before.as_deref());
             let undone = match before {
-                Some(before) => self.store.put(&key, |_| before).1,
+                Some(before) => self.store.put(&key, |_| *before).1,
                 None => self.store.remove(&key).map(|(_, record)| record),
             };
             self.revisions.reattach(&key, lease_of(undone.as_ref()), lease);
@@ -281,6 +254,9 @@ impl StateMachine for Machine {
     const COMMAND_VERSION: u32 = command::KNOWN;
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
+        if command::etcd::is_known(command) {
+            return Ok(());
+        }
         let decoded = match command::etcd::decode(command) {
             Some(write) => write.map(drop),
             None if LeaseCommand::decode(command).is_some() => Ok(()),

@@ -1,10 +1,10 @@
 //! The cost of reads, known before they are executed.
 
-use raft_etcd::Error;
-use raft_etcd::messages::{KeyValue, RangeRequest, SortTarget, TxnRequest};
+use raft_etcd::messages::{KeyValue, RangeRequest, Request, SortTarget, TxnRequest};
+use raft_etcd::{Error, Keys};
 
 use super::plan::{Plan, only_reads};
-use super::range::{limit, wanted};
+use super::range::{filters, limit, stops_early, wanted};
 use super::view::View;
 use super::work::Work;
 
@@ -55,6 +55,55 @@ impl View<'_> {
             bytes = bytes.saturating_add(more);
         }
         Ok(Some(Cost { keys: work.done(), bytes }))
+    }
+
+    /// Adds an upper bound on the work of the reads in a transaction that writes, before it is executed.
+    /// Returns `None` once that exceeds `work`.
+    ///
+    /// This decides the effect of entries in existing logs, so it must never change. It depends only on the
+    /// keys and on the history that isn't compacted, which are the same on all nodes.
+    pub(super) fn add_write_work(&self, plan: &Plan<'_>, work: &mut Work) -> Option<()> {
+        let reads = plan.requests.iter().rposition(|request| matches!(request, Request::RequestRange(_)));
+        // The most keys that earlier operations have set and deleted, and the length of their values.
+        let (mut puts, mut deletes, mut written) = (0, 0, 0);
+        for request in &plan.requests[..reads.map_or(0, |last| last + 1)] {
+            let read = match request {
+                Request::RequestRange(read) => read,
+                Request::RequestPut(put) => {
+                    (puts, written) = (puts + 1, written + put.value.len());
+                    continue;
+                }
+                Request::RequestDeleteRange(delete) => {
+                    deletes += self.store().select(Keys::new(&delete.key, &delete.range_end)).len() as u64;
+                    continue;
+                }
+                Request::RequestTxn(_) => continue,
+            };
+            let keys = Keys::new(&read.key, &read.range_end);
+            if keys.single().is_some() {
+                work.add(1)?;
+                continue;
+            }
+            let end = self.history().end();
+            let changes = if read.revision > 0 { self.history().since(read.revision) } else { end..end };
+            let own = if read.revision > 0 { 2 * puts + deletes.min(self.store().len() as u64) } else { 0 };
+            let changed = end - changes.start + own;
+            let current = self.store().select(keys);
+            let mut listed = current.len() as u64 + puts;
+            if read.count_only || (stops_early(read) && !filters(read)) {
+                // Keys that were modified since the revision are skipped.
+                listed = listed.min((wanted(read) as u64).saturating_add(changed));
+            }
+            work.add(changed + listed)?;
+            if read.sort_target() == SortTarget::Value && !read.count_only {
+                let current = current.take(usize::try_from(listed).unwrap_or(usize::MAX));
+                let earlier =
+                    self.history().changes(changes).filter_map(|found| found.change.before.as_deref());
+                let records = current.map(|(_, record)| record).chain(earlier);
+                work.compare(written + records.map(|record| record.versioned.value.len()).sum::<usize>())?;
+            }
+        }
+        Some(())
     }
 
     /// Returns [`Cost::bytes`] of a read whose revision can be read.

@@ -96,13 +96,13 @@ impl<'a> View<'a> {
             let current = self.store().get(key).map(|(_, record)| record);
             // A revision sets a key at most once.
             let current = current.filter(|record| record.revised().modified == revision);
-            current.or_else(|| history.next_of(key, number + 1)?.before.as_ref())
+            current.or_else(|| history.next_of(key, number + 1)?.before.as_deref())
         });
-        let mut before = change.before.as_ref().filter(|_| revision > self.compacted());
+        let mut before = change.before.as_deref().filter(|_| revision > self.compacted());
         if before.is_some_and(|record| record.revised().modified == revision) {
             // A transaction has set the key, and deletes it now.
             before =
-                history.next_of(key, history.after(revision - 1)).and_then(|first| first.before.as_ref());
+                history.next_of(key, history.after(revision - 1)).and_then(|first| first.before.as_deref());
         }
         let (kind, kv) = match after.flatten() {
             Some(record) => (EventType::Put, record.message(key)),

@@ -12,10 +12,8 @@ use bytes::Bytes;
 use raft_etcd::Keys;
 
 use super::store::{Record, positions, size};
-use super::tree::{Iter, Tree};
+use super::tree::{Iter, Key, Tree};
 
-/// The number of compacted changes that each command frees, so that no command has to wait long.
-const FREED_AT_ONCE: u64 = 1024;
 /// The number of changes that are faster to scan than to look up in the index.
 const FEW: u64 = 8;
 
@@ -24,9 +22,15 @@ const FEW: u64 = 8;
 pub(super) struct Change {
     pub(super) key: Bytes,
     /// The key's state before. `None` means that it was absent.
-    pub(super) before: Option<Record>,
+    pub(super) before: Option<Box<Record>>,
     /// Whether the key exists after the change.
     pub(super) exists: bool,
+}
+
+/// The place of a change in the log. Both fields ascend.
+#[derive(Clone, Copy, Debug)]
+struct Stamp {
+    revision: i64,
     /// The size of all changes before this one, in bytes.
     offset: u64,
 }
@@ -43,7 +47,7 @@ pub(super) struct Numbered<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     /// The changes with their revisions, in order.
-    log: Tree<i64, Change>,
+    log: Tree<Stamp, Change>,
     /// The key and the number of each change in `log`.
     by_key: Tree<(Bytes, u64), ()>,
     /// The number of the first change in `log`.
@@ -64,7 +68,7 @@ impl History {
 
     /// Returns the number of the first change after a revision that isn't compacted.
     pub(super) fn after(&self, revision: i64) -> u64 {
-        self.start.max(self.freed + self.log.rank(|other| *other <= revision) as u64)
+        self.start.max(self.freed + self.log.rank(b"", |stamp| stamp.revision <= revision) as u64)
     }
 
     /// Returns the numbers of the changes after a revision that aren't compacted.
@@ -82,14 +86,23 @@ impl History {
         self.get(self.start).map(|first| first.revision)
     }
 
+    /// Returns the last revision that must be compacted so that the rest has at most `limit` bytes.
+    pub(super) fn last_beyond(&self, limit: u64) -> Option<i64> {
+        if self.size() <= limit {
+            return None;
+        }
+        let beyond = self.log.rank(b"", |stamp| stamp.offset < self.size - limit);
+        self.log.at(beyond.checked_sub(1)?).map(|(stamp, _)| stamp.revision)
+    }
+
     fn position(&self, number: u64) -> usize {
         usize::try_from(number - self.freed).unwrap_or(usize::MAX)
     }
 
     fn get(&self, number: u64) -> Option<Numbered<'_>> {
-        self.log.at(self.position(number)).map(|(revision, change)| Numbered {
+        self.log.at(self.position(number)).map(|(stamp, change)| Numbered {
             number,
-            revision: *revision,
+            revision: stamp.revision,
             change,
         })
     }
@@ -97,16 +110,16 @@ impl History {
     /// Returns the changes with these numbers.
     pub(super) fn changes(&self, numbers: Range<u64>) -> impl Iterator<Item = Numbered<'_>> + use<'_> {
         let changes = self.log.slice(self.position(numbers.start)..self.position(numbers.end));
-        numbers.zip(changes).map(|(number, (revision, change))| Numbered {
+        numbers.zip(changes).map(|(number, (stamp, change))| Numbered {
             number,
-            revision: *revision,
+            revision: stamp.revision,
             change,
         })
     }
 
     /// Returns the position in the index of the first change of a key from this number on.
     fn rank(&self, key: &[u8], number: u64) -> usize {
-        self.by_key.rank(|(other, at)| (&other[..], *at) < (key, number))
+        self.by_key.rank(key, |other| order(other, key, number).is_lt())
     }
 
     /// Returns the first change of a key from this number on.
@@ -121,7 +134,7 @@ impl History {
         let logged = numbers.end.saturating_sub(numbers.start);
         let indexed = (logged > FEW).then(|| match keys.single() {
             Some(key) => self.rank(key, numbers.start)..self.rank(key, numbers.end),
-            None => positions(&self.by_key, keys, |(key, _)| key),
+            None => positions(&self.by_key, keys),
         });
         let indexed = indexed.filter(|positions| (positions.len() as u64) < logged);
         Selection { history: self, keys, numbers, indexed: indexed.map(|found| self.by_key.slice(found)) }
@@ -130,10 +143,10 @@ impl History {
     /// Adds a change, after which the key `exists` or not.
     pub(super) fn push(&mut self, revision: i64, key: Bytes, before: Option<Record>, exists: bool) {
         let number = self.end();
-        self.by_key.upsert(|other| order(other, &key, number), |_| Some(((key.clone(), number), ())));
-        let offset = self.size;
+        self.by_key.upsert(&key, |other| order(other, &key, number), |_| Some(((key.clone(), number), ())));
+        let stamp = Stamp { revision, offset: self.size };
         self.size += size(key.len(), before.as_ref());
-        self.log.push(revision, Change { key, before, exists, offset });
+        self.log.push(stamp, Change { key, before: before.map(Box::new), exists });
     }
 
     /// Corrects [`Change::exists`] of each change that isn't the last of its key. A snapshot doesn't store it.
@@ -153,26 +166,43 @@ impl History {
     /// Removes the last change if it was made after this revision, and isn't compacted.
     pub(super) fn pop_after(&mut self, revision: i64) -> Option<Change> {
         let number = self.since(revision).next_back()?;
-        let (_, change) = self.log.remove_at(self.position(number))?;
-        self.by_key.remove(|other| order(other, &change.key, number));
-        self.size = change.offset;
+        let (stamp, change) = self.log.remove_at(self.position(number))?;
+        self.by_key.remove(&change.key, |other| order(other, &change.key, number));
+        self.size = stamp.offset;
         Some(change)
     }
 
     /// Compacts the changes before a revision.
     pub(super) fn compact(&mut self, revision: i64) {
         self.start = self.after(revision - 1);
-        self.compacted_size = self.get(self.start).map_or(self.size, |first| first.change.offset);
+        self.compacted_size =
+            self.log.at(self.position(self.start)).map_or(self.size, |(first, _)| first.offset);
     }
 
-    /// Frees some compacted changes. Returns whether there are more.
-    pub(super) fn settle(&mut self) -> bool {
-        let count = self.position(self.start.min(self.freed + FREED_AT_ONCE));
+    /// Returns the number of compacted changes that are still in memory.
+    pub(super) fn unfreed(&self) -> u64 {
+        self.start - self.freed
+    }
+
+    /// Frees the oldest compacted changes, at most `most`.
+    pub(super) fn free(&mut self, most: u64) {
+        let count = self.position(self.freed + self.unfreed().min(most));
         self.log.drain(0..count, |_, change| {
-            self.by_key.remove(|other| order(other, &change.key, self.freed));
+            self.by_key.remove(&change.key, |other| order(other, &change.key, self.freed));
             self.freed += 1;
         });
-        self.freed < self.start
+    }
+}
+
+impl Key for Stamp {
+    fn bytes(&self) -> &[u8] {
+        b""
+    }
+}
+
+impl Key for (Bytes, u64) {
+    fn bytes(&self) -> &[u8] {
+        &self.0
     }
 }
 

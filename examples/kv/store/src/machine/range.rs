@@ -77,7 +77,7 @@ impl<'a> View<'a> {
             for change in changes.unordered().map(|numbered| numbered.change) {
                 count += usize::from(change.before.is_some());
                 created += usize::from(change.exists);
-                if let Some(before) = change.before.as_ref().filter(|before| is_listed(before)) {
+                if let Some(before) = change.before.as_deref().filter(|before| is_listed(before)) {
                     found((&change.key, before), work)?;
                 }
             }
@@ -107,7 +107,7 @@ impl<'a> View<'a> {
             return current;
         }
         let change = self.history().next_of(key, self.history().after(revision))?;
-        Some((&change.key, change.before.as_ref()?))
+        Some((&change.key, change.before.as_deref()?))
     }
 }
 

@@ -66,7 +66,9 @@ impl View<'_> {
         let keys = Keys::new(&request.key, &request.range_end);
         // A key's state at a revision is that before its first change afterwards.
         for change in self.history().select(keys, self.history().since(since)).ordered() {
-            older.entry(change.change.key.clone()).or_insert_with(|| change.change.before.clone());
+            older
+                .entry(change.change.key.clone())
+                .or_insert_with(|| change.change.before.as_deref().cloned());
         }
         let (start, end) = keys.bounds();
         let before = last.take();

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use raft_proto::Index;
 
-use super::Outcome;
 use crate::command::{ClientId, Session};
+use crate::outcome::Outcome;
 
 /// The maximum number of remembered sessions.
 pub const MAX_SESSIONS: usize = 10_000;

@@ -7,7 +7,7 @@ use raft_etcd::Keys;
 use raft_etcd::messages::KeyValue;
 use raft_proto::Index;
 
-use super::tree::{Iter, Tree};
+use super::tree::{Iter, Key, Tree};
 
 /// The memory that a key or an earlier value takes in addition to its own bytes. All nodes must agree on this
 /// number.
@@ -91,12 +91,18 @@ pub(super) fn size(key: usize, state: Option<&Record>) -> u64 {
     u64::try_from(key + value + OVERHEAD).unwrap_or(u64::MAX)
 }
 
-/// Returns the positions of the selected keys in a tree, in which `key` finds the key of an entry.
-pub(super) fn positions<K, V>(tree: &Tree<K, V>, keys: Keys<'_>, key: impl Fn(&K) -> &[u8]) -> Range<usize> {
+impl Key for Bytes {
+    fn bytes(&self) -> &[u8] {
+        self
+    }
+}
+
+/// Returns the positions of the selected keys in a tree.
+pub(super) fn positions<K: Key, V>(tree: &Tree<K, V>, keys: Keys<'_>) -> Range<usize> {
     let (start, end) = keys.bounds();
     let rank = |bound: Bound<&[u8]>| match bound {
-        Bound::Included(last) => tree.rank(|entry| key(entry) <= last),
-        Bound::Excluded(end) => tree.rank(|entry| key(entry) < end),
+        Bound::Included(last) => tree.rank(last, |key| key.bytes() <= last),
+        Bound::Excluded(end) => tree.rank(end, |key| key.bytes() < end),
         Bound::Unbounded => tree.len(),
     };
     let start = match start {
@@ -127,18 +133,21 @@ impl Store {
 
     /// Returns a key with its state.
     pub(super) fn get(&self, key: &[u8]) -> Option<&(Bytes, Record)> {
-        self.map.find(|other| other[..].cmp(key))
+        self.map.find(key, |other| other[..].cmp(key))
     }
 
     /// Returns the keys from `first` on that come after `after`, in order.
     pub(super) fn starting(&self, first: &[u8], after: Option<&[u8]>) -> Iter<'_, Bytes, Record> {
-        let start = self.map.rank(|key| key[..] < *first || after.is_some_and(|after| key[..] <= *after));
+        let start = match after.filter(|after| *after >= first) {
+            Some(after) => self.map.rank(after, |key| key[..] <= *after),
+            None => self.map.rank(first, |key| key[..] < *first),
+        };
         self.map.slice(start..self.len())
     }
 
     /// Returns the selected keys, in order.
     pub(super) fn select(&self, keys: Keys<'_>) -> Iter<'_, Bytes, Record> {
-        self.map.slice(positions(&self.map, keys, |key| key))
+        self.map.slice(positions(&self.map, keys))
     }
 
     /// Sets the state of a key to the result of `make`, which receives the previous state. Returns the stored
@@ -160,7 +169,7 @@ impl Store {
             (stored, before) = (known.clone(), Some(std::mem::replace(current, record)));
             None
         };
-        self.map.upsert(|other| other[..].cmp(key), change);
+        self.map.upsert(key, |other| other[..].cmp(key), change);
         (stored, before)
     }
 
@@ -177,14 +186,14 @@ impl Store {
 
     /// Removes a key. Returns it with its state.
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<(Bytes, Record)> {
-        let (key, record) = self.map.remove(|other| other[..].cmp(key))?;
+        let (key, record) = self.map.remove(key, |other| other[..].cmp(key))?;
         self.size -= size(key.len(), Some(&record));
         Some((key, record))
     }
 
     /// Removes the selected keys, and passes them to `take` in order.
     pub(super) fn drain(&mut self, keys: Keys<'_>, mut take: impl FnMut(Bytes, Record)) {
-        self.map.drain(positions(&self.map, keys, |key| key), |key, record| {
+        self.map.drain(positions(&self.map, keys), |key, record| {
             self.size -= size(key.len(), Some(&record));
             take(key, record);
         });

@@ -13,6 +13,8 @@ use super::plan::Plan;
 use super::revisions::Lease;
 use super::store::{OVERHEAD, size};
 use super::view::View;
+use super::work::{MAX_WRITE_WORK, Work};
+use crate::command::etcd::Rules;
 use crate::command::{MAX_KEY, MAX_VALUE};
 
 /// The shortest lease, in seconds. It must outlast an election.
@@ -20,6 +22,8 @@ const MIN_TTL: i64 = 2;
 /// The limit on the keys and values in the response to a write of etcd's protocol, in bytes. Each key counts
 /// 200 bytes more than it has. All nodes build the response, so all of them must agree on this number.
 pub const MAX_RESPONSE: u64 = 32 << 20;
+/// The number of changes that a physical compaction frees at once. Later commands free the rest.
+const FREED_PHYSICALLY: u64 = 8192;
 /// The longest lease, in seconds, as in etcd.
 const MAX_TTL: i64 = 9_000_000_000;
 
@@ -36,15 +40,21 @@ fn response_size(response: &Response) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
+/// Returns the error for a transaction that has exceeded [`MAX_WRITE_WORK`].
+fn too_much(work: &Work) -> Error {
+    let text = format!(
+        "{}: it may visit {} keys or more (limit {MAX_WRITE_WORK}), so nothing was changed; compare and read \
+         fewer keys in the transaction",
+        Error::REQUEST_TOO_LARGE,
+        work.done()
+    );
+    Error::new(Code::InvalidArgument, text)
+}
+
 impl Machine {
-    /// Applies a write of etcd's protocol, which may be a [`measured`](crate::command::etcd::MEASURED_SINCE)
-    /// transaction. An error means that nothing changed, unless its code is [`Code::Unknown`].
-    pub(super) fn apply_etcd(
-        &mut self,
-        index: Index,
-        write: Write,
-        measured: bool,
-    ) -> Result<Written, Error> {
+    /// Applies a write of etcd's protocol. An error means that nothing changed, unless its code is
+    /// [`Code::Unknown`].
+    pub(super) fn apply_etcd(&mut self, index: Index, write: Write, rules: Rules) -> Result<Written, Error> {
         self.revisions.start(index, &self.store);
         Ok(match write {
             Write::Enable(_) => Written::Enable(self.header()),
@@ -59,7 +69,7 @@ impl Machine {
                 self.check_answer(request.prev_kv.then_some((keys, usize::MAX)))?;
                 Written::DeleteRange(self.delete_range(index, &request))
             }
-            Write::Txn(request) => Written::Txn(self.txn(index, &request, measured)?),
+            Write::Txn(request) => Written::Txn(self.txn(index, &request, rules)?),
             Write::LeaseGrant(request) => Written::LeaseGrant(self.grant(index, request)?),
             Write::LeaseRevoke(LeaseRevokeRequest { id }) => {
                 self.revoke(index, id).ok_or(Error::LEASE_NOT_FOUND)?;
@@ -68,7 +78,7 @@ impl Machine {
             Write::Compact(request) => {
                 self.revisions.compact(request.revision)?;
                 if request.physical {
-                    while self.revisions.history.settle() {}
+                    self.revisions.history.free(FREED_PHYSICALLY);
                 }
                 Written::Compact(CompactionResponse { header: Some(self.header()) })
             }
@@ -83,8 +93,9 @@ impl Machine {
         self.current().header()
     }
 
-    fn txn(&mut self, index: Index, txn: &TxnRequest, measured: bool) -> Result<TxnResponse, Error> {
-        let plan = Plan::new(txn, &self.current());
+    fn txn(&mut self, index: Index, txn: &TxnRequest, rules: Rules) -> Result<TxnResponse, Error> {
+        let mut work = if rules == Rules::Bounded { Work::within(MAX_WRITE_WORK) } else { Work::unlimited() };
+        let plan = Plan::within(txn, &self.current(), &mut work).ok_or_else(|| too_much(&work))?;
         // These checks come first, so that a transaction is executed as a whole or not at all.
         // As in etcd, those of puts precede those of reads.
         let puts = plan.requests.iter().map(|request| match request {
@@ -96,8 +107,12 @@ impl Machine {
             _ => Ok(()),
         });
         puts.chain(reads).collect::<Result<(), Error>>()?;
-        if !measured {
-            self.check_estimate(&plan)?;
+        match rules {
+            Rules::Estimated => self.check_estimate(&plan)?,
+            Rules::Measured => {}
+            Rules::Bounded => {
+                self.current().add_write_work(&plan, &mut work).ok_or_else(|| too_much(&work))?
+            }
         }
         // Operations see the changes of earlier ones, so the size is known only by executing them. A response
         // shares the values with the store until it is encoded.
@@ -116,7 +131,7 @@ impl Machine {
             return Ok(plan.response(txn, responses, self.header()));
         }
         let size = format!("has at least {total} bytes (limit {MAX_RESPONSE})");
-        if measured {
+        if rules != Rules::Estimated {
             self.undo(revision);
             let text = format!(
                 "{}: its response {size}, so nothing was changed; read fewer keys in the transaction",

@@ -39,6 +39,12 @@ impl<'a> View<'a> {
         (self.store.size(), self.revisions.history.size())
     }
 
+    /// Returns the number of compacted changes that are still in memory. Each command frees some of them. The
+    /// number can differ between nodes.
+    pub fn unfreed(&self) -> u64 {
+        self.revisions.history.unfreed()
+    }
+
     /// Returns whether the store accepts no more keys, which is etcd's alarm `NOSPACE`. Reads and deletes
     /// still work. The alarm ends when enough was deleted.
     pub fn is_full(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Behaviour that clients of etcd rely on, and the limits.
 
 mod responses;
+mod work;
 
 use raft_etcd::messages::*;
 use raft_etcd::{Code, Error, Keys};
@@ -250,6 +251,19 @@ fn a_lease_takes_its_keys_with_it() {
     assert!(left.kvs.iter().map(|kv| &kv.key[..]).eq([b"a", b"b", b"d"]));
     assert_eq!(at.view().revision(), before + 1);
     assert!(at.view().leases().keys().eq([&granted.id]));
+}
+
+#[test]
+fn all_leases_are_listed_with_their_time_left() {
+    let mut at = At(Machine::new(), 0);
+    for (number, id) in (0..).zip([3, 1, 4, 2]) {
+        at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        assert!(at.0.times_left().all(|(id, _, left)| at.0.time_left(id) == Some(left)));
+        let (elapsed, seen) = (std::time::Duration::from_secs(1), Index::new(at.1));
+        at.apply(&LeaseCommand::Tick(command::leases::Tick { number, elapsed, seen }).encode());
+    }
+    let listed = at.0.times_left().map(|(id, _, left)| (id, left.as_secs()));
+    assert_eq!(listed.collect::<Vec<_>>(), [(1, 58), (2, 60), (3, 58), (4, 59)]);
 }
 
 #[test]

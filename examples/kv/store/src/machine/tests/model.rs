@@ -31,6 +31,10 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
+fn revision_of(event: &Event) -> i64 {
+    event.kv.as_ref().unwrap().mod_revision
+}
+
 fn selected<'a>(state: &'a State, key: &'a [u8], end: &'a [u8]) -> Vec<&'a KeyValue> {
     state.values().filter(|kv| Keys::new(key, end).contains(&kv.key)).collect()
 }
@@ -121,10 +125,12 @@ impl Model {
         let count = kvs.len() as i64;
         let limit = request.limit as usize;
         let (min, max) = (request.min_mod_revision, request.max_mod_revision);
-        if request.sort_order == 0 && limit > 0 && (min, max) == (0, 0) {
+        let (first, last) = (request.min_create_revision, request.max_create_revision);
+        if request.sort_order == 0 && limit > 0 && [min, max, first, last] == [0; 4] {
             kvs.truncate(limit + 1);
         }
         kvs.retain(|kv| kv.mod_revision >= min && (max == 0 || kv.mod_revision <= max));
+        kvs.retain(|kv| kv.create_revision >= first && (last == 0 || kv.create_revision <= last));
         // Keys with equal fields stay in order, even if the highest field comes first.
         let descends = request.sort_order() == SortOrder::Descend;
         if descends {
@@ -302,11 +308,24 @@ impl Model {
     /// Checks that all reads have the same result as in the model.
     fn check_reads(&self, machine: &Machine) {
         let Some(view) = machine.view() else {
-            assert!(self.past.is_empty());
+            assert!(self.past.is_empty() && machine.pin().is_none());
             return;
         };
-        assert_eq!((view.revision(), view.compacted()), (self.revision(), self.compacted));
         assert_eq!(*machine.subscribe().borrow(), self.revision());
+        self.check_history(view);
+        let state = self.latest();
+        for (id, lease) in view.leases() {
+            let attached = state.values().filter(|kv| kv.lease == *id).map(|kv| &kv.key);
+            assert!(lease.keys.iter().eq(attached));
+        }
+        assert!(view.leases().iter().map(|(id, lease)| (id, &lease.ttl)).eq(&self.leases));
+        let size = |(key, record): &(Bytes, Record)| store::size(key.len(), Some(record));
+        assert_eq!(view.sizes().0, machine.store.select(Keys::ALL).map(size).sum::<u64>());
+    }
+
+    /// Checks the keys at each revision, and the events.
+    fn check_history(&self, view: View<'_>) {
+        assert_eq!((view.revision(), view.compacted()), (self.revision(), self.compacted));
         let all = RangeRequest { range_end: bytes("\0"), ..RangeRequest::default() };
         for (revision, state) in self.past.range(self.compacted..) {
             let found = view.range(&RangeRequest { revision: *revision, ..all.clone() }).unwrap();
@@ -322,25 +341,59 @@ impl Model {
                 assert!(from < self.compacted);
                 continue;
             };
-            let revision = |event: &Event| event.kv.as_ref().unwrap().mod_revision;
-            let expected = self
-                .events
-                .iter()
-                .filter(|event| revision(event) >= from && event.kv.as_ref().unwrap().key.starts_with(b"a"));
-            let mut expected: Vec<Event> = expected.cloned().collect();
-            for event in &mut expected {
-                event.prev_kv = event.prev_kv.take().filter(|_| revision(event) > self.compacted);
-            }
-            assert_eq!(found.collect::<Vec<_>>(), expected);
+            assert_eq!(found.collect::<Vec<_>>(), self.events(from, Keys::new(b"a", b"b")));
         }
-        let state = self.latest();
-        for (id, lease) in view.leases() {
-            let attached = state.values().filter(|kv| kv.lease == *id).map(|kv| &kv.key);
-            assert!(lease.keys.iter().eq(attached));
+    }
+
+    /// Returns the events of some keys from a revision on.
+    fn events(&self, from: i64, keys: Keys<'_>) -> Vec<Event> {
+        let wanted =
+            |event: &&Event| revision_of(event) >= from && keys.contains(&event.kv.as_ref().unwrap().key);
+        let mut events: Vec<Event> = self.events.iter().filter(wanted).cloned().collect();
+        for event in &mut events {
+            event.prev_kv = event.prev_kv.take().filter(|_| revision_of(event) > self.compacted);
         }
-        assert!(view.leases().iter().map(|(id, lease)| (id, &lease.ttl)).eq(&self.leases));
-        let size = |(key, record): &(Bytes, Record)| store::size(key.len(), Some(record));
-        assert_eq!(view.sizes().0, machine.store.select(Keys::ALL).map(size).sum::<u64>());
+        events
+    }
+
+    /// Checks a random read in all its forms.
+    fn check_range(&self, view: View<'_>, random: &mut Random) {
+        let request = random.range();
+        let expected = || self.range(&request, &self.latest(), header(self.revision()));
+        let expected = self.readable(request.revision).map(|()| expected());
+        assert_eq!(view.range(&request), expected, "{request:?}");
+        let cost = view.range_cost(&request, u64::MAX);
+        let Ok(expected) = expected else { return assert_eq!(cost.err(), expected.err()) };
+        let cost = cost.unwrap().unwrap();
+        assert!(cost.keys >= expected.kvs.len() as u64);
+        assert_eq!(view.range_cost(&request, cost.keys), Ok(Some(cost)));
+        assert!(cost.keys == 0 || view.range_cost(&request, cost.keys - 1) == Ok(None));
+        let mut reading = Reading::new(&request);
+        while !view.read(&mut reading, random.rng.usize(1..4)).unwrap() {}
+        assert_eq!(reading.finish(), expected, "{request:?}");
+    }
+
+    /// Checks the events of random keys, at once and within random limits.
+    fn check_events(&self, view: View<'_>, random: &mut Random) {
+        let (key, range_end) = (random.key(), random.end());
+        let keys = Keys::new(&key, &range_end);
+        let from = random.rng.i64(self.compacted..=self.revision() + 1);
+        let to = random.rng.i64(from..=self.revision() + 1);
+        let mut expected = self.events(from, keys);
+        assert_eq!(view.events(from, keys).unwrap().collect::<Vec<_>>(), expected);
+        let all = self.events(from, Keys::ALL);
+        let changed = all.iter().map(|event| (revision_of(event), &event.kv.as_ref().unwrap().key));
+        assert!(view.changed_keys(from).unwrap().eq(changed));
+
+        let (most, bytes) = (random.rng.u64(..30), random.rng.usize(..3_000));
+        let (events, complete) = view.events_within(from..=to, keys, most, bytes).unwrap();
+        assert!((from - 1..=to.min(self.revision())).contains(&complete));
+        assert!(events.len() as u64 <= most);
+        assert!(most < 20 || bytes < 2_500 || complete >= from.min(self.revision()), "no progress");
+        expected.retain(|event| revision_of(event) <= complete);
+        assert_eq!(events, expected);
+        let response = WatchResponse { events, ..WatchResponse::default() };
+        assert!(raft_etcd::wire::reply(&response).len() <= bytes + 5);
     }
 }
 
@@ -375,6 +428,7 @@ impl Random {
 
     fn range(&mut self) -> RangeRequest {
         let [revision, min, max] = [(); 3].map(|()| if self.rng.u8(..4) == 0 { self.revision() } else { 0 });
+        let [first, last] = [(); 2].map(|()| if self.rng.u8(..8) == 0 { self.revision() } else { 0 });
         let limit = self.rng.i64(0..4);
         RangeRequest {
             key: self.key(),
@@ -382,11 +436,13 @@ impl Random {
             limit,
             revision,
             sort_order: self.rng.i32(0..3),
-            sort_target: if self.rng.bool() { 0 } else { self.rng.i32(2..4) },
+            sort_target: if self.rng.bool() { 0 } else { self.rng.i32(1..5) },
             keys_only: self.rng.u8(..4) == 0,
             count_only: self.rng.u8(..4) == 0,
             min_mod_revision: min,
             max_mod_revision: max,
+            min_create_revision: first,
+            max_create_revision: last,
             ..RangeRequest::default()
         }
     }
@@ -452,13 +508,13 @@ impl Random {
 /// list of steps can be shortened.
 fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
     let (mut machine, mut model) = (Machine::new(), Model::default());
-    let mut frozen: Vec<(Frozen, Model)> = Vec::new();
+    let mut frozen: Vec<(Frozen, Option<Pinned>, Model)> = Vec::new();
     for (seed, index) in seeds.into_iter().zip(1..) {
         let now = machine.view().map_or(0, |view| view.revision());
         let mut random = Random { rng: Rng::with_seed(seed), now };
         let at = Index::new(index as u64);
         match random.rng.u8(..20) {
-            0 => frozen.push((machine.freeze(), model.clone())),
+            0 => frozen.push((machine.freeze(), machine.pin(), model.clone())),
             1 => drop(frozen.pop()),
             2 => machine = restored(&mut machine),
             3..6 => {
@@ -480,13 +536,12 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
         }
         model.check_reads(&machine);
         if let Some(view) = machine.view() {
-            for request in [(); 4].map(|()| random.range()) {
-                let expected = || model.range(&request, &model.latest(), header(model.revision()));
-                prop_assert_eq!(view.range(&request), model.readable(request.revision).map(|()| expected()));
-            }
+            (0..4).for_each(|_| model.check_range(view, &mut random));
+            model.check_events(view, &mut random);
         }
     }
-    for (frozen, model) in frozen {
+    for (frozen, pinned, model) in frozen {
+        pinned.inspect(|pinned| model.check_history(pinned.view()));
         let mut stream = Vec::new();
         frozen.write_to(&mut stream).unwrap();
         model.check_reads(&Machine::restore(&stream[..]).unwrap());
