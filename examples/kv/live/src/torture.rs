@@ -133,13 +133,13 @@ struct Totals {
     faults: BTreeMap<String, u64>,
     calls: usize,
     answered: usize,
-    etcd: etcd::Counts,
+    etcd: etcd::Record,
     slowest: Duration,
 }
 
 async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup) -> Result<(), Exit> {
     let mut servers = Servers::new(options.nodes, dir)?;
-    let load = Arc::new(Load::new(servers.addrs()?, servers.client(), read_backup));
+    let load = Arc::new(Load::new(servers.addrs()?, servers.client(), servers.starts(), read_backup));
     let (mut totals, mut stage) = (Totals::default(), "at the start".to_owned());
     let rounds = rounds(options, seed, dir, &mut servers, &load, &mut totals, &mut stage);
     if let Err(why) = rounds.await {
@@ -152,6 +152,7 @@ async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup)
     say!("  transactions    {}", totals.etcd.transactions);
     say!("  watched events  {}", totals.etcd.events);
     say!("  leases          {}", totals.etcd.leases);
+    say!("  own writes      {}", totals.etcd.own_writes);
     say!("  slowest return  {:.1} s until writes worked again", totals.slowest.as_secs_f64());
     for (name, count) in &totals.faults {
         say!("  {name:<15} {count}");

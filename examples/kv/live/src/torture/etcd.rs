@@ -4,15 +4,25 @@
 //! order the transactions took effect, and watches tell all changes.
 //!
 //! * `calls`: requests and responses
+//! * `stream`: the responses of a watch
 //! * `transactions`: clients that change and read the pairs
 //! * `history`: the check of their answers
 //! * `watch`: clients that watch the pairs, and the check of the events
-//! * `lease`: clients that hold leases, and the check of the time at which they end
+//! * `own_writes`: a client that reads its writes on the node that acknowledged them
+//! * `uptime`: the time in which these writes worked
+//! * `lease`: clients that hold leases
+//! * `lifetime`: the check of the time at which a lease ends
+//! * `removal`: the check of the watches on a removed node
 
 mod calls;
 mod history;
 mod lease;
+mod lifetime;
+mod own_writes;
+pub(super) mod removal;
+mod stream;
 mod transactions;
+mod uptime;
 mod watch;
 
 use std::sync::Arc;
@@ -28,24 +38,34 @@ use super::PATIENCE;
 use super::load::Load;
 use calls::{Caller, revision};
 use history::{Call, Event, Outcome, States, check};
+use lease::Lease;
+use uptime::{Uptime, Write};
 
 /// The port on which the servers speak etcd's protocol.
 pub(super) const PORT: u16 = 2379;
 /// The numbers of clients of each kind.
 const WRITERS: usize = 3;
-const WATCHERS: usize = 2;
-const HOLDERS: usize = 2;
+const WATCHERS: usize = 3;
+const HOLDERS: usize = 3;
+/// The duration in seconds of the lease that lasts through all rounds.
+const LONG_TTL: i64 = 1_000_000_000;
 /// The number of earlier revisions that are read at the end of a round.
 const REVISIONS: usize = 5;
+/// The longest time to wait for a connection.
+const CONNECT: Duration = Duration::from_secs(2);
 /// The pause of a client between two calls.
 const BETWEEN: Duration = Duration::from_millis(5);
 
-/// Counts of everything that was checked.
+/// The state that outlasts a round, with counts of everything that was checked.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct Record {
     pub(super) transactions: usize,
     pub(super) events: usize,
     pub(super) leases: usize,
+    pub(super) own_writes: usize,
+    uptime: Uptime,
+    /// A lease that is never renewed, so no fault may give it more time.
+    long_lease: Option<Lease>,
 }
 
 /// The clients of a round.
@@ -55,8 +75,11 @@ pub(super) struct Clients {
     main: Caller,
     writers: JoinSet<Result<Vec<Call>, String>>,
     watchers: JoinSet<Result<Vec<Event>, String>>,
-    holders: JoinSet<Result<usize, String>>,
+    holders: JoinSet<Result<Vec<Lease>, String>>,
+    own_writer: JoinSet<Result<Vec<Write>, String>>,
     renew: Arc<AtomicBool>,
+    /// Whether a lease of this round may still exist, so that uptime must be measured.
+    has_leases: Arc<AtomicBool>,
 }
 
 impl Clients {
@@ -65,7 +88,7 @@ impl Clients {
     /// # Errors
     /// Returns an answer that no server should give.
     pub(super) async fn start(load: &Arc<Load>, prefix: &str, random: &mut Rng) -> Result<Clients, String> {
-        let mut caller = || Caller { load: Arc::clone(load), random: random.fork() };
+        let mut caller = || Caller { load: Arc::clone(load), http: load.http.clone(), random: random.fork() };
         let (mut main, pairs) = (caller(), format!("{prefix}pair-"));
         let listed = timeout(PATIENCE, main.list(&pairs, 0)).await;
         let first = revision(listed.map_err(|_| "no server answers by etcd's protocol")??.header) + 1;
@@ -74,13 +97,17 @@ impl Clients {
         for _ in 0..WRITERS {
             writers.spawn(transactions::run(caller(), pairs.clone()));
         }
-        for _ in 0..WATCHERS {
-            watchers.spawn(watch::run(caller(), pairs.clone(), end_of(&pairs), first));
+        for number in 0..WATCHERS {
+            watchers.spawn(watch::run(caller(), pairs.clone(), end_of(&pairs), first, number > 0));
         }
+        // These clients keep their connections, because a handshake between two calls would hide a short lag.
+        let mut connected = || Caller { http: load.http.for_crowds(CONNECT), ..caller() };
         for _ in 0..HOLDERS {
-            holders.spawn(lease::hold(caller(), format!("{prefix}lease-"), Arc::clone(&renew)));
+            holders.spawn(lease::hold(connected(), format!("{prefix}lease-"), Arc::clone(&renew)));
         }
-        Ok(Clients { prefix: pairs, main, writers, watchers, holders, renew })
+        let (mut own_writer, has_leases) = (JoinSet::new(), Arc::new(AtomicBool::new(true)));
+        own_writer.spawn(own_writes::run(connected(), format!("{prefix}own"), Arc::clone(&has_leases)));
+        Ok(Clients { prefix: pairs, main, writers, watchers, holders, own_writer, renew, has_leases })
     }
 
     /// Lets the leases expire.
@@ -92,7 +119,7 @@ impl Clients {
     ///
     /// # Errors
     /// Returns the first contradiction, or the kind of client that doesn't end.
-    pub(super) async fn finish(mut self, counts: &mut Counts) -> Result<(), String> {
+    pub(super) async fn finish(mut self, record: &mut Record) -> Result<(), String> {
         let calls = joined("the transactions", self.writers).await?.concat();
         // The watches end with this event.
         let end = PutRequest { key: end_of(&self.prefix).into(), value: "0".into(), ..PutRequest::default() };
@@ -118,11 +145,33 @@ impl Clients {
                 return Err(format!("revision {revision} is {found:?}, but it was {expected:?}"));
             }
         }
-        counts.leases += joined("the leases", self.holders).await?.iter().sum::<usize>();
-        counts.transactions += calls.iter().filter(|call| call.outcome != Outcome::Unknown).count();
-        counts.events += watches.iter().map(Vec::len).sum::<usize>();
-        Ok(())
+        record.transactions += calls.iter().filter(|call| call.outcome != Outcome::Unknown).count();
+        record.events += watches.iter().map(Vec::len).sum::<usize>();
+
+        let leases = joined("the leases", self.holders).await?;
+        self.has_leases.store(false, Ordering::Relaxed);
+        let writes = joined("the reads of own writes", self.own_writer).await?.concat();
+        record.own_writes += writes.len();
+        record.uptime.add(&writes);
+        for lease in leases.iter().flatten() {
+            lease.check(&record.uptime)?;
+            record.leases += 1;
+        }
+        let checked = timeout(PATIENCE, check_long_lease(&mut self.main, record)).await;
+        checked.map_err(|_| "no server answers calls about a lease")?
     }
+}
+
+/// Checks the remaining time of the lease that lasts through all rounds. The first call grants it.
+async fn check_long_lease(caller: &mut Caller, record: &mut Record) -> Result<(), String> {
+    let lease = match &mut record.long_lease {
+        Some(lease) => lease,
+        none => none.insert(Lease::grant(caller, LONG_TTL).await?),
+    };
+    while !lease.ask(caller).await? {}
+    lease.check(&record.uptime)?;
+    lease.keep_only_grant();
+    Ok(())
 }
 
 async fn joined<T: 'static>(what: &str, mut clients: JoinSet<Result<T, String>>) -> Result<Vec<T>, String> {

@@ -33,6 +33,7 @@ pub(super) type Histories = BTreeMap<String, Vec<Call>>;
 pub(super) struct Load {
     pub(super) servers: Vec<SocketAddr>,
     pub(super) http: Client,
+    starts: Arc<AtomicU64>,
     read_backup: ReadBackup,
     clock: Instant,
     /// The last value that any client wrote. Values are unique.
@@ -45,10 +46,16 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn new(servers: Vec<SocketAddr>, http: Client, read_backup: ReadBackup) -> Load {
+    pub(super) fn new(
+        servers: Vec<SocketAddr>,
+        http: Client,
+        starts: Arc<AtomicU64>,
+        read_backup: ReadBackup,
+    ) -> Load {
         Load {
             servers,
             http,
+            starts,
             read_backup,
             clock: Instant::now(),
             values: AtomicU64::new(0),
@@ -61,6 +68,12 @@ impl Load {
     /// Returns the time in microseconds.
     pub(super) fn now(&self) -> u64 {
         u64::try_from(self.clock.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns how often a server was started. Two responses from one address are from the same process if
+    /// this number is the same before and after them.
+    pub(super) fn starts(&self) -> u64 {
+        self.starts.load(Ordering::SeqCst)
     }
 
     pub(super) fn answered(&self) -> u64 {

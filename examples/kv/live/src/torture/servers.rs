@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -26,6 +28,8 @@ const TICK_MS: u64 = 50;
 /// The length of a cut after which TCP itself would be silent for another half minute.
 const LONG_CUT: Duration = Duration::from_secs(30);
 
+/// The time that a removed node gets to learn of its removal. It never does if the leader changes just then.
+const NOTICE: Duration = Duration::from_secs(2);
 /// How much longer than a server's timeout a client waits.
 const GRACE: Duration = Duration::from_millis(300);
 /// The name of the file with the clients' token.
@@ -44,6 +48,7 @@ pub(super) struct Servers {
     /// The directory with certificates and tokens.
     credentials: PathBuf,
     http: Client,
+    starts: Arc<AtomicU64>,
     // Dropped last, because the servers run in its namespaces.
     network: Network,
 }
@@ -72,7 +77,7 @@ impl Servers {
 
         let server = |id| Server { dir: dir.join(format!("node-{id}")), child: None };
         let servers = (1..=count).map(server).collect();
-        Ok(Servers { servers, credentials, http, network: Network::new(count)? })
+        Ok(Servers { servers, credentials, http, starts: Arc::default(), network: Network::new(count)? })
     }
 
     /// Starts a new cluster and waits until it works.
@@ -97,6 +102,11 @@ impl Servers {
         self.http.clone()
     }
 
+    /// Returns the counter that grows before each start of a server.
+    pub(super) fn starts(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.starts)
+    }
+
     pub(super) fn addrs(&self) -> Result<Vec<SocketAddr>, Exit> {
         (1..=self.count()).map(Servers::addr).collect()
     }
@@ -112,6 +122,7 @@ impl Servers {
     }
 
     fn launch(&mut self, id: u64, join: bool) -> Result<(), Exit> {
+        self.starts.fetch_add(1, Ordering::SeqCst);
         let program = this_program().map_err(Exit::failed)?;
         let members: Vec<String> = (1..=self.count()).map(|id| format!("{id}/{}:{RAFT}", ip(id))).collect();
         let credential = |name: &str| self.credentials.join(name);
@@ -233,7 +244,7 @@ impl Servers {
             }
             Fault::Replace => {
                 let other = id % self.count() + 1;
-                self.administer(other, Method::DELETE, &format!("/members/{id}"), &Value::Null).await?;
+                self.remove(id, other).await?;
                 self.destroy(id)?;
                 self.launch(id, true)?;
                 let body = json!({ "id": id, "role": "voter", "raft_addr": format!("{}:{RAFT}", ip(id)) });
@@ -241,6 +252,21 @@ impl Servers {
                 format!("node {id} was removed, and added again without data")
             }
         })
+    }
+
+    /// Removes a member through another one, and checks that it then serves no watches.
+    async fn remove(&self, id: u64, through: u64) -> Result<(), Exit> {
+        let server = SocketAddr::new(Servers::addr(id)?.ip(), etcd::PORT);
+        let watch = etcd::removal::watch(&self.http, server).await.map_err(Exit::Failed)?;
+        self.administer(through, Method::DELETE, &format!("/members/{id}"), &Value::Null).await?;
+        let start = Instant::now();
+        while start.elapsed() < NOTICE {
+            if self.status(id).await?.is_some_and(|status| is_voter(&status, id) == Some(false)) {
+                return etcd::removal::check(&self.http, server, watch).await.map_err(Exit::Failed);
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
     }
 
     /// Sends a request of an operator until it is carried out. It may have to wait for an election or for
@@ -298,15 +324,23 @@ impl Servers {
     /// Returns whether a server is a voter that helps to commit entries.
     async fn is_whole(&mut self, id: u64) -> Result<bool, Exit> {
         self.check_running()?;
-        let Ok(answer) = self.http.send(Servers::addr(id)?, &Ask::get("/status").within(1_000)).await else {
-            return Ok(false);
-        };
-        let status = answer.json();
-        let voters = status.pointer("/conf_state/voters").and_then(Value::as_array);
-        let votes = voters.is_some_and(|voters| voters.contains(&json!(id)));
+        let Some(status) = self.status(id).await? else { return Ok(false) };
         let has_leader = status.get("leader").is_some_and(Value::is_u64);
-        Ok(votes && has_leader && status.get("standing") == Some(&json!("full")))
+        Ok(is_voter(&status, id) == Some(true)
+            && has_leader
+            && status.get("standing") == Some(&json!("full")))
     }
+
+    /// Returns a server's status, or `None` if it doesn't respond.
+    async fn status(&self, id: u64) -> Result<Option<Value>, Exit> {
+        let answer = self.http.send(Servers::addr(id)?, &Ask::get("/status").within(1_000)).await;
+        Ok(answer.ok().map(|answer| answer.json()))
+    }
+}
+
+/// Returns whether a status names this node as a voter, or `None` if it has no configuration.
+fn is_voter(status: &Value, id: u64) -> Option<bool> {
+    Some(status.pointer("/conf_state/voters")?.as_array()?.contains(&json!(id)))
 }
 
 /// Creates the certificates of the servers 1 to n.

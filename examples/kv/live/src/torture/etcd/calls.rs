@@ -11,7 +11,7 @@ use hyper::Method;
 use prost::Message;
 use raft_etcd::json::{self, from_json, to_json};
 use raft_etcd::messages::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
-use raft_kv_client::client::Ask;
+use raft_kv_client::client::{Ask, Client};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -37,6 +37,7 @@ pub(super) enum Answer<A> {
 /// A client that sends each call to any of the servers.
 pub(super) struct Caller {
     pub(super) load: Arc<Load>,
+    pub(super) http: Client,
     pub(super) random: Rng,
 }
 
@@ -56,14 +57,27 @@ impl Caller {
         name: &str,
         request: &impl Message,
     ) -> Result<Answer<A>, String> {
-        let ask = ask(name, [request])?;
         let Some(server) = self.server() else { return Ok(Answer::Unknown) };
-        let Ok(answer) = self.load.http.send(server, &ask).await else {
+        self.call_at(server, name, request).await
+    }
+
+    /// Makes a call on this server.
+    ///
+    /// # Errors
+    /// Returns an answer that isn't one of the protocol.
+    pub(super) async fn call_at<A: Message + Default>(
+        &self,
+        server: SocketAddr,
+        name: &str,
+        request: &impl Message,
+    ) -> Result<Answer<A>, String> {
+        let ask = ask(name, [request])?;
+        let Ok(answer) = self.http.send(server, &ask).await else {
             // The server is probably down, so the next call waits.
             sleep(Duration::from_millis(10)).await;
             return Ok(Answer::Unknown);
         };
-        let read = read(name, &answer.json());
+        let read = read_first(name, answer.status, &answer.json());
         read.map_err(|why| format!("{} -> {}: {why}", ask.describe(), answer.describe()))
     }
 
@@ -148,6 +162,23 @@ pub(super) fn ask<'a, Q: Message + 'a>(
     Ok(Ask { method: Method::POST, body: body.into(), ..Ask::get(target) }.within(TIMEOUT))
 }
 
+/// Reads the only or first answer to a call, which came with this HTTP status.
+///
+/// # Errors
+/// Returns the reason if it isn't an answer of the protocol, or contradicts the status.
+pub(super) fn read_first<A: Message + Default>(
+    name: &str,
+    status: u16,
+    json: &Value,
+) -> Result<Answer<A>, String> {
+    match (read(name, json)?, status) {
+        (answer @ Answer::Done(_), 200)
+        | (answer @ Answer::Unknown, 503)
+        | (answer @ Answer::Refused(_), 400..) => Ok(answer),
+        _ => Err(format!("the status {status} doesn't fit the body")),
+    }
+}
+
 /// Reads the answer to a call, or one of several answers.
 ///
 /// # Errors
@@ -164,6 +195,29 @@ pub(super) fn read<A: Message + Default>(name: &str, json: &Value) -> Result<Ans
         let text = text.and_then(Value::as_str).unwrap_or_default();
         return Ok(if code == UNAVAILABLE { Answer::Unknown } else { Answer::Refused(text.to_owned()) });
     }
-    let bytes = from_json(call.response, json.get("result").unwrap_or(json))?;
+    let result = json.get("result").unwrap_or(json);
+    // Every field is optional, so even an empty body would be a valid message.
+    result.get("header").ok_or("the response has no header")?;
+    let bytes = from_json(call.response, result)?;
     A::decode(bytes.as_slice()).map(Answer::Done).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_etcd::messages::LeaseKeepAliveResponse;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_status_must_fit_the_body() {
+        let done = json!({ "result": { "header": {}, "TTL": "2" } });
+        let unavailable = json!({ "error": { "grpc_code": 14, "message": "no leader" } });
+        let refused = json!({ "error": "permission denied", "code": 7 });
+        for (body, right, wrong) in [(done, 200, 503), (unavailable, 503, 200), (refused, 403, 200)] {
+            let read = |status| read_first::<LeaseKeepAliveResponse>("lease/keepalive", status, &body);
+            assert!(read(right).is_ok() && read(wrong).is_err(), "{body}");
+        }
+        assert!(read_first::<LeaseKeepAliveResponse>("lease/keepalive", 200, &Value::Null).is_err());
+    }
 }

@@ -1,4 +1,4 @@
-//! Clients that hold leases with a key each: the key exists until the lease has ended, and then disappears.
+//! Clients that hold leases with a key each, and record all responses about them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,95 +6,149 @@ use std::time::Duration;
 
 use raft_etcd::Error;
 use raft_etcd::messages::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest,
-    PutResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, PutResponse,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::calls::{Answer, Caller};
-use crate::torture::PATIENCE;
+use super::lifetime::{self, Seen, Step};
+use super::uptime::Uptime;
 
 /// The duration of a lease in seconds.
 const TTL: i64 = 2;
-/// The interval at which a lease is renewed, or its key is read.
-const RENEWAL: Duration = Duration::from_millis(100);
+/// The pause between two calls about a lease.
+const POLL: Duration = Duration::from_millis(100);
 /// The largest number of renewals of a lease.
-const RENEWALS: u32 = 30;
+const RENEWALS: u32 = 3;
 
-/// Uses one lease after the other until renewals must stop, and checks when each one ends. Returns the number
-/// of leases.
+/// A lease, and all responses about it.
+#[derive(Debug)]
+pub(super) struct Lease {
+    id: i64,
+    ttl: i64,
+    steps: Vec<Step>,
+}
+
+/// Uses one lease after the other until renewals must stop. Returns them once they have ended.
 pub(super) async fn hold(
     mut caller: Caller,
     prefix: String,
     may_renew: Arc<AtomicBool>,
-) -> Result<usize, String> {
-    let mut count = 0;
-    while may_renew.load(Ordering::Relaxed) || count == 0 {
-        let id = caller.load.next_value().cast_signed();
-        let key = format!("{prefix}{id}");
-        let until = renew(&mut caller, id, &key, &may_renew).await?;
-        let gone = async {
-            while !caller.list(&key, 0).await?.kvs.is_empty() {
-                sleep(RENEWAL).await;
+) -> Result<Vec<Lease>, String> {
+    let mut leases = Vec::new();
+    while may_renew.load(Ordering::Relaxed) || leases.is_empty() {
+        let mut lease = Lease::grant(&mut caller, TTL).await?;
+        // No key is a prefix of another.
+        let key = format!("{prefix}{}.", lease.id);
+        lease.attach(&mut caller, &key).await?;
+        let mut renewals = caller.random.u32(0..=RENEWALS);
+        while !lease.is_gone() {
+            sleep(POLL).await;
+            // Renewals are far apart, so a lost one shortens the lease noticeably.
+            match caller.random.u32(0..10) {
+                0 if renewals > 0 && may_renew.load(Ordering::Relaxed) => {
+                    renewals -= 1;
+                    lease.renew(&mut caller).await?;
+                }
+                0..4 => lease.read(&mut caller, &key).await?,
+                _ => drop(lease.ask(&mut caller).await?),
             }
-            ended(&caller, until)
+        }
+        // The other calls must agree that the lease has ended.
+        lease.read(&mut caller, &key).await?;
+        lease.ask(&mut caller).await?;
+        lease.renew(&mut caller).await?;
+        leases.push(lease);
+    }
+    Ok(leases)
+}
+
+impl Lease {
+    /// Creates a lease. Each attempt has its own id, because an earlier one may still take effect.
+    pub(super) async fn grant(caller: &mut Caller, ttl: i64) -> Result<Lease, String> {
+        loop {
+            let (id, from) = (caller.load.next_value().cast_signed(), caller.load.now());
+            match caller.call::<LeaseGrantResponse>("lease/grant", &LeaseGrantRequest { id, ttl }).await? {
+                Answer::Done(granted) if (granted.id, granted.ttl) == (id, ttl) => {
+                    let steps = vec![Step { seen: Seen::Renewed, from, to: caller.load.now() }];
+                    return Ok(Lease { id, ttl, steps });
+                }
+                Answer::Unknown => {}
+                answer => return Err(format!("lease {id} of {ttl} s was granted: {answer:?}")),
+            }
+        }
+    }
+
+    /// Checks all responses so far.
+    pub(super) fn check(&self, uptime: &Uptime) -> Result<(), String> {
+        let checked = lifetime::check(self.ttl.unsigned_abs(), &self.steps, uptime);
+        checked.map_err(|why| format!("{why}, lease {}", self.id))
+    }
+
+    /// Forgets all responses but the grant, so that a lease without renewals can be checked for hours.
+    pub(super) fn keep_only_grant(&mut self) {
+        self.steps.truncate(1);
+    }
+
+    /// Asks for the remaining time. Returns whether there was a response.
+    pub(super) async fn ask(&mut self, caller: &mut Caller) -> Result<bool, String> {
+        let (request, from) = (LeaseTimeToLiveRequest { id: self.id, keys: false }, caller.load.now());
+        let seen = match caller.call("lease/timetolive", &request).await? {
+            Answer::Done(LeaseTimeToLiveResponse { ttl: -1, .. }) => Seen::Gone,
+            Answer::Done(LeaseTimeToLiveResponse { ttl: ttl @ 0.., granted_ttl, .. })
+                if granted_ttl == self.ttl =>
+            {
+                Seen::Left(ttl.unsigned_abs())
+            }
+            Answer::Unknown => return Ok(false),
+            answer => return Err(format!("{request:?} -> {answer:?}")),
         };
-        let late = |_| format!("key {key} still exists, long after the end of its lease");
-        timeout(PATIENCE, gone).await.map_err(late)??;
-        count += 1;
+        self.record(caller, seen, from);
+        Ok(true)
     }
-    Ok(count)
-}
 
-/// Creates a lease with a key, and renews it for some time. Returns the time before which it mustn't end, in
-/// microseconds.
-async fn renew(caller: &mut Caller, id: i64, key: &str, may_renew: &AtomicBool) -> Result<u64, String> {
-    let full = TTL.unsigned_abs() * 1_000_000;
-    let mut until = caller.load.now() + full;
-    let (grant, mut repeats) = (LeaseGrantRequest { id, ttl: TTL }, false);
-    loop {
-        match caller.call::<LeaseGrantResponse>("lease/grant", &grant).await? {
-            Answer::Done(_) => break,
-            // An earlier attempt was successful.
-            Answer::Refused(error) if error == Error::LEASE_EXISTS.text && repeats => break,
-            Answer::Refused(error) => return Err(format!("{grant:?} -> {error}")),
-            Answer::Unknown => repeats = true,
-        }
-    }
-    let put = PutRequest { key: key.to_owned().into(), lease: id, ..PutRequest::default() };
-    loop {
-        match caller.call::<PutResponse>("kv/put", &put).await? {
-            Answer::Done(_) => break,
-            Answer::Refused(error) if error == Error::LEASE_NOT_FOUND.text => {
-                return ended(caller, until).map(|()| until);
-            }
-            Answer::Refused(error) => return Err(format!("{put:?} -> {error}")),
-            Answer::Unknown => {}
-        }
-    }
-    for _ in 0..caller.random.u32(0..RENEWALS) {
-        if !may_renew.load(Ordering::Relaxed) {
-            break;
-        }
+    async fn attach(&mut self, caller: &mut Caller, key: &str) -> Result<(), String> {
+        let put = PutRequest { key: key.to_owned().into(), lease: self.id, ..PutRequest::default() };
         let from = caller.load.now();
-        match caller.call("lease/keepalive", &LeaseKeepAliveRequest { id }).await? {
-            Answer::Done(LeaseKeepAliveResponse { ttl: TTL, .. }) => until = from + full,
-            Answer::Done(LeaseKeepAliveResponse { ttl: 0, .. }) => {
-                ended(caller, until)?;
-                break;
+        let seen = loop {
+            match caller.call::<PutResponse>("kv/put", &put).await? {
+                Answer::Done(_) => break Seen::Key,
+                Answer::Refused(error) if error == Error::LEASE_NOT_FOUND.text => break Seen::Gone,
+                Answer::Refused(error) => return Err(format!("{put:?} -> {error}")),
+                Answer::Unknown => {}
             }
-            Answer::Unknown => {}
-            answer => return Err(format!("a lease of {TTL} s was renewed: {answer:?}")),
-        }
-        sleep(RENEWAL).await;
+        };
+        self.record(caller, seen, from);
+        Ok(())
     }
-    Ok(until)
-}
 
-/// Checks that a lease which has ended had its full time.
-fn ended(caller: &Caller, until: u64) -> Result<(), String> {
-    match until.saturating_sub(caller.load.now()) {
-        0 => Ok(()),
-        early => Err(format!("a lease ended at least {} ms too early", early / 1_000)),
+    async fn renew(&mut self, caller: &mut Caller) -> Result<(), String> {
+        let (request, from) = (LeaseKeepAliveRequest { id: self.id }, caller.load.now());
+        let seen = match caller.call("lease/keepalive", &request).await? {
+            Answer::Done(LeaseKeepAliveResponse { id, ttl, .. }) if (id, ttl) == (self.id, self.ttl) => {
+                Seen::Renewed
+            }
+            Answer::Done(LeaseKeepAliveResponse { id, ttl: 0, .. }) if id == self.id => Seen::Gone,
+            Answer::Unknown => Seen::MaybeRenewed,
+            answer => return Err(format!("{request:?} -> {answer:?}")),
+        };
+        self.record(caller, seen, from);
+        Ok(())
+    }
+
+    async fn read(&mut self, caller: &mut Caller, key: &str) -> Result<(), String> {
+        let from = caller.load.now();
+        let seen = if caller.list(key, 0).await?.kvs.is_empty() { Seen::Gone } else { Seen::Key };
+        self.record(caller, seen, from);
+        Ok(())
+    }
+
+    fn record(&mut self, caller: &Caller, seen: Seen, from: u64) {
+        self.steps.push(Step { seen, from, to: caller.load.now() });
+    }
+
+    fn is_gone(&self) -> bool {
+        self.steps.last().is_some_and(|step| step.seen == Seen::Gone)
     }
 }

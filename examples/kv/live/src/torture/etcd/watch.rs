@@ -3,27 +3,28 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_etcd::messages::{
-    Event as Sent, EventType, KeyValue, RequestUnion, WatchCreateRequest, WatchProgressRequest, WatchRequest,
-    WatchResponse,
-};
-use raft_kv_client::json_lines::JsonLines;
+use raft_etcd::messages::{Event as Sent, EventType, KeyValue, WatchCreateRequest, WatchResponse};
 use tokio::time::{sleep, timeout};
 
 use super::BETWEEN;
-use super::calls::{Answer, Caller, ask, pairs, range, read, revision};
+use super::calls::{Caller, pairs, range, revision};
 use super::history::{Event, Version};
+use super::stream::Stream;
 
 /// The longest duration of a stream of events, in milliseconds. Then the watch goes on with another server.
 const STREAM: u64 = 1_500;
 
-/// Watches the pairs from a revision on, with a new stream now and then, until there is an event of the key
-/// `end`. Returns all events before that one.
+/// Watches the pairs from a revision on, until there is an event of the key `end`. Returns all events before
+/// that one.
+///
+/// A client that `moves` opens a new stream now and then. Any other client keeps a stream as long as the
+/// server does, so it never finishes if the stream falls silent.
 pub(super) async fn run(
     mut caller: Caller,
     prefix: String,
     end: String,
     first: i64,
+    moves: bool,
 ) -> Result<Vec<Event>, String> {
     let (key, range_end) = range(&prefix);
     let mut watch = Watch { next: first, end, ..Watch::default() };
@@ -35,27 +36,17 @@ pub(super) async fn run(
             prev_kv: true,
             ..WatchCreateRequest::default()
         };
-        let requests =
-            [RequestUnion::CreateRequest(create), RequestUnion::ProgressRequest(WatchProgressRequest {})]
-                .map(|request| WatchRequest { request_union: Some(request) });
-        let ask = ask("watch", &requests)?;
-        let limit = Duration::from_millis(caller.random.u64(1..STREAM));
+        let limit = if moves { Duration::from_millis(caller.random.u64(1..STREAM)) } else { Duration::MAX };
         if let Some(server) = caller.server()
-            && let Ok(response) = caller.load.http.begin(&server.to_string(), &ask).await
+            && let Some(mut stream) = Stream::open(&caller.http, server, create).await?
         {
-            let mut stream = JsonLines::new(response.into_body());
             let receive = async {
                 while !watch.ended
-                    && let Some(line) = stream.next().await
+                    && let Some(response) = stream.next().await?
                 {
-                    let line = line.map_err(|error| format!("a response isn't JSON: {error}"))?;
-                    match read::<WatchResponse>("watch", &line)? {
-                        Answer::Done(response) => watch.take(&response)?,
-                        Answer::Refused(error) => return Err(format!("a watch ended: {error}")),
-                        Answer::Unknown => break,
-                    }
+                    watch.take(&response)?;
                 }
-                Ok(())
+                Ok::<_, String>(())
             };
             // The time is up, the stream broke, or the watch has ended.
             timeout(limit, receive).await.unwrap_or(Ok(()))?;
@@ -82,7 +73,7 @@ impl Watch {
     /// Takes the next response of a stream.
     ///
     /// # Errors
-    /// Returns the reason if an event is missing, wrong, repeated or out of order.
+    /// Returns the reason if an event is missing, wrong, repeated or out of order, or if progress goes back.
     fn take(&mut self, response: &WatchResponse) -> Result<(), String> {
         if response.canceled {
             return Err(format!("the watch from revision {} was cancelled: {response:?}", self.next));
@@ -118,7 +109,12 @@ impl Watch {
         }
         // Without events, a response reports that all events up to this revision were sent.
         if response.events.is_empty() && !response.created {
-            self.next = self.next.max(revision(response.header) + 1);
+            let reported = revision(response.header);
+            // A client that resumed from there would get events twice.
+            if reported + 1 < self.next {
+                return Err(format!("a watch from revision {} is told of progress to {reported}", self.next));
+            }
+            self.next = reported + 1;
         }
         Ok(())
     }
@@ -173,7 +169,17 @@ mod tests {
             last.events.push(Sent { kv, ..Sent::default() });
         }
         let both = WatchResponse { events: [put(0, 3).events, put(3, 5).events].concat(), ..progress(6) };
-        let watch = take(&[created.clone(), both, progress(7), created, delete(5, 8), last]).unwrap();
+        let watch = take(&[
+            created.clone(),
+            progress(2),
+            both,
+            progress(5),
+            progress(7),
+            created,
+            delete(5, 8),
+            last,
+        ])
+        .unwrap();
         let seen: Vec<_> = watch.events.iter().map(|event| (event.revision, event.change)).collect();
         assert_eq!(seen, [(3, Some(3)), (5, Some(5)), (8, None), (9, Some(9))]);
         assert!(watch.ended);
@@ -191,6 +197,9 @@ mod tests {
             (vec![put(0, 3), delete(5, 6)], "the last event of the pair"),
             (vec![put(0, 3), put(0, 6)], "the last event of the pair"),
             (vec![put(0, 3), half], "aren't a pair"),
+            (vec![progress(1)], "from revision 3 is told of progress to 1"),
+            (vec![put(0, 5), progress(4)], "from revision 6 is told of progress to 4"),
+            (vec![progress(7), progress(6)], "from revision 8 is told of progress to 6"),
             // Progress ran ahead of the event.
             (vec![put(0, 3), progress(7), put(3, 7)], "from revision 8 has the event"),
             (vec![put(0, 3), WatchResponse { canceled: true, ..progress(5) }], "was cancelled"),
