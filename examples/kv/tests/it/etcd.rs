@@ -1,4 +1,17 @@
-//! Uses servers as clients of etcd do, in the JSON form of its protocol.
+//! Uses servers as clients of etcd do. The tests in this file speak the JSON form of its protocol, and those
+//! in the modules mostly gRPC.
+
+mod calls;
+mod client;
+mod leaderless;
+mod leases;
+mod many_leases;
+mod own_writes;
+mod past_bugs;
+mod rights;
+mod servers;
+mod uptime;
+mod watches;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};

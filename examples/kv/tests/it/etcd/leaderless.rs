@@ -1,0 +1,114 @@
+//! Checks the calls to a node that has no leader or was removed: clients must learn that they should move on.
+
+use std::time::{Duration, Instant};
+
+use raft_etcd::messages::{RangeResponse, Request, TxnResponse};
+use tonic::{Code, Status};
+
+use super::calls::{local_range, range, txn, watch_from, with_first};
+use super::client::retry;
+use super::servers::{ADMIN, Servers};
+use crate::harness::{request, wait_for, wait_until};
+
+fn is_no_leader(status: &Status) -> bool {
+    (status.code(), status.message()) == (Code::Unavailable, "etcdserver: no leader")
+}
+
+/// Checks that a call is refused for lack of a leader, and long before the request timeout. A busy machine
+/// gets several attempts at the latter.
+fn is_refused_at_once(what: &str, call: impl Fn() -> Option<Status>) {
+    let is_quick = (0..3).any(|_| {
+        let start = Instant::now();
+        let error = call();
+        assert!(error.as_ref().is_some_and(is_no_leader), "{what}: {error:?}");
+        start.elapsed() < Duration::from_secs(1)
+    });
+    assert!(is_quick, "{what} is refused too slowly");
+}
+
+/// Kills all nodes but the first, and waits until it knows no leader.
+fn lose_majority(servers: &mut Servers) {
+    servers.cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
+    wait_until("the node knows no leader", || servers.clients[0].status().is_ok_and(|it| it.leader == 0));
+}
+
+#[test]
+fn without_a_leader_calls_that_require_one_are_refused_and_their_streams_end() {
+    let mut servers = Servers::start(2, &[]);
+    let (plain, strict) = (servers.clients[0].clone(), servers.clients[0].with("hasleader", "true"));
+    plain.grant(1, 600);
+    let mut patient = plain.watch(&watch_from("k", 0));
+    let (mut watch, (mut renewals, _)) = (strict.watch(&watch_from("k", 0)), strict.keep_alive(1));
+    lose_majority(&mut servers);
+
+    let read = |request| strict.attempt::<_, RangeResponse>("KV/Range", request).err();
+    is_refused_at_once("a put", || strict.try_put("other", "v").err());
+    is_refused_at_once("a read", || read(range("k")));
+    is_refused_at_once("a serializable read", || read(local_range("k")));
+    is_refused_at_once("a watch", || strict.try_watch(watch_from("k", 0)).err());
+    is_refused_at_once("a renewal", || strict.try_keep_alive(1).and_then(with_first).err());
+    for (name, header) in [("watch", "hasleader"), ("lease/keepalive", "grpc-metadata-hasleader")] {
+        let headers = [("authorization", ADMIN), (header, "true")];
+        let refused = request(servers.addrs[0], "POST", &format!("/v3/{name}"), &headers, b"{}").unwrap();
+        assert!(refused.status == 503 && refused.text().contains("no leader"), "{name}: {refused:?}");
+    }
+
+    // Streams end after 3 s. The rest is for a busy machine.
+    let limit = Duration::from_secs(10);
+    assert!(is_no_leader(&watch.next_within(limit).expect("the watch stays open").unwrap_err()));
+    assert!(is_no_leader(&renewals.next_within(limit).expect("the renewals stay open").unwrap_err()));
+
+    servers.cluster.nodes[1].start();
+    let created = strict.create("k");
+    assert_eq!(patient.revisions_up_to(created, created), [created], "other streams outlast the election");
+}
+
+#[test]
+fn without_a_leader_only_transactions_of_serializable_reads_succeed() {
+    let mut servers = Servers::start(2, &["--request-timeout-ms", "1000"]);
+    let client = servers.clients[0].clone();
+    client.create("k");
+    lose_majority(&mut servers);
+
+    let (local, linearizable) = (Request::RequestRange(local_range("k")), Request::RequestRange(range("k")));
+    let run = |second| client.attempt::<_, TxnResponse>("KV/Txn", txn([local.clone(), second]));
+    assert_eq!(retry("serializable reads succeed", || run(local.clone())).unwrap().responses.len(), 2);
+    assert_eq!(run(linearizable).unwrap_err().code(), Code::Unavailable);
+}
+
+#[test]
+fn a_json_stream_reports_its_first_error_with_the_http_status() {
+    let mut servers = Servers::start(2, &["--request-timeout-ms", "1000"]);
+    lose_majority(&mut servers);
+    let headers = [("authorization", ADMIN)];
+    let refused = request(servers.addrs[0], "POST", "/v3/lease/keepalive", &headers, br#"{"ID":1}"#).unwrap();
+    assert_eq!(refused.status, 503, "{}", refused.text());
+    assert_eq!(refused.json()["code"], Code::Unavailable as i32);
+}
+
+/// Removes a follower that has open streams, and checks them. Returns `None` if the node hasn't learnt of its
+/// removal, which an election can prevent.
+fn remove_a_follower() -> Option<()> {
+    let servers = Servers::start(3, &[]);
+    let [leader, follower, _] = servers.roles();
+    let (client, id) = (&servers.clients[follower], servers.cluster.nodes[follower].id);
+    client.grant(1, 600);
+    let (mut watch, (mut renewals, _)) = (client.watch(&watch_from("k", 0)), client.keep_alive(1));
+    servers.administer(leader, "DELETE", &format!("/members/{id}"), "");
+    let knows = wait_for("the node learns of its removal or loses its leader", || {
+        let status = servers.administer(follower, "GET", "/status", "").json();
+        let is_removed = !status["conf_state"]["voters"].as_array().unwrap().contains(&id.into());
+        (is_removed || status["leader"].is_null()).then_some(is_removed)
+    });
+    knows.then(|| {
+        assert_eq!(watch.next().unwrap_err().code(), Code::Unavailable);
+        assert_eq!(renewals.next().unwrap_err().code(), Code::Unavailable);
+        assert_eq!(client.try_watch(watch_from("k", 0)).err().unwrap().code(), Code::Unavailable);
+        assert_eq!(client.try_keep_alive(1).and_then(with_first).err().unwrap().code(), Code::Unavailable);
+    })
+}
+
+#[test]
+fn a_removed_node_ends_its_streams_and_refuses_new_ones() {
+    wait_for("a node learns of its removal", remove_a_follower);
+}
