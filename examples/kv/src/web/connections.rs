@@ -6,6 +6,7 @@
 //!
 //! * [`files`] divides the files that the process may open.
 //! * [`slots`] decides which connections are served when there are too many, and [`pool`] shares it.
+//! * [`quota`] limits the streams and the unsent bytes of all connections together.
 //! * [`http1`] and [`http2`] serve one connection. [`transport`] tells them apart.
 //! * [`socket`] closes connections without destroying the last response.
 //! * [`rules`] are the headers that HTTP demands of every request and response.
@@ -16,6 +17,7 @@ mod http2;
 mod pool;
 mod protocol;
 mod queues;
+mod quota;
 mod routes;
 mod rules;
 mod signal;
@@ -36,9 +38,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::task::spawn;
 pub(crate) use files::outgoing;
+pub(crate) use pool::Pool;
 use pool::{AGAIN, Connection};
-#[allow(unused_imports)]
-pub(crate) use pool::{Pool, Stats};
 pub(crate) use protocol::{Client, Protocol};
 pub(crate) use routes::Routes;
 use socket::Socket;

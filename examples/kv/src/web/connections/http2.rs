@@ -6,6 +6,7 @@
 //! aren't needed.
 //!
 //! * [`call`] serves one stream, and [`inbox`] holds the unread part of its request.
+//! * [`unsent`] counts the responses that wait for the client.
 //! * [`batch`] limits the reads of a turn, and joins its writes.
 //! * [`turn`] repeats the work of a turn without waking the task.
 //! * [`keepalive`] decides when a client is unresponsive.
@@ -15,6 +16,7 @@ mod call;
 mod inbox;
 mod keepalive;
 mod turn;
+mod unsent;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,7 +26,6 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::server::Builder;
 use h2::{Ping, Reason, RecvStream};
@@ -32,11 +33,13 @@ use tokio::time::{Instant, sleep};
 
 use super::pool::Connection;
 use super::protocol::{Client, Protocol};
+use super::quota::Share;
 use super::slots::Admission;
 use super::transport::Transport;
 use batch::Batch;
 use keepalive::{Keepalive, Verdict};
 use turn::Turns;
+use unsent::{Chunk, Unsent};
 
 /// The number of calls that a connection can have at once. Clients keep one open for each stream of watches.
 const STREAMS: u32 = 10_000;
@@ -75,14 +78,14 @@ pub(super) async fn serve<P: Protocol>(
     client: &Client,
     connection: &Connection,
 ) -> Result<(), h2::Error> {
-    let batch = Batch::new(transport);
+    let (batch, unsent) = (Batch::new(transport), Unsent::new(connection.pool()));
     let mut h2 = tokio::select! {
         biased;
-        h2 = builder().handshake::<_, Bytes>(&batch) => h2?,
+        h2 = builder().handshake::<_, Chunk<'_>>(&batch) => h2?,
         () = connection.signal().closed() => return Ok(()),
     };
     let has_slot = matches!(connection.admit(false).await, Admission::Served { .. });
-    let mut gate = Gate { connection, has_slot, is_last: false };
+    let mut gate = Gate { connection, streams: connection.pool().streams.share(), has_slot, is_last: false };
     let (mut pings, mut keepalive) = (h2.ping_pong(), Keepalive::default());
     let mut timer = pin!(sleep(keepalive::INTERVAL));
     let mut calls = FuturesUnordered::new();
@@ -100,12 +103,13 @@ pub(super) async fn serve<P: Protocol>(
             while let Poll::Ready(next) = h2.poll_accept(context) {
                 let Some((request, respond)) = next.transpose()? else { return Poll::Ready(Ok(())) };
                 let (request, refusal) = gate.check(&**protocol, request, calls.len());
-                calls.push(call::serve(protocol, client, request, refusal, respond));
+                calls.push(call::serve(protocol, client, request, refusal, respond, &unsent));
             }
             while let Poll::Ready(Some(())) = calls.poll_next_unpin(context) {}
             Poll::Pending
         });
-        connection.set_streams(calls.len());
+        gate.streams.report(calls.len());
+        unsent.report();
         if ended.is_ready() {
             return ended;
         }
@@ -158,6 +162,7 @@ fn ping(pings: &mut h2::PingPong, context: &mut Context<'_>) {
 /// Admits the calls of a connection. A connection keeps its slot until it closes, so its calls take no lock.
 struct Gate<'a> {
     connection: &'a Connection,
+    streams: Share<'a>,
     /// Whether the connection has one of the slots for clients.
     has_slot: bool,
     /// Whether a call has arrived that the connection must close after.
@@ -172,7 +177,7 @@ impl Gate<'_> {
         request: Request<RecvStream>,
         open: usize,
     ) -> (Request<RecvStream>, Option<Box<axum::response::Response>>) {
-        let has_room = self.connection.has_room_for_stream(open);
+        let has_room = self.streams.has_room(open);
         if self.has_slot && has_room {
             return (request, None);
         }

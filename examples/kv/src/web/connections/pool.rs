@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::files::Shares;
+use super::quota::Quota;
 use super::signal::Signal;
 use super::slots::{Admission, Phase, Slots};
 use super::throttle::Throttle;
@@ -22,6 +23,8 @@ pub(super) const AGAIN: Duration = Duration::from_millis(50);
 const RETRIES: usize = 4;
 /// The number of HTTP/2 streams that all connections together can have open.
 const STREAMS: usize = 100_000;
+/// The number of bytes of HTTP/2 responses that can wait for their clients, on all connections together.
+const UNSENT: usize = 128 << 20;
 
 /// All connections of a process, shared by its listeners.
 pub(crate) struct Pool {
@@ -29,8 +32,8 @@ pub(crate) struct Pool {
     /// Notified when a connection has closed.
     freed: Notify,
     listeners: AtomicUsize,
-    streams: AtomicUsize,
-    max_streams: usize,
+    pub(super) streams: Quota,
+    pub(super) unsent: Quota,
     refused: AtomicU64,
     warnings: Mutex<Warnings>,
     log: Logger,
@@ -53,6 +56,7 @@ struct Warnings {
     certificate: Throttle,
     slots: Throttle,
     streams: Throttle,
+    unsent: Throttle,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -63,16 +67,16 @@ impl Pool {
     /// Creates a pool with as many slots as the limit on open files allows. Raises that limit first.
     pub(crate) fn new(log: Logger) -> Arc<Pool> {
         let shares = Shares::of_process();
-        Pool::with_limits(Slots::new(shares.clients, shares.reserved), STREAMS, log)
+        Pool::with_limits(Slots::new(shares.clients, shares.reserved), STREAMS, UNSENT, log)
     }
 
-    pub(super) fn with_limits(slots: Slots, max_streams: usize, log: Logger) -> Arc<Pool> {
+    pub(super) fn with_limits(slots: Slots, streams: usize, unsent: usize, log: Logger) -> Arc<Pool> {
         Arc::new(Pool {
             slots: Mutex::new(slots),
             freed: Notify::new(),
             listeners: AtomicUsize::new(0),
-            streams: AtomicUsize::new(0),
-            max_streams,
+            streams: Quota::new(streams),
+            unsent: Quota::new(unsent),
             refused: AtomicU64::new(0),
             warnings: Mutex::default(),
             log,
@@ -100,8 +104,7 @@ impl Pool {
             let entered = lock(&self.slots).enter(listener, &signal, Instant::now());
             if let Some(id) = entered {
                 let [idle, sending, paused] = [true, false, false].map(AtomicBool::new);
-                let (pool, streams) = (self.clone(), AtomicUsize::new(0));
-                return Arc::new(Connection { pool, id, signal, idle, sending, paused, streams });
+                return Arc::new(Connection { pool: self.clone(), id, signal, idle, sending, paused });
             }
             let _ = timeout(AGAIN, self.freed.notified()).await;
         }
@@ -138,7 +141,8 @@ impl Pool {
             && let Some(count) = self.count(|warnings| &mut warnings.certificate)
         {
             let from = address.map(|address| address.to_string()).unwrap_or_default();
-            warn!(self.log, "refused a client's certificate"; "from" => from, "reason" => %error, "count" => count);
+            warn!(self.log, "refused a client's certificate";
+                "from" => from, "reason" => %error, "count" => count);
         }
     }
 
@@ -155,7 +159,16 @@ impl Pool {
     pub(super) fn refuse_stream(&self) {
         self.refused.fetch_add(1, Relaxed);
         if let Some(count) = self.count(|warnings| &mut warnings.streams) {
-            warn!(self.log, "refused a call: too many streams"; "limit" => self.max_streams, "count" => count);
+            warn!(self.log, "refused a call: too many streams";
+                "limit" => self.streams.limit, "count" => count);
+        }
+    }
+
+    /// Logs that a response is dropped because too many are unsent.
+    pub(super) fn drop_response(&self) {
+        if let Some(count) = self.count(|warnings| &mut warnings.unsent) {
+            warn!(self.log, "dropped a response: too many are unread";
+                "limit" => self.unsent.limit, "count" => count);
         }
     }
 
@@ -175,13 +188,10 @@ pub(super) struct Connection {
     sending: AtomicBool,
     /// Whether an HTTP/1.1 response has begun, and waits for more to send.
     paused: AtomicBool,
-    /// The connection's part of the pool's streams.
-    streams: AtomicUsize,
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.set_streams(0);
         lock(&self.pool.slots).leave(self.id);
         self.pool.freed.notify_one();
     }
@@ -246,19 +256,5 @@ impl Connection {
             }
         }
         self.try_admit(vital)
-    }
-
-    /// Returns whether the pool has room for another stream, if this connection has `open` streams now.
-    pub(super) fn has_room_for_stream(&self, open: usize) -> bool {
-        self.pool.streams.load(Relaxed) + open < self.pool.max_streams + self.streams.load(Relaxed)
-    }
-
-    /// Reports this connection's number of streams to the pool.
-    pub(super) fn set_streams(&self, open: usize) {
-        let before = self.streams.swap(open, Relaxed);
-        if open != before {
-            // The addition wraps around, so it also subtracts.
-            self.pool.streams.fetch_add(open.wrapping_sub(before), Relaxed);
-        }
     }
 }

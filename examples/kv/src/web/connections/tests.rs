@@ -73,7 +73,7 @@ impl Protocol for Toy {
 }
 
 fn pool(clients: usize, streams: usize) -> Arc<Pool> {
-    Pool::with_limits(Slots::new(clients, 2), streams, Logger::root(Discard, o!()))
+    Pool::with_limits(Slots::new(clients, 2), streams, 2 << 20, Logger::root(Discard, o!()))
 }
 
 async fn listen() -> (TcpListener, SocketAddr) {
@@ -310,6 +310,23 @@ async fn a_response_that_is_not_read_occupies_little_memory_and_blocks_no_other(
         let bytes = soon(unread.data()).await.unwrap().unwrap();
         unread.flow_control().release_capacity(bytes.len()).unwrap();
     }
+}
+
+#[tokio::test]
+async fn unread_responses_beyond_their_limit_are_dropped() {
+    let (addr, toy) = start(&pool(2, 1_000)).await;
+    let stream = TcpStream::connect(addr).await.unwrap();
+    let handshake = h2::client::Builder::new().initial_window_size(0).handshake(stream);
+    let (client, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let mut calls: Vec<_> = (0..200).map(|_| call(&client, "/endless")).collect();
+    if let Ok(last) = soon(calls.pop().unwrap()).await {
+        assert!(soon(last.into_body().data()).await.unwrap().unwrap_err().is_reset());
+    }
+    // Each call beyond the limit of 2 MiB ends with its first chunk.
+    assert!(toy.produced.load(Ordering::Relaxed) <= (2 << 20) + 200 * (16 << 10));
+    let mut other = soon(call(&connect(addr).await, "/")).await.unwrap().into_body();
+    assert_eq!(soon(other.data()).await.unwrap().unwrap(), "served");
 }
 
 #[tokio::test]

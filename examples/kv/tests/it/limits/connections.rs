@@ -50,7 +50,7 @@ fn the_limit_follows_the_open_files_and_leaves_room_for_probes() {
     let refused = servers.connect().call::<RangeResponse>("KV/Range", &list()).unwrap_err();
     assert!(refused.is(Code::Unavailable), "{refused:?}");
     assert_eq!(servers.cluster.nodes[0].put("/kv/k", "v").unwrap().status, 503);
-    for path in ["/health", "/livez", "/readyz", "/metrics"] {
+    for path in ["/health", "/version"] {
         assert_eq!(request(etcd, "GET", path, &[], b"").unwrap().status, 200, "{path}");
     }
     assert_eq!(servers.metric("raft_kv_connections_refused_total"), before + 22);

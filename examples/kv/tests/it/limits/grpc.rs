@@ -59,6 +59,11 @@ pub(super) struct Grpc {
 
 impl Grpc {
     pub(super) fn connect(addr: SocketAddr) -> Grpc {
+        Grpc::with_window(addr, 256 << 10)
+    }
+
+    /// Connects. The server can send `window` bytes on each stream before the client reads them.
+    pub(super) fn with_window(addr: SocketAddr, window: u32) -> Grpc {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (sender, connection) = wait(runtime.handle(), async {
@@ -68,7 +73,7 @@ impl Grpc {
             // Unread responses must not block the others.
             builder
                 .initial_connection_window_size(1 << 30)
-                .initial_window_size(256 << 10)
+                .initial_window_size(window)
                 .handshake(stream)
                 .await
                 .unwrap()

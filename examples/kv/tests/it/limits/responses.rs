@@ -48,6 +48,18 @@ fn lists_that_find_no_memory_in_time_are_refused() {
 }
 
 #[test]
+fn small_responses_that_are_not_read_have_a_limit_too() {
+    let mut servers = Capped::start(1, 60);
+    fill(&servers.connect(), 1, 30 << 10, 0);
+    let client = Grpc::with_window(servers.etcd[0], 0);
+    let read = RangeRequest { serializable: true, ..list() };
+    // They need 146 MiB, and the limit is 128 MiB.
+    let _unread: Vec<Call> = (0..5_000).map(|_| client.begin("KV/Range", &read)).collect();
+    wait_until("responses are dropped", || servers.logged("dropped a response: too many are unread") > 0);
+    servers.assert_alive();
+}
+
+#[test]
 fn lists_wait_until_earlier_ones_are_read() {
     let mut servers = Capped::start(1, 60);
     let client = servers.connect();

@@ -16,21 +16,21 @@ use hyper::body::Body as _;
 use tokio::task::coop::has_budget_remaining;
 
 use super::inbox::{self, Inbox};
+use super::unsent::{Chunk, Unsent};
 use crate::web::connections::protocol::{Client, Protocol};
 use crate::web::connections::rules;
 
 /// The number of bytes that a call queues between two checks that h2 holds less than this number for it.
 pub(super) const CHUNK: usize = 16 << 10;
-/// The memory that h2 needs for a frame besides its bytes.
-const OVERHEAD: usize = 256;
 
 /// Serves a call, or sends its refusal. Ends early if the client cancels the call.
-pub(super) async fn serve<P: Protocol>(
+pub(super) async fn serve<'a, P: Protocol>(
     protocol: &Arc<P>,
     client: &Client,
     request: Request<RecvStream>,
     refusal: Option<Box<Response>>,
-    mut respond: SendResponse<Bytes>,
+    mut respond: SendResponse<Chunk<'a>>,
+    unsent: &'a Unsent<'a>,
 ) {
     let (head, stream) = request.into_parts();
     let wants_body = head.method != Method::HEAD;
@@ -56,12 +56,13 @@ pub(super) async fn serve<P: Protocol>(
     // If this fails, dropping the stream resets it.
     let Ok(stream) = respond.send_response(Response::from_parts(head, ()), !has_body) else { return };
     if has_body {
-        let mut sender = Sender { body, stream, next: None, unchecked: 0 };
+        let mut sender = Sender { body, stream, unsent, next: None, unchecked: 0 };
         let sent = poll_fn(|context| {
             ready!(poll_turn(inbox.as_ref(), context));
             sender.poll(context)
         });
         if sent.await.is_err() {
+            // After this code, etcd's clients resume their watches, and don't repeat their writes.
             sender.stream.send_reset(Reason::INTERNAL_ERROR);
         }
     }
@@ -100,26 +101,27 @@ fn complete(response: &mut Response) {
 }
 
 /// Sends the body of a response.
-struct Sender {
+struct Sender<'a> {
     body: Body,
-    stream: SendStream<Bytes>,
+    stream: SendStream<Chunk<'a>>,
+    unsent: &'a Unsent<'a>,
     /// The bytes that wait for the client to read earlier ones.
-    next: Option<Bytes>,
+    next: Option<Chunk<'a>>,
     /// The memory that was queued since the last check.
     unchecked: usize,
 }
 
-impl Sender {
+impl Sender<'_> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         loop {
             if self.next.is_some() && self.unchecked >= CHUNK {
                 ready!(self.poll_room(context))?;
                 self.unchecked = 0;
             }
-            if let Some(bytes) = self.next.take() {
+            if let Some(chunk) = self.next.take() {
                 let is_last = self.body.is_end_stream();
-                self.unchecked += bytes.len() + OVERHEAD;
-                self.stream.send_data(bytes, is_last)?;
+                self.unchecked += chunk.cost;
+                self.stream.send_data(chunk, is_last)?;
                 if is_last {
                     return Poll::Ready(Ok(()));
                 }
@@ -127,10 +129,14 @@ impl Sender {
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
                 return self.stream.poll_reset(context).map_ok(drop);
             };
-            let Some(frame) = frame else { return Poll::Ready(self.stream.send_data(Bytes::new(), true)) };
+            let Some(frame) = frame else {
+                let end = self.unsent.add(Bytes::new()).ok_or(Reason::INTERNAL_ERROR)?;
+                return Poll::Ready(self.stream.send_data(end, true));
+            };
             match frame.map_err(|_| Reason::INTERNAL_ERROR)?.into_data() {
                 // Clients count empty frames as an attack.
-                Ok(bytes) => self.next = Some(bytes).filter(|bytes| !bytes.is_empty()),
+                Ok(bytes) if bytes.is_empty() => {}
+                Ok(bytes) => self.next = Some(self.unsent.add(bytes).ok_or(Reason::INTERNAL_ERROR)?),
                 Err(frame) => {
                     return Poll::Ready(self.stream.send_trailers(frame.into_trailers().unwrap_or_default()));
                 }
