@@ -129,7 +129,17 @@ async fn compare(options: &Options, steps: &[Step]) -> Outcome<Option<Difference
         let [etcd, raft_kv] = &mut clients;
         if let Step::Watch(request) = step {
             let both = [etcd.watch(request.clone()).await?, raft_kv.watch(request.clone()).await?];
-            watchers.push((compacted.last().copied().unwrap_or_default(), both));
+            let before = compacted.last().copied().unwrap_or_default();
+            if !(1..before).contains(&request.start_revision) {
+                watchers.push((before, both));
+                continue;
+            }
+            // etcd cancels this watch only after a moment, and then names its latest compaction.
+            let [etcd, raft_kv] = both;
+            let (etcd, raft_kv) = (etcd.cancellation().await?, raft_kv.cancellation().await?);
+            if etcd != raft_kv {
+                return Ok(Some(Difference { at, etcd, raft_kv }));
+            }
             continue;
         }
         let (etcd, raft_kv) = (etcd.send(step).await, raft_kv.send(step).await);
@@ -143,6 +153,7 @@ async fn compare(options: &Options, steps: &[Step]) -> Outcome<Option<Difference
         }
     }
     let last = steps.len().saturating_sub(1);
+    let lost = if servers::loses_deletions(&options.etcd)? { compacted } else { BTreeSet::new() };
     for (before, [in_etcd, in_raft_kv]) in watchers {
         // Each watch selects its own key, so that these events come last.
         for step in watch::end(in_etcd.request()) {
@@ -153,8 +164,8 @@ async fn compare(options: &Options, steps: &[Step]) -> Outcome<Option<Difference
         let request = format!("{:?}: ", in_etcd.request());
         let was_possible = in_etcd.request().start_revision >= before;
         let revision = clients[0].revision().await?;
-        let etcd = in_etcd.events(revision, &compacted).await?;
-        let raft_kv = in_raft_kv.events(revision, &compacted).await?;
+        let etcd = in_etcd.events(revision, &lost).await?;
+        let raft_kv = in_raft_kv.events(revision, &lost).await?;
         // etcd begins with earlier revisions only after a moment, in which they can be compacted.
         let too_late = was_possible && etcd.last().is_some_and(|last| last.starts_with("canceled"));
         if etcd != raft_kv && !too_late {

@@ -33,6 +33,13 @@ fn addresses<const N: usize>() -> Outcome<[String; N]> {
     Ok(addresses)
 }
 
+/// Returns whether this etcd's watches can miss a deletion at a compacted revision (etcd-io/etcd#18089).
+pub(crate) fn loses_deletions(etcd: &Path) -> Outcome<bool> {
+    let output = String::from_utf8(Command::new(etcd).arg("--version").output()?.stdout)?;
+    let numbers = output.split(|letter: char| !letter.is_ascii_digit()).flat_map(str::parse::<u32>);
+    Ok(numbers.take(3).lt([3, 5, 16]))
+}
+
 impl Server {
     pub(crate) fn etcd(program: &Path) -> Outcome<Server> {
         let ([client, peer], dir) = (addresses()?, tempfile::tempdir()?);

@@ -57,12 +57,16 @@ impl Watcher {
         &self.request
     }
 
+    /// Waits for the end of a watch that starts at a compacted revision, and returns its responses.
+    pub(crate) async fn cancellation(self) -> Outcome<String> {
+        Ok(self.events(i64::MAX, &BTreeSet::new()).await?.join("\n  "))
+    }
+
     /// Returns all events up to those of [`end`], or up to the end of the watch. `revision` is that of the
     /// last one.
     ///
-    /// Leaves out deletions at the `compacted` revisions, because earlier versions of etcd lose them
-    /// (etcd-io/etcd#18089).
-    pub(crate) async fn events(mut self, revision: i64, compacted: &BTreeSet<i64>) -> Outcome<Vec<String>> {
+    /// Leaves out deletions at the `lost` revisions.
+    pub(crate) async fn events(mut self, revision: i64, lost: &BTreeSet<i64>) -> Outcome<Vec<String>> {
         let without_deletes = self.request.filters.contains(&(FilterType::Nodelete as i32));
         let last = if without_deletes { revision - 1 } else { revision };
         let mut events = Vec::new();
@@ -85,7 +89,7 @@ impl Watcher {
             let ended = response.events.iter().any(is_last);
             let is_kept = |event: &&Event| {
                 let revision = event.kv.as_ref().map(|kv| kv.mod_revision);
-                event.r#type() != EventType::Delete || revision.is_none_or(|at| !compacted.contains(&at))
+                event.r#type() != EventType::Delete || revision.is_none_or(|at| !lost.contains(&at))
             };
             events.extend(response.events.iter().filter(is_kept).map(|event| format!("{event:?}")));
             if ended {
