@@ -1,11 +1,11 @@
 //! Checks that nodes forward requests to the leader.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::time::Duration;
+use std::net::TcpListener;
+
+use raft_etcd::messages::{LeaseGrantRequest, Write};
+use raft_kv::command::etcd;
 
 use crate::harness::{Cluster, request, wait_until};
-use crate::proxy::Network;
 
 #[test]
 fn every_node_accepts_every_request() {
@@ -40,116 +40,70 @@ fn every_node_accepts_every_request() {
     }
 }
 
-/// Needed if each node runs behind a proxy or in a container.
+/// Requests travel over the connections between nodes.
 #[test]
-fn requests_are_forwarded_to_the_address_that_the_leader_advertises() {
+fn forwarding_needs_no_http_address_of_the_leader() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let advertised = silent.local_addr().unwrap().to_string();
     let mut cluster = Cluster::new(3, &[]);
-    let mut outside = Network::default();
-    let mut advertised = Vec::new();
     for node in &mut cluster.nodes {
-        let addr = outside.add(0, node.id, node.http).to_string();
-        node.set_argument("--advertise-http-addr", &addr);
-        advertised.push(addr);
+        node.set_argument("--advertise-http-addr", &advertised);
         node.start();
     }
-    let leader = cluster.leader();
-    let expected = advertised[leader].as_str();
-    let followers = cluster.followers();
-    let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[followers[0]]);
-    let put = follower.put("/kv/k", "v").unwrap();
-    assert_eq!((put.status, put.number("x-raft-node")), (204, leader.id));
-    for node in [leader, follower] {
-        assert_eq!(node.status().unwrap()["leader_http_addr"].as_str(), Some(expected));
-    }
-}
-
-/// Starts two servers. The leader's HTTP address is that of `listener`. Returns the follower's position.
-fn with_leader_at(listener: &TcpListener) -> (Cluster, usize) {
-    let mut cluster = Cluster::new(2, &[]);
-    for node in &mut cluster.nodes {
-        node.set_argument("--advertise-http-addr", &listener.local_addr().unwrap().to_string());
-        node.start();
-    }
-    let leader = cluster.leader();
-    (cluster, 1 - leader)
-}
-
-/// The first attempt may have taken effect, so the refusal of the second one isn't the outcome.
-#[test]
-fn a_refusal_after_a_lost_answer_is_not_passed_on() {
-    let leader = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (cluster, follower) = with_leader_at(&leader);
-    let addr = cluster.nodes[follower].http;
-    let client = std::thread::spawn(move || {
-        let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-raft-timeout-ms", "1000")];
-        request(addr, "PUT", "/kv/k", &headers, b"v").unwrap()
-    });
-    let mut received = 0;
-    leader.set_nonblocking(true).unwrap();
-    while !client.is_finished() {
-        let Ok((mut stream, _)) = leader.accept() else {
-            std::thread::sleep(Duration::from_millis(5));
-            continue;
-        };
-        stream.set_nonblocking(false).unwrap();
-        assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
-        if received > 0 {
-            let body = r#"{ "error": "the disk is full", "outcome": "none" }"#;
-            let head = "HTTP/1.1 507 Insufficient Storage\r\nx-raft-node: 1\r\nconnection: close";
-            write!(stream, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
-        }
-        received += 1;
-    }
-    let answer = client.join().unwrap();
-    assert_eq!((answer.status, answer.json()["outcome"].as_str()), (504, Some("unknown")), "{answer:?}");
-    assert!(received > 1, "the write was sent only once");
-}
-
-/// Returns an address that answers nothing, like a machine without power: the kernel drops new connections,
-/// because the listener's queue is full.
-fn deaf() -> (TcpListener, Vec<TcpStream>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    rustix::net::listen(&listener, 0).unwrap();
-    let addr = listener.local_addr().unwrap();
-    let connect = || TcpStream::connect_timeout(&addr, Duration::from_millis(200)).ok();
-    let queue = std::iter::from_fn(connect).collect();
-    (listener, queue)
-}
-
-#[test]
-fn a_write_that_could_not_be_sent_goes_to_the_next_leader() {
-    let (silent, _queue) = deaf();
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.nodes[0].set_argument("--advertise-http-addr", &silent.local_addr().unwrap().to_string());
-    cluster.start_all();
     cluster.leader();
-    let json = [("content-type", "application/json")];
-    wait_until("the server that can't be reached leads", || {
-        request(cluster.nodes[1].http, "POST", "/transfer", &json, br#"{ "to": 1 }"#).unwrap();
-        cluster.nodes[0].role().as_deref() == Some("leader")
-    });
-    let follower = cluster.nodes[1].http;
-    let put =
-        move |timeout| request(follower, "PUT", "/kv/k", &[("x-raft-timeout-ms", timeout)], b"v").unwrap();
-    // Less than the time limit for connecting.
-    let refused = put("300");
-    assert_eq!((refused.status, refused.json()["outcome"].as_str()), (503, Some("none")), "{refused:?}");
-
-    let patient = std::thread::spawn(move || put("60000"));
-    cluster.nodes[0].kill();
-    assert_eq!(patient.join().unwrap().status, 204);
+    let follower = cluster.followers()[0];
+    let follower = &cluster.nodes[follower];
+    assert_eq!(follower.put("/kv/k", "v").unwrap().status, 204);
+    assert_eq!(follower.get("/kv/k?consistency=lease").unwrap().text(), "v");
+    assert_eq!(follower.status().unwrap()["leader_http_addr"].as_str(), Some(advertised.as_str()));
+    let (json, to) = ([("content-type", "application/json")], format!(r#"{{ "to": {} }}"#, follower.id));
+    assert_eq!(request(follower.http, "POST", "/transfer", &json, to.as_bytes()).unwrap().status, 200);
 }
 
 #[test]
-fn a_request_is_forwarded_only_once() {
+fn a_follower_shows_the_writes_that_it_has_acknowledged() {
     let mut cluster = Cluster::start(3, &[]);
     let follower = cluster.followers()[0];
     let follower = &cluster.nodes[follower];
-    let forwarded = [("x-raft-forwarded-by", "9")];
-    let refused = request(follower.http, "PUT", "/kv/k", &forwarded, b"v").unwrap();
-    assert_eq!((refused.status, refused.json()["outcome"].as_str()), (503, Some("none")));
-    assert!(refused.headers.contains_key("x-raft-not-leader"));
-    assert_eq!(follower.get("/kv/k").unwrap().status, 404);
+    for value in (0..50).map(|number| number.to_string()) {
+        assert_eq!(follower.put("/kv/k", &value).unwrap().status, 204);
+        assert_eq!(follower.get("/kv/k?consistency=stale").unwrap().text(), value);
+    }
+}
+
+#[test]
+fn a_write_that_the_lost_leader_never_got_goes_to_the_next_one() {
+    let mut cluster = Cluster::start(3, &[]);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    cluster.nodes[leader].kill();
+    let put = request(cluster.nodes[follower].http, "PUT", "/kv/k", &[("x-raft-timeout-ms", "60000")], b"v");
+    assert_eq!(put.unwrap().status, 204);
+}
+
+#[test]
+fn a_follower_reports_its_own_removal() {
+    let mut cluster = Cluster::start(3, &[]);
+    let follower = cluster.followers()[0];
+    let follower = &cluster.nodes[follower];
+    assert_eq!(follower.delete(&format!("/members/{}", follower.id)).unwrap().status, 200);
+    wait_until("it names the reason", || follower.get("/kv/k").unwrap().text().contains("not a member"));
+}
+
+/// A follower of an earlier version sends its writes of etcd's protocol like this.
+#[test]
+fn only_the_leader_takes_commands_over_http() {
+    let mut cluster = Cluster::start(3, &[]);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let grant = etcd::encode(Write::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 600 })).unwrap();
+    let post = |at: usize, path: &str, body: &[u8]| {
+        request(cluster.nodes[at].http, "POST", path, &[], body).unwrap()
+    };
+    wait_until("the lease is granted", || post(leader, "/etcd/command", &grant).status == 412);
+    assert_eq!(post(leader, "/etcd/lease/7", b"").text(), "600000");
+    assert_eq!(post(leader, "/etcd/lease/8", b"").text(), "");
+    for refused in [post(follower, "/etcd/command", &grant), post(follower, "/etcd/lease/7", b"")] {
+        assert_eq!((refused.status, refused.json()["outcome"].as_str()), (503, Some("none")));
+    }
 }
 
 #[test]

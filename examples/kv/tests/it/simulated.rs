@@ -2,9 +2,13 @@
 //!
 //! * [`machine`]: connects the state machine to the simulator, as an example of how to test your own
 //! * [`answers`]: simulates whole servers, to check what they tell their clients
+//! * [`leases`], [`watches`]: their promises, on a [cluster with delays](timed)
 
 mod answers;
+mod leases;
 mod machine;
+mod timed;
+mod watches;
 
 use raft_core::{ConfState, NodeId};
 use raft_sim::parts::Parts;

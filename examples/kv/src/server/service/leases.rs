@@ -68,12 +68,7 @@ impl Service {
     pub(in crate::server) async fn leases(&self) -> Result<Vec<i64>, Error> {
         self.confirm(ReadMode::Quorum, self.deadline()).await?;
         let mut leases: Vec<_> = self.node.read_stale(|machine| {
-            machine
-                .view()
-                .into_iter()
-                .flat_map(|view| view.leases())
-                .map(|(id, lease)| (machine.time_left(*id), lease.granted, *id))
-                .collect()
+            machine.times_left().map(|(id, lease, left)| (left, lease.granted, id)).collect()
         });
         leases.sort_unstable();
         Ok(leases.into_iter().map(|(.., id)| id).collect())
