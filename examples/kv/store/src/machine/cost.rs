@@ -57,16 +57,25 @@ impl View<'_> {
         Ok(Some(Cost { keys: work.done(), bytes }))
     }
 
-    /// Adds an upper bound on the work of the reads in a transaction that writes, before it is executed.
+    /// Adds an upper bound on the work of the operations of a transaction that writes, before it is executed.
     /// Returns `None` once that exceeds `work`.
     ///
     /// This decides the effect of entries in existing logs, so it must never change. It depends only on the
     /// keys and on the history that isn't compacted, which are the same on all nodes.
     pub(super) fn add_write_work(&self, plan: &Plan<'_>, work: &mut Work) -> Option<()> {
-        let reads = plan.requests.iter().rposition(|request| matches!(request, Request::RequestRange(_)));
+        // Only these operations can make the response too large, so that deletes have to be undone.
+        let returns_keys = |request: &&Request| match request {
+            Request::RequestRange(_) => true,
+            Request::RequestPut(put) => put.prev_kv,
+            Request::RequestDeleteRange(delete) => delete.prev_kv,
+            Request::RequestTxn(_) => false,
+        };
+        if !plan.requests.iter().any(returns_keys) {
+            return Some(());
+        }
         // The most keys that earlier operations have set and deleted, and the length of their values.
         let (mut puts, mut deletes, mut written) = (0, 0, 0);
-        for request in &plan.requests[..reads.map_or(0, |last| last + 1)] {
+        for request in &plan.requests {
             let read = match request {
                 Request::RequestRange(read) => read,
                 Request::RequestPut(put) => {
@@ -74,7 +83,9 @@ impl View<'_> {
                     continue;
                 }
                 Request::RequestDeleteRange(delete) => {
-                    deletes += self.store().select(Keys::new(&delete.key, &delete.range_end)).len() as u64;
+                    let keys = self.store().select(Keys::new(&delete.key, &delete.range_end)).len() as u64;
+                    work.add(keys)?;
+                    deletes += keys;
                     continue;
                 }
                 Request::RequestTxn(_) => continue,

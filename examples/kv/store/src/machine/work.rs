@@ -3,8 +3,8 @@
 /// The most keys and changes that a transaction which writes may visit in its conditions and reads. All nodes
 /// do this work while other writes wait, so all of them must agree on this number.
 ///
-/// A comparison of values counts once more for each KiB that it may compare. Deleted keys don't count, because
-/// each key can be deleted only once.
+/// A comparison of values counts once more for each KiB that it may compare. Deleted keys count only if the
+/// transaction also returns keys, because it is undone if its response is too large.
 pub const MAX_WRITE_WORK: u64 = 1 << 20;
 
 /// The most keys and changes that a transaction which only reads may visit. Pass it to

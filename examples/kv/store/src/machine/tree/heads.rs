@@ -35,9 +35,12 @@ impl Heads {
     /// Returns the positions of the keys that have the same head as this one. Earlier keys are lower, and later
     /// keys are higher.
     pub(super) fn ties(&self, key: &[u8]) -> Range<usize> {
-        let (head, heads) = (self.head(key), &self.heads[..self.len]);
-        heads.iter().filter(|other| **other < head).count()
-            ..heads.iter().filter(|other| **other <= head).count()
+        let (head, mut ties) = (self.head(key), 0..0);
+        for other in &self.heads[..self.len] {
+            ties.start += usize::from(*other < head);
+            ties.end += usize::from(*other <= head);
+        }
+        ties
     }
 
     /// Adds the head of a key at a position.

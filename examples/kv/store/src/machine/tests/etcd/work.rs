@@ -142,6 +142,7 @@ fn a_transaction_with_too_much_work_changes_nothing() {
     let expensive = [
         ("conditions", vec![conditions; 32]),
         ("sorts", read(RangeRequest { sort_order: 1, sort_target: SortTarget::Mod.into(), ..all() })),
+        ("deletes", many(Request::RequestDeleteRange(DeleteRangeRequest { prev_kv: true, ..delete_all() }))),
         ("filters", read(RangeRequest { min_mod_revision: 999, ..all() })),
         ("old revisions", read(RangeRequest { revision: 1, ..all() })),
         (
@@ -163,6 +164,7 @@ fn a_transaction_with_too_much_work_changes_nothing() {
     let [(_, conditions), ..] = expensive;
     at.write_for(txn([vec![set("a")], conditions].concat()), MEASURED_SINCE).unwrap();
     assert!(at.0.get(b"a").is_some());
+    at.write(txn(many(Request::RequestDeleteRange(delete_all())))).unwrap();
 }
 
 #[test]
