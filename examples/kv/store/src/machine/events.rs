@@ -9,16 +9,16 @@ use raft_etcd::{Error, Keys};
 use super::history::Numbered;
 use super::view::View;
 
-/// An upper bound on the encoding of a key in an event beyond its own bytes and its value, with the event's own
-/// tags and length, in bytes.
+/// An upper bound on the encoding of a key in an event beyond its own bytes and its value, with the event's
+/// own tags and length, in bytes.
 const FRAMING: usize = 72;
 
 impl<'a> View<'a> {
     /// Returns the events from a revision on, in their order. Those of keys that existed have the value
     /// before the revision, unless it was compacted.
     ///
-    /// This visits the changes since `from`, or the history of the keys if that is shorter. For a range it may
-    /// then allocate 8 bytes for each event, before it returns.
+    /// This visits the changes since `from`, or the history of the keys if that is shorter. For a range it
+    /// may then allocate 8 bytes for each event, before it returns.
     ///
     /// # Errors
     /// Returns [`Error::COMPACTED`] if the revision was compacted.

@@ -3,8 +3,8 @@
 //! The state of a key at an earlier revision is the one before its first change after that revision. So each
 //! value is stored once, here or in the [store](super::store), and old changes can be dropped at any time.
 //!
-//! Changes are numbered in their order. The numbers, and how many compacted changes are still in memory, differ
-//! between nodes, so neither may decide the effect of a command.
+//! Changes are numbered in their order. The numbers, and how many compacted changes are still in memory,
+//! differ between nodes, so neither may decide the effect of a command.
 
 use std::ops::Range;
 
@@ -149,7 +149,8 @@ impl History {
         self.log.push(stamp, Change { key, before: before.map(Box::new), exists });
     }
 
-    /// Corrects [`Change::exists`] of each change that isn't the last of its key. A snapshot doesn't store it.
+    /// Corrects [`Change::exists`] of each change that isn't the last of its key. A snapshot doesn't store
+    /// it.
     pub(super) fn link(&mut self) {
         for (((key, number), ()), ((next_key, next), ())) in
             self.by_key.iter().zip(self.by_key.iter().skip(1))

@@ -9,8 +9,8 @@ use super::view::View;
 /// The keys and their history at the time of [`Machine::pin`](super::Machine::pin).
 ///
 /// Use it for long reads, which then need no lock on the machine. It shares its memory with the machine, and
-/// keeps whatever the machine replaces or compacts in the meantime. Dropping the last clone frees that memory,
-/// so do that outside of locks, and soon.
+/// keeps whatever the machine replaces or compacts in the meantime. Dropping the last clone frees that
+/// memory, so do that outside of locks, and soon.
 #[derive(Clone, Debug)]
 pub struct Pinned(Arc<(Store, Revisions)>);
 

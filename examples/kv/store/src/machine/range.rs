@@ -19,9 +19,9 @@ pub(super) type Found<'a> = (&'a Bytes, &'a Record);
 impl<'a> View<'a> {
     /// Reads keys. The caller has [checked](raft_etcd::check::range) the request.
     ///
-    /// With a limit, and sorted by key or not at all, the time depends on the limit and not on the size of the
-    /// range. A read of an earlier revision also visits the changes since then, or the history of the range if
-    /// that is shorter. [`range_cost`](View::range_cost) tells the work in advance.
+    /// With a limit, and sorted by key or not at all, the time depends on the limit and not on the size of
+    /// the range. A read of an earlier revision also visits the changes since then, or the history of the
+    /// range if that is shorter. [`range_cost`](View::range_cost) tells the work in advance.
     ///
     /// # Errors
     /// Returns an error if the revision was compacted, or doesn't exist yet.
@@ -49,8 +49,8 @@ impl<'a> View<'a> {
         Ok(RangeResponse { header: Some(self.header()), ..respond(request, found, count.unwrap_or(0)) })
     }
 
-    /// Passes all keys that can be in the response to `found`, in any order. Returns the number of keys in the
-    /// range, or `None` once `work` is exceeded or `found` returns `None`. The revision must be readable.
+    /// Passes all keys that can be in the response to `found`, in any order. Returns the number of keys in
+    /// the range, or `None` once `work` is exceeded or `found` returns `None`. The revision must be readable.
     pub(super) fn scan(
         &self,
         request: &RangeRequest,

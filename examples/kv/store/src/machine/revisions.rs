@@ -20,8 +20,8 @@ pub const MAX_DATA: u64 = 2 << 30;
 /// to the size of the keys and their values, as long as both together don't exceed [`MAX_DATA`]. All nodes
 /// must agree on this number.
 pub const MIN_HISTORY: u64 = 128 << 20;
-/// The number of compacted changes that each command frees at least. It is small, so that no batch of commands
-/// takes long.
+/// The number of compacted changes that each command frees at least. It is small, so that no batch of
+/// commands takes long.
 const FREED_PER_COMMAND: u64 = 64;
 
 /// A lease.
@@ -165,8 +165,8 @@ impl Revisions {
         store.size() >= self.limits.data
     }
 
-    /// Compacts the history if it is too large, and frees some of what was compacted. `added` is the number of
-    /// changes that the last command has made.
+    /// Compacts the history if it is too large, and frees some of what was compacted. `added` is the number
+    /// of changes that the last command has made.
     pub(super) fn settle(&mut self, store: &Store, added: u64) {
         let limit = store.size().min(self.limits.data.saturating_sub(store.size())).max(self.limits.history);
         if let Some(last) = self.history.last_beyond(limit)
@@ -176,8 +176,8 @@ impl Revisions {
             self.compacted = self.current.min(last + 1);
             self.history.compact(self.compacted);
         }
-        // A put adds a change, and may cause another one when a large delete removes its key. So freeing keeps
-        // pace with any sequence of commands.
+        // A put adds a change, and may cause another one when a large delete removes its key. So freeing
+        // keeps pace with any sequence of commands.
         self.history.free(FREED_PER_COMMAND + 2 * added.min(MAX_TXN_TOTAL as u64));
     }
 }

@@ -90,8 +90,8 @@ impl<K, V> Tree<K, V> {
 impl<K: Key, V: Clone> Tree<K, V> {
     /// Changes or adds the entry with a key.
     ///
-    /// `change` receives the entry if it exists, and must return `None` then. Otherwise it may return an entry
-    /// with that key, which is added.
+    /// `change` receives the entry if it exists, and must return `None` then. Otherwise it may return an
+    /// entry with that key, which is added.
     pub(super) fn upsert(
         &mut self,
         bytes: &[u8],

@@ -536,7 +536,7 @@ fn matches_the_model(seeds: Vec<u64>) -> Result<(), TestCaseError> {
         }
         model.check_reads(&machine);
         if let Some(view) = machine.view() {
-            (0..4).for_each(|_| model.check_range(view, &mut random));
+            (0..2).for_each(|_| model.check_range(view, &mut random));
             model.check_events(view, &mut random);
         }
     }

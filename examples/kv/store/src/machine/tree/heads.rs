@@ -1,7 +1,8 @@
 //! Four bytes of each key in a node, which decide most comparisons.
 //!
-//! Keys are behind pointers, so comparing them misses the cache. All keys that are routed to a node lie between
-//! two bounds, and so share the prefix of these bounds. The head of a key is the four bytes after that prefix.
+//! Keys are behind pointers, so comparing them misses the cache. All keys that are routed to a node lie
+//! between two bounds, and so share the prefix of these bounds. The head of a key is the four bytes after
+//! that prefix.
 
 use std::ops::Range;
 
@@ -27,13 +28,17 @@ impl Heads {
 
     /// Returns the head of a key. A lower head means a lower key, because a short key is padded with zeros.
     fn head(&self, key: &[u8]) -> u32 {
-        let rest = key.get(self.prefix..).unwrap_or_default();
-        let padded = || std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
-        u32::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(padded))
+        u32::from_be_bytes(match key.get(self.prefix..) {
+            Some(&[a, b, c, d, ..]) => [a, b, c, d],
+            Some(&[a, b, c]) => [a, b, c, 0],
+            Some(&[a, b]) => [a, b, 0, 0],
+            Some(&[a]) => [a, 0, 0, 0],
+            Some([]) | None => [0; 4],
+        })
     }
 
-    /// Returns the positions of the keys that have the same head as this one. Earlier keys are lower, and later
-    /// keys are higher.
+    /// Returns the positions of the keys that have the same head as this one. Earlier keys are lower, and
+    /// later keys are higher.
     pub(super) fn ties(&self, key: &[u8]) -> Range<usize> {
         let (head, mut ties) = (self.head(key), 0..0);
         for other in &self.heads[..self.len] {

@@ -17,7 +17,8 @@ pub(in crate::machine) trait Key: Clone {
     fn bytes(&self) -> &[u8];
 }
 
-/// A node. All leaves have the same depth, only the root can be empty, and a branch has at least two children.
+/// A node. All leaves have the same depth, only the root can be empty, and a branch has at least two
+/// children.
 #[derive(Clone)]
 pub(super) struct Node<K, V> {
     /// The heads of a leaf's keys, or of the bounds of all children except the first.
@@ -123,8 +124,8 @@ impl<K: Key, V: Clone> Node<K, V> {
         }
     }
 
-    /// Splits off a right sibling if this node is too wide. `grown` is the slot that was added last. The parent
-    /// must [adopt](Node::adopt) the sibling.
+    /// Splits off a right sibling if this node is too wide. `grown` is the slot that was added last. The
+    /// parent must [adopt](Node::adopt) the sibling.
     pub(super) fn split(&mut self, grown: usize) -> Option<Child<K, V>> {
         let width = self.width();
         if width < WIDTH {

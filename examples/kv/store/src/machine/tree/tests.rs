@@ -20,7 +20,7 @@ impl Key for Name {
 fn name(number: u32) -> Name {
     let digits = (0..8).rev().map(|place| (number / 3 / 3_u32.pow(place) % 3) as u8);
     let mut bytes: Vec<u8> = digits.flat_map(|digit| [digit; 2]).collect();
-    while bytes.pop_if(|last| *last == 0 && number / 3 % 2 == 0).is_some() {}
+    while bytes.pop_if(|last| *last == 0 && (number / 3).is_multiple_of(2)).is_some() {}
     Name(bytes, number)
 }
 
