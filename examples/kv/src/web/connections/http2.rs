@@ -9,12 +9,12 @@
 //! * [`unsent`] counts the responses that wait for the client.
 //! * [`batch`] limits the reads of a turn, and joins its writes.
 //! * [`turn`] repeats the work of a turn without waking the task.
-//! * [`keepalive`] decides when a client is unresponsive.
+//! * [`lifetime`] decides when a client is pinged, and how its connection closes.
 
 mod batch;
 mod call;
 mod inbox;
-mod keepalive;
+mod lifetime;
 mod turn;
 mod unsent;
 
@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
+use axum::response::Response;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::server::Builder;
 use h2::{Ping, Reason, RecvStream};
@@ -37,7 +38,7 @@ use super::quota::Share;
 use super::slots::Admission;
 use super::transport::Transport;
 use batch::Batch;
-use keepalive::{Keepalive, Verdict};
+use lifetime::{Action, Lifetime};
 use turn::Turns;
 use unsent::{Chunk, Unsent};
 
@@ -51,8 +52,6 @@ const HEADERS: u32 = 16 << 10;
 /// The memory for DATA frames that their calls haven't moved to the [`inbox`] yet, at 256 bytes a frame.
 /// Calls do that in every turn, unless thousands of them have work at once.
 const FRAMES: usize = 64 << 20;
-/// The time for which a closing connection without calls waits for the client.
-const FAREWELL: Duration = Duration::from_millis(250);
 
 fn builder() -> Builder {
     let mut builder = Builder::new();
@@ -86,16 +85,18 @@ pub(super) async fn serve<P: Protocol>(
     };
     let has_slot = matches!(connection.admit(false).await, Admission::Served { .. });
     let mut gate = Gate { connection, streams: connection.pool().streams.share(), has_slot, is_last: false };
-    let (mut pings, mut keepalive) = (h2.ping_pong(), Keepalive::default());
-    let mut timer = pin!(sleep(keepalive::INTERVAL));
+    let (mut pings, mut lifetime) = (h2.ping_pong(), Lifetime::Open);
+    let mut timer = pin!(sleep(lifetime.interval()));
     let mut calls = FuturesUnordered::new();
-    let (turns, mut stage) = (Turns::new(), Stage::Open);
+    let turns = Turns::new();
     poll_fn(|context| {
         let must_close = connection.signal().poll_closed(context).is_ready() || gate.is_last;
-        if stage == Stage::Open && must_close {
-            stage = Stage::Draining;
+        if must_close && lifetime.is_open() {
+            lifetime = Lifetime::Draining(0);
             h2.graceful_shutdown();
-            timer.as_mut().reset(Instant::now() + FAREWELL);
+            // Another client waits for the file of an evicted connection.
+            let wait = if connection.signal().is_evicted() { Duration::ZERO } else { lifetime.interval() };
+            timer.as_mut().reset(Instant::now() + wait);
         }
         let is_due = timer.as_mut().poll(context).is_ready();
         batch.begin_turn();
@@ -116,41 +117,22 @@ pub(super) async fn serve<P: Protocol>(
         if batch.end_turn(context).is_err() {
             return Poll::Ready(Ok(()));
         }
-        let is_unused = (is_due || connection.signal().is_evicted()) && !h2.has_streams();
-        match stage {
-            Stage::Open if is_due => {
-                match (keepalive.tick(batch.take_activity()), &mut pings) {
-                    (Verdict::Unresponsive, _) => return Poll::Ready(Ok(())),
-                    (Verdict::Ping, Some(pings)) => ping(pings, context),
-                    _ => {}
-                }
-                timer.as_mut().reset(Instant::now() + keepalive::INTERVAL);
+        if is_due {
+            match lifetime.tick(batch.take_activity(), h2.has_streams()) {
+                Action::Wait => {}
+                Action::Ping => pings.iter_mut().for_each(|pings| ping(pings, context)),
+                Action::GoAway => h2.abrupt_shutdown(Reason::NO_ERROR),
+                Action::Drop => return Poll::Ready(Ok(())),
             }
-            Stage::Open if gate.is_last => {}
-            Stage::Draining if is_unused => {
-                stage = Stage::Closing;
-                h2.abrupt_shutdown(Reason::NO_ERROR);
-                timer.as_mut().reset(Instant::now() + FAREWELL);
-            }
-            Stage::Draining if is_due => timer.as_mut().reset(Instant::now() + FAREWELL),
-            Stage::Closing if is_due => return Poll::Ready(Ok(())),
-            _ => return Poll::Pending,
+            timer.as_mut().reset(Instant::now() + lifetime.interval());
         }
-        // The next turn acts on the change.
-        context.waker().wake_by_ref();
+        if is_due || gate.is_last && lifetime.is_open() {
+            // The next turn acts on the change.
+            context.waker().wake_by_ref();
+        }
         Poll::Pending
     })
     .await
-}
-
-/// The steps in which a connection closes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Open,
-    /// The client has been sent GOAWAY. Calls in flight are still served.
-    Draining,
-    /// No call is left, and the client hasn't confirmed the GOAWAY in time.
-    Closing,
 }
 
 fn ping(pings: &mut h2::PingPong, context: &mut Context<'_>) {
@@ -176,7 +158,7 @@ impl Gate<'_> {
         protocol: &impl Protocol,
         request: Request<RecvStream>,
         open: usize,
-    ) -> (Request<RecvStream>, Option<Box<axum::response::Response>>) {
+    ) -> (Request<RecvStream>, Option<Box<Response>>) {
         let has_room = self.streams.has_room(open);
         if self.has_slot && has_room {
             return (request, None);
