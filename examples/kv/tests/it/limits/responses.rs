@@ -73,14 +73,15 @@ fn lists_wait_until_earlier_ones_are_read() {
     servers.assert_alive();
 }
 
-/// The request timeout is longer than this test waits.
 #[test]
 fn a_read_that_exceeds_the_budget_alone_is_refused_at_once() {
-    let mut servers = Capped::start(1, 600);
+    let mut servers = Capped::start(1, 60);
     let client = servers.connect();
     fill(&client, 8, MIB, 0);
     let refused = client.call::<TxnResponse>("KV/Txn", &lists(128)).unwrap_err();
     assert!(refused.is(Code::ResourceExhausted), "{refused:?}");
+    // A read that has waited in vain gets another message.
+    assert!(matches!(&refused, Status::Sent(_, text) if text.contains("read fewer keys")), "{refused:?}");
     let json =
         json!({ "success": vec![json!({ "request_range": { "key": "ay8=", "range_end": "azA=" } }); 128] });
     let refused = request(servers.etcd[0], "POST", "/v3/kv/txn", &[], json.to_string().as_bytes()).unwrap();
@@ -91,7 +92,7 @@ fn a_read_that_exceeds_the_budget_alone_is_refused_at_once() {
 /// This takes 30 s, but hardly any CPU time.
 #[test]
 fn a_client_that_does_not_read_its_response_loses_it() {
-    let mut servers = Capped::start(1, 600);
+    let mut servers = Capped::start(1, 60);
     let client = servers.connect();
     fill(&client, 1, MIB, 0);
     let mut unread = client.begin("KV/Txn", &lists(40));
