@@ -92,14 +92,21 @@ fn many_leases_stay_alive_on_one_stream_and_then_end_together() {
     let (servers, follower, ttl) = survived.expect("leases have ended although they were renewed");
 
     let (client, mut uptime) = (&servers.clients[follower], Uptime::default());
+    let limit = Duration::from_secs(ttl + LATE);
+    // A long TTL can exceed the timeout of one wait, so each wait is for one second of it.
+    for left in (0..ttl.cast_signed()).rev() {
+        wait_until("the leases run out", || {
+            let lived = uptime.measure(client);
+            let is_shorter = client.time_to_live(count) <= left;
+            assert!(is_shorter || lived <= limit, "leases of {ttl} s have time left after {lived:?}");
+            is_shorter
+        });
+    }
     wait_until("all leases have ended", || {
         let lived = uptime.measure(client);
         // The list is long, so it is only read once the lease that was renewed last has ended.
         let have_ended = client.time_to_live(count) == -1 && client.leases().is_empty();
-        assert!(
-            have_ended || lived <= Duration::from_secs(ttl + LATE),
-            "leases of {ttl} s exist after {lived:?}"
-        );
+        assert!(have_ended || lived <= limit, "leases of {ttl} s exist after {lived:?}");
         have_ended
     });
 }
