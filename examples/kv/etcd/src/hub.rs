@@ -329,7 +329,11 @@ impl Hub {
 
     /// Reports the progress of the watches that want this and had no event since the last call.
     pub fn idle(&mut self, owner: StreamId) -> Vec<WatchResponse> {
-        let Some(Stream { watches, behind, .. }) = self.streams.get_mut(&owner) else { return Vec::new() };
+        // A report that the client has asked for comes first, because it may name an earlier revision.
+        let is_free = |stream: &&mut Stream| stream.report().is_none_or(|report| report >= self.revision);
+        let Some(Stream { watches, behind, .. }) = self.streams.get_mut(&owner).filter(is_free) else {
+            return Vec::new();
+        };
         let idle = watches.iter_mut().filter_map(|(id, watch)| {
             let is_quiet = !std::mem::take(&mut watch.active) && !behind.contains(&(watch.next, *id));
             let reports = watch.request.progress_notify && is_quiet && watch.floor <= self.revision;

@@ -25,7 +25,6 @@ use raft_etcd::wire::{Form, Replies, Requests};
 use raft_etcd::{Code, Error};
 use tokio_rustls::TlsAcceptor;
 
-use crate::access::tls::right_of;
 use crate::web::connections::{Client, Protocol};
 pub(super) use api::Api;
 use api::Caller;
@@ -62,8 +61,7 @@ impl Protocol for Api {
 
     async fn answer(self: Arc<Api>, client: &Client, request: Request<Body>) -> Response {
         let (is_grpc, (head, body)) = (is_grpc(&request), request.into_parts());
-        let certified = client.certificate.as_ref().and_then(right_of);
-        let caller = Caller::new(&self.service, certified, &head.headers);
+        let caller = Caller::new(&self.service, client.certified, &head.headers);
         let method = head.uri.path().strip_prefix("/etcdserverpb.");
         if is_grpc {
             let requests =

@@ -36,6 +36,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use crate::access::tls::right_of;
 use crate::task::spawn;
 pub(crate) use files::outgoing;
 pub(crate) use pool::Pool;
@@ -134,19 +135,19 @@ async fn open<P: Protocol>(
 ) -> io::Result<(Transport, Client, bool)> {
     let address = stream.peer_addr();
     let socket = Socket::new(stream, connection.clone());
-    let (mut transport, certificate) = match protocol.tls() {
+    let (mut transport, certified) = match protocol.tls() {
         None => (Transport::new(socket), None),
         Some(tls) => {
             let failed = |error: &io::Error| connection.pool().handshake_failed(address.ok(), error);
             let stream = tls.accept(socket).await.inspect_err(failed)?;
             connection.end_request();
             connection.become_idle();
-            let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first().cloned());
-            (Transport::new(stream), certificate)
+            let certified = stream.get_ref().1.peer_certificates().and_then(|chain| right_of(chain.first()?));
+            (Transport::new(stream), certified)
         }
     };
     let is_http2 = P::HTTP2 && transport.is_http2().await?;
-    Ok((transport, Client { certificate }, is_http2))
+    Ok((transport, Client { certified }, is_http2))
 }
 
 #[cfg(test)]

@@ -115,7 +115,8 @@ fn clients_need_encryption_and_a_token_with_the_right() {
             (Some("write"), "put", "200"),
             (Some("read"), "range", "200"),
             (Some("read"), "put", "403"),
-            (None, "range", "401"),
+            // As in etcd. With 401, clients would fetch a token and try again without end.
+            (None, "range", "400"),
         ] {
             assert_eq!(etcd_status(dir, addr, right, call), status, "{right:?} {call}");
         }

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 
 use raft_core::ReadMode;
 use raft_etcd::messages::{
-    EnableRequest, RangeRequest, RangeResponse, Request, TxnRequest, TxnResponse, Write, Written,
+    EnableRequest, LeaseGrantRequest, RangeRequest, RangeResponse, Request, TxnRequest, TxnResponse, Write,
+    Written,
 };
 use raft_etcd::{Code, check};
 use raft_kv::command::etcd;
@@ -136,13 +137,17 @@ impl Service {
     /// Applies a write, and returns its response once this node shows it.
     pub(in crate::server) async fn write(
         &self,
-        write: Write,
+        mut write: Write,
         weight: u64,
         deadline: Instant,
     ) -> Result<Charged<Written>, Error> {
         if matches!(write, Write::LeaseGrant(_)) && self.view(|view| view.leases().len())? >= MAX_LEASES {
             let text = format!("there are too many leases (limit {MAX_LEASES}); let keys share them");
             return Err(raft_etcd::Error::new(Code::ResourceExhausted, text).into());
+        }
+        if let Write::LeaseGrant(LeaseGrantRequest { id: id @ 0, .. }) = &mut write {
+            // The store would choose by the index, so a rebuilt cluster would repeat the ids of the old one.
+            *id = fastrand::i64(1..);
         }
         let is_large = may_return_many(&write);
         let command = etcd::encode_for(write, self.node.command_version())?;

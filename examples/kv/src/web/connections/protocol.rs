@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Request;
 use axum::response::Response;
-use rustls::pki_types::CertificateDer;
 use tokio_rustls::TlsAcceptor;
 
+use crate::access::Right;
 /// Responds to the requests that arrive at one listener.
 pub(crate) trait Protocol: Send + Sync + 'static {
     /// Whether clients may use HTTP/2 besides HTTP/1.1.
@@ -36,6 +36,6 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 
 /// The client of a connection.
 pub(crate) struct Client {
-    /// The client's certificate, which the TLS handshake has verified.
-    pub(crate) certificate: Option<CertificateDer<'static>>,
+    /// The right of the client's certificate, which the TLS handshake has verified.
+    pub(crate) certified: Option<Right>,
 }

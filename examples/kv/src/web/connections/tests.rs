@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_rustls::TlsAcceptor;
 
+use super::pool::Stats;
 use super::slots::Slots;
 use super::*;
 
@@ -350,7 +351,7 @@ fn serve_arrived(bytes: Vec<u8>, output: impl tokio::io::AsyncWrite + Send + 'st
     let transport = Transport::new(tokio::io::join(io::Cursor::new(bytes).chain(silent), output));
     tokio::spawn(async move {
         let (connection, _open) = (pool(1, 100_000).enter(0).await, open);
-        http2::serve(transport, &Toy::new(), &Client { certificate: None }, &connection).await
+        http2::serve(transport, &Toy::new(), &Client { certified: None }, &connection).await
     });
 }
 

@@ -155,12 +155,7 @@ impl Cluster {
         while let Some(work) = driver.work().unwrap() {
             sent.extend(work.messages);
             let Some(write) = work.write else { continue };
-            write
-                .batch
-                .entries
-                .batches()
-                .iter()
-                .for_each(|entries| driver.storage_mut().append(entries).unwrap());
+            write.batch.entries.batches().for_each(|entries| driver.storage_mut().append(entries).unwrap());
             write.batch.hard_state.into_iter().for_each(|state| driver.storage_mut().set_hard_state(state));
             sent.extend(write.messages);
             driver.persisted(write.number, None).unwrap();

@@ -175,7 +175,7 @@ fn a_watch_gets_each_event_once_and_no_false_progress() {
         let (mut cluster, mut rng, mut truth) = (Cluster::new(seed), Rng::with_seed(seed), Truth::new());
         let mut hubs = [(); 3].map(|()| (1, Hub::default()));
         let client = |_| {
-            let watch = |n| Watch {
+            let watch = |n: u8| Watch {
                 key: [b'a' + 2 * n].to_vec().into(),
                 range_end: ["", "m", "\0"][rng.usize(0..3)].into(),
                 next: 2,
