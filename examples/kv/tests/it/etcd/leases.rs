@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raft_etcd::messages::{LeaseRevokeRequest, LeaseRevokeResponse};
+use raft_etcd::messages::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse};
 
 use super::client::Client;
 use super::servers::{SHORT_LOG, Servers};
@@ -61,6 +61,19 @@ fn the_remaining_time_is_rounded_down() {
         wait_for("the last second", || Some(client.time_to_live(id)).filter(|left| *left <= 0)) == 0
     });
     assert!(is_zero_before_the_end, "a lease in its last second has 0 s left");
+}
+
+/// A client of a lost cluster must not renew or revoke the lease of a client of its replacement.
+#[test]
+fn a_rebuilt_cluster_chooses_other_lease_ids() {
+    let [old, new] = [(); 2].map(|()| {
+        let servers = Servers::start(1, &[]);
+        let request = LeaseGrantRequest { id: 0, ttl: 600 };
+        [(); 10].map(|()| {
+            servers.clients[0].call::<_, LeaseGrantResponse>("Lease/LeaseGrant", &request).unwrap().id
+        })
+    });
+    assert!(new.iter().all(|id| !old.contains(id)), "{old:?}, {new:?}");
 }
 
 #[test]
