@@ -1,7 +1,7 @@
 //! A new cluster from the data of a lost one, for when the disks of most voters are gone for good.
 //!
 //! This works on the data directories of nodes that don't run. It changes nothing in them that a start of the
-//! node wouldn't change.
+//! node wouldn't change. The new cluster doesn't remember the clients of `write_once`.
 
 use std::fs::{self, File};
 use std::io;

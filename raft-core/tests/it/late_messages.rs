@@ -361,8 +361,8 @@ fn a_request_to_catch_up_waits_for_the_end_of_a_transfer() {
     assert_eq!((cluster.leader(), cluster.status(3).standing), (Some(2), Standing::Full));
 }
 
-/// Node 1 follows node 2, which has lost its disk and takes node 1 for the leader because of an old heartbeat.
-/// A heartbeat that counts on no entry leaves node 2 blank.
+/// Node 1 follows node 2, which has lost its disk and takes node 1 for the leader because of an old
+/// heartbeat. A heartbeat that counts on no entry leaves node 2 blank.
 #[test]
 fn forwarded_requests_do_not_circle_between_two_former_leaders() {
     for standing in [Standing::CatchingUp, Standing::Blank] {

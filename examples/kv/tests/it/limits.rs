@@ -1,6 +1,7 @@
 //! Checks that no client can take a node down. Every server runs under a cap on its memory, which only Linux
 //! enforces.
 
+mod capacity;
 mod connections;
 mod grpc;
 mod requests;
@@ -33,13 +34,17 @@ struct Capped {
 
 impl Capped {
     fn new(count: u64, flags: &[&str]) -> Capped {
+        Capped::with_memory(count, MEMORY, flags)
+    }
+
+    fn with_memory(count: u64, memory: usize, flags: &[&str]) -> Capped {
         let mut cluster = Cluster::new(count, flags);
         let etcd: Vec<SocketAddr> = cluster.nodes.iter().map(|_| free_addr()).collect();
         for (node, addr) in cluster.nodes.iter_mut().zip(&etcd) {
             node.set_argument("--etcd-addr", &addr.to_string());
             node.set_argument("--max-response-memory", &(64 * MIB).to_string());
             // The allocator would otherwise reserve more than the cap at once.
-            let limits = format!("ulimit -c 0 && ulimit -n {FILES} && ulimit -d {}", MEMORY << 10);
+            let limits = format!("ulimit -c 0 && ulimit -n {FILES} && ulimit -d {}", memory << 10);
             node.run_before("sh", &format!("export MIMALLOC_ARENA_RESERVE=32MiB && {limits}"));
         }
         Capped { cluster, etcd }

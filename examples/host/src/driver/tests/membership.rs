@@ -1,4 +1,4 @@
-//! Requests about members that arrive at a leader whose configuration is outdated.
+//! Requests about members that reach a leader whose configuration is outdated.
 
 use super::*;
 

@@ -11,9 +11,9 @@ use super::api::{Api, decode};
 use super::outlet::{Outlet, encode, weight};
 use crate::server::service::{Charged, WatchStream};
 
-/// The maximum number of renewals in one write. As many more are read meanwhile.
+/// The maximum number of renewals in one write. The next ones are read meanwhile.
 const RENEWALS: usize = 8_192;
-/// The number of their responses that are encoded together.
+/// The number of responses to renewals that are encoded together.
 const REPLIES: usize = 256;
 
 /// Serves watches until an error ends them.
@@ -67,7 +67,7 @@ pub(super) async fn keep_alive(api: &Api, requests: Requests, outlet: &Outlet) -
 struct Waiting {
     requests: Requests,
     ids: Vec<i64>,
-    /// How the stream ends after them, once the client has sent its last request.
+    /// The result of the stream after them, once the client has sent its last request.
     end: Option<Result<(), Error>>,
 }
 

@@ -5,12 +5,13 @@ use std::iter::repeat_n;
 use raft_etcd::Code;
 use raft_etcd::check::{MAX_TXN_DEPTH, MAX_TXN_OPS, MAX_TXN_TOTAL};
 use raft_etcd::messages::{
-    Compare, CompareResult, RangeRequest, Request, TargetUnion, TxnRequest, TxnResponse,
+    Compare, CompareResult, RangeRequest, Request, SortOrder, SortTarget, TargetUnion, TxnRequest,
+    TxnResponse,
 };
-use raft_kv_store::machine::MAX_WRITE_WORK;
+use raft_kv_store::machine::{MAX_READ_WORK, MAX_WRITE_WORK};
 
 use super::grpc::{Grpc, Status};
-use super::{Capped, END, FIRST, exists, fill, put, txn};
+use super::{Capped, END, FIRST, MIB, exists, fill, list, put, txn};
 
 /// Sends a transaction that also sets a key. Checks that the key is set if and only if it succeeds.
 fn attempt(client: &Grpc, key: &str, others: impl IntoIterator<Item = Request>) -> Result<(), Status> {
@@ -73,5 +74,26 @@ fn a_transaction_that_visits_too_many_keys_is_refused_and_not_applied() {
     let blocks = usize::try_from(MAX_WRITE_WORK).unwrap() / (64 * KEYS) + 1;
     let refused = attempt(&client, "much", repeat_n(block, blocks)).unwrap_err();
     assert!(refused.is(Code::ResourceExhausted) || refused.is(Code::InvalidArgument), "{refused:?}");
+    servers.assert_alive();
+}
+
+#[test]
+fn a_transaction_that_reads_too_many_keys_is_refused() {
+    let mut servers = Capped::start(1, 60);
+    let client = servers.connect();
+    // Comparing a value counts once for each KiB.
+    fill(&client, 64, MIB / 4, 0);
+    let sorted = RangeRequest {
+        sort_target: SortTarget::Value.into(),
+        sort_order: SortOrder::Ascend.into(),
+        limit: 1,
+        keys_only: true,
+        ..list()
+    };
+    let block = nest(repeat_n(Request::RequestRange(sorted), 64));
+    let blocks = usize::try_from(MAX_READ_WORK).unwrap() / (64 * 64 * 256) + 1;
+    client.call::<TxnResponse>("KV/Txn", &txn([block.clone()])).unwrap();
+    let refused = client.call::<TxnResponse>("KV/Txn", &txn(repeat_n(block, blocks))).unwrap_err();
+    assert!(format!("{refused:?}").contains("visits too many keys"), "{refused:?}");
     servers.assert_alive();
 }

@@ -1,0 +1,117 @@
+//! The amounts of data, leases, watches and calls that a node holds.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::BufMut;
+use raft_etcd::Code;
+use raft_etcd::hub::{MAX_WATCH_MEMORY, WATCH_OVERHEAD};
+use raft_etcd::messages::{
+    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, PutResponse,
+    RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
+};
+use raft_host::{Host, Options};
+use raft_kv_store::machine::{MAX_DATA, Machine};
+
+use super::grpc::{Call, Grpc};
+use super::{Capped, END, FIRST, MIB, exists, list, put, retry, write};
+
+/// Returns one server that may use this many MiB.
+fn server(memory: usize, flags: &[&str]) -> Capped {
+    Capped::with_memory(1, memory, &[flags, &["--request-timeout-ms", "60000"]].concat())
+}
+
+fn free_bytes(dir: &Path) -> u64 {
+    rustix::fs::statvfs(dir).map_or(0, |disk| disk.f_bavail * disk.f_frsize)
+}
+
+/// Returns a store with the leases from 1 to `count`, which never end.
+fn with_leases(count: i64) -> Machine {
+    let mut snapshot = b"RKVSTATE\x04\0\0\0\0\0\0\0\0".to_vec();
+    for (kind, first, second) in [(b'r', 1, -1)].into_iter().chain((1..=count).map(|id| (b'l', id, 1 << 30)))
+    {
+        snapshot.put_u8(kind);
+        snapshot.put_i64_le(first);
+        snapshot.put_i64_le(second);
+    }
+    snapshot.put_u8(b'e');
+    snapshot.put_bytes(0, 16);
+    Machine::restore(snapshot.as_slice()).unwrap()
+}
+
+#[test]
+fn a_full_store_refuses_puts_until_keys_are_deleted() {
+    const VALUE: usize = 8 * MIB;
+    let mut servers = server(3 << 10, &["--max-body", &VALUE.to_string()]);
+    // So many bytes would stall the disk for the other tests.
+    let dir = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| free_bytes(dir.path()) > 3 * MAX_DATA);
+    dir.iter().for_each(|dir| servers.cluster.nodes[0].use_dir(&dir.path().join("data")));
+    servers.cluster.start_all();
+    let (client, keys) = (servers.connect(), usize::try_from(MAX_DATA).unwrap() / (VALUE - 1024));
+    let size = |number: usize| if number < keys { VALUE - 1024 } else { 1024 * keys };
+    (0..=keys).for_each(|number| drop(write(&client, &format!("k/{number}"), size(number))));
+    let refused = client.call::<PutResponse>("KV/Put", &put("more", 0)).unwrap_err();
+    assert!(refused.is(Code::ResourceExhausted) && exists(&client, "k/0"), "{refused:?}");
+    let delete = DeleteRangeRequest { key: FIRST, range_end: END, prev_kv: false };
+    retry(|| client.call::<DeleteRangeResponse>("KV/DeleteRange", &delete));
+    servers.assert_alive();
+    servers.cluster.nodes[0].kill();
+}
+
+#[test]
+fn no_lease_is_granted_beyond_a_million() {
+    let mut servers = server(600, &[]);
+    let (tick, dir) = (Duration::from_millis(10), &servers.cluster.nodes[0].dir);
+    let options = Options { cluster: "raft-kv".to_owned(), tick, snapshot_every: 1, ..Options::new(1, dir) };
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let node = Host::start(options.listen("127.0.0.1:0"), with_leases(999_999)).await.unwrap();
+        while node.status().await.unwrap().snapshot == 0 {
+            tokio::time::sleep(tick).await;
+        }
+        node.stop().await.unwrap();
+    });
+    servers.cluster.start_all();
+    servers.cluster.leader();
+    let client = servers.connect();
+    let grant =
+        || client.call::<LeaseGrantResponse>("Lease/LeaseGrant", &LeaseGrantRequest { id: 0, ttl: 60_000 });
+    grant().unwrap();
+    assert!(grant().unwrap_err().is(Code::ResourceExhausted));
+    servers.assert_alive();
+}
+
+#[test]
+fn watches_beyond_their_memory_are_cancelled() {
+    let mut servers = server(900, &[]);
+    servers.cluster.start_all();
+    let client = servers.connect();
+    write(&client, "enabled", 0);
+    let create = WatchCreateRequest { key: vec![b'k'; MIB].into(), ..WatchCreateRequest::default() };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut stream = client.open("Watch/Watch");
+    let is_created = |_: &usize| {
+        stream.send(&request);
+        !stream.next::<WatchResponse>().unwrap().canceled
+    };
+    assert_eq!((0..1_000).take_while(is_created).count(), MAX_WATCH_MEMORY / (2 * MIB + WATCH_OVERHEAD));
+    servers.assert_alive();
+}
+
+#[test]
+fn calls_beyond_100_000_are_refused() {
+    let mut servers = server(2 << 10, &[]);
+    servers.cluster.start_all();
+    write(&servers.connect(), "enabled", 0);
+    let open = |_| {
+        let client = servers.connect();
+        write(&client, "k/0", 0);
+        let calls: Vec<Call> = (0..10_000).map(|_| client.open("Watch/Watch")).collect();
+        (calls, client)
+    };
+    let clients: Vec<(Vec<Call>, Grpc)> = (0..10).map(open).collect();
+    crate::harness::wait_until("all streams are open", || servers.metric("raft_kv_watch_streams") == 100_000);
+    let refused = servers.connect().call::<RangeResponse>("KV/Range", &list()).unwrap_err();
+    assert!(refused.is(Code::Unavailable), "{refused:?}");
+    drop(clients);
+    servers.assert_alive();
+}
