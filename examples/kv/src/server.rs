@@ -81,7 +81,9 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
-        .worker_threads(processors())
+        // The threads of raft-host need the other half. Idle workers cost time, because they are woken to
+        // steal.
+        .worker_threads(processors().div_ceil(2))
         .build()
         .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
     let result = runtime.block_on(serve(options, credentials));
@@ -90,10 +92,8 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
     result
 }
 
-/// Returns the number of threads that serve clients, and of those that do long reads.
 fn processors() -> usize {
-    // With one thread, a client that waits for the state machine would hold up the health checks.
-    std::thread::available_parallelism().map_or(2, |count| count.get().max(2))
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Checks that the other nodes accept this node's certificate.
@@ -266,7 +266,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         log: log.clone(),
     };
     let (service, pool) = (Service::new(settings, node.clone(), processors()), Pool::new(log.clone()));
-    spawn(service.clone().run());
+    service.start();
     let stopped = || {
         let service = service.clone();
         async move { service.stopped().await }

@@ -3,12 +3,14 @@
 //! * [`state`]: its settings and parts
 //! * [`condition`]: whether this node is a member and has a leader
 //! * [`replicated`]: writes and the confirmation of reads, retried while that is safe
+//! * [`confirmations`]: the round trips that reads share
 //! * [`keys`]: reads and writes with revisions
 //! * [`leases`]: renewals, and the leader's clock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
 
 mod condition;
+mod confirmations;
 mod keys;
 mod leases;
 mod memory;
@@ -16,19 +18,22 @@ mod replicated;
 mod state;
 mod watches;
 
+use std::sync::Arc;
+
+use crate::task::spawn;
 pub(super) use memory::Charged;
 pub(super) use replicated::{AGAIN, Proposal};
 pub(super) use state::{Service, Settings};
 pub(super) use watches::WatchStream;
 
 impl Service {
-    /// Does the service's own work until the node ends. A node without an address for etcd's clients does it
-    /// too, because only the leader can end leases.
-    pub(super) async fn run(self: std::sync::Arc<Service>) {
-        tokio::select! {
-            () = condition::follow(&self.node, self.settings.id, &self.condition) => {}
-            () = self.run_lease_clock() => {}
-            () = self.dispatch_changes() => {}
-        }
+    /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
+    /// only the leader can end leases.
+    pub(super) fn start(self: &Arc<Service>) {
+        let [a, b, c, d] = [(); 4].map(|()| self.clone());
+        spawn(async move { condition::follow(&a.node, a.settings.id, &a.condition).await });
+        spawn(async move { b.confirmations.run(&b.node, b.settings.request_timeout).await });
+        spawn(async move { c.run_lease_clock().await });
+        spawn(async move { d.dispatch_changes().await });
     }
 }

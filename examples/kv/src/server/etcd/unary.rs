@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use raft_etcd::messages::{
     AuthenticateRequest, AuthenticateResponse, DefragmentResponse, LeaseLeasesResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Write, Written,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader, TxnRequest, Write, Written,
 };
 use raft_etcd::wire::Form;
 use raft_etcd::{Code, Error};
@@ -27,19 +27,15 @@ pub(super) async fn answer(
     form: Form,
     deadline: Instant,
 ) -> Encoded {
-    let (service, weight) = (&*api.service, weight(form));
+    let service = &api.service;
     let write = match method {
         "KV/Range" => {
-            let mut response = service.range(decode(request)?, weight, deadline).await?;
+            let mut response = service.range(decode(request)?, weight(form), deadline).await?;
             api.complete(&mut response.value.header);
             return encode(service, response, move |response| form.whole(&response)).await;
         }
         "KV/Txn" => match decode(request)? {
-            txn if Service::reads_only(&txn) => {
-                let mut response = service.read_txn(txn, weight, deadline).await?;
-                api.complete(&mut response.value.header);
-                return encode(service, response, move |response| form.whole(&response)).await;
-            }
+            txn if Service::reads_only(&txn) => return Box::pin(read_txn(api, txn, form, deadline)).await,
             txn => caller.needs(Right::Write).map(|()| Write::Txn(txn))?,
         },
         "KV/Put" => Write::Put(decode(request)?),
@@ -49,7 +45,19 @@ pub(super) async fn answer(
         "Lease/LeaseRevoke" => Write::LeaseRevoke(decode(request)?),
         _ => return Box::pin(rare(api, method, caller, request, form)).await,
     };
-    let written = service.write(write, weight, deadline).await?;
+    // Boxed, so that a read doesn't copy the state of a write.
+    Box::pin(apply(api, write, form, deadline)).await
+}
+
+async fn read_txn(api: &Api, txn: TxnRequest, form: Form, deadline: Instant) -> Encoded {
+    let mut response = api.service.read_txn(txn, weight(form), deadline).await?;
+    api.complete(&mut response.value.header);
+    encode(&api.service, response, move |response| form.whole(&response)).await
+}
+
+async fn apply(api: &Api, write: Write, form: Form, deadline: Instant) -> Encoded {
+    let service = &api.service;
+    let written = service.write(write, weight(form), deadline).await?;
     let ids = api.header_at(0).unwrap_or_default();
     macro_rules! complete {
         ($written:expr, $($kind:ident)*) => {
@@ -57,7 +65,7 @@ pub(super) async fn answer(
                 Written::Enable(header) => form.whole(&header),
                 $(Written::$kind(mut response) => {
                     let revision = response.header.map_or(0, |header| header.revision);
-                    response.header = Some(raft_etcd::messages::ResponseHeader { revision, ..ids });
+                    response.header = Some(ResponseHeader { revision, ..ids });
                     form.whole(&response)
                 })*
             }

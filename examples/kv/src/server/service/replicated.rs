@@ -117,7 +117,11 @@ impl Service {
     /// Waits until this node's state includes every write that was acknowledged before.
     pub(in crate::server) async fn confirm(&self, mode: ReadMode, deadline: Instant) -> Result<(), Error> {
         let attempt = |_| async move {
-            match self.node.confirm_read(mode, deadline).await {
+            let confirmed = match mode {
+                ReadMode::Quorum => self.confirmations.confirm(deadline).await,
+                _ => Box::pin(self.node.confirm_read(mode, deadline)).await,
+            };
+            match confirmed {
                 Ok(()) => Attempt::Decided(Ok(())),
                 Err(error @ ReadError::LeasesAreOff) => Attempt::Refused(Err(Error::Read(error))),
                 Err(ReadError::NoLeader) => Attempt::NotDone(Err(Error::no_leader(self.node.view()))),

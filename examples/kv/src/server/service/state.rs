@@ -14,6 +14,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::condition::{Condition, Leaderless};
+use super::confirmations::Confirmations;
 use super::memory::{Charged, Memory};
 use crate::access::{Denied, Identity, Right};
 use crate::server::budget::Budget;
@@ -65,6 +66,7 @@ pub(in crate::server) struct Service {
     pub(in crate::server) requests: Budget,
     /// A handle that doesn't forward.
     pub(super) here: Host<Replica>,
+    pub(super) confirmations: Confirmations,
     pub(super) responses: Memory,
     pub(super) events: Memory,
     /// A permit for each thread that may do long reads.
@@ -89,6 +91,7 @@ impl Service {
             responses: Memory::new(settings.max_response_memory),
             events: Memory::new(settings.max_response_memory),
             readers: Arc::new(Semaphore::new(threads)),
+            confirmations: Confirmations::default(),
             condition: watch::Sender::default(),
             is_enabled: AtomicBool::new(false),
             watches: Mutex::default(),

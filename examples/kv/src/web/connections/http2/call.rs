@@ -76,7 +76,7 @@ fn poll_turn(inbox: Option<&Inbox>, context: &mut Context<'_>) -> Poll<()> {
     if has_budget_remaining() {
         return Poll::Ready(());
     }
-    // A call that wakes itself ends the round. Otherwise every remaining call would be polled in vain.
+    // A call that wakes itself ends the round. Otherwise every remaining call would be polled without effect.
     context.waker().wake_by_ref();
     Poll::Pending
 }
