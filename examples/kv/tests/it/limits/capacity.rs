@@ -25,10 +25,11 @@ fn free_bytes(dir: &Path) -> u64 {
     rustix::fs::statvfs(dir).map_or(0, |disk| disk.f_bavail * disk.f_frsize)
 }
 
-/// Returns a store with the leases from 1 to `count`, which never end.
+/// Returns a store with the leases from 1 to `count`, which have no deadlines.
 fn with_leases(count: i64) -> Machine {
-    let mut snapshot = b"RKVSTATE\x04\0\0\0\0\0\0\0\0".to_vec();
-    for (kind, first, second) in [(b'r', 1, -1)].into_iter().chain((1..=count).map(|id| (b'l', id, 1 << 30)))
+    let mut snapshot = b"RKVSTATE\x05\0\0\0\0\0\0\0\0".to_vec();
+    for (kind, first, second) in
+        [(b'r', 1, -1), (b't', 1, 0)].into_iter().chain((1..=count).map(|id| (b'l', id, 1 << 30)))
     {
         snapshot.put_u8(kind);
         snapshot.put_i64_le(first);
@@ -47,6 +48,7 @@ fn a_full_store_refuses_puts_until_keys_are_deleted() {
     let dir = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| free_bytes(dir.path()) > 3 * MAX_DATA);
     dir.iter().for_each(|dir| servers.cluster.nodes[0].use_dir(&dir.path().join("data")));
     servers.cluster.start_all();
+    servers.cluster.leader();
     let (client, keys) = (servers.connect(), usize::try_from(MAX_DATA).unwrap() / (VALUE - 1024));
     let size = |number: usize| if number < keys { VALUE - 1024 } else { 1024 * keys };
     (0..=keys).for_each(|number| drop(write(&client, &format!("k/{number}"), size(number))));
@@ -84,6 +86,7 @@ fn no_lease_is_granted_beyond_a_million() {
 fn watches_beyond_their_memory_are_cancelled() {
     let mut servers = server(900, &[]);
     servers.cluster.start_all();
+    servers.cluster.leader();
     let client = servers.connect();
     write(&client, "enabled", 0);
     let create = WatchCreateRequest { key: vec![b'k'; MIB].into(), ..WatchCreateRequest::default() };
@@ -101,6 +104,7 @@ fn watches_beyond_their_memory_are_cancelled() {
 fn calls_beyond_100_000_are_refused() {
     let mut servers = server(2 << 10, &[]);
     servers.cluster.start_all();
+    servers.cluster.leader();
     write(&servers.connect(), "enabled", 0);
     let open = |_| {
         let client = servers.connect();
