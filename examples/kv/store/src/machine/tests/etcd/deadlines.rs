@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::command::leases::{LeaseCommand, Tick};
 
+const NONE: [i64; 0] = [];
+
 impl At {
     fn grant(&mut self, id: i64, ttl: i64) {
         self.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl })).unwrap();
@@ -33,7 +35,7 @@ impl At {
 fn the_time_of_a_lease_begins_with_a_tick_that_was_made_after_its_renewal() {
     let mut at = At(Machine::new(), 0);
     at.grant(7, 10);
-    assert_eq!([at.pass(100), at.pass(100), at.pass(9)], [[]; 3]);
+    assert_eq!([at.pass(100), at.pass(100), at.pass(9)], [NONE; 3]);
     let in_flight = at.next_tick(5);
     at.apply(&LeaseCommand::Renew(vec![7]).encode());
     assert_eq!([at.tick(in_flight), at.tick(in_flight)], [Some(vec![]), None]);
@@ -45,7 +47,7 @@ fn the_time_of_a_lease_begins_with_a_tick_that_was_made_after_its_renewal() {
 fn a_lease_that_was_granted_again_has_its_own_time() {
     let mut at = At(Machine::new(), 0);
     at.grant(7, 10);
-    assert_eq!([at.pass(0), at.pass(0)], [[]; 2]);
+    assert_eq!([at.pass(0), at.pass(0)], [NONE; 2]);
     let in_flight = at.next_tick(60);
     at.write(Write::LeaseRevoke(LeaseRevokeRequest { id: 7 })).unwrap();
     at.grant(7, 10);
@@ -57,7 +59,7 @@ fn a_snapshot_keeps_the_remaining_time_and_each_lease_ends_in_its_own_revision()
     let mut at = At(Machine::new(), 0);
     at.grant(7, 10);
     at.grant(8, 9);
-    assert_eq!([at.pass(0), at.pass(0), at.pass(6)], [[]; 3]);
+    assert_eq!([at.pass(0), at.pass(0), at.pass(6)], [NONE; 3]);
     at.grant(9, 5);
     at.0 = restored(&mut at.0);
     assert_eq!([7, 8, 9].map(|id| at.0.time_left(id).unwrap().as_secs()), [4, 3, 5]);
