@@ -268,10 +268,15 @@ fn trailers(error: &Error) -> HeaderMap {
         }
     }
     let text = HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
-    HeaderMap::from_iter([
+    let mut trailers = HeaderMap::from_iter([
         (HeaderName::from_static("grpc-status"), HeaderValue::from(error.code as i32)),
         (HeaderName::from_static("grpc-message"), text),
-    ])
+    ]);
+    if error.code == Code::Unimplemented {
+        // gRPC demands this if the reason is a compressed request.
+        trailers.insert("grpc-accept-encoding", HeaderValue::from_static("identity"));
+    }
+    trailers
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub(super) enum Error {
     Unknown(String),
     /// A read wasn't confirmed.
     Read(ReadError),
-    /// Nothing was done, because the responses in flight use too much memory or processor time.
+    /// Nothing was done, because too many large responses or backups are in flight.
     Busy,
     /// The store or a limit refuses the request.
     Refused(raft_etcd::Error),
@@ -56,7 +56,7 @@ impl fmt::Display for Error {
                 f.write_str("lease reads are off; they need a larger --election-ticks")
             }
             Error::Read(error) => error.fmt(f),
-            Error::Busy => f.write_str("the responses in flight use too much memory; try again later"),
+            Error::Busy => f.write_str("too many large responses are in flight; try again later"),
             Error::Refused(error) => error.fmt(f),
         }
     }

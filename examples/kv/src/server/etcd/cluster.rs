@@ -119,10 +119,10 @@ pub(super) async fn alarm(api: &Api, request: &AlarmRequest) -> Result<AlarmResp
 
 /// Sends a backup, which `raft-kv restore` reads.
 pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
-    api.service.confirm(ReadMode::Quorum, api.service.deadline()).await?;
-    let (node, (sender, mut blobs)) = (api.service.node.clone(), mpsc::channel(1));
-    let write =
-        move || backup::write_for_etcd(node.snapshot(), io::BufWriter::with_capacity(BLOB, Blobs(sender)));
+    let deadline = api.service.deadline();
+    api.service.confirm(ReadMode::Quorum, deadline).await?;
+    let (snapshot, (sender, mut blobs)) = (api.service.backup(deadline).await?, mpsc::channel(1));
+    let write = move || backup::write_for_etcd(snapshot, io::BufWriter::with_capacity(BLOB, Blobs(sender)));
     let (written, header) = (tokio::task::spawn_blocking(write), api.header());
     let incomplete = |reason: String| {
         warn!(api.service.settings.log, "the backup is incomplete"; "reason" => &reason);

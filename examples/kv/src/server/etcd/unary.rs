@@ -84,8 +84,12 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
     match method {
         "Lease/LeaseTimeToLive" => finish(api, time_to_live(api, &decode(request)?).await?, form).await,
         "Lease/LeaseLeases" => {
-            let leases = api.service.leases().await?.into_iter().map(|id| LeaseStatus { id }).collect();
-            finish(api, LeaseLeasesResponse { header: api.header(), leases }, form).await
+            let (ids, header) = (api.service.leases().await?, api.header());
+            let list = move |ids: Vec<i64>| {
+                let leases = ids.into_iter().map(|id| LeaseStatus { id }).collect();
+                form.whole(&LeaseLeasesResponse { header, leases })
+            };
+            encode(&api.service, ids, list).await
         }
         "Cluster/MemberList" => {
             finish(api, cluster::members(api, caller, &decode(request)?).await?, form).await

@@ -36,7 +36,7 @@ pub(super) async fn download(State(api): Shared, head: Head) -> Result<Response,
     data::confirm(&api, &head, consistency).await?;
 
     let (sender, chunks) = mpsc::channel(4);
-    let write = api.service.node.snapshot();
+    let write = api.service.backup(head.deadline).await.map_err(Failure::read_refused)?;
     let (log, runtime) = (api.service.settings.log.clone(), Handle::current());
     info!(log, "sending a backup");
     tokio::task::spawn_blocking(move || {

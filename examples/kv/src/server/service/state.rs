@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_etcd::hub::{Hub, StreamId};
-use raft_host::Host;
+use raft_host::{Host, WriteSnapshot};
 use raft_kv::machine::Replica;
 use raft_proto::NodeId;
 use slog::Logger;
@@ -24,6 +24,9 @@ use crate::server::error::Error;
 use crate::server::peers::Peers;
 use crate::web::origin::Hosts;
 use crate::web::watch::Monitor;
+
+/// The number of backups that a node sends at once. Each has a thread, and keeps old values in memory.
+const BACKUPS: usize = 8;
 
 /// The settings that both protocols need.
 pub(in crate::server) struct Settings {
@@ -71,6 +74,7 @@ pub(in crate::server) struct Service {
     pub(super) events: Memory,
     /// A permit for each thread that may do long reads.
     readers: Arc<Semaphore>,
+    backups: Arc<Semaphore>,
     pub(super) condition: watch::Sender<Condition>,
     /// Whether the store is known to count revisions.
     pub(super) is_enabled: AtomicBool,
@@ -91,6 +95,7 @@ impl Service {
             responses: Memory::new(settings.max_response_memory),
             events: Memory::new(settings.max_response_memory),
             readers: Arc::new(Semaphore::new(threads)),
+            backups: Arc::new(Semaphore::new(BACKUPS)),
             confirmations: Confirmations::default(),
             condition: watch::Sender::default(),
             is_enabled: AtomicBool::new(false),
@@ -158,6 +163,14 @@ impl Service {
     /// Returns the number of bytes that large responses and events use.
     pub(in crate::server) fn memory_used(&self) -> [u64; 2] {
         [self.responses.used(), self.events.used()]
+    }
+
+    /// Takes a snapshot of this node's state for a backup, once it is its turn.
+    pub(in crate::server) async fn backup(&self, deadline: Instant) -> Result<WriteSnapshot, Error> {
+        let turn =
+            timeout_at(deadline, self.backups.clone().acquire_owned()).await.map_err(|_| Error::Busy)?;
+        let write = self.node.snapshot();
+        Ok(Box::new(move |to| write(to).map(|()| drop(turn))))
     }
 
     /// Runs long work on a thread of its own, once it is its turn. Without a deadline, it waits for that.

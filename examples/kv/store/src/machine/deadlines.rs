@@ -40,11 +40,6 @@ impl Deadlines {
         self.in_order.iter().copied()
     }
 
-    /// Returns the leases with their deadlines, ordered by id.
-    pub(super) fn by_lease(&self) -> impl Iterator<Item = (i64, Deadline)> {
-        self.by_lease.iter().map(|(lease, deadline)| (*lease, *deadline))
-    }
-
     pub(super) fn set(&mut self, lease: i64, deadline: Deadline) {
         if let Some(before) = self.by_lease.insert(lease, deadline) {
             self.in_order.remove(&(before, lease));

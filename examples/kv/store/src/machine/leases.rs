@@ -6,7 +6,6 @@ use raft_proto::Index;
 
 use super::Machine;
 use super::deadlines::Deadline;
-use super::revisions::Lease;
 use crate::command::leases::Tick;
 
 /// A tick ends no further lease once it has ended this many leases and keys together. All nodes must agree on
@@ -41,25 +40,11 @@ impl Machine {
 
     /// Returns the time that a lease had left at the last tick, or `None` if it doesn't exist.
     pub fn time_left(&self, lease: i64) -> Option<Duration> {
-        Some(self.left(self.revisions.leases.get(&lease)?, self.revisions.deadlines.get(lease)))
-    }
-
-    /// Returns each lease with its id and its [`time_left`](Machine::time_left), ordered by id.
-    pub fn times_left(&self) -> impl Iterator<Item = (i64, &Lease, Duration)> {
-        let mut deadlines = self.revisions.deadlines.by_lease().peekable();
-        self.revisions.leases.iter().map(move |(id, lease)| {
-            let deadline = deadlines.next_if(|(other, _)| other == id).map(|(_, deadline)| deadline);
-            (*id, lease, self.left(lease, deadline))
+        let (ttl, deadlines) = (self.revisions.leases.get(&lease)?.ttl, &self.revisions.deadlines);
+        Some(match deadlines.get(lease) {
+            Some(Deadline::At(end)) => Duration::from_micros(end.saturating_sub(deadlines.now)),
+            Some(Deadline::Pending(_)) | None => Duration::from_secs(ttl.unsigned_abs()),
         })
-    }
-
-    fn left(&self, lease: &Lease, deadline: Option<Deadline>) -> Duration {
-        match deadline {
-            Some(Deadline::At(end)) => {
-                Duration::from_micros(end.saturating_sub(self.revisions.deadlines.now))
-            }
-            Some(Deadline::Pending(_)) | None => Duration::from_secs(lease.ttl.unsigned_abs()),
-        }
     }
 
     pub(super) fn renew(&mut self, index: Index, ids: &[i64]) -> Renewed {

@@ -7,14 +7,15 @@ use bytes::BufMut;
 use raft_etcd::Code;
 use raft_etcd::hub::{MAX_WATCH_MEMORY, WATCH_OVERHEAD};
 use raft_etcd::messages::{
-    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, PutResponse,
-    RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
+    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
+    RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use raft_host::{Host, Options};
 use raft_kv_store::machine::{MAX_DATA, Machine};
 
 use super::grpc::{Call, Grpc};
-use super::{Capped, END, FIRST, MIB, exists, list, put, retry, write};
+use super::{Capped, END, FIRST, MIB, exists, fill, list, put, retry, write};
 
 /// Returns one server that may use this many MiB.
 fn server(memory: usize, flags: &[&str]) -> Capped {
@@ -40,6 +41,21 @@ fn with_leases(count: i64) -> Machine {
     Machine::restore(snapshot.as_slice()).unwrap()
 }
 
+/// Starts the server with this state.
+fn seed(servers: &mut Capped, machine: Machine) {
+    let (tick, dir) = (Duration::from_millis(10), &servers.cluster.nodes[0].dir);
+    let options = Options { cluster: "raft-kv".to_owned(), tick, snapshot_every: 1, ..Options::new(1, dir) };
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let node = Host::start(options.listen("127.0.0.1:0"), machine).await.unwrap();
+        while node.status().await.unwrap().snapshot == 0 {
+            tokio::time::sleep(tick).await;
+        }
+        node.stop().await.unwrap();
+    });
+    servers.cluster.start_all();
+    servers.cluster.leader();
+}
+
 #[test]
 fn a_full_store_refuses_puts_until_keys_are_deleted() {
     const VALUE: usize = 8 * MIB;
@@ -63,17 +79,7 @@ fn a_full_store_refuses_puts_until_keys_are_deleted() {
 #[test]
 fn no_lease_is_granted_beyond_a_million() {
     let mut servers = server(600, &[]);
-    let (tick, dir) = (Duration::from_millis(10), &servers.cluster.nodes[0].dir);
-    let options = Options { cluster: "raft-kv".to_owned(), tick, snapshot_every: 1, ..Options::new(1, dir) };
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let node = Host::start(options.listen("127.0.0.1:0"), with_leases(999_999)).await.unwrap();
-        while node.status().await.unwrap().snapshot == 0 {
-            tokio::time::sleep(tick).await;
-        }
-        node.stop().await.unwrap();
-    });
-    servers.cluster.start_all();
-    servers.cluster.leader();
+    seed(&mut servers, with_leases(999_999));
     let client = servers.connect();
     let grant =
         || client.call::<LeaseGrantResponse>("Lease/LeaseGrant", &LeaseGrantRequest { id: 0, ttl: 60_000 });
@@ -118,4 +124,18 @@ fn calls_beyond_100_000_are_refused() {
     assert!(refused.is(Code::Unavailable), "{refused:?}");
     drop(clients);
     servers.assert_alive();
+}
+
+#[test]
+fn long_lists_of_leases_and_of_their_keys_are_complete() {
+    let mut servers = server(600, &[]);
+    seed(&mut servers, with_leases(10_000));
+    let client = servers.connect();
+    write(&client, "k/without", 0);
+    fill(&client, 4_500, 1, 7);
+    let listed: LeaseLeasesResponse = retry(|| client.call("Lease/LeaseLeases", &LeaseLeasesRequest {}));
+    assert!(listed.leases.iter().map(|lease| lease.id).eq(1..=10_000));
+    let request = LeaseTimeToLiveRequest { id: 7, keys: true };
+    let lease: LeaseTimeToLiveResponse = retry(|| client.call("Lease/LeaseTimeToLive", &request));
+    assert_eq!(lease.keys.len(), 4_500);
 }

@@ -155,3 +155,19 @@ fn a_watch_of_a_revision_that_exceeds_the_budget_is_cancelled_as_compacted() {
     assert!(response.canceled && response.compact_revision > 0 && response.events.is_empty());
     servers.assert_alive();
 }
+
+#[test]
+fn only_eight_backups_are_sent_at_once() {
+    let mut servers = Capped::start(1, 3);
+    let client = servers.connect();
+    fill(&client, 4, MIB, 0);
+    let mut unread: Vec<Call> = (0..1_000).map(|_| client.begin("Maintenance/Snapshot", &())).collect();
+    let refused: Vec<_> = unread.iter_mut().filter_map(|call| call.started().err()).collect();
+    assert!(refused.len() >= 992, "{} were refused", refused.len());
+    assert!(refused.iter().any(|status| status.is(Code::ResourceExhausted)), "{refused:?}");
+    drop(unread);
+    crate::harness::wait_until("a backup gets its turn", || {
+        client.begin("Maintenance/Snapshot", &()).started().is_ok()
+    });
+    servers.assert_alive();
+}

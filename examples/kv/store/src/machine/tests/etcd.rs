@@ -255,19 +255,6 @@ fn a_lease_takes_its_keys_with_it() {
 }
 
 #[test]
-fn all_leases_are_listed_with_their_time_left() {
-    let mut at = At(Machine::new(), 0);
-    for (number, id) in (0..).zip([3, 1, 4, 2]) {
-        at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
-        assert!(at.0.times_left().all(|(id, _, left)| at.0.time_left(id) == Some(left)));
-        let (elapsed, seen) = (std::time::Duration::from_secs(1), Index::new(at.1));
-        at.apply(&LeaseCommand::Tick(command::leases::Tick { number, elapsed, seen }).encode());
-    }
-    let listed = at.0.times_left().map(|(id, _, left)| (id, left.as_secs()));
-    assert_eq!(listed.collect::<Vec<_>>(), [(1, 58), (2, 60), (3, 58), (4, 59)]);
-}
-
-#[test]
 fn the_history_is_limited_in_size_and_the_same_after_a_restore() {
     let limits = revisions::Limits { data: 1 << 20, history: 50_000 };
     let mut at = At(Machine::new(), 0);
