@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use raft_kv_client::ports::Reserved;
 use serde::{Deserialize, Serialize};
 
-use super::running::Running;
 use crate::Exit;
 use crate::options::ClusterOptions;
 
@@ -56,6 +55,13 @@ struct OnDisk {
     #[serde(default)]
     next_id: u64,
     page: Option<SocketAddr>,
+}
+
+/// The addresses of a running cluster, each as `IP:PORT`.
+pub(crate) struct Running {
+    pub(crate) nodes: Vec<String>,
+    /// The address of the cluster's own page, which works whichever nodes are down.
+    pub(crate) page: Option<String>,
 }
 
 /// Returns the addresses of the cluster with this data directory, if it has one.

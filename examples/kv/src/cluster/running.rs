@@ -15,14 +15,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
-use super::layout;
-
-/// The addresses of a running cluster, each as `IP:PORT`.
-pub(crate) struct Running {
-    pub(crate) nodes: Vec<String>,
-    /// The address of the cluster's own page, which works whichever nodes are down.
-    pub(crate) page: Option<String>,
-}
+use super::layout::{self, Running};
 
 fn place() -> Option<PathBuf> {
     let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
