@@ -127,7 +127,7 @@ impl<Q, A> Stream<Q, A> {
         self.next_within(LONG).expect("the stream is silent")
     }
 
-    /// Returns the next response or error, or `None` if there is none in time.
+    /// Returns the next response or error, or `None` if neither arrives in time.
     pub(super) fn next_within(&mut self, limit: Duration) -> Option<Result<A, Status>> {
         let next = RUNTIME.block_on(async { timeout(limit, self.responses.message()).await }).ok()?;
         Some(next.map(|response| response.expect("the stream has ended without an error")))

@@ -60,7 +60,7 @@ fn seed(servers: &mut Capped, machine: Machine) {
 fn a_full_store_refuses_puts_until_keys_are_deleted() {
     const VALUE: usize = 8 * MIB;
     let mut servers = server(3 << 10, &["--max-body", &VALUE.to_string()]);
-    // So many bytes would stall the disk for the other tests.
+    // On a real disk, this data would stall the other tests.
     let dir = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| free_bytes(dir.path()) > 3 * MAX_DATA);
     dir.iter().for_each(|dir| servers.cluster.nodes[0].use_dir(&dir.path().join("data")));
     servers.cluster.start_all();

@@ -80,7 +80,7 @@ fn a_read_that_exceeds_the_budget_alone_is_refused_at_once() {
     fill(&client, 8, MIB, 0);
     let refused = client.call::<TxnResponse>("KV/Txn", &lists(128)).unwrap_err();
     assert!(refused.is(Code::ResourceExhausted), "{refused:?}");
-    // A read that has waited in vain gets another message.
+    // A read that has waited without success gets another message.
     assert!(matches!(&refused, Status::Sent(_, text) if text.contains("read fewer keys")), "{refused:?}");
     let json =
         json!({ "success": vec![json!({ "request_range": { "key": "ay8=", "range_end": "azA=" } }); 128] });
