@@ -1,6 +1,8 @@
 //! Servers whose disk is full.
 
-use crate::harness::{Cluster, can_mount, request, wait_until};
+use std::time::{Duration, Instant};
+
+use crate::harness::{Cluster, can_mount, free_addr, request, wait_until};
 
 /// The size of the disk in MiB. A third is occupied by a file that the test deletes, and a third is the
 /// reserve.
@@ -56,4 +58,35 @@ fn a_cluster_goes_on_while_the_disk_of_its_leader_is_full() {
     assert!(cluster.nodes[0].is_running());
     assert_ne!(cluster.leader(), 0);
     assert_eq!(cluster.nodes[0].status().unwrap()["disk_full"], true);
+}
+
+#[test]
+fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
+    if !can_mount() {
+        return;
+    }
+    let (mut cluster, etcd) = (Cluster::new(1, &[]), free_addr());
+    cluster.nodes[0].set_argument("--etcd-addr", &etcd.to_string());
+    cluster.nodes[0].limit_disk(DISK);
+    cluster.start_all();
+    cluster.leader();
+    let node = &cluster.nodes[0];
+    let call = |path: &str, body: &str| request(etcd, "POST", path, &[], body.as_bytes()).unwrap();
+    let renew = || call("/v3/lease/keepalive", r#"{"ID": 7}"#);
+    wait_until("the lease is granted", || call("/v3/lease/grant", r#"{"ID": 7, "TTL": 12}"#).status < 500);
+    wait_until("the disk is full", || {
+        node.put("/kv/large", VALUE).unwrap();
+        renew().status == 429
+    });
+    let full = Instant::now();
+    wait_until("the lease's time is over", || {
+        assert_ne!(renew().status, 200);
+        full.elapsed() > Duration::from_secs(13)
+    });
+
+    let applied = || node.status().unwrap()["applied"].as_u64().unwrap();
+    let before = applied();
+    node.free_disk();
+    wait_until("the clock of the leases runs again", || applied() >= before + 3);
+    assert!(renew().text().contains(r#""TTL":"12""#));
 }

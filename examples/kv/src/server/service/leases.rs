@@ -142,9 +142,12 @@ impl Service {
                 continue;
             };
             let command = LeaseCommand::Tick(made.tick).encode();
-            // If this fails, the next tick includes its time.
             let applied = self.here.write_by(self.deadline(), self.here.next_write(), command).await;
-            let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else { continue };
+            let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else {
+                // Renewals fail too, for example because the disk is full. So this time must not count.
+                ticker = Ticker::default();
+                continue;
+            };
             ticker.on_ticked(made);
             if let Some(first) = ticked.ended.first() {
                 let others = ticked.ended.len() - 1;
