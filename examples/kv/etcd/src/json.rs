@@ -64,6 +64,7 @@ impl Field {
 enum Kind {
     Bool,
     Int64,
+    Uint32,
     Uint64,
     Bytes,
     Text,
@@ -134,6 +135,7 @@ fn value_of(kind: Kind, content: &Content<'_>) -> Result<Value, String> {
     Ok(match (kind, content) {
         (Kind::Bool, Content::Number(number)) => Value::Bool(*number != 0),
         (Kind::Int64, Content::Number(number)) => Value::String(number.cast_signed().to_string()),
+        (Kind::Uint32, Content::Number(number)) => Value::from(*number),
         (Kind::Uint64, Content::Number(number)) => Value::String(number.to_string()),
         (Kind::Enum(names), Content::Number(number)) => {
             let name = usize::try_from(*number).ok().and_then(|number| names.get(number));
@@ -221,7 +223,7 @@ fn encode(field: &Field, value: &Value, depth: u32, to: &mut Vec<u8>) -> Result<
 fn expected(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "true or false",
-        Kind::Int64 | Kind::Uint64 => "a number",
+        Kind::Int64 | Kind::Uint32 | Kind::Uint64 => "a number",
         Kind::Bytes => "a string with base64",
         Kind::Text => "a string",
         Kind::Enum(_) => "a name",

@@ -8,17 +8,21 @@ use super::{Outcome, snake_case};
 
 /// Returns the code of the list of calls, and of a table for each message that they use.
 pub(super) fn code(file: &FileDescriptor) -> Outcome<String> {
-    let option = file.extensions().find(|option| option.name() == "path").ok_or("`path` is missing")?;
+    let option = |name| file.extensions().find(|it| it.name() == name).ok_or(format!("`{name}` is missing"));
+    let (path, package) = (option("path")?, option("grpc_package")?);
     let mut code = "\nuse super::{Call, Field, Fields, Kind};\n".to_owned();
     let mut used = Vec::new();
     writeln!(code, "\npub(super) static CALLS: &[Call] = &[")?;
     for service in file.services() {
+        let options = service.options();
+        let package = options.get_extension(&package);
+        let package = package.as_str().filter(|name| !name.is_empty()).unwrap_or(file.package_name());
         for method in service.methods() {
             let options = method.options();
-            let paths = options.get_extension(&option);
+            let paths = options.get_extension(&path);
             for path in paths.as_list().into_iter().flatten().filter_map(|path| path.as_str()) {
                 writeln!(code, "    Call {{\n        path: {path:?},")?;
-                writeln!(code, "        method: \"/{}/{}\",", service.full_name(), method.name())?;
+                writeln!(code, "        method: \"/{package}.{}/{}\",", service.name(), method.name())?;
                 writeln!(code, "        request: {},", table(method.input(), &mut used))?;
                 writeln!(code, "        response: {},\n    }},", table(method.output(), &mut used))?;
             }
@@ -54,6 +58,7 @@ fn kind(field: &FieldDescriptor, used: &mut Vec<MessageDescriptor>) -> Outcome<S
     Ok(match field.kind() {
         Kind::Bool if !field.is_list() => "Bool".to_owned(),
         Kind::Int64 if !field.is_list() => "Int64".to_owned(),
+        Kind::Uint32 if !field.is_list() => "Uint32".to_owned(),
         Kind::Uint64 if !field.is_list() => "Uint64".to_owned(),
         Kind::Bytes => "Bytes".to_owned(),
         Kind::String => "Text".to_owned(),

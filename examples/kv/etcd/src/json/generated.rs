@@ -94,6 +94,18 @@ pub(super) static CALLS: &[Call] = &[
         response: MEMBER_LIST_RESPONSE,
     },
     Call {
+        path: "/v3/cluster/member/remove",
+        method: "/etcdserverpb.Cluster/MemberRemove",
+        request: MEMBER_REMOVE_REQUEST,
+        response: MEMBER_REMOVE_RESPONSE,
+    },
+    Call {
+        path: "/v3/cluster/member/promote",
+        method: "/etcdserverpb.Cluster/MemberPromote",
+        request: MEMBER_PROMOTE_REQUEST,
+        response: MEMBER_PROMOTE_RESPONSE,
+    },
+    Call {
         path: "/v3/maintenance/alarm",
         method: "/etcdserverpb.Maintenance/Alarm",
         request: ALARM_REQUEST,
@@ -118,10 +130,76 @@ pub(super) static CALLS: &[Call] = &[
         response: SNAPSHOT_RESPONSE,
     },
     Call {
+        path: "/v3/maintenance/hash",
+        method: "/etcdserverpb.Maintenance/Hash",
+        request: HASH_REQUEST,
+        response: HASH_RESPONSE,
+    },
+    Call {
+        path: "/v3/maintenance/hashkv",
+        method: "/etcdserverpb.Maintenance/HashKV",
+        request: HASH_KVREQUEST,
+        response: HASH_KVRESPONSE,
+    },
+    Call {
+        path: "/v3/maintenance/transfer-leadership",
+        method: "/etcdserverpb.Maintenance/MoveLeader",
+        request: MOVE_LEADER_REQUEST,
+        response: MOVE_LEADER_RESPONSE,
+    },
+    Call {
         path: "/v3/auth/authenticate",
         method: "/etcdserverpb.Auth/Authenticate",
         request: AUTHENTICATE_REQUEST,
         response: AUTHENTICATE_RESPONSE,
+    },
+    Call {
+        path: "/v3/auth/status",
+        method: "/etcdserverpb.Auth/AuthStatus",
+        request: AUTH_STATUS_REQUEST,
+        response: AUTH_STATUS_RESPONSE,
+    },
+    Call {
+        path: "/v3/lock/lock",
+        method: "/v3lockpb.Lock/Lock",
+        request: LOCK_REQUEST,
+        response: LOCK_RESPONSE,
+    },
+    Call {
+        path: "/v3/lock/unlock",
+        method: "/v3lockpb.Lock/Unlock",
+        request: UNLOCK_REQUEST,
+        response: UNLOCK_RESPONSE,
+    },
+    Call {
+        path: "/v3/election/campaign",
+        method: "/v3electionpb.Election/Campaign",
+        request: CAMPAIGN_REQUEST,
+        response: CAMPAIGN_RESPONSE,
+    },
+    Call {
+        path: "/v3/election/proclaim",
+        method: "/v3electionpb.Election/Proclaim",
+        request: PROCLAIM_REQUEST,
+        response: PROCLAIM_RESPONSE,
+    },
+    Call {
+        path: "/v3/election/leader",
+        method: "/v3electionpb.Election/Leader",
+        request: LEADER_REQUEST,
+        response: LEADER_RESPONSE,
+    },
+    Call {
+        path: "/v3/election/observe",
+        method: "/v3electionpb.Election/Observe",
+        request: LEADER_REQUEST,
+        response: LEADER_RESPONSE,
+    },
+    Call {
+        path: "/v3/election/resign",
+        method: "/v3electionpb.Election/Resign",
+        request: RESIGN_REQUEST,
+        response: RESIGN_RESPONSE,
     },
 ];
 
@@ -272,6 +350,24 @@ static MEMBER_LIST_RESPONSE: Fields = &[
     Field::list(2, "members", Kind::Message(&MEMBER)),
 ];
 
+static MEMBER_REMOVE_REQUEST: Fields = &[
+    Field::single(1, "ID", Kind::Uint64),
+];
+
+static MEMBER_REMOVE_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::list(2, "members", Kind::Message(&MEMBER)),
+];
+
+static MEMBER_PROMOTE_REQUEST: Fields = &[
+    Field::single(1, "ID", Kind::Uint64),
+];
+
+static MEMBER_PROMOTE_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::list(2, "members", Kind::Message(&MEMBER)),
+];
+
 static ALARM_REQUEST: Fields = &[
     Field::single(1, "action", Kind::Enum(&["GET", "ACTIVATE", "DEACTIVATE"])),
     Field::single(2, "memberID", Kind::Uint64),
@@ -318,6 +414,33 @@ static SNAPSHOT_RESPONSE: Fields = &[
     Field::single(4, "version", Kind::Text),
 ];
 
+static HASH_REQUEST: Fields = &[
+];
+
+static HASH_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "hash", Kind::Uint32),
+];
+
+static HASH_KVREQUEST: Fields = &[
+    Field::single(1, "revision", Kind::Int64),
+];
+
+static HASH_KVRESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "hash", Kind::Uint32),
+    Field::single(3, "compact_revision", Kind::Int64),
+    Field::single(4, "hash_revision", Kind::Int64),
+];
+
+static MOVE_LEADER_REQUEST: Fields = &[
+    Field::single(1, "targetID", Kind::Uint64),
+];
+
+static MOVE_LEADER_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+];
+
 static AUTHENTICATE_REQUEST: Fields = &[
     Field::single(1, "name", Kind::Text),
     Field::single(2, "password", Kind::Text),
@@ -326,6 +449,70 @@ static AUTHENTICATE_REQUEST: Fields = &[
 static AUTHENTICATE_RESPONSE: Fields = &[
     Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
     Field::single(2, "token", Kind::Text),
+];
+
+static AUTH_STATUS_REQUEST: Fields = &[
+];
+
+static AUTH_STATUS_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "enabled", Kind::Bool),
+    Field::single(3, "authRevision", Kind::Uint64),
+];
+
+static LOCK_REQUEST: Fields = &[
+    Field::single(1, "name", Kind::Bytes),
+    Field::single(2, "lease", Kind::Int64),
+];
+
+static LOCK_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "key", Kind::Bytes),
+];
+
+static UNLOCK_REQUEST: Fields = &[
+    Field::single(1, "key", Kind::Bytes),
+];
+
+static UNLOCK_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+];
+
+static CAMPAIGN_REQUEST: Fields = &[
+    Field::single(1, "name", Kind::Bytes),
+    Field::single(2, "lease", Kind::Int64),
+    Field::single(3, "value", Kind::Bytes),
+];
+
+static CAMPAIGN_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "leader", Kind::Message(&LEADER_KEY)),
+];
+
+static PROCLAIM_REQUEST: Fields = &[
+    Field::single(1, "leader", Kind::Message(&LEADER_KEY)),
+    Field::single(2, "value", Kind::Bytes),
+];
+
+static PROCLAIM_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+];
+
+static LEADER_REQUEST: Fields = &[
+    Field::single(1, "name", Kind::Bytes),
+];
+
+static LEADER_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
+    Field::single(2, "kv", Kind::Message(&KEY_VALUE)),
+];
+
+static RESIGN_REQUEST: Fields = &[
+    Field::single(1, "leader", Kind::Message(&LEADER_KEY)),
+];
+
+static RESIGN_RESPONSE: Fields = &[
+    Field::single(1, "header", Kind::Message(&RESPONSE_HEADER)),
 ];
 
 static RESPONSE_HEADER: Fields = &[
@@ -409,4 +596,11 @@ static MEMBER: Fields = &[
 static ALARM_MEMBER: Fields = &[
     Field::single(1, "memberID", Kind::Uint64),
     Field::single(2, "alarm", Kind::Enum(&["NONE", "NOSPACE", "CORRUPT"])),
+];
+
+static LEADER_KEY: Fields = &[
+    Field::single(1, "name", Kind::Bytes),
+    Field::single(2, "key", Kind::Bytes),
+    Field::single(3, "rev", Kind::Int64),
+    Field::single(4, "lease", Kind::Int64),
 ];

@@ -131,6 +131,14 @@ pub struct RangeResponse {
     pub count: i64,
 }
 
+/// A part of the response to a [`RangeRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct RangeStreamResponse {
+    /// The next keys. Only the last part has the other fields.
+    #[prost(message, optional, tag = "1")]
+    pub range_response: Option<RangeResponse>,
+}
+
 /// Sets the value of a key.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub struct PutRequest {
@@ -647,6 +655,60 @@ pub struct MemberListResponse {
     pub members: Vec<Member>,
 }
 
+/// Removes a member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct MemberRemoveRequest {
+    /// The member.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+
+/// The response to [`MemberRemoveRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct MemberRemoveResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The members after the change.
+    #[prost(message, repeated, tag = "2")]
+    pub members: Vec<Member>,
+}
+
+/// Makes a learner a voter.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct MemberPromoteRequest {
+    /// The learner.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+
+/// The response to [`MemberPromoteRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct MemberPromoteResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The members after the change.
+    #[prost(message, repeated, tag = "2")]
+    pub members: Vec<Member>,
+}
+
+/// Transfers leadership.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct MoveLeaderRequest {
+    /// The new leader.
+    #[prost(uint64, tag = "1")]
+    pub target_id: u64,
+}
+
+/// The response to [`MoveLeaderRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct MoveLeaderResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+}
+
 /// Lists alarms, or changes one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
 pub struct AlarmRequest {
@@ -776,6 +838,47 @@ pub struct SnapshotResponse {
     pub version: String,
 }
 
+/// Asks for a checksum of a member's present data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct HashRequest {
+}
+
+/// The response to [`HashRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct HashResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The checksum.
+    #[prost(uint32, tag = "2")]
+    pub hash: u32,
+}
+
+/// Asks for a checksum of a member's keys.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct HashKVRequest {
+    /// The revision of the keys, or 0 for the current one.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+}
+
+/// The response to [`HashKVRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct HashKVResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The checksum.
+    #[prost(uint32, tag = "2")]
+    pub hash: u32,
+    /// The revision of the latest compaction, or -1.
+    #[prost(int64, tag = "3")]
+    pub compact_revision: i64,
+    /// The revision of the keys.
+    #[prost(int64, tag = "4")]
+    pub hash_revision: i64,
+}
+
 /// Exchanges a password for a token.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub struct AuthenticateRequest {
@@ -796,6 +899,189 @@ pub struct AuthenticateResponse {
     /// The token to send with each request.
     #[prost(string, tag = "2")]
     pub token: String,
+}
+
+/// Asks whether clients need a token.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct AuthStatusRequest {
+}
+
+/// The response to [`AuthStatusRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct AuthStatusResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// Whether the server has tokens.
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+    /// The number of changes to users and roles, plus 1.
+    #[prost(uint64, tag = "3")]
+    pub auth_revision: u64,
+}
+
+/// Waits for a lock, and takes it.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct LockRequest {
+    /// The name of the lock.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: Bytes,
+    /// The lease whose end releases the lock, or 0 for a new one of 60 seconds.
+    #[prost(int64, tag = "2")]
+    pub lease: i64,
+}
+
+/// The response to [`LockRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct LockResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// A key that exists as long as the client holds the lock.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
+}
+
+/// Releases a lock.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct UnlockRequest {
+    /// The key of [`LockResponse`].
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: Bytes,
+}
+
+/// The response to [`UnlockRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct UnlockResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+}
+
+/// Enters an election, and waits until the client leads.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct CampaignRequest {
+    /// The name of the election.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: Bytes,
+    /// The lease whose end withdraws the candidate, or 0 for a new one of 60 seconds.
+    #[prost(int64, tag = "2")]
+    pub lease: i64,
+    /// The value that observers see while the client leads.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: Bytes,
+}
+
+/// The response to [`CampaignRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct CampaignResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The proof of leadership.
+    #[prost(message, optional, tag = "2")]
+    pub leader: Option<LeaderKey>,
+}
+
+/// A candidate in an election.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct LeaderKey {
+    /// The name of the election.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: Bytes,
+    /// The candidate's key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
+    /// The revision that created the key.
+    #[prost(int64, tag = "3")]
+    pub rev: i64,
+    /// The lease of the key.
+    #[prost(int64, tag = "4")]
+    pub lease: i64,
+}
+
+/// Changes a candidate's value.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct ProclaimRequest {
+    /// The candidate, as [`CampaignResponse`] names it.
+    #[prost(message, optional, tag = "1")]
+    pub leader: Option<LeaderKey>,
+    /// The new value.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: Bytes,
+}
+
+/// The response to [`ProclaimRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct ProclaimResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+}
+
+/// Asks for the leader of an election.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct LeaderRequest {
+    /// The name of the election.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: Bytes,
+}
+
+/// The response to [`LeaderRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct LeaderResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// The leader's key and value.
+    #[prost(message, optional, tag = "2")]
+    pub kv: Option<KeyValue>,
+}
+
+/// Leaves an election.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct ResignRequest {
+    /// The candidate, as [`CampaignResponse`] names it.
+    #[prost(message, optional, tag = "1")]
+    pub leader: Option<LeaderKey>,
+}
+
+/// The response to [`ResignRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct ResignResponse {
+    /// The header.
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+}
+
+/// Asks whether a server accepts calls.
+#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
+pub struct HealthCheckRequest {
+    /// The name of a service, or an empty one for the whole server.
+    #[prost(string, tag = "1")]
+    pub service: String,
+}
+
+/// The response to [`HealthCheckRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
+pub struct HealthCheckResponse {
+    /// The state.
+    #[prost(enumeration = "ServingStatus", tag = "1")]
+    pub status: i32,
+}
+
+/// The states of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum ServingStatus {
+    /// Never sent.
+    Unknown = 0,
+    /// The service accepts calls.
+    Serving = 1,
+    /// The service refuses calls.
+    NotServing = 2,
+    /// The server doesn't know the name.
+    ServiceUnknown = 3,
 }
 
 /// A write in the log.
