@@ -12,6 +12,7 @@
 
 pub mod etcd;
 pub mod leases;
+pub mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -44,6 +45,8 @@ const RENEW: u8 = 6;
 const TICK: u8 = 7;
 /// A measured transaction follows, which is refused if its work is too large.
 const ETCD_BOUNDED: u8 = 8;
+/// A change of the settings follows: see [`settings`].
+const SETTING: u8 = 9;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

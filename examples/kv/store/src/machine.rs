@@ -19,6 +19,7 @@ mod reading;
 mod replica;
 mod revisions;
 mod sessions;
+mod settings;
 mod snapshot;
 mod store;
 #[cfg(test)]
@@ -29,6 +30,7 @@ mod view;
 mod work;
 
 use std::io::{self, Read};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_etcd::Error;
@@ -45,6 +47,7 @@ pub use reading::Reading;
 pub use replica::Replica;
 pub use revisions::{Lease, MAX_DATA, MIN_HISTORY};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
+pub use settings::{MAX_ALARMS, Settings, Space};
 pub use snapshot::{Frozen, RestoreError};
 pub use store::Versioned;
 pub use txn::MAX_RESPONSE;
@@ -52,6 +55,7 @@ pub use view::View;
 pub use work::{MAX_READ_WORK, MAX_WRITE_WORK};
 
 use crate::command::leases::LeaseCommand;
+use crate::command::settings::Setting;
 use crate::command::{self, Command, CommandError, Operation};
 use history::Change;
 use revisions::Revisions;
@@ -62,7 +66,7 @@ use store::{Record, Store, lease_of};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
-    /// The outcome of a [`Command`], or of bytes that are no command.
+    /// The outcome of a [`Command`], of a [`Setting`], or of bytes that are no command.
     Plain(Outcome),
     /// The result of a [write of etcd's protocol](command::etcd). An error means that nothing changed, unless
     /// its code is [`Unknown`](raft_etcd::Code::Unknown).
@@ -71,6 +75,9 @@ pub enum Answer {
     Renewed(Renewed),
     /// The result of [`LeaseCommand::Tick`], or `None` if the tick had no effect.
     Ticked(Option<Ticked>),
+    /// A [`Command`] that sets a value was refused for lack of [space](Space::refuses_all_puts). Nothing
+    /// changed, and its session doesn't remember it.
+    Full,
 }
 
 /// The state machine. See the [module](self).
@@ -108,6 +115,16 @@ impl Machine {
     /// Returns the number of remembered sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
+    }
+
+    /// Returns the settings of the cluster.
+    pub fn settings(&self) -> &Settings {
+        &self.revisions.settings
+    }
+
+    /// Returns the sizes of the store, and its limit.
+    pub fn space(&self) -> Space {
+        self.revisions.space(&self.store)
     }
 
     /// Returns the value of a key.
@@ -148,11 +165,13 @@ impl Machine {
     }
 
     /// Applies a committed command like [`answer`](Machine::answer), and converts the result.
+    /// [`Answer::Full`] becomes [`Outcome::Malformed`].
     pub fn apply(&mut self, index: Index, data: &Bytes) -> Outcome {
         match self.answer(index, data) {
             Answer::Plain(outcome) => outcome,
             Answer::Etcd(answer) => Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) },
             Answer::Renewed(_) | Answer::Ticked(_) => Outcome::Done,
+            Answer::Full => Outcome::Malformed,
         }
     }
 
@@ -172,7 +191,14 @@ impl Machine {
                 Some(Ok(LeaseCommand::Renew(ids))) => Answer::Renewed(self.renew(index, &ids)),
                 Some(Ok(LeaseCommand::Tick(tick))) => Answer::Ticked(self.tick(index, &tick)),
                 Some(Err(_)) => Answer::Plain(Outcome::Malformed),
-                None => Answer::Plain(self.apply_command(index, data)),
+                None => match Setting::decode(data) {
+                    Some(Ok(setting)) => {
+                        Arc::make_mut(&mut self.revisions.settings).change(setting);
+                        Answer::Plain(Outcome::Done)
+                    }
+                    Some(Err(_)) => Answer::Plain(Outcome::Malformed),
+                    None => self.apply_command(index, data),
+                },
             },
         };
         self.revisions.settle(&self.store, self.revisions.history.end() - changes);
@@ -181,19 +207,22 @@ impl Machine {
         answer
     }
 
-    fn apply_command(&mut self, index: Index, data: &Bytes) -> Outcome {
-        let Ok(command) = Command::decode(data.clone()) else {
-            return Outcome::Malformed;
+    fn apply_command(&mut self, index: Index, data: &Bytes) -> Answer {
+        let Ok(Command { session, operation }) = Command::decode(data.clone()) else {
+            return Answer::Plain(Outcome::Malformed);
         };
-        let Some(session) = command.session else {
-            return self.execute(index, command.operation);
-        };
-        if let Some(recorded) = self.sessions.previous_outcome(&session, index) {
-            return recorded;
+        if let Some(recorded) = session.as_ref().and_then(|it| self.sessions.previous_outcome(it, index)) {
+            return Answer::Plain(recorded);
         }
-        let outcome = self.execute(index, command.operation);
-        self.sessions.record(session, index, outcome.clone());
-        outcome
+        let sets = matches!(operation, Operation::Put { .. } | Operation::CompareAndSet { new: Some(_), .. });
+        if sets && self.space().refuses_all_puts() {
+            return Answer::Full;
+        }
+        let outcome = self.execute(index, operation);
+        if let Some(session) = session {
+            self.sessions.record(session, index, outcome.clone());
+        }
+        Answer::Plain(outcome)
     }
 
     fn execute(&mut self, index: Index, operation: Operation) -> Outcome {
@@ -260,7 +289,10 @@ impl StateMachine for Machine {
         let decoded = match command::etcd::decode(command) {
             Some(write) => write.map(drop),
             None if LeaseCommand::decode(command).is_some() => Ok(()),
-            None => Command::decode(command.clone()).map(drop),
+            None => match Setting::decode(command) {
+                Some(setting) => setting.map(drop),
+                None => Command::decode(command.clone()).map(drop),
+            },
         };
         match decoded {
             Err(error @ (CommandError::UnknownVersion(_) | CommandError::UnknownTag(_))) => {

@@ -3,6 +3,7 @@
 //! Each command that changes keys gets a revision, whatever protocol it came from.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_etcd::Error;
@@ -11,13 +12,15 @@ use raft_proto::Index;
 
 use super::deadlines::Deadlines;
 use super::history::History;
+use super::settings::{Settings, Space};
 use super::store::{Record, Revised, Store, lease_of};
 
-/// The size of the keys and their values at which etcd's protocol accepts no more of them, in bytes. Each key
-/// counts 200 bytes more than it has. All nodes must agree on this number.
+/// The size of the keys and their values at which etcd's protocol accepts no more of them, in bytes, until
+/// [another limit](Settings::limit) is set. Each key counts 200 bytes more than it has. All nodes must agree on
+/// this number.
 pub const MAX_DATA: u64 = 2 << 30;
 /// The size up to which the history is always kept, in bytes, unless a client compacts it. It may also grow
-/// to the size of the keys and their values, as long as both together don't exceed [`MAX_DATA`]. All nodes
+/// to the size of the keys and their values, as long as both together don't exceed the limit. All nodes
 /// must agree on this number.
 pub const MIN_HISTORY: u64 = 128 << 20;
 /// The number of compacted changes that each command frees at least. It is small, so that no batch of
@@ -35,7 +38,7 @@ pub struct Lease {
     pub keys: BTreeSet<Bytes>,
 }
 
-/// The limits on sizes, in bytes. Only tests change them.
+/// The default limits on sizes, in bytes. Only tests change them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) data: u64,
@@ -61,13 +64,15 @@ pub(super) struct Revisions {
     pub(super) leases: BTreeMap<i64, Lease>,
     pub(super) deadlines: Deadlines,
     pub(super) limits: Limits,
+    pub(super) settings: Arc<Settings>,
 }
 
 impl Revisions {
     /// Returns a copy that shares the history and has no leases. This takes constant time.
     pub(super) fn without_leases(&self) -> Revisions {
         let Revisions { current, compacted, limits, .. } = *self;
-        Revisions { current, compacted, limits, history: self.history.clone(), ..Revisions::default() }
+        let (history, settings) = (self.history.clone(), self.settings.clone());
+        Revisions { current, compacted, limits, history, settings, ..Revisions::default() }
     }
 
     /// Returns whether revisions are counted.
@@ -160,15 +165,27 @@ impl Revisions {
         Ok(())
     }
 
-    /// Returns whether no more keys are accepted.
+    pub(super) fn space(&self, store: &Store) -> Space {
+        let Settings { limit, alarms, .. } = &*self.settings;
+        Space {
+            data: store.size(),
+            history: self.history.size(),
+            limit: limit.unwrap_or(self.limits.data),
+            is_set: limit.is_some(),
+            is_alarmed: !alarms.is_empty(),
+        }
+    }
+
+    /// Returns whether etcd's protocol accepts no more keys.
     pub(super) fn is_full(&self, store: &Store) -> bool {
-        store.size() >= self.limits.data
+        self.space(store).is_full()
     }
 
     /// Compacts the history if it is too large, and frees some of what was compacted. `added` is the number
     /// of changes that the last command has made.
     pub(super) fn settle(&mut self, store: &Store, added: u64) {
-        let limit = store.size().min(self.limits.data.saturating_sub(store.size())).max(self.limits.history);
+        let left = self.settings.limit.unwrap_or(self.limits.data).saturating_sub(store.size());
+        let limit = store.size().min(left).max(self.limits.history);
         if let Some(last) = self.history.last_beyond(limit)
             && self.history.first().is_some_and(|first| first < self.current)
         {

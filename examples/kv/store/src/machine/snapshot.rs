@@ -19,9 +19,11 @@
 //! 'c' i64 revision, then 'k' or 'v', or 'a' key  a change, and the key before it ('a' if it was absent)
 //! ```
 //!
-//! Once the clock of the leases has ticked, the version is 5, and these records follow the leases.
+//! Once the clock of the leases has ticked or there are settings, the version is 5, and these records follow
+//! the leases.
 //!
 //! ```text
+//! 'o' command                                    a setting, as the command that makes it
 //! 't' u64 ticks, u64 microseconds                the clock
 //! 'd' i64 lease, u64 microseconds                the time at which a lease ends
 //! 'n' i64 lease, u64 index                       a lease whose time hasn't begun
@@ -34,6 +36,7 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_etcd::Keys;
@@ -44,8 +47,10 @@ use super::deadlines::Deadline;
 use super::history::{History, Numbered};
 use super::revisions::{Lease, Revisions};
 use super::sessions::{Last, Sessions};
+use super::settings::Settings;
 use super::store::{Record, Revised, Store};
 use super::{Machine, Outcome, Versioned};
+use crate::command::settings::Setting;
 use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
 
 const MAGIC: &[u8; 8] = b"RKVSTATE";
@@ -58,6 +63,7 @@ const KEY: u8 = b'k';
 const ADDRESS: u8 = b'p';
 const REVISIONS: u8 = b'r';
 const LEASE: u8 = b'l';
+const SETTING: u8 = b'o';
 const CLOCK: u8 = b't';
 const DEADLINE: u8 = b'd';
 const PENDING: u8 = b'n';
@@ -80,6 +86,7 @@ pub struct Frozen {
     clock: [u64; 2],
     deadlines: Vec<(Deadline, i64)>,
     changes: History,
+    settings: Arc<Settings>,
 }
 
 /// The reason why a stream can't be restored.
@@ -145,6 +152,7 @@ impl Machine {
             clock: [revisions.deadlines.ticks, revisions.deadlines.now],
             deadlines: revisions.deadlines.iter().collect(),
             changes: revisions.history.clone(),
+            settings: revisions.settings.clone(),
         }
     }
 
@@ -184,6 +192,11 @@ impl Machine {
                 LEASE => {
                     let (id, ttl) = (read_i64(from)?, read_i64(from)?);
                     revisions.leases.insert(id, Lease { ttl, ..Lease::default() });
+                }
+                SETTING => {
+                    let setting = Setting::decode(&read_bytes(from, MAX_KEY)?).and_then(Result::ok);
+                    let setting = setting.ok_or(RestoreError::BadRecord("setting"))?;
+                    Arc::make_mut(&mut revisions.settings).change(setting);
                 }
                 CLOCK => {
                     [revisions.deadlines.ticks, revisions.deadlines.now] = [read_u64(from)?, read_u64(from)?]
@@ -254,7 +267,8 @@ impl Frozen {
         let counts_revisions = self.revision != 0;
         let [ticks, now] = self.clock;
         let earlier = if counts_revisions { WITH_REVISIONS } else { VERSION };
-        to.write_all(&[if ticks > 0 { WITH_DEADLINES } else { earlier }])?;
+        let is_latest = ticks > 0 || *self.settings != Settings::default();
+        to.write_all(&[if is_latest { WITH_DEADLINES } else { earlier }])?;
         write_u64(to, self.applied.get())?;
         for (client, last) in self.sessions.iter() {
             to.write_all(&[SESSION])?;
@@ -270,6 +284,10 @@ impl Frozen {
         for (id, ttl) in &self.leases {
             to.write_all(&[LEASE])?;
             write_i64s(to, [*id, *ttl])?;
+        }
+        for setting in self.settings.changes() {
+            to.write_all(&[SETTING])?;
+            write_bytes(to, &setting.encode())?;
         }
         if ticks > 0 {
             to.write_all(&[CLOCK])?;

@@ -33,8 +33,8 @@ impl<'a> View<'a> {
         self.revisions.compacted
     }
 
-    /// Returns two sizes in bytes: that of the keys and their values, which counts towards
-    /// [`MAX_DATA`](super::MAX_DATA), and that of the history.
+    /// Returns two sizes in bytes: that of the keys and their values, which counts towards the
+    /// [limit](super::Space::limit), and that of the history.
     pub fn sizes(&self) -> (u64, u64) {
         (self.store.size(), self.revisions.history.size())
     }
@@ -46,7 +46,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns whether the store accepts no more keys, which is etcd's alarm `NOSPACE`. Reads and deletes
-    /// still work. The alarm ends when enough was deleted.
+    /// still work. Unless a client has raised it, the alarm ends when enough was deleted.
     pub fn is_full(&self) -> bool {
         self.revisions.is_full(self.store)
     }

@@ -2,6 +2,7 @@
 
 mod deadlines;
 mod responses;
+mod settings;
 mod work;
 
 use raft_etcd::messages::*;
@@ -289,7 +290,7 @@ fn a_full_store_still_reads_and_deletes() {
     assert!(at.view().is_full());
     assert_eq!(at.set("000", ""), Err(Error::NO_SPACE));
     assert_eq!(at.view().range(&all()).unwrap().count, written as i64);
-    // The HTTP API has no such limit.
+    // The default doesn't hold for the HTTP API.
     assert_eq!(at.apply(&command(put("http", ""))), Outcome::Done);
     let (key, range_end) = (bytes("000"), bytes("002"));
     at.write(Write::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })).unwrap();

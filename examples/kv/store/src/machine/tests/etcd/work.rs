@@ -235,5 +235,5 @@ fn only_unknown_kinds_of_commands_fail_the_check() {
         assert!(check(&[1, tag, 7 << 3 | 2, 0]) && check(&[1, tag, 7 << 3 | 2, 9]));
         assert!(!check(&[1, tag, 8 << 3 | 2, 0]) && !check(&[1, tag]));
     }
-    assert!(!check(&[1, 9, 7 << 3 | 2, 0]));
+    assert!(!check(&[1, 99, 7 << 3 | 2, 0]));
 }
