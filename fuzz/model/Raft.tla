@@ -205,7 +205,7 @@ Granted(b) ==
 
 NeedsNoRollCall(p) ==
     \/ p.sure
-    \/ IsFounder(p) /\ (p.standing = "full" \/ p.term = 1 \/ ~Rule("a blank candidate holds a roll call"))
+    \/ IsFounder(p) /\ (p.standing = "full" \/ ~Rule("a blank candidate holds a roll call"))
     \/ ~Rule("a candidate that may have lost a disk holds a roll call")
 
 MayWin(b) ==

@@ -120,3 +120,26 @@ fn a_founder_that_missed_everything_does_not_lead_wiped_voters() {
     cluster.rounds(5);
     assert_eq!(cluster.applied(leader), ["x"]);
 }
+
+/// The others' operator has vouched for them, so their votes for an empty log count fully. Node 1 gets them
+/// only after it has lost its disk, and was started as a founder again.
+#[test]
+fn late_votes_of_the_first_term_do_not_elect_a_wiped_founder() {
+    let mut cluster = Cluster::plain(3);
+    cluster.node_mut(1).campaign().unwrap();
+    cluster.pump(1);
+    cluster.deliver_if(|message| message.from == id(1));
+    let votes = cluster.take_all();
+    cluster.elect(2);
+    cluster.propose(2, "x").unwrap();
+    cluster.settle();
+
+    cluster.wipe(1, founder(&[1, 2, 3]));
+    cluster.node_mut(1).campaign().unwrap();
+    cluster.pump(1);
+    assert_eq!((cluster.term(1), votes.len()), (1, 2));
+    votes.into_iter().for_each(|vote| cluster.deliver(vote));
+    assert_eq!((cluster.role(1), cluster.status(1).standing), (RoleKind::Candidate, Standing::Blank));
+    cluster.rounds(5);
+    assert_eq!(cluster.applied(1), ["x"]);
+}

@@ -46,10 +46,15 @@ impl<P: Parts> World<P> {
     }
 
     /// Returns whether a node that lost its disk may start with the storage of a new cluster. The guide
-    /// forbids that, but it is safe while the members are unchanged. The exception is a node that was elected
-    /// with an empty log, because copies of its votes would elect it in the same term again.
+    /// forbids that, but it is safe while the members are unchanged, with two exceptions. A node that was
+    /// elected with an empty log could be elected in the same term again. And a majority with empty logs for
+    /// which the operator vouches could elect it although it has forgotten a vote.
     pub(super) fn may_found_again(&self, at: usize) -> bool {
-        self.oracle.has_first_members() && !self.oracle.was_first_leader(at)
+        let id = self.nodes[at].id;
+        let empty = self.nodes_that(|node| node.id != id && node.vouched && node.disk.last().is_zero());
+        self.oracle.has_first_members()
+            && !self.oracle.was_first_leader(at)
+            && !self.oracle.first_members().is_quorum(empty)
     }
 
     /// Returns whether safety is still promised after these changes, or after any of them.

@@ -19,7 +19,7 @@
 
 use alloc::vec::Vec;
 
-use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId, Term};
+use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId};
 
 use super::Common;
 use super::election_state::Provenance;
@@ -66,8 +66,8 @@ impl<S: Storage> Common<S> {
     /// Returns whether this node may have campaigned in its term before, and then lost its disk. A node that
     /// has caught up knows a committed entry. A blank one may be a founder that was started as new twice.
     pub(crate) fn may_have_lost_a_disk(&self) -> bool {
-        let is_first = self.standing() == Standing::Full || self.term() == Term::new(1);
-        self.election.provenance == Provenance::Unknown && !(self.is_founder() && is_first)
+        self.election.provenance == Provenance::Unknown
+            && !(self.is_founder() && self.standing() == Standing::Full)
     }
 
     /// Notes that a leader replicates to this node. A blank node then has to catch up, if only with the first
