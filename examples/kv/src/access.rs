@@ -1,54 +1,45 @@
-//! The rights of clients, and the tokens that give them.
+//! The rights of clients, and the tokens and certificates that give them.
 
+mod authority;
+mod certificate;
+mod right;
 pub(crate) mod tls;
 
 use std::path::Path;
 
-use clap::ValueEnum;
 use raft_host::files::read_text;
 use subtle::ConstantTimeEq;
 
+pub(crate) use authority::{Authority, Trust};
+pub(crate) use certificate::Certificate;
+pub(crate) use right::{Denied, Grant, Right};
+
 /// The minimum length of a token in bytes. Shorter ones can be guessed.
 const SHORTEST: usize = 16;
-
-/// A right, which includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Right {
-    /// Read keys, values and the state of the cluster.
-    Read,
-    /// Change keys.
-    Write,
-    /// Change the members and the leader.
-    Admin,
-}
-
-/// The reason why a client may not make a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Denied {
-    NoToken,
-    UnknownToken,
-    /// The client is known, but lacks the right.
-    Insufficient,
-}
 
 /// The means by which a client proves its right.
 #[derive(Clone, Copy)]
 pub(crate) struct Identity<'a> {
     pub(crate) token: Option<&'a [u8]>,
-    /// The right of its certificate.
-    pub(crate) certified: Option<Right>,
+    pub(crate) certified: Option<&'a Certificate>,
 }
 
 impl Identity<'_> {
-    /// Returns the higher right of its token and its certificate. A server without tokens gives all rights to
-    /// clients without a certificate.
-    pub(crate) fn right(self, tokens: Option<&Tokens>) -> Result<Right, Denied> {
+    /// Returns the higher right of its token and its certificate. A client that proves none has all rights,
+    /// unless there are tokens or settings for clients' certificates.
+    pub(crate) fn right(
+        self,
+        tokens: Option<&Tokens>,
+        authority: Option<&Authority>,
+    ) -> Result<Right, Denied> {
         let by_token = self.token.zip(tokens).and_then(|(sent, tokens)| tokens.right_of(sent));
-        match (by_token.max(self.certified), tokens, self.token) {
-            (Some(right), ..) => Ok(right),
-            (None, None, _) => Ok(Right::Admin),
-            (None, Some(_), None) => Err(Denied::NoToken),
-            (None, Some(_), Some(_)) => Err(Denied::UnknownToken),
+        let by_certificate = self.certified.zip(authority).and_then(|(cert, it)| it.right_of(cert));
+        match by_token.max(by_certificate) {
+            Some(right) => Ok(right),
+            None if tokens.is_none() && !authority.is_some_and(|it| it.is_strict) => Ok(Right::Admin),
+            None if tokens.is_some() && self.token.is_some() => Err(Denied::UnknownToken),
+            None if self.certified.is_some() => Err(Denied::Insufficient),
+            None => Err(Denied::NoToken),
         }
     }
 }
@@ -56,22 +47,6 @@ impl Identity<'_> {
 /// The known tokens. Has no `Debug`, so that none gets into a log.
 #[derive(Clone)]
 pub(crate) struct Tokens(Vec<(Vec<u8>, Right)>);
-
-impl Right {
-    /// Checks that this right includes another one.
-    pub(crate) fn allows(self, needed: Right) -> Result<(), Denied> {
-        if self >= needed { Ok(()) } else { Err(Denied::Insufficient) }
-    }
-
-    /// Returns the name that a client's certificate has to have for this right.
-    pub(crate) fn host(self) -> &'static str {
-        match self {
-            Right::Read => "read.raft",
-            Right::Write => "write.raft",
-            Right::Admin => "admin.raft",
-        }
-    }
-}
 
 impl Tokens {
     /// Reads a file with a line `read TOKEN`, `write TOKEN` or `admin TOKEN` for each token. A `#` at the
@@ -132,8 +107,7 @@ impl Tokens {
         found
     }
 
-    /// Returns a token with at least this right. This node uses it to ask others on behalf of a client that
-    /// has a certificate.
+    /// Returns a token with at least this right. This node uses it to ask a leader of an earlier version.
     pub(crate) fn with_right(&self, needed: Right) -> Option<&[u8]> {
         self.0.iter().find(|(_, right)| *right >= needed).map(|(token, _)| token.as_slice())
     }
@@ -161,28 +135,94 @@ fn without_comment(text: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
     use super::*;
+
+    /// Creates an authority in a file, and returns a function that issues certificates with a common name and
+    /// other names.
+    fn authority(path: &Path) -> impl Fn(&str, &[&str]) -> Certificate + use<> {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        std::fs::write(path, params.self_signed(&key).unwrap().pem()).unwrap();
+        let issuer = Issuer::new(params, key);
+        move |name, others| {
+            let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+            let mut params = CertificateParams::new(others).unwrap();
+            params.distinguished_name.push(DnType::OrganizationName, "system:masters");
+            params.distinguished_name.push(DnType::CommonName, name);
+            let cert = params.signed_by(&KeyPair::generate().unwrap(), &issuer).unwrap();
+            Certificate::new(&[cert.der().clone()]).unwrap()
+        }
+    }
 
     #[test]
     fn tokens_and_certificates_give_the_same_rights() {
         use Right::{Admin, Read, Write};
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let issue = authority(file.path());
+        let (reader, writer, node) =
+            (issue("a", &["read.raft"]), issue("b", &["write.raft"]), issue("c", &[]));
+        let trust = Trust { of_nodes: Some(file.path()), of_clients: None, grants: &[], is_required: false };
+        let authority = Authority::load(trust).unwrap();
         let tokens = Tokens::parse("read rrrrrrrrrrrrrrrr\nadmin aaaaaaaaaaaaaaaa").ok();
         let (read, admin): (&[u8], &[u8]) = (b"rrrrrrrrrrrrrrrr", b"aaaaaaaaaaaaaaaa");
-        for (tokens, token, certified, expected) in [
+        let cases = [
             (&tokens, Some(read), None, Ok(Read)),
-            (&tokens, Some(read), Some(Write), Ok(Write)),
-            (&tokens, Some(admin), Some(Write), Ok(Admin)),
-            (&tokens, Some(b"x"), Some(Read), Ok(Read)),
+            (&tokens, Some(read), Some(&writer), Ok(Write)),
+            (&tokens, Some(admin), Some(&writer), Ok(Admin)),
+            (&tokens, Some(b"x"), Some(&reader), Ok(Read)),
+            (&tokens, None, Some(&node), Err(Denied::Insufficient)),
             (&tokens, None, None, Err(Denied::NoToken)),
             (&tokens, Some(b"x"), None, Err(Denied::UnknownToken)),
-            (&None, None, Some(Read), Ok(Read)),
+            (&None, None, Some(&reader), Ok(Read)),
             (&None, None, None, Ok(Admin)),
-        ] {
+        ];
+        for (case, (tokens, token, certified, expected)) in cases.into_iter().enumerate() {
             assert_eq!(
-                Identity { token, certified }.right(tokens.as_ref()),
+                Identity { token, certified }.right(tokens.as_ref(), authority.as_ref()),
                 expected,
-                "{token:?}, {certified:?}"
+                "{case}"
             );
+        }
+    }
+
+    /// All settings judge the same certificates, as those of connections that outlast a reload.
+    #[test]
+    fn a_certificate_has_only_the_right_that_the_current_settings_give() {
+        let dir = tempfile::tempdir().unwrap();
+        let (nodes, clients) = (dir.path().join("nodes"), dir.path().join("clients"));
+        let (of_nodes, of_clients) = (authority(&nodes), authority(&clients));
+        let certs = [
+            Some(of_clients("api:server", &[])),
+            Some(of_clients("other", &[])),
+            Some(of_clients("limited", &["read.raft"])),
+            Some(of_nodes("api:server", &["node-1.raft"])),
+            Some(of_nodes("operator", &["admin.raft"])),
+            None,
+        ];
+        for (own_authority, grants, is_required, expected) in [
+            (true, "", false, "AAR---"),
+            (true, "write:api:server", false, "W-R---"),
+            (true, "read:CN=api:server write:*", true, "RWR---"),
+            (true, "write:limited", false, "--W---"),
+            (false, "", true, "----A-"),
+            (false, "write:api:server", false, "---WA-"),
+        ] {
+            let grants: Vec<Grant> = grants.split_whitespace().map(|it| it.parse().unwrap()).collect();
+            let of_clients = own_authority.then_some(clients.as_path());
+            let trust = Trust { of_nodes: Some(&nodes), of_clients, grants: &grants, is_required };
+            let authority = Authority::load(trust).unwrap();
+            let letter = |cert: &Option<Certificate>| {
+                let right =
+                    Identity { token: None, certified: cert.as_ref() }.right(None, authority.as_ref());
+                right.map_or("-".to_owned(), |right| format!("{right:?}")[..1].to_owned())
+            };
+            assert_eq!(certs.iter().map(letter).collect::<String>(), expected, "{grants:?}");
+        }
+        for text in ["name", "root:name", "write:", "name=write"] {
+            assert!(text.parse::<Grant>().is_err(), "{text}");
         }
     }
 

@@ -59,6 +59,10 @@ const LAST_WRITES: Duration = Duration::from_secs(10);
 const MARKED: &str = "the file begins with a byte order mark, with which openssl, curl and earlier versions of \
     raft-kv can't read it; save it as UTF-8 without one";
 
+/// The problem with `--etcd-addr 0.0.0.0:…` on a node that knows no address of its machine.
+const NO_HOST: &str = "lists of members name a loopback address for this node, which clients on other \
+    machines can't use; set --advertise-etcd-addr";
+
 /// Runs a server until it is asked to stop.
 ///
 /// # Errors
@@ -67,6 +71,14 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
     options.validate().map_err(Exit::Usage)?;
     check_certificate(options)?;
     let credentials = Credentials::load(options).map_err(Exit::Usage)?;
+    if let Some(flaw) = credentials.flaw.as_ref().filter(|flaw| options.only_check && flaw.is_certain) {
+        return Err(Exit::usage(&flaw.why));
+    }
+    let no_host = options.lacks_etcd_host().then_some(NO_HOST);
+    let flaw = credentials.flaw.as_ref().map(|flaw| flaw.why.as_str());
+    for warning in [credentials.unguarded.as_deref(), flaw, no_host].into_iter().flatten() {
+        output::remark(format_args!("raft-kv: warning: {warning}"));
+    }
     if options.only_check {
         for file in exposed(options) {
             output::remark(format_args!(
@@ -117,7 +129,8 @@ fn check_certificate(options: &ServeOptions) -> Result<(), Exit> {
 
 /// Returns the files with secrets that all users of this machine can read.
 fn exposed(options: &ServeOptions) -> Vec<&Path> {
-    let secrets = [&options.raft_key, &options.tokens].into_iter().flatten().map(PathBuf::as_path);
+    let secrets =
+        [&options.raft_key, &options.etcd_key, &options.tokens].into_iter().flatten().map(PathBuf::as_path);
     let is_exposed = |path: &&Path| fs::metadata(path).is_ok_and(|file| file.mode() & 0o004 != 0);
     secrets.filter(is_exposed).collect()
 }
@@ -125,8 +138,9 @@ fn exposed(options: &ServeOptions) -> Vec<&Path> {
 /// Returns the files that begin with a byte order mark.
 fn marked(options: &ServeOptions) -> Vec<&Path> {
     let files = [&options.raft_ca, &options.raft_cert, &options.raft_key, &options.tokens];
+    let files = files.into_iter().chain([&options.etcd_cert, &options.etcd_key, &options.etcd_client_ca]);
     let is_marked = |path: &&Path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"\xef\xbb\xbf"));
-    files.into_iter().flatten().map(PathBuf::as_path).filter(is_marked).collect()
+    files.flatten().map(PathBuf::as_path).filter(is_marked).collect()
 }
 
 async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), Exit> {
@@ -147,6 +161,10 @@ async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), E
         "cluster" => &options.cluster_id, "pid" => std::process::id(), "version" => env!("CARGO_PKG_VERSION"));
     for file in exposed(options) {
         warn!(log, "other users of this machine can read a secret"; "file" => %file.display());
+    }
+    credentials.warn(&log);
+    if options.lacks_etcd_host() {
+        warn!(log, "no address is known for etcd's clients"; "reason" => NO_HOST);
     }
     for file in marked(options) {
         info!(log, "{}", MARKED; "file" => %file.display());

@@ -75,7 +75,7 @@ pub(super) fn start(
 
 /// Refuses requests that web pages of other origins make.
 async fn check_origin(State(web): State<Web>, request: Request, next: Next) -> Result<Response, Failure> {
-    web.hosts.check(request.headers())?;
+    web.hosts.check(request.uri().path(), request.headers())?;
     Ok(next.run(request).await)
 }
 

@@ -1,12 +1,13 @@
 //! The options of `raft-kv serve`.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use raft_proto::NodeId;
 
 use super::{LogLevel, Members, Tuning, parse_host_and_port, parse_id};
+use crate::access::Grant;
 
 /// Options of `raft-kv serve`.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
@@ -21,19 +22,35 @@ pub(crate) struct ServeOptions {
     /// This node's id, which must be listed in --cluster. It can't change once the data directory exists.
     #[arg(long, value_parser = parse_id)]
     pub(crate) id: NodeId,
-    /// Address to serve clients on. With 0.0.0.0, also set --advertise-http-addr if other nodes run on other
-    /// machines.
+    /// Address to serve clients on.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) http_addr: SocketAddr,
-    /// HTTP address advertised to clients and other nodes [default: --http-addr].
+    /// HTTP address advertised to clients and other nodes [default: --http-addr; for 0.0.0.0, this node's host in --cluster].
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port)]
     pub(crate) advertise_http_addr: Option<String>,
     /// Address to serve etcd's clients on, usually with port 2379. Without it, there is only the HTTP API.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) etcd_addr: Option<SocketAddr>,
-    /// Address advertised to etcd's clients [default: --etcd-addr].
+    /// Address advertised to etcd's clients [default: --etcd-addr; for 0.0.0.0, the host of the advertised HTTP address].
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port, requires = "etcd_addr")]
     pub(crate) advertise_etcd_addr: Option<String>,
+    /// Encrypt the connections of etcd's clients with this certificate [default: with --https, --raft-cert].
+    #[arg(long, value_name = "FILE", requires_all = ["etcd_addr", "etcd_key"])]
+    pub(crate) etcd_cert: Option<PathBuf>,
+    /// Private key of this certificate.
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    pub(crate) etcd_key: Option<PathBuf>,
+    /// Certificate of the authority that signs those of etcd's clients, in place of --raft-ca. Clients then
+    /// need a certificate or a token. Without --etcd-client, a certificate gives all rights.
+    #[arg(long, value_name = "FILE", requires = "etcd_addr")]
+    pub(crate) etcd_client_ca: Option<PathBuf>,
+    /// Right of etcd's clients whose certificate has this common name, or `*` for any other (repeatable). For
+    /// example: write:kube-apiserver-etcd-client.
+    #[arg(long, value_name = "RIGHT:NAME", requires = "etcd_addr")]
+    pub(crate) etcd_client: Vec<Grant>,
+    /// Refuse connections to --etcd-addr without a client certificate, also those of probes.
+    #[arg(long, requires = "etcd_addr")]
+    pub(crate) etcd_require_cert: bool,
     /// Address to listen on for other nodes. They connect to the one that --cluster gives for this node.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) raft_addr: SocketAddr,
@@ -100,22 +117,72 @@ pub(crate) struct ServeOptions {
     pub(crate) tuning: Tuning,
 }
 
+/// Returns the host of `HOST:PORT`, unless it stands for all addresses, which no client can connect to.
+fn host(addr: &str) -> Option<&str> {
+    let (host, _) = addr.rsplit_once(':')?;
+    ip(host).is_none_or(|ip| !ip.is_unspecified()).then_some(host)
+}
+
+fn ip(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+fn is_local(host: &str) -> bool {
+    host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback())
+}
+
 impl ServeOptions {
+    /// Returns the address to advertise. If it has no host of its own, it gets another one of this node, if
+    /// possible one that other machines reach.
+    fn advertise(&self, given: Option<&String>, listening: SocketAddr) -> String {
+        let addr = given.cloned().unwrap_or_else(|| listening.to_string());
+        if host(&addr).is_some() {
+            return addr;
+        }
+        let (http, raft) = (self.http_addr.to_string(), self.raft_addr.to_string());
+        let others =
+            [self.advertise_http_addr.as_deref(), Some(&http), self.cluster.addr(self.id), Some(&raft)];
+        let host = others.into_iter().flatten().filter_map(host).min_by_key(|host| is_local(host));
+        let port = addr.rsplit(':').next().unwrap_or_default();
+        format!("{}:{port}", host.unwrap_or("localhost"))
+    }
+
     /// Returns the HTTP address to advertise to clients and other nodes.
     pub(crate) fn advertised(&self) -> String {
-        self.advertise_http_addr.clone().unwrap_or_else(|| self.http_addr.to_string())
+        self.advertise(self.advertise_http_addr.as_ref(), self.http_addr)
+    }
+
+    fn etcd_advertised(&self) -> Option<String> {
+        Some(self.advertise(self.advertise_etcd_addr.as_ref(), self.etcd_addr?))
+    }
+
+    /// Returns the host to advertise to etcd's clients.
+    pub(crate) fn etcd_host(&self) -> Option<String> {
+        host(&self.etcd_advertised()?).map(str::to_owned)
     }
 
     /// Returns the URL to advertise to etcd's clients.
     pub(crate) fn etcd_url(&self) -> Option<String> {
-        let addr = self.advertise_etcd_addr.clone().or_else(|| Some(self.etcd_addr?.to_string()))?;
-        Some(format!("{}://{addr}", if self.https { "https" } else { "http" }))
+        let scheme = if self.etcd_certificate().is_some() { "https" } else { "http" };
+        Some(format!("{scheme}://{}", self.etcd_advertised()?))
+    }
+
+    /// Returns whether etcd's clients may be on other machines, but only a loopback address is known for them.
+    pub(crate) fn lacks_etcd_host(&self) -> bool {
+        self.etcd_addr.is_some_and(|addr| addr.ip().is_unspecified())
+            && self.advertise_etcd_addr.as_deref().and_then(host).is_none()
+            && self.etcd_host().is_some_and(|host| is_local(&host))
+    }
+
+    /// Returns the certificate and the key of etcd's port, if it is encrypted.
+    pub(crate) fn etcd_certificate(&self) -> Option<(&Path, &Path)> {
+        let of_node = self.raft_cert.as_deref().zip(self.raft_key.as_deref()).filter(|_| self.https);
+        self.etcd_addr.and(self.etcd_cert.as_deref().zip(self.etcd_key.as_deref()).or(of_node))
     }
 
     /// Returns the host names that clients may use, in addition to that of the HTTP address.
     pub(crate) fn allowed_hosts(&self) -> Vec<String> {
-        let of_etcd = self.advertise_etcd_addr.as_deref().and_then(|addr| addr.rsplit_once(':'));
-        self.allow_host.iter().cloned().chain(of_etcd.map(|(host, _)| host.to_owned())).collect()
+        self.allow_host.iter().cloned().chain(self.etcd_host()).collect()
     }
 
     /// Checks that the options fit together.
@@ -137,11 +204,25 @@ impl ServeOptions {
             return Err(format!("--etcd-addr needs an address of its own, not {addr}"));
         }
         let encrypted = self.https || self.plain_http || self.plain_text;
-        let mut addrs = [Some(self.http_addr), self.etcd_addr].into_iter().flatten();
+        let mut addrs =
+            [Some(self.http_addr), self.etcd_addr.filter(|_| self.etcd_cert.is_none())].into_iter().flatten();
         if let Some(addr) = addrs.find(|addr| !encrypted && !addr.ip().is_loopback()) {
             return Err(format!(
                 "clients' data would reach {addr} without encryption: use --https, or --plain-http if you trust the network",
             ));
+        }
+        let certified = [
+            ("--etcd-client-ca", self.etcd_client_ca.is_some()),
+            ("--etcd-client", !self.etcd_client.is_empty()),
+            ("--etcd-require-cert", self.etcd_require_cert),
+        ];
+        if let Some((option, _)) = certified.into_iter().find(|(_, is_set)| *is_set) {
+            if self.etcd_certificate().is_none() {
+                return Err(format!("{option} needs encryption: add --etcd-cert and --etcd-key, or --https"));
+            }
+            if self.etcd_client_ca.is_none() && self.raft_ca.is_none() {
+                return Err(format!("{option} needs the authority of the clients: add --etcd-client-ca"));
+            }
         }
         self.tuning.check()
     }
@@ -150,6 +231,64 @@ impl ServeOptions {
     pub(crate) fn without_live(&self) -> ServeOptions {
         let tuning = Tuning { log_level: LogLevel::Info, ..self.tuning.clone() };
         let (raft_ca, raft_cert, raft_key, tokens) = (None, None, None, None);
-        ServeOptions { raft_ca, raft_cert, raft_key, tokens, tuning, ..self.clone() }
+        let (etcd_cert, etcd_key, etcd_client_ca) = (None, None, None);
+        let rest = ServeOptions { etcd_client: Vec::new(), etcd_require_cert: false, ..self.clone() };
+        ServeOptions {
+            raft_ca,
+            raft_cert,
+            raft_key,
+            etcd_cert,
+            etcd_key,
+            etcd_client_ca,
+            tokens,
+            tuning,
+            ..rest
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: ServeOptions,
+    }
+
+    #[test]
+    fn clients_are_never_told_to_use_all_addresses() {
+        for (http, own, more, expected, is_warned) in [
+            ("0.0.0.0:1", "kv-1", "", "kv-1:1 http://kv-1:3", false),
+            ("127.0.0.1:1", "10.0.0.1", "", "127.0.0.1:1 http://10.0.0.1:3", false),
+            ("10.1.0.1:1", "10.0.0.1", "", "10.1.0.1:1 http://10.1.0.1:3", false),
+            ("[::]:1", "kv-1", "--advertise-http-addr=outer:9", "outer:9 http://outer:3", false),
+            (
+                "[::]:1",
+                "[fd00::1]",
+                "--advertise-etcd-addr=0.0.0.0:9",
+                "[fd00::1]:1 http://[fd00::1]:9",
+                false,
+            ),
+            ("0.0.0.0:1", "127.0.0.1", "", "127.0.0.1:1 http://127.0.0.1:3", true),
+            (
+                "0.0.0.0:1",
+                "0.0.0.0",
+                "--advertise-etcd-addr=localhost:9",
+                "localhost:1 http://localhost:9",
+                false,
+            ),
+        ] {
+            let line = format!(
+                "serve --id 1 --data-dir d --http-addr {http} --raft-addr 0.0.0.0:2 --cluster 1/{own}:2 \
+                 --etcd-addr 0.0.0.0:3 {more}"
+            );
+            let Line { options } = Line::parse_from(line.split_whitespace());
+            let told = format!("{} {}", options.advertised(), options.etcd_url().unwrap());
+            assert_eq!((told.as_str(), options.lacks_etcd_host()), (expected, is_warned), "{line}");
+        }
     }
 }

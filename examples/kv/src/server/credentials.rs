@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use raft_host::TlsFiles;
 use raft_kv_client::connect::{Connector, HttpClient};
+use slog::{Logger, warn};
 use tokio_rustls::TlsAcceptor;
 
-use crate::access::{Right, Tokens, tls};
+use crate::access::tls::Flaw;
+use crate::access::{Authority, Certificate, Denied, Identity, Right, Tokens, Trust, tls};
 use crate::options::{ServeOptions, Tuning};
 use crate::web::connections;
 
@@ -23,12 +25,18 @@ pub(super) struct Credentials {
     pub(super) tls: Option<TlsAcceptor>,
     /// Encrypts the connections of etcd's clients, if they are encrypted.
     pub(super) etcd_tls: Option<TlsAcceptor>,
+    /// Gives rights to the certificates of etcd's clients.
+    authority: Option<Authority>,
     /// Sends requests to other nodes.
     pub(super) others: HttpClient,
     /// Asks other nodes for their part of `/watch`.
     pub(super) watched: HttpClient,
     /// The tokens that clients need, if they need any.
     pub(super) tokens: Option<Tokens>,
+    /// The reason why etcd's clients would refuse this node's certificate.
+    pub(super) flaw: Option<Flaw>,
+    /// The ports at which any client has all rights, although encryption suggests otherwise, and the remedy.
+    pub(super) unguarded: Option<String>,
 }
 
 impl Credentials {
@@ -40,8 +48,15 @@ impl Credentials {
         let own = options.raft_cert.as_ref().zip(options.raft_key.as_ref());
         // The certificate is checked even if only the other nodes see it.
         let tls = own.map(|(cert, key)| tls::acceptor(cert, key)).transpose()?;
-        let files = tls_files(options).filter(|_| options.https);
-        let etcd_tls = files.map(|files| tls::etcd_acceptor(&files.ca, &files.cert, &files.key));
+        let for_etcd = options.etcd_certificate();
+        let trust = Trust {
+            of_nodes: options.raft_ca.as_deref(),
+            of_clients: options.etcd_client_ca.as_deref(),
+            grants: &options.etcd_client,
+            is_required: options.etcd_require_cert,
+        };
+        let authority = if for_etcd.is_some() { Authority::load(trust)? } else { None };
+        let etcd_tls = for_etcd.map(|(cert, key)| tls::etcd_acceptor(cert, key, authority.as_ref()));
         let connector = Connector::new(options.raft_ca.as_deref())?.within(connect_limit(&options.tuning));
         let [asked, watched] = connections::outgoing();
         let tokens = options.tokens.as_deref().map(|path| {
@@ -49,7 +64,8 @@ impl Credentials {
             if options.etcd_addr.is_some() && tokens.with_right(Right::Write).is_none() {
                 let path = path.display();
                 return Err(format!(
-                    "{path}: add a `write` token, because nodes forward etcd's writes with it"
+                    "{path}: add a `write` token, with which nodes forward etcd's writes to a leader of an \
+                     earlier version"
                 ));
             }
             Ok(tokens)
@@ -60,8 +76,49 @@ impl Credentials {
             others: connector.clone().at_most(asked).client(),
             watched: connector.at_most(watched).client(),
             tokens: tokens.transpose()?,
+            flaw: for_etcd.zip(options.etcd_host()).and_then(|((cert, _), host)| tls::flaw(cert, &host)),
+            unguarded: unguarded(options, authority.as_ref()),
+            authority,
         })
     }
+
+    /// Returns the right of one of etcd's clients.
+    pub(super) fn right_of(&self, client: Identity<'_>) -> Result<Right, Denied> {
+        client.right(self.tokens.as_ref(), self.authority.as_ref())
+    }
+
+    /// Checks that a certificate is enough for some calls.
+    ///
+    /// # Errors
+    /// Returns the reason for the operator, with the remedy.
+    pub(super) fn check(&self, cert: &Certificate) -> Result<(), String> {
+        self.right_of(Identity { token: None, certified: Some(cert) }).map(drop).map_err(|_| {
+            let name = cert.common_name().unwrap_or_else(|| "*".to_owned());
+            format!("it is valid, but gives no right; grant one with --etcd-client 'write:{name}'")
+        })
+    }
+
+    /// Logs the warnings about these files.
+    pub(super) fn warn(&self, log: &Logger) {
+        if let Some(why) = &self.unguarded {
+            warn!(log, "connections are encrypted, but any client has all rights"; "reason" => why);
+        }
+        if let Some(flaw) = &self.flaw {
+            warn!(log, "etcd's clients may refuse this node's certificate"; "reason" => &flaw.why);
+        }
+    }
+}
+
+fn unguarded(options: &ServeOptions, authority: Option<&Authority>) -> Option<String> {
+    if options.tokens.is_some() || !(options.https || options.etcd_certificate().is_some()) {
+        return None;
+    }
+    let is_open = Identity { token: None, certified: None }.right(None, authority).is_ok();
+    let etcd = options.etcd_addr.filter(|_| is_open).map(|addr| format!(" or {addr}")).unwrap_or_default();
+    let http = options.http_addr;
+    Some(format!(
+        "anybody who reaches {http}{etcd} can read and change everything; require tokens with --tokens"
+    ))
 }
 
 /// Returns the files for encrypted connections between nodes, if they are given.

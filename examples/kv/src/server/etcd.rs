@@ -25,6 +25,7 @@ use raft_etcd::wire::{Form, Replies, Requests};
 use raft_etcd::{Code, Error};
 use tokio_rustls::TlsAcceptor;
 
+use crate::access::Certificate;
 use crate::web::connections::{Client, Protocol};
 pub(super) use api::Api;
 use api::Caller;
@@ -49,6 +50,10 @@ impl Protocol for Api {
         self.service.settings.credentials.borrow().etcd_tls.clone()
     }
 
+    fn check(&self, cert: &Certificate) -> Result<(), String> {
+        self.service.settings.credentials.borrow().check(cert)
+    }
+
     fn is_vital(&self, request: &Request<Body>) -> bool {
         let path = request.uri().path();
         matches!(path, "/health" | "/version" | "/v3/maintenance/status" | "/etcdserverpb.Maintenance/Status")
@@ -61,7 +66,7 @@ impl Protocol for Api {
 
     async fn answer(self: Arc<Api>, client: &Client, request: Request<Body>) -> Response {
         let (is_grpc, (head, body)) = (is_grpc(&request), request.into_parts());
-        let caller = Caller::new(&self.service, client.certified, &head.headers);
+        let caller = Caller::new(&self.service, client.certified.clone(), &head.headers);
         let method = head.uri.path().strip_prefix("/etcdserverpb.");
         if is_grpc {
             let requests =

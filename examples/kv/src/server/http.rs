@@ -71,7 +71,7 @@ async fn name_node(State(api): Shared, request: Request, next: Next) -> Response
 /// Refuses requests that web pages of other origins make, and those without the necessary token.
 async fn check_access(State(api): Shared, request: Request, next: Next) -> Result<Response, Failure> {
     let settings = &api.service.settings;
-    settings.hosts.check(request.headers())?;
+    settings.hosts.check(request.uri().path(), request.headers())?;
     rights::check(
         settings.credentials.borrow().tokens.as_ref(),
         request.method(),

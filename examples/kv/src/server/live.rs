@@ -43,10 +43,16 @@ impl Live {
             return Err("the command isn't `serve` any more".to_owned());
         };
         new.validate()?;
+        // The advertised URLs and the open connections would contradict the new setting.
+        let encrypted = |options: &ServeOptions| (options.https, options.etcd_certificate().is_some());
+        if encrypted(&new) != encrypted(&self.options) {
+            return Err("encryption can't be turned on or off while the server runs; restart it".to_owned());
+        }
         let credentials = Credentials::load(&new)?;
         if let Some(files) = tls_files(&new) {
             self.node.set_certificates(&files).map_err(|error| error.to_string())?;
         }
+        credentials.warn(&self.log);
         self.credentials.send_replace(Arc::new(credentials));
         self.level.set(new.tuning.log_level.to_slog());
         if new.without_live() != self.options.without_live() {

@@ -36,7 +36,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::access::tls::right_of;
+use crate::access::Certificate;
 use crate::task::spawn;
 pub(crate) use files::outgoing;
 pub(crate) use pool::Pool;
@@ -133,17 +133,20 @@ async fn open<P: Protocol>(
     protocol: &P,
     connection: &Arc<Connection>,
 ) -> io::Result<(Transport, Client, bool)> {
-    let address = stream.peer_addr();
+    let address = stream.peer_addr().ok();
     let socket = Socket::new(stream, connection.clone());
     let (mut transport, certified) = match protocol.tls() {
         None => (Transport::new(socket), None),
         Some(tls) => {
-            let failed = |error: &io::Error| connection.pool().handshake_failed(address.ok(), error);
+            let failed = |error: &io::Error| connection.pool().handshake_failed(address, error);
             let stream = tls.accept(socket).await.inspect_err(failed)?;
             connection.end_request();
             connection.become_idle();
-            let certified = stream.get_ref().1.peer_certificates().and_then(|chain| right_of(chain.first()?));
-            (Transport::new(stream), certified)
+            let certified = stream.get_ref().1.peer_certificates().and_then(Certificate::new);
+            if let Some(Err(why)) = certified.as_ref().map(|cert| protocol.check(cert)) {
+                connection.pool().refuse_certificate(address, &why);
+            }
+            (Transport::new(stream), certified.map(Arc::new))
         }
     };
     let is_http2 = P::HTTP2 && transport.is_http2().await?;

@@ -49,7 +49,7 @@ pub(crate) fn router() -> Router {
 
 /// Refuses requests that web pages of other origins make.
 async fn check_origin(request: Request, next: Next) -> Result<Response, Failure> {
-    Hosts::new("localhost", &[]).check(request.headers())?;
+    Hosts::new("localhost", &[]).check(request.uri().path(), request.headers())?;
     Ok(next.run(request).await)
 }
 

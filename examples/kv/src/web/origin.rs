@@ -6,13 +6,16 @@
 
 use std::net::IpAddr;
 
-use axum::http::{HeaderMap, HeaderName, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, Method, header};
 
 use super::failure::Failure;
 
 /// The header with the id of the node that forwarded a request.
 pub(crate) const FORWARDED: &str = "x-raft-forwarded-by";
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// The first segments of the paths that are served under any host name, because they reveal no data.
+const PROBES: [&str; 5] = ["version", "health", "ready", "livez", "readyz"];
 
 /// The names under which clients reach this server.
 #[derive(Clone, Debug)]
@@ -24,6 +27,10 @@ fn host(authority: &str) -> &str {
         Some((host, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => host,
         _ => authority,
     }
+}
+
+fn is_probe(path: &str) -> bool {
+    path.split('/').nth(1).is_some_and(|first| PROBES.contains(&first))
 }
 
 impl Hosts {
@@ -39,15 +46,34 @@ impl Hosts {
         address.parse::<IpAddr>().is_ok() || self.0.contains(&name.to_ascii_lowercase())
     }
 
-    /// Checks the headers with which a browser says where a request comes from. Other clients don't send
-    /// them.
+    /// Checks the host name of a request, and the headers with which a browser says where it comes from.
     ///
     /// # Errors
-    /// Returns the response for a request of another origin.
-    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), Failure> {
+    /// Returns the response for a request that may come from a page of another origin.
+    pub(crate) fn check(&self, path: &str, headers: &HeaderMap) -> Result<(), Failure> {
+        self.check_origin(is_probe(path), headers)
+    }
+
+    /// Checks a request to etcd's port, whose clients expect any host name to work. That is safe with TLS,
+    /// because a browser refuses the certificate under a page's own name. It is also safe for a POST without
+    /// `origin`, because the Fetch standard makes browsers send that header with every POST.
+    ///
+    /// # Errors
+    /// Returns the response for a request that may come from a page of another origin.
+    pub(crate) fn check_etcd(&self, head: &Parts, is_encrypted: bool) -> Result<(), Failure> {
+        let headers = &head.headers;
+        // Old browsers send no origin with forms, which can't hide the browser's name.
+        let agent = headers.get(header::USER_AGENT);
+        let is_browser = headers.contains_key(header::ORIGIN)
+            || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
+        let is_program = head.method == Method::POST && !is_browser;
+        self.check_origin(is_encrypted || is_program || is_probe(head.uri.path()), headers)
+    }
+
+    fn check_origin(&self, any_name: bool, headers: &HeaderMap) -> Result<(), Failure> {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let authority = text(header::HOST).unwrap_or_default();
-        if !authority.is_empty() && !self.allow(host(&authority)) {
+        if !any_name && !authority.is_empty() && !self.allow(host(&authority)) {
             let name = host(&authority);
             return Err(Failure::forbidden(format!(
                 "this server isn't known as {name}: if clients may use this name, start it with --allow-host {name}"
@@ -87,7 +113,7 @@ mod tests {
             let headers = headers.iter().map(|(name, value)| {
                 (header::HeaderName::from_static(name), header::HeaderValue::from_static(value))
             });
-            hosts.check(&headers.collect()).is_ok()
+            hosts.check("/kv/health", &headers.collect()).is_ok()
         };
         for host in
             ["127.0.0.1:7001", "[::1]:7001", "10.0.0.1", "localhost:1", "KV.example:7001", "other.example"]
@@ -99,6 +125,31 @@ mod tests {
         assert!(with("origin", "http://127.0.0.1:7001") && with("sec-fetch-site", "none"));
         assert!(!with("origin", "http://127.0.0.1:80") && !with("origin", "null"));
         assert!(!with("sec-fetch-site", "cross-site") && !with("sec-fetch-site", "same-site"));
+    }
+
+    #[test]
+    fn etcds_port_serves_all_but_browsers_under_any_name() {
+        let hosts = Hosts::new("127.0.0.1:7001", &[]);
+        let (program, page) = (("user-agent", "python-requests"), ("origin", "http://etcd.example:2379"));
+        for (method, path, (name, value), is_encrypted, is_served) in [
+            ("POST", "/v3/kv/range", program, false, true),
+            ("GET", "/version", program, false, true),
+            ("GET", "/readyz/data_corruption", program, false, true),
+            ("GET", "/metrics", program, true, true),
+            // A page's GET has no header that gives it away.
+            ("GET", "/metrics", program, false, false),
+            ("GET", "/v3/kv/range", program, false, false),
+            ("POST", "/v3/kv/range", page, false, false),
+            ("POST", "/v3/kv/range", ("origin", "null"), false, false),
+            ("POST", "/v3/kv/range", ("user-agent", "Mozilla/5.0"), false, false),
+            // A browser would add the user's certificate to the request of another site.
+            ("POST", "/v3/kv/put", ("origin", "https://other.example"), true, false),
+        ] {
+            let request = axum::http::Request::builder().method(method).uri(path);
+            let request = request.header("host", "etcd.example:2379").header(name, value).body(()).unwrap();
+            let checked = hosts.check_etcd(&request.into_parts().0, is_encrypted);
+            assert_eq!(checked.is_ok(), is_served, "{method} {path} {value}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use raft_etcd::messages::ResponseHeader;
 use raft_etcd::{Code, Error};
 use raft_host::WriteError;
 
-use crate::access::{Denied, Identity, Right};
+use crate::access::{Certificate, Denied, Identity, Right};
 use crate::server::error::Error as Unserved;
 use crate::server::service::Service;
 
@@ -61,7 +61,7 @@ impl Api {
 /// The client that makes a call.
 pub(super) struct Caller {
     token: Option<Bytes>,
-    certified: Option<Right>,
+    certified: Option<Arc<Certificate>>,
     /// Its right when the call arrived.
     right: Result<Right, Denied>,
     /// Whether it wants an error instead of waiting for a leader.
@@ -69,14 +69,14 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Identifies a client by its headers, and the right of its certificate.
-    pub(super) fn new(service: &Service, certified: Option<Right>, headers: &HeaderMap) -> Caller {
+    /// Identifies a client by its headers, and its certificate.
+    pub(super) fn new(service: &Service, certified: Option<Arc<Certificate>>, headers: &HeaderMap) -> Caller {
         // etcd's clients send the token alone, as they got it.
         let sent = headers.get("token").or_else(|| headers.get(header::AUTHORIZATION));
         let token = sent.map(|sent| sent.as_bytes().strip_prefix(b"Bearer ").unwrap_or(sent.as_bytes()));
         let has = |name| headers.get(name).is_some_and(|value| value == "true");
         Caller {
-            right: service.right_of(Identity { token, certified }),
+            right: service.right_of(Identity { token, certified: certified.as_deref() }),
             token: token.map(Bytes::copy_from_slice),
             certified,
             needs_leader: has("hasleader") || has("grpc-metadata-hasleader"),
@@ -84,7 +84,7 @@ impl Caller {
     }
 
     pub(super) fn identity(&self) -> Identity<'_> {
-        Identity { token: self.token.as_deref(), certified: self.certified }
+        Identity { token: self.token.as_deref(), certified: self.certified.as_deref() }
     }
 
     /// Checks that the client has a right.

@@ -21,7 +21,8 @@ use crate::server::service::Service;
 /// Answers a request.
 pub(super) async fn answer(api: &Arc<Api>, caller: Caller, head: &Parts, body: Body) -> Response {
     let service = &api.service;
-    if let Err(failure) = service.settings.hosts.check(&head.headers) {
+    let is_encrypted = service.settings.credentials.borrow().etcd_tls.is_some();
+    if let Err(failure) = service.settings.hosts.check_etcd(head, is_encrypted) {
         return failure.into_response();
     }
     match head.uri.path() {

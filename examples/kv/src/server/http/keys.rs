@@ -57,7 +57,9 @@ pub(super) async fn demo_set(State(api): Shared, head: Result<Head, Failure>) ->
         let head = head?;
         let [key, value] = text::query(head.uri.query(), ["key", "value"]).map_err(Failure::bad_request)?;
         let (Some(key), Some(value)) = (key, value) else {
-            return Err(Failure::bad_request("expected /set?key=KEY&value=VALUE"));
+            return Err(Failure::bad_request(
+                "expected /set?key=KEY&value=VALUE; in a shell, put the URL in quotes, because `&` ends the command",
+            ));
         };
         let (key, value) = (request::some_key(key)?, Bytes::from(value));
         if value.len() as u64 > api.service.settings.max_body {

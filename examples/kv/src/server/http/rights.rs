@@ -20,7 +20,7 @@ pub(super) fn check(
     let token = sent
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
         .map(|(_, it)| it.trim_ascii_start());
-    let right = Identity { token, certified: None }.right(tokens);
+    let right = Identity { token, certified: None }.right(tokens, None);
     right.and_then(|right| right.allows(needed)).map_err(|denied| match denied {
         Denied::Insufficient => Failure::forbidden("your token doesn't have the right to do this"),
         Denied::NoToken | Denied::UnknownToken => Failure::unauthorized(),

@@ -115,10 +115,10 @@ impl Service {
 
     /// Returns the right of a client.
     pub(in crate::server) fn right_of(&self, client: Identity<'_>) -> Result<Right, Denied> {
-        client.right(self.settings.credentials.borrow().tokens.as_ref())
+        self.settings.credentials.borrow().right_of(client)
     }
 
-    /// Waits until a client no longer has a right, because the tokens were reloaded.
+    /// Waits until a client no longer has a right, because the settings were reloaded.
     pub(in crate::server) async fn withdrawn(&self, client: Identity<'_>, needed: Right) -> Denied {
         let mut credentials = self.settings.credentials.clone();
         loop {

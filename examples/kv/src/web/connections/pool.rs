@@ -137,12 +137,16 @@ impl Pool {
     pub(super) fn handshake_failed(&self, address: Option<SocketAddr>, error: &io::Error) {
         use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-        if matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented))
-            && let Some(count) = self.count(|warnings| &mut warnings.certificate)
-        {
+        if matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented)) {
+            self.refuse_certificate(address, &error.to_string());
+        }
+    }
+
+    /// Logs that a client's certificate is missing, invalid or without a right.
+    pub(super) fn refuse_certificate(&self, address: Option<SocketAddr>, reason: &str) {
+        if let Some(count) = self.count(|warnings| &mut warnings.certificate) {
             let from = address.map(|address| address.to_string()).unwrap_or_default();
-            warn!(self.log, "refused a client's certificate";
-                "from" => from, "reason" => %error, "count" => count);
+            warn!(self.log, "refused a client's certificate"; "from" => from, "reason" => reason, "count" => count);
         }
     }
 

@@ -7,7 +7,8 @@ use axum::http::Request;
 use axum::response::Response;
 use tokio_rustls::TlsAcceptor;
 
-use crate::access::Right;
+use crate::access::Certificate;
+
 /// Responds to the requests that arrive at one listener.
 pub(crate) trait Protocol: Send + Sync + 'static {
     /// Whether clients may use HTTP/2 besides HTTP/1.1.
@@ -15,6 +16,12 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 
     /// Returns the encryption for a new connection, if it is encrypted.
     fn tls(&self) -> Option<TlsAcceptor>;
+
+    /// Checks that a valid certificate gives a right. If not, the reason is logged, and the connection stays,
+    /// because the client may have a token.
+    fn check(&self, _: &Certificate) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Returns whether the request is served although clients hold all slots (probes, operators). Its
     /// response must end soon, because only a few slots are reserved.
@@ -36,6 +43,6 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 
 /// The client of a connection.
 pub(crate) struct Client {
-    /// The right of the client's certificate, which the TLS handshake has verified.
-    pub(crate) certified: Option<Right>,
+    /// The client's certificate, which the TLS handshake has verified.
+    pub(crate) certified: Option<Arc<Certificate>>,
 }
