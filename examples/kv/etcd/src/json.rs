@@ -1,15 +1,20 @@
 //! The JSON form of the messages, as etcd's gateway for HTTP/1.1 has it.
 //!
-//! Numbers of 64 bits are strings, bytes are base64, and fields with their default value are left out. In
-//! requests, such a number can also be a number, an enum a name or a number, and each field can have its name
-//! in snake case or in camel case.
+//! Numbers of 64 bits are strings, bytes are base64, and fields with their default value are left out.
+//!
+//! Requests are read as leniently as etcd reads them. A number can be quoted or not, and have a fraction of
+//! zero or an exponent. An enum is a name or a number. Base64 needs no padding, and can use the alphabet for
+//! URLs. A field can have its name in snake case or in camel case. Unknown fields and unknown names in enums are
+//! ignored, because a newer client may send them.
 
 #[rustfmt::skip]
 mod generated;
 mod write;
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use base64::alphabet;
+use base64::engine::DecodePaddingMode;
+use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use serde_json::{Map, Number, Value};
 
@@ -151,7 +156,7 @@ fn value_of(kind: Kind, content: &Content<'_>) -> Result<Value, String> {
 /// Converts JSON to an encoded message.
 ///
 /// # Errors
-/// Returns an error that names the field if it is unknown or has an invalid value.
+/// Returns an error that names the field if its value is invalid.
 pub fn from_json(fields: Fields, json: &Value) -> Result<Vec<u8>, String> {
     message(fields, json, DEPTH)
 }
@@ -163,7 +168,7 @@ fn message(fields: Fields, json: &Value, depth: u32) -> Result<Vec<u8>, String> 
     let mut bytes = Vec::new();
     for (name, value) in object.iter().filter(|(_, value)| !value.is_null()) {
         let known = fields.iter().find(|field| field.name == name || camel_case(field.name) == *name);
-        let field = known.ok_or_else(|| format!("the field `{name}` is unknown"))?;
+        let Some(field) = known else { continue };
         let values = match value {
             Value::Array(list) if field.repeated => list.as_slice(),
             value => std::slice::from_ref(value),
@@ -183,26 +188,19 @@ fn encode(field: &Field, value: &Value, depth: u32, to: &mut Vec<u8>) -> Result<
     };
     let number = match (field.kind, value) {
         (Kind::Bool, Value::Bool(value)) => u64::from(*value),
-        (Kind::Int64, Value::Number(number)) => {
-            number.as_i64().ok_or("expected a whole number")?.cast_unsigned()
-        }
-        (Kind::Int64, Value::String(text)) => {
-            text.parse::<i64>().map_err(|_| "expected a whole number")?.cast_unsigned()
-        }
-        (Kind::Uint64, Value::Number(number)) => {
-            number.as_u64().ok_or("expected a whole number that isn't negative")?
-        }
-        (Kind::Uint64, Value::String(text)) => {
-            text.parse().map_err(|_| "expected a whole number that isn't negative")?
-        }
-        (Kind::Enum(_), Value::Number(number)) => number.as_u64().ok_or("expected a name")?,
-        (Kind::Enum(names), Value::String(text)) => {
-            let place = names.iter().position(|name| name == text);
-            place.ok_or_else(|| format!("expected one of {}", names.join(", ")))? as u64
-        }
+        (Kind::Int64, _) => whole::<i64>(value).ok_or("expected a whole number")?.cast_unsigned(),
+        (Kind::Uint32, _) => whole::<u32>(value).ok_or("expected a whole number of 32 bits")?.into(),
+        (Kind::Uint64, _) => whole(value).ok_or("expected a whole number that isn't negative")?,
+        (Kind::Enum(names), _) => match (whole::<i32>(value), value.as_str()) {
+            (Some(number), _) => i64::from(number).cast_unsigned(),
+            (None, Some(text)) => match names.iter().position(|name| *name == text) {
+                Some(number) => number as u64,
+                None => return Ok(()),
+            },
+            (None, None) => return Err(format!("expected one of {}", names.join(", "))),
+        },
         (Kind::Bytes, Value::String(text)) => {
-            let decoded = STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text));
-            delimited(&decoded.map_err(|_| "expected base64")?);
+            delimited(&from_base64(text).ok_or("expected base64")?);
             return Ok(());
         }
         (Kind::Text, Value::String(text)) => {
@@ -213,22 +211,38 @@ fn encode(field: &Field, value: &Value, depth: u32, to: &mut Vec<u8>) -> Result<
             delimited(&message(fields, value, depth)?);
             return Ok(());
         }
-        (kind, _) => return Err(format!("expected {}", expected(kind))),
+        (Kind::Bool, _) => return Err("expected true or false".to_owned()),
+        (Kind::Bytes, _) => return Err("expected a string with base64".to_owned()),
+        (Kind::Text, _) => return Err("expected a string".to_owned()),
     };
     encode_key(field.number, WireType::Varint, to);
     encode_varint(number, to);
     Ok(())
 }
 
-fn expected(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Bool => "true or false",
-        Kind::Int64 | Kind::Uint32 | Kind::Uint64 => "a number",
-        Kind::Bytes => "a string with base64",
-        Kind::Text => "a string",
-        Kind::Enum(_) => "a name",
-        Kind::Message(_) => "an object",
-    }
+/// Reads a whole number, quoted or not.
+fn whole<T: TryFrom<i128>>(value: &Value) -> Option<T> {
+    /// Larger numbers with a fraction or an exponent may have been rounded.
+    const EXACT: f64 = 1e14;
+    let exact = |number: f64| (number.fract() == 0.0 && number.abs() <= EXACT).then_some(number as i128);
+    let number = match value {
+        Value::Number(number) => number.as_i128().or_else(|| exact(number.as_f64()?)),
+        Value::String(text) => text.parse().ok().or_else(|| exact(text.parse().ok()?)),
+        _ => None,
+    };
+    number?.try_into().ok()
+}
+
+fn from_base64(text: &str) -> Option<Vec<u8>> {
+    const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true);
+    STANDARD.decode(text).ok().or_else(|| {
+        // The program `base64` breaks its lines.
+        let text = text.replace(['\r', '\n'], "");
+        let alphabet = if text.contains(['-', '_']) { &alphabet::URL_SAFE } else { &alphabet::STANDARD };
+        GeneralPurpose::new(alphabet, LENIENT).decode(text).ok()
+    })
 }
 
 fn camel_case(name: &str) -> String {
@@ -351,14 +365,40 @@ mod tests {
     }
 
     #[test]
+    fn requests_are_read_as_leniently_as_in_etcd() {
+        let [range, _] = fields("/v3/kv/range");
+        let read = |text| from_json(range, &serde_json::from_str(text).unwrap()).unwrap();
+        for (lenient, plain) in [
+            (r#"{"key": "YQ==", "later": {"a": [1]}}"#, r#"{"key": "YQ=="}"#),
+            (r#"{"key": "YQ", "range_end": "YR=="}"#, r#"{"key": "YQ==", "range_end": "YQ=="}"#),
+            (
+                r#"{"key": "YWJj\r\nZA==\n", "range_end": "-_8"}"#,
+                r#"{"key": "YWJjZA==", "range_end": "+/8="}"#,
+            ),
+            (r#"{"limit": 60.0, "revision": 1e2}"#, r#"{"limit": 60, "revision": 100}"#),
+            (r#"{"limit": "-60.0", "revision": "1e2"}"#, r#"{"limit": -60, "revision": 100}"#),
+            (
+                r#"{"sort_order": "2", "sort_target": 4.0}"#,
+                r#"{"sort_order": "DESCEND", "sort_target": "VALUE"}"#,
+            ),
+            (r#"{"sort_order": "UP"}"#, "{}"),
+        ] {
+            assert_eq!(read(lenient), read(plain), "{lenient}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_named() {
         let [range, _] = fields("/v3/kv/range");
         for (json, mistake) in [
-            (json!({ "keys": "" }), "the field `keys` is unknown"),
+            (json!({ "key": "-/8=" }), "key: expected base64"),
+            (json!({ "limit": 9_007_199_254_740_993.0 }), "limit: expected a whole number"),
+            (json!({ "limit": "9223372036854775808" }), "limit: expected a whole number"),
+            (json!({ "limit": "NaN" }), "limit: expected a whole number"),
             (json!({ "key": "?" }), "key: expected base64"),
             (json!({ "limit": "x" }), "limit: expected a whole number"),
             (json!({ "limit": 1.5 }), "limit: expected a whole number"),
-            (json!({ "sort_order": "UP" }), "sort_order: expected one of NONE, ASCEND, DESCEND"),
+            (json!({ "sort_order": true }), "sort_order: expected one of NONE, ASCEND, DESCEND"),
             (json!([]), "expected an object"),
         ] {
             assert_eq!(from_json(range, &json).unwrap_err(), mistake);

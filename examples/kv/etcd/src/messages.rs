@@ -14,3 +14,10 @@ mod generated;
 mod log;
 
 pub use generated::*;
+
+impl RangeResponse {
+    /// Returns the first key of the next page, if the limit has left out keys. The keys must ascend.
+    pub fn next_key(&self) -> Option<bytes::Bytes> {
+        self.kvs.last().filter(|_| self.more).map(|last| [&last.key[..], b"\0"].concat().into())
+    }
+}

@@ -4,6 +4,9 @@
 //! * [`calls`]: starts any call
 //! * [`unary`]: the calls with one response
 //! * [`streams`]: watches and renewals of leases
+//! * [`range_stream`]: a range in parts
+//! * [`locks`], [`queue`]: locks and elections
+//! * [`health`]: gRPC's health service
 //! * [`cluster`]: members, status and backups
 //! * [`outlet`]: encodes responses, and sends them in parts
 //! * [`gateway`]: the same calls as JSON
@@ -12,7 +15,11 @@ mod api;
 mod calls;
 mod cluster;
 mod gateway;
+mod health;
+mod locks;
 mod outlet;
+mod queue;
+mod range_stream;
 mod streams;
 mod unary;
 
@@ -57,6 +64,11 @@ impl Protocol for Api {
     fn is_vital(&self, request: &Request<Body>) -> bool {
         let path = request.uri().path();
         matches!(path, "/health" | "/version" | "/v3/maintenance/status" | "/etcdserverpb.Maintenance/Status")
+            || calls::method(path) == Some("Health/Check")
+    }
+
+    fn waits_long(&self, request: &Request<Body>) -> bool {
+        gateway::find(request.uri().path()).is_some_and(|(_, method)| calls::is_wait(method))
     }
 
     fn refuse(&self, request: &Request<Body>) -> Response {
@@ -67,7 +79,7 @@ impl Protocol for Api {
     async fn answer(self: Arc<Api>, client: &Client, request: Request<Body>) -> Response {
         let (is_grpc, (head, body)) = (is_grpc(&request), request.into_parts());
         let caller = Caller::new(&self.service, client.certified.clone(), &head.headers);
-        let method = head.uri.path().strip_prefix("/etcdserverpb.");
+        let method = calls::method(head.uri.path());
         if is_grpc {
             let requests =
                 Requests::new(body, self.service.request_limit(), self.service.requests.memory.clone());

@@ -5,6 +5,7 @@
 //! * [`replicated`]: writes and the confirmation of reads, retried while that is safe
 //! * [`confirmations`]: the round trips that reads share
 //! * [`keys`]: reads and writes with revisions
+//! * [`pages`]: reads of any number of keys, and their checksum
 //! * [`leases`]: renewals, and the leader's clock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
@@ -14,6 +15,7 @@ mod confirmations;
 mod keys;
 mod leases;
 mod memory;
+mod pages;
 mod replicated;
 mod state;
 mod watches;

@@ -1,5 +1,6 @@
 //! The parts that all calls share: the caller's rights, the headers of responses, and etcd's errors.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +16,13 @@ use crate::access::{Certificate, Denied, Identity, Right};
 use crate::server::error::Error as Unserved;
 use crate::server::service::Service;
 
-/// The version of etcd whose protocol this is. Clients test it for features.
-pub(super) const VERSION: &str = "3.5.13";
+/// The version of etcd whose protocol this is. Clients test it for features, and kubeadm for its age.
+pub(super) const VERSION: &str = "3.5.30";
+/// The version of a cluster of such members.
+pub(super) const CLUSTER_VERSION: &str = "3.5.0";
+/// The error for a request that needs more than [`Caller::only_reads`] allows.
+pub(super) const NOT_POST: Error =
+    Error { code: Code::Unimplemented, text: Cow::Borrowed("the method isn't allowed; use POST") };
 
 /// Answers calls.
 pub(in crate::server) struct Api {
@@ -66,6 +72,8 @@ pub(super) struct Caller {
     right: Result<Right, Denied>,
     /// Whether it wants an error instead of waiting for a leader.
     pub(super) needs_leader: bool,
+    /// Whether its request must change nothing, whatever its right.
+    pub(super) only_reads: bool,
 }
 
 impl Caller {
@@ -80,6 +88,7 @@ impl Caller {
             token: token.map(Bytes::copy_from_slice),
             certified,
             needs_leader: has("hasleader") || has("grpc-metadata-hasleader"),
+            only_reads: false,
         }
     }
 
@@ -89,6 +98,9 @@ impl Caller {
 
     /// Checks that the client has a right.
     pub(super) fn needs(&self, needed: Right) -> Result<(), Error> {
+        if self.only_reads && needed > Right::Read {
+            return Err(NOT_POST);
+        }
         Ok(self.right?.allows(needed)?)
     }
 }

@@ -2,27 +2,45 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_etcd::wire::{Form, Replies, Requests};
 use raft_etcd::{Code, Error};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
-use super::api::{Api, Caller};
+use super::api::{Api, Caller, decode};
 use super::outlet::{Outlet, PART};
-use super::{cluster, streams, unary};
+use super::{cluster, health, locks, range_stream, streams, unary};
 use crate::access::Right;
 use crate::task::spawn;
 
-/// Returns the right that a call needs at least, or `None` for the call that gets a token. A transaction that
-/// writes needs more.
+/// Returns the names of the service and the method in a path of gRPC, such as `KV/Range`.
+pub(super) fn method(path: &str) -> Option<&str> {
+    let (package, method) = path.rsplit_once('.')?;
+    let expected = match method.split_once('/')?.0 {
+        "Lock" => "/v3lockpb",
+        "Election" => "/v3electionpb",
+        "Health" => "/grpc.health.v1",
+        _ => "/etcdserverpb",
+    };
+    (package == expected).then_some(method)
+}
+
+/// Returns the right that a call needs at least, or `None` if it is open to everyone. A transaction that writes
+/// needs more.
 fn needed(method: &str) -> Option<Right> {
     match method {
-        "Auth/Authenticate" => None,
+        "Auth/Authenticate" | "Health/Check" | "Health/Watch" => None,
         "KV/Put"
         | "KV/DeleteRange"
         | "KV/Compact"
         | "Lease/LeaseGrant"
         | "Lease/LeaseRevoke"
-        | "Lease/LeaseKeepAlive" => Some(Right::Write),
+        | "Lease/LeaseKeepAlive"
+        | "Lock/Lock"
+        | "Lock/Unlock"
+        | "Election/Campaign"
+        | "Election/Proclaim"
+        | "Election/Resign" => Some(Right::Write),
         "Maintenance/Defragment" => Some(Right::Admin),
         // The other calls change nothing, or aren't supported.
         _ => Some(Right::Read),
@@ -31,13 +49,28 @@ fn needed(method: &str) -> Option<Right> {
 
 /// Returns whether a call can have several responses.
 pub(super) fn is_stream(method: &str) -> bool {
-    matches!(method, "Watch/Watch" | "Lease/LeaseKeepAlive" | "Maintenance/Snapshot")
+    matches!(
+        method,
+        "Watch/Watch"
+            | "Lease/LeaseKeepAlive"
+            | "Maintenance/Snapshot"
+            | "KV/RangeStream"
+            | "Election/Observe"
+            | "Health/Watch"
+    )
+}
+
+/// Returns whether the only response to a call waits for other clients.
+pub(super) fn is_wait(method: &str) -> bool {
+    matches!(method, "Lock/Lock" | "Election/Campaign")
 }
 
 /// Checks that a client may make a call on this node now.
 pub(super) fn admit(api: &Api, method: &str, caller: &Caller) -> Result<(), Error> {
     needed(method).map_or(Ok(()), |needed| caller.needs(needed))?;
-    if api.service.is_removed() && method != "Maintenance/Status" {
+    if method.starts_with("Health/") {
+        Ok(())
+    } else if api.service.is_removed() && method != "Maintenance/Status" {
         Err(Error::MEMBER_REMOVED)
     } else if caller.needs_leader && api.service.node.view().leader.is_none() {
         Err(Error::NO_LEADER)
@@ -57,7 +90,7 @@ pub(super) async fn start(
 ) -> Result<Replies, Error> {
     admit(api, method, &caller)?;
     let deadline = api.service.deadline();
-    // The call that is for everyone must change nothing.
+    // The calls that are for everyone must change nothing.
     if needed(method).is_some() {
         api.service.enable(deadline).await?;
     }
@@ -66,8 +99,12 @@ pub(super) async fn start(
         spawn(stream(api.clone(), method.to_owned(), caller, requests, outlet));
         return Ok(replies);
     }
-    let request = timeout_at(deadline, requests.next()).await.map_err(|_| Error::TIMEOUT)?;
-    let request = request.ok_or(Error::new(Code::InvalidArgument, "the request has no message"))??;
+    let request = only_request(&mut requests, deadline).await?;
+    if is_wait(method) {
+        let (outlet, replies) = Outlet::new(form);
+        spawn(wait(api.clone(), method.to_owned(), caller, (request, requests), outlet));
+        return Ok(replies);
+    }
     let response = unary::answer(api, method, &caller, request, form, deadline).await?;
     if response.value.len() <= 2 * PART && !response.counts() {
         return Ok(Replies::whole(response.value.into(), form));
@@ -80,23 +117,74 @@ pub(super) async fn start(
     Ok(replies)
 }
 
-/// Serves a stream until it is complete, or may no longer continue.
-async fn stream(api: Arc<Api>, method: String, caller: Caller, requests: Requests, outlet: Outlet) {
+/// Reads the request of a call that has one. Its memory counts until `requests` is dropped.
+async fn only_request(requests: &mut Requests, deadline: Instant) -> Result<Bytes, Error> {
+    let request = timeout_at(deadline, requests.next()).await.map_err(|_| Error::TIMEOUT)?;
+    request.ok_or(Error::new(Code::InvalidArgument, "the request has no message"))?
+}
+
+/// Serves a stream.
+async fn stream(api: Arc<Api>, method: String, caller: Caller, mut requests: Requests, outlet: Outlet) {
+    let (api, to) = (&*api, &outlet);
     let serve = async {
         match method.as_str() {
-            "Watch/Watch" => streams::watch(&api, requests, &outlet).await,
-            "Lease/LeaseKeepAlive" => streams::keep_alive(&api, requests, &outlet).await,
-            _ => cluster::snapshot(&api, &outlet).await,
+            "Watch/Watch" => return streams::watch(api, requests, to).await,
+            "Lease/LeaseKeepAlive" => return streams::keep_alive(api, requests, to).await,
+            "Maintenance/Snapshot" => return cluster::snapshot(api, to).await,
+            _ => {}
+        }
+        let request = only_request(&mut requests, api.service.deadline()).await?;
+        // Boxed, so that the many streams of watches don't pay for their state.
+        match method.as_str() {
+            "KV/RangeStream" => Box::pin(range_stream::serve(api, decode(request)?, to)).await,
+            "Election/Observe" => Box::pin(locks::observe(api, decode(request)?, to)).await,
+            _ => health::watch(api, decode(request)?, to).await,
         }
     };
-    let (service, needed) = (&api.service, needed(&method).unwrap_or(Right::Read));
-    let result = tokio::select! {
+    let result = match needed(&method) {
+        Some(needed) => while_allowed(api, &caller, needed, to, serve).await,
+        None => serve.await,
+    };
+    outlet.end(result).await;
+}
+
+/// Serves a call that waits in a queue. It has a task of its own, which cleans up if the client cancels it.
+async fn wait(
+    api: Arc<Api>,
+    method: String,
+    mut caller: Caller,
+    (request, counted): (Bytes, Requests),
+    outlet: Outlet,
+) {
+    let mut waiter = match locks::join(&api, &method, request).await {
+        Ok(waiter) => waiter,
+        Err(error) => return outlet.end(Err(error)).await,
+    };
+    drop(counted);
+    // Without a leader, the waiter could neither leave the queue nor win on another node.
+    caller.needs_leader = false;
+    let won = locks::win(&api, &method, &mut waiter, &outlet);
+    if let Err(error) = while_allowed(&api, &caller, Right::Write, &outlet, won).await {
+        outlet.end(Err(error)).await;
+        waiter.leave(&api.service).await;
+    }
+}
+
+/// Runs a long call until it is complete, or may no longer continue.
+async fn while_allowed(
+    api: &Api,
+    caller: &Caller,
+    needed: Right,
+    outlet: &Outlet,
+    serve: impl Future<Output = Result<(), Error>>,
+) -> Result<(), Error> {
+    let service = &api.service;
+    tokio::select! {
         biased;
         denied = service.withdrawn(caller.identity(), needed) => Err(denied.into()),
         result = serve => result,
         unfit = service.unfit(caller.needs_leader) => Err(unfit.into()),
         () = service.stopped() => Err(Error::STOPPED),
-        () = outlet.closed() => Ok(()),
-    };
-    outlet.end(result).await;
+        gone = outlet.closed() => Err(gone),
+    }
 }

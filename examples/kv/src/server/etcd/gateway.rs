@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use raft_core::ReadMode;
 use raft_etcd::json::{self, Call, from_json};
@@ -13,8 +13,8 @@ use raft_etcd::{Code, Error};
 use serde_json::{Deserializer, Value, json};
 use tokio::time::timeout_at;
 
-use super::api::{Api, Caller, VERSION};
-use super::calls;
+use super::api::{Api, CLUSTER_VERSION, Caller, NOT_POST, VERSION};
+use super::{calls, unary};
 use crate::server::budget::{Held, Unread};
 use crate::server::service::Service;
 
@@ -26,26 +26,54 @@ pub(super) async fn answer(api: &Arc<Api>, caller: Caller, head: &Parts, body: B
         return failure.into_response();
     }
     match head.uri.path() {
-        "/version" => respond(StatusCode::OK, &json!({ "etcdserver": VERSION, "etcdcluster": VERSION })),
+        "/version" => {
+            respond(StatusCode::OK, &json!({ "etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION }))
+        }
         "/health" => {
             let health = service.confirm(ReadMode::Quorum, service.deadline()).await.is_ok();
             let status = if health { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             respond(status, &json!({ "health": health.to_string() }))
         }
-        path => call(api, caller, path, body).await.unwrap_or_else(|error| refuse(&error)),
+        _ => call(api, caller, head, body).await.unwrap_or_else(|error| refuse(&error)),
     }
 }
 
-async fn call(api: &Arc<Api>, caller: Caller, path: &str, body: Body) -> Result<Response, Error> {
-    let unknown = Error::new(Code::NotFound, "there is no such path; the calls are below /v3/");
-    let call = json::call(path).ok_or(unknown)?;
-    let method = call.method.trim_start_matches("/etcdserverpb.");
+/// Returns the call at a path, with its [method](calls::method). Clients of etcd 3.3 use `/v3beta/`.
+pub(super) fn find(path: &str) -> Option<(&'static Call, &'static str)> {
+    let call = match path.strip_prefix("/v3beta/") {
+        Some(rest) => json::call(&format!("/v3/{rest}")),
+        None => json::call(path),
+    }?;
+    Some((call, calls::method(call.method)?))
+}
+
+fn unknown(path: &str) -> Error {
+    if ["/v3/auth/", "/v3/cluster/member/", "/v3/maintenance/"]
+        .iter()
+        .any(|service| path.starts_with(service))
+    {
+        return unary::unsupported(path);
+    }
+    Error::new(Code::NotFound, "there is no such path; the calls are below /v3/")
+}
+
+async fn call(api: &Arc<Api>, mut caller: Caller, head: &Parts, body: Body) -> Result<Response, Error> {
+    let (call, method) = find(head.uri.path()).ok_or_else(|| unknown(head.uri.path()))?;
+    caller.only_reads = match head.method {
+        Method::POST => false,
+        Method::GET | Method::HEAD => true,
+        _ => return Err(NOT_POST),
+    };
     // A client without the right doesn't get to use the memory for bodies.
     calls::admit(api, method, &caller)?;
     // The body counts towards the memory of all requests until the response begins.
-    let (requests, _body) = read(&api.service, call, body).await?;
+    let most = if calls::is_stream(method) { usize::MAX } else { 1 };
+    let (requests, counted) = read(&api.service, call, most, body).await?;
     let mut replies = calls::start(api, method, caller, requests, Form::Json(call.response)).await?;
-    if calls::is_stream(method) {
+    if calls::is_wait(method) {
+        drop(counted);
+        replies.begin().await?;
+    } else if calls::is_stream(method) {
         // The status tells of an error in place of the first response. A watch may have no response at all.
         let patience = api.service.deadline() + api.service.settings.request_timeout;
         timeout_at(patience, replies.begin()).await.unwrap_or(Ok(()))?;
@@ -53,8 +81,8 @@ async fn call(api: &Arc<Api>, caller: Caller, path: &str, body: Body) -> Result<
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::new(replies)).into_response())
 }
 
-/// Reads the requests in a body: usually one, and several for a stream.
-async fn read(service: &Service, call: &Call, body: Body) -> Result<(Requests, Held), Error> {
+/// Reads the first requests in a body, at most `most`.
+async fn read(service: &Service, call: &Call, most: usize, body: Body) -> Result<(Requests, Held), Error> {
     // Base64 needs a third more.
     let limit = service.request_limit() as u64 * 3 / 2;
     // In HTTP/2, a request that waits for its turn would hold up the others of its connection.
@@ -66,7 +94,7 @@ async fn read(service: &Service, call: &Call, body: Body) -> Result<(Requests, H
     })?;
     let invalid = |why: String| Error::new(Code::InvalidArgument, why);
     let mut messages = Vec::new();
-    for value in Deserializer::from_slice(&body.bytes).into_iter::<Value>() {
+    for value in Deserializer::from_slice(&body.bytes).into_iter::<Value>().take(most) {
         let value = value.map_err(|error| invalid(format!("the body isn't valid JSON: {error}")))?;
         messages.push(from_json(call.request, &value).map_err(invalid)?);
     }
@@ -83,6 +111,7 @@ fn respond(status: StatusCode, body: &Value) -> Response {
 /// Reports an error with the status that etcd's gateway gives it.
 pub(super) fn refuse(error: &Error) -> Response {
     let status = match error.code {
+        _ if *error == NOT_POST => StatusCode::METHOD_NOT_ALLOWED,
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -93,5 +122,10 @@ pub(super) fn refuse(error: &Error) -> Response {
         Code::Cancelled => StatusCode::REQUEST_TIMEOUT,
         Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    respond(status, &json!({ "error": error.text, "message": error.text, "code": error.code as i32 }))
+    let mut response =
+        respond(status, &json!({ "error": error.text, "message": error.text, "code": error.code as i32 }));
+    if status == StatusCode::METHOD_NOT_ALLOWED {
+        response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+    }
+    response
 }

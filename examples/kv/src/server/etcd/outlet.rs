@@ -43,6 +43,10 @@ pub(super) async fn encode<T: Send + 'static>(
     Ok(encoded)
 }
 
+fn gone() -> Error {
+    Error::new(Code::Cancelled, "the client has gone")
+}
+
 /// The sending side of a response.
 #[derive(Clone)]
 pub(super) struct Outlet {
@@ -70,7 +74,7 @@ impl Outlet {
 
     /// Sends bytes, and fails if the client has gone or stopped reading.
     pub(super) async fn send_encoded(&self, encoded: Charged<Vec<u8>>) -> Result<(), Error> {
-        let gone = |_| Error::new(Code::Cancelled, "the client has gone");
+        let gone = |_| gone();
         if (1..=PART).contains(&encoded.value.len()) {
             return self.parts.send(Ok(encoded.value.into())).await.map_err(gone);
         }
@@ -87,9 +91,10 @@ impl Outlet {
         Ok(())
     }
 
-    /// Waits until the client has gone.
-    pub(super) async fn closed(&self) {
+    /// Waits until the client has gone, and returns the error for that.
+    pub(super) async fn closed(&self) -> Error {
         self.parts.closed().await;
+        gone()
     }
 
     /// Ends the response. An error waits until the client has read the parts before it.

@@ -3,16 +3,17 @@
 use bytes::Bytes;
 use prost::Message;
 use raft_etcd::messages::{
-    AuthenticateRequest, AuthenticateResponse, DefragmentResponse, LeaseLeasesResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader, TxnRequest, Write, Written,
+    AuthStatusResponse, AuthenticateRequest, AuthenticateResponse, DefragmentResponse, HashKVRequest,
+    HashKVResponse, HashResponse, LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, ResponseHeader, TxnRequest, Write, Written,
 };
 use raft_etcd::wire::Form;
 use raft_etcd::{Code, Error};
 use tokio::time::Instant;
 
 use super::api::{Api, Caller, decode};
-use super::cluster;
 use super::outlet::{encode, weight};
+use super::{cluster, health, locks};
 use crate::access::Right;
 use crate::server::service::{Charged, Service};
 
@@ -79,7 +80,7 @@ async fn apply(api: &Api, write: Write, form: Form, deadline: Instant) -> Encode
     .await
 }
 
-/// Answers a call that isn't about keys and changes nothing.
+/// Answers any other call.
 async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Form) -> Encoded {
     match method {
         "Lease/LeaseTimeToLive" => finish(api, time_to_live(api, &decode(request)?).await?, form).await,
@@ -98,11 +99,42 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
         "Maintenance/Alarm" => finish(api, cluster::alarm(api, &decode(request)?).await?, form).await,
         "Maintenance/Defragment" => finish(api, DefragmentResponse { header: api.header() }, form).await,
         "Auth/Authenticate" => finish(api, authenticate(api, decode(request)?)?, form).await,
-        _ => {
-            let text = format!("raft-kv doesn't support {method}; its HTTP API may do what you need");
-            Err(Error::new(Code::Unimplemented, text))
+        "Auth/AuthStatus" => {
+            let enabled = api.service.settings.credentials.borrow().tokens.is_some();
+            finish(api, AuthStatusResponse { header: api.header(), enabled, auth_revision: 1 }, form).await
         }
+        "Maintenance/HashKV" => finish(api, hash(api, decode(request)?).await?, form).await,
+        "Maintenance/Hash" => {
+            let HashKVResponse { header, hash, .. } = hash(api, HashKVRequest::default()).await?;
+            finish(api, HashResponse { header, hash }, form).await
+        }
+        "Lock/Unlock" => finish(api, locks::unlock(api, decode(request)?).await?, form).await,
+        "Election/Proclaim" => finish(api, locks::proclaim(api, decode(request)?).await?, form).await,
+        "Election/Resign" => finish(api, locks::resign(api, decode(request)?).await?, form).await,
+        "Election/Leader" => finish(api, locks::leader(api, decode(request)?).await?, form).await,
+        "Health/Check" => finish(api, health::check(api, &decode(request)?)?, form).await,
+        _ => Err(unsupported(method)),
     }
+}
+
+/// Returns the error for a call that raft-kv doesn't have.
+pub(super) fn unsupported(call: &str) -> Error {
+    Error::new(
+        Code::Unimplemented,
+        format!("raft-kv doesn't support {call}; its HTTP API may do what you need"),
+    )
+}
+
+/// Computes a checksum from this node's own state, so that it needs no leader.
+async fn hash(api: &Api, request: HashKVRequest) -> Result<HashKVResponse, Error> {
+    let sum = api.service.checksum(request.revision).await?;
+    let header = api.header_at(sum.current);
+    Ok(HashKVResponse {
+        header,
+        hash: sum.hash,
+        compact_revision: sum.compacted,
+        hash_revision: sum.revision,
+    })
 }
 
 /// Encodes a response that doesn't count towards the budget yet.

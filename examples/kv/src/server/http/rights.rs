@@ -16,15 +16,20 @@ pub(super) fn check(
     headers: &HeaderMap,
 ) -> Result<(), Failure> {
     let Some(needed) = needed(method, path) else { return Ok(()) };
-    let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(7));
-    let token = sent
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
-        .map(|(_, it)| it.trim_ascii_start());
-    let right = Identity { token, certified: None }.right(tokens, None);
+    let right = identity(headers).right(tokens, None);
     right.and_then(|right| right.allows(needed)).map_err(|denied| match denied {
         Denied::Insufficient => Failure::forbidden("your token doesn't have the right to do this"),
         Denied::NoToken | Denied::UnknownToken => Failure::unauthorized(),
     })
+}
+
+/// Identifies a client by its token.
+pub(super) fn identity(headers: &HeaderMap) -> Identity<'_> {
+    let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(7));
+    let token = sent
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
+        .map(|(_, it)| it.trim_ascii_start());
+    Identity { token, certified: None }
 }
 
 /// Returns the right that a request needs. Load balancers can check a server's health without a token.

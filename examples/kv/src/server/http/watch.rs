@@ -1,11 +1,18 @@
 //! `GET /watch`: see [`crate::web::watch`].
 
+use std::sync::Arc;
+
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
+use futures_util::StreamExt;
 use raft_lab::collector::Watched;
 
 use super::api::Shared;
+use super::rights;
+use crate::access::Right;
+use crate::server::service::Service;
 use crate::web::watch::{self, Source};
 
 /// Handles `GET /watch`.
@@ -17,7 +24,7 @@ pub(super) async fn cluster(State(api): Shared, headers: HeaderMap) -> Response 
         let others = links.map(|link| Watched { id: link.id, addr: link.service_addr, state: None });
         others.chain([own]).collect()
     };
-    watch::events(Source {
+    let response = watch::events(Source {
         start: api.service.settings.monitor.start(),
         nodes: Box::new(nodes),
         own: Some(api.service.settings.monitor.clone()),
@@ -26,10 +33,18 @@ pub(super) async fn cluster(State(api): Shared, headers: HeaderMap) -> Response 
         scheme: api.service.peers.scheme(),
         token: headers.get(header::AUTHORIZATION).cloned(),
         stopping: api.service.settings.stopping.clone(),
-    })
+    });
+    while_allowed(api.service.clone(), headers, response)
 }
 
 /// Handles `GET /watch/node`, from which other nodes get this one's part.
-pub(super) async fn node(State(api): Shared) -> Response {
-    watch::reports(&api.service.settings.monitor, api.service.settings.stopping.clone())
+pub(super) async fn node(State(api): Shared, headers: HeaderMap) -> Response {
+    let response = watch::reports(&api.service.settings.monitor, api.service.settings.stopping.clone());
+    while_allowed(api.service.clone(), headers, response)
+}
+
+/// Ends a response when the client's token is withdrawn.
+fn while_allowed(service: Arc<Service>, headers: HeaderMap, response: Response) -> Response {
+    let withdrawn = async move { service.withdrawn(rights::identity(&headers), Right::Read).await };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(withdrawn)))
 }

@@ -75,6 +75,8 @@ pub(in crate::server) struct Service {
     /// A permit for each thread that may do long reads.
     readers: Arc<Semaphore>,
     backups: Arc<Semaphore>,
+    /// The only permit for computing a checksum, which keeps old values in memory.
+    pub(super) checksums: Semaphore,
     pub(super) condition: watch::Sender<Condition>,
     /// Whether the store is known to count revisions.
     pub(super) is_enabled: AtomicBool,
@@ -96,6 +98,7 @@ impl Service {
             events: Memory::new(settings.max_response_memory),
             readers: Arc::new(Semaphore::new(threads)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            checksums: Semaphore::new(1),
             confirmations: Confirmations::default(),
             condition: watch::Sender::default(),
             is_enabled: AtomicBool::new(false),

@@ -60,7 +60,10 @@ async fn respond<P: Protocol>(
             protocol.refuse(&request)
         }
         (Admission::Served { .. }, Err(failure)) => failure.into_response(),
-        (Admission::Served { .. }, Ok(())) => protocol.clone().answer(client, request).await,
+        (Admission::Served { .. }, Ok(())) => {
+            connection.set_paused(protocol.waits_long(&request));
+            protocol.clone().answer(client, request).await
+        }
     };
     rules::complete(&mut response);
     // The rest of a refused request is dropped, and the client's next request would be, too.

@@ -190,7 +190,7 @@ pub(super) struct Connection {
     idle: AtomicBool,
     /// Whether the client may still be sending a request.
     sending: AtomicBool,
-    /// Whether an HTTP/1.1 response has begun, and waits for more to send.
+    /// Whether an HTTP/1.1 response waits for more to send, which may never come.
     paused: AtomicBool,
 }
 

@@ -27,6 +27,12 @@ pub(crate) trait Protocol: Send + Sync + 'static {
     /// response must end soon, because only a few slots are reserved.
     fn is_vital(&self, request: &Request<Body>) -> bool;
 
+    /// Returns whether the response may take any time to begin. In HTTP/1.1, a client that has closed its
+    /// side then counts as gone after a moment.
+    fn waits_long(&self, _request: &Request<Body>) -> bool {
+        false
+    }
+
     /// Returns the response for a request that gets no slot.
     fn refuse(&self, request: &Request<Body>) -> Response;
 
