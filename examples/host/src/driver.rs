@@ -313,8 +313,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Lets the service use the version of commands that the address book names.
+    /// Lets the service use the version of commands and the identity that the address book names.
     fn note_command_version(&self) {
+        if let Some(cluster) = self.roster.book.cluster {
+            self.machine.cluster.get_or_init(|| cluster);
+        }
         self.machine.set_command_version(self.roster.book.command_version().min(M::KNOWN_COMMANDS));
     }
 

@@ -27,7 +27,9 @@ mod web;
 
 use std::process::ExitCode;
 
-use commands::{admin, backups, bench, certificates, data, recover, requests, status, timeline};
+use commands::{
+    admin, backups, bench, certificates, data, moving, recover, requests, restore, status, timeline,
+};
 use options::{Cli, Command};
 use raft_kv_client::{Exit, Signals, output, say};
 
@@ -57,7 +59,9 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Delete(options) => data::delete(&options),
         Command::List(options) => data::list(&options),
         Command::Backup(options) => backups::backup(&options),
-        Command::Restore(options) => backups::restore(&options),
+        Command::Restore(options) => restore::run(&options),
+        Command::Import(options) => moving::import::run(&options),
+        Command::Export(options) => moving::export::run(&options),
         Command::Recover(options) => recover::run(&options),
         Command::Member(command) => admin::member(&command),
         Command::Transfer(options) => admin::transfer(&options),

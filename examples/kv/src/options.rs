@@ -22,8 +22,8 @@ use crate::access::Right;
 
 pub(crate) use bench::BenchOptions;
 pub(crate) use data::{
-    BackupOptions, DeleteOptions, GetOptions, Key, ListOptions, PutOptions, RecoverOptions, RestoreOptions,
-    Server,
+    BackupOptions, DeleteOptions, EtcdOptions, ExportOptions, GetOptions, ImportOptions, Key, ListOptions,
+    PutOptions, RecoverOptions, RestoreOptions, Server,
 };
 pub(crate) use health::{FaultOptions, HealthOptions, LogLevelOptions, MetricsOptions};
 pub(crate) use lab::LabOptions;
@@ -71,8 +71,12 @@ pub(crate) enum Command {
     List(ListOptions),
     /// Save all keys and values of a running cluster in a file.
     Backup(BackupOptions),
-    /// Write the keys and values of a backup to a running cluster.
+    /// Write the keys and leases of a backup to a running cluster, all or nothing.
     Restore(RestoreOptions),
+    /// Copy a running etcd into an empty cluster, and compare both.
+    Import(ImportOptions),
+    /// Copy a running cluster into an empty etcd, and compare both.
+    Export(ExportOptions),
     /// Begin a new cluster from the survivors if most nodes are lost for good.
     Recover(RecoverOptions),
     /// Add, remove or list members of a running cluster.

@@ -1,11 +1,11 @@
 //! The lock around a state machine.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
 use bytes::Bytes;
 
-use crate::address_book::FIRST_VERSION;
+use crate::address_book::{FIRST_VERSION, Uid};
 use crate::machine::{Machine, RequestId};
 use crate::write::WriteError;
 
@@ -14,17 +14,27 @@ pub struct Shared<M> {
     pub(super) machine: Arc<RwLock<M>>,
     /// The version of commands that all members know.
     commands: Arc<AtomicU32>,
+    /// The identity of the cluster, once it is known.
+    pub(crate) cluster: Arc<OnceLock<Uid>>,
 }
 
 impl<M> Clone for Shared<M> {
     fn clone(&self) -> Shared<M> {
-        Shared { machine: self.machine.clone(), commands: self.commands.clone() }
+        Shared {
+            machine: self.machine.clone(),
+            commands: self.commands.clone(),
+            cluster: self.cluster.clone(),
+        }
     }
 }
 
 impl<M> Shared<M> {
     pub(super) fn new(machine: M) -> Shared<M> {
-        Shared { machine: Arc::new(RwLock::new(machine)), commands: Arc::new(AtomicU32::new(FIRST_VERSION)) }
+        Shared {
+            machine: Arc::new(RwLock::new(machine)),
+            commands: Arc::new(AtomicU32::new(FIRST_VERSION)),
+            cluster: Arc::default(),
+        }
     }
 
     /// Returns the state machine. No commands are applied until the result is dropped.

@@ -8,6 +8,7 @@ use prometheus_client::registry::Registry;
 use raft_proto::NodeId;
 
 use super::handle::Host;
+use crate::address_book::Uid;
 use crate::driver::Status;
 use crate::machine::Machine;
 use crate::transport::PeerLink;
@@ -21,6 +22,12 @@ impl<M: Machine> Host<M> {
     pub async fn status(&self) -> Option<Status> {
         let asked = self.query(|driver| driver.status(driver.raft().storage().log.last_write()));
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
+    }
+
+    /// Returns the random identity of the cluster. It is the same on all nodes and never changes, and a cluster
+    /// that is rebuilt or recovered gets another one. `None` until this node has applied the first leader's record.
+    pub fn cluster_uid(&self) -> Option<Uid> {
+        self.group.machine.cluster.get().copied()
     }
 
     /// Returns the age of the disk write in progress, if it takes longer than an election timeout. The disk

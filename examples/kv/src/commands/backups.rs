@@ -1,7 +1,7 @@
-//! `raft-kv backup` and `raft-kv restore`.
+//! `raft-kv backup`, and the reading of backups.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufWriter, Cursor, IsTerminal, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, Cursor, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,27 +9,54 @@ use axum::body::{Body, to_bytes};
 use axum::http::Method;
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use raft_kv::backup;
-use raft_kv::machine::Machine;
+use raft_kv::backup::{self, Reader};
+use raft_kv::command::import::Item;
+use raft_kv::machine::size_of_key;
 use serde_json::json;
 use tempfile::NamedTempFile;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::Exit;
-use crate::commands::requests::{answer, ask_json, refused, run, send};
-use crate::options::{BackupOptions, RestoreOptions, Urls};
-use crate::output::{remark, show};
-use crate::web::text::encode;
+use crate::commands::progress::Progress;
+use crate::commands::requests::{refused, run, send};
+use crate::options::{BackupOptions, Urls};
+use crate::output::show;
 
-/// Timeout for a write, with all attempts. Also for the next part of a backup to arrive.
+/// Timeout for the next part of a backup to arrive.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Timeout for an attempt.
+/// Timeout for a backup to begin.
 const ATTEMPT: Duration = Duration::from_secs(5);
-/// Pause before the next attempt.
-const AGAIN: Duration = Duration::from_millis(100);
-/// The number of concurrent writes.
-const AT_ONCE: usize = 64;
+
+/// The contents of a backup, in numbers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Summary {
+    pub(super) index: u64,
+    /// The revision, or 0 if the store counted none.
+    pub(super) revision: i64,
+    pub(super) keys: u64,
+    pub(super) leases: u64,
+    /// The size of the keys, as it counts towards the store's limit.
+    pub(super) size: u64,
+}
+
+impl Summary {
+    /// Reads a whole backup, and so checks it.
+    pub(super) fn of(file: &File) -> io::Result<Summary> {
+        let (mut reader, mut summary) = (Reader::new(file)?, Summary::default());
+        let mut progress = Progress::new("checked", None);
+        while let Some(item) = reader.read()? {
+            match item {
+                Item::Key(kv) => {
+                    summary.keys += 1;
+                    summary.size += size_of_key(&kv.key, &kv.value);
+                    progress.count();
+                }
+                Item::Lease { .. } => summary.leases += 1,
+            }
+        }
+        Ok(Summary { index: reader.applied().get(), revision: reader.revision(), ..summary })
+    }
+}
 
 /// Runs `raft-kv backup`.
 ///
@@ -42,13 +69,11 @@ pub(crate) fn backup(options: &BackupOptions) -> Result<(), Exit> {
         return Err(Exit::usage(format!("{} exists already", path.display())));
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let mut file =
-        NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(|error| failed(&error))?;
-    run(async { download(options, file.as_file_mut()).await })?;
+    let file = NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(|error| failed(&error))?;
+    run(download(&options.server.url, options.stale, file.as_file()))?;
     file.as_file().sync_all().map_err(|error| failed(&error))?;
-    let machine = backup::open(file.path()).map_err(|error| failed(&error))?;
+    let Summary { keys, index, .. } = Summary::of(file.as_file()).map_err(|error| failed(&error))?;
     file.persist_noclobber(path).map_err(|error| failed(&error))?;
-    let (keys, index) = (machine.len(), machine.applied().get());
     let mut text = format!("saved {keys} keys in {}, as of index {index}", path.display());
     if options.stale {
         text.push_str("\nThis is what one node had. Acknowledged writes can be missing.");
@@ -56,10 +81,11 @@ pub(crate) fn backup(options: &BackupOptions) -> Result<(), Exit> {
     show(options.server.json, &json!({ "file": path, "keys": keys, "index": index }), &text)
 }
 
-async fn download(options: &BackupOptions, file: &mut std::fs::File) -> Result<(), Exit> {
-    let consistency = if options.stale { "stale" } else { "linearizable" };
+/// Writes a backup of the cluster to a file.
+pub(super) async fn download(url: &Urls, stale: bool, file: &File) -> Result<(), Exit> {
+    let consistency = if stale { "stale" } else { "linearizable" };
     let path = format!("/backup?consistency={consistency}");
-    let mut answer = send(&options.server.url, Method::GET, &path, Bytes::new(), ATTEMPT).await?;
+    let mut answer = send(url, Method::GET, &path, Bytes::new(), ATTEMPT).await?;
     let status = answer.status();
     if !status.is_success() {
         let body = to_bytes(Body::new(answer.into_body()), 1 << 20).await.unwrap_or_default();
@@ -90,104 +116,4 @@ pub(crate) fn values(backup: Bytes, keys: &[String]) -> Result<Vec<Option<String
         Some(String::from_utf8_lossy(&found.value).into_owned())
     };
     Ok(keys.iter().map(value).collect())
-}
-
-/// Runs `raft-kv restore`.
-///
-/// # Errors
-/// Returns an error if the backup is damaged, if the cluster has keys already, or if a key can't be written.
-pub(crate) fn restore(options: &RestoreOptions) -> Result<(), Exit> {
-    let machine = backup::open(&options.file)
-        .map_err(|error| Exit::failed(format!("{}: {error}", options.file.display())))?;
-    let keys = run(async {
-        let url = &options.server.url;
-        let list = ask_json(url, Method::GET, "/kv?limit=1", None, ATTEMPT).await?;
-        let is_empty = list.get("keys").and_then(|keys| keys.as_array()).is_some_and(Vec::is_empty);
-        if !is_empty && !options.overwrite {
-            return Err(Exit::usage("the cluster has keys already; use --overwrite to restore nevertheless"));
-        }
-        upload(url, &machine).await
-    })?;
-    show(options.server.json, &json!({ "keys": keys }), &format!("restored {keys} keys"))
-}
-
-/// Writes the keys to the cluster, and returns their number. Leaves out those with a lease, because they
-/// would never expire.
-async fn upload(url: &Urls, machine: &Machine) -> Result<usize, Exit> {
-    let leases = machine.view().map(|view| view.leases()).into_iter().flat_map(BTreeMap::values);
-    let leased: BTreeSet<&Bytes> = leases.flat_map(|lease| &lease.keys).collect();
-    let all = || machine.range(b"", None).filter(|(key, _)| !leased.contains(key));
-    let total = all().count();
-    let Some((largest, found)) = all().max_by_key(|(_, found)| found.value.len()) else {
-        return Ok(0);
-    };
-    // If the servers accept this value, they accept all of them.
-    put(url.clone(), largest, found.value.clone()).await.map_err(|exit| match exit {
-        Exit::Failed(why) => Exit::failed(format!(
-            "nothing is restored: the largest value (`{}`, {} bytes) is refused: {why}",
-            largest.escape_ascii(),
-            found.value.len()
-        )),
-        exit => incomplete(0, total, &exit),
-    })?;
-    let shows_progress = std::io::stderr().is_terminal();
-    let mut keys = all().filter(|(key, _)| *key != largest);
-    let (mut writes, mut done, mut told) = (JoinSet::new(), 1_usize, Instant::now());
-    let mut failure = None;
-    loop {
-        while failure.is_none()
-            && writes.len() < AT_ONCE
-            && let Some((key, found)) = keys.next()
-        {
-            writes.spawn(put(url.clone(), key, found.value.clone()));
-        }
-        // After a failure, the writes in flight are still counted.
-        let Some(written) = writes.join_next().await else { break };
-        match written.map_err(Exit::failed)? {
-            Ok(()) => done = done.saturating_add(1),
-            Err(exit) => failure = failure.or(Some(exit)),
-        }
-        if shows_progress && told.elapsed() >= Duration::from_secs(1) {
-            remark(format_args!("{done} of {total} keys"));
-            told = Instant::now();
-        }
-    }
-    failure.map_or(Ok(total), |exit| Err(incomplete(done, total, &exit)))
-}
-
-/// Returns the error of a restore that ended early, with the reason of the first write that failed.
-fn incomplete(done: usize, total: usize, exit: &Exit) -> Exit {
-    // A write without an answer may have taken effect.
-    let least = if matches!(exit, Exit::Failed(_)) { "" } else { "at least " };
-    let why = exit.message();
-    Exit::failed(format!("{least}{done} of {total} keys are restored: {why}. Use --overwrite to repeat it"))
-}
-
-/// Sets a key. Tries again if the outcome is unknown, which is safe because no other client writes.
-fn put(url: Urls, key: &[u8], value: Bytes) -> impl Future<Output = Result<(), Exit>> + Send + use<> {
-    let path = format!("/kv/{}", encode(key));
-    async move {
-        let start = Instant::now();
-        loop {
-            match answer(&url, Method::PUT, &path, value.clone(), ATTEMPT).await {
-                Ok(_) => return Ok(()),
-                Err(Exit::Unavailable(_) | Exit::Unknown(_)) if start.elapsed() < PATIENCE => {
-                    sleep(AGAIN).await;
-                }
-                Err(exit) => return Err(exit),
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_without_an_answer_may_have_restored_its_key() {
-        let text = |exit| incomplete(2, 5, &exit).message().to_owned();
-        assert!(text(Exit::failed("why")).starts_with("2 of 5 keys are restored: why"));
-        assert!(text(Exit::Unknown("why".to_owned())).starts_with("at least 2 of 5 keys are restored: why"));
-    }
 }

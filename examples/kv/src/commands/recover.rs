@@ -2,8 +2,10 @@
 
 use std::fmt::Write;
 use std::path::Path;
+use std::time::SystemTime;
 
 use raft_host::{NodeId, Survivor};
+use raft_kv::command::import::far_above;
 use raft_kv::machine::Machine;
 use serde_json::{Value, json};
 
@@ -55,9 +57,13 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
         return Err(Exit::usage("nothing was changed; add --yes to accept this and begin a new cluster"));
     }
     let mut machine = best.state_machine(Machine::new()).map_err(Exit::failed)?;
+    let before = machine.view().map_or(0, |view| view.revision());
+    let revision = (!options.keep_revision).then(|| far_above(before, SystemTime::now()));
+    machine.begin_cluster(revision);
     best.begin_cluster(&mut machine, to).map_err(Exit::failed)?;
-    let result = json!({ "survivors": found, "from": old, "to": to, "keys": machine.len() });
-    show(options.json, &result, &next_steps(best, old, to, machine.len()))
+    let (keys, revision) = (machine.len(), revision.unwrap_or(before));
+    let result = json!({ "survivors": found, "from": old, "to": to, "keys": keys, "revision": revision });
+    show(options.json, &result, &next_steps(best, old, to, keys, revision))
 }
 
 fn to_json(survivor: &Survivor, dir: &Path) -> Value {
@@ -91,11 +97,11 @@ fn describe(survivor: &Survivor, dir: &Path) -> String {
     format!("{text} ({})", dir.display())
 }
 
-fn next_steps(node: &Survivor, old: &Path, new: &Path, keys: usize) -> String {
+fn next_steps(node: &Survivor, old: &Path, new: &Path, keys: usize, revision: i64) -> String {
     let (id, old, new) = (node.id(), old.display(), new.display());
     format!(
         "
-Created {new} with {keys} keys. {old} is unchanged.
+Created {new} with {keys} keys, at revision {revision}. {old} is unchanged.
 
 1. Start node {id} as before, but with --data-dir {new}
    It is a cluster of its own and serves clients at once.

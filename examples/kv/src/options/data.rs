@@ -84,6 +84,58 @@ pub(crate) struct RestoreOptions {
     /// Restore although the cluster has keys already. Keys that aren't in the backup stay as they are.
     #[arg(long)]
     pub(crate) overwrite: bool,
+    /// Continue just above the backup's revision, instead of far above it. Clients that have seen a later
+    /// revision then miss changes without an error.
+    #[arg(long)]
+    pub(crate) keep_revision: bool,
+}
+
+/// Options of `raft-kv import`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ImportOptions {
+    #[command(flatten)]
+    pub(crate) server: Server,
+    #[command(flatten)]
+    pub(crate) etcd: EtcdOptions,
+    /// Continue just above etcd's revision, instead of far above it. Clients that have seen a later revision
+    /// then miss changes without an error.
+    #[arg(long)]
+    pub(crate) keep_revision: bool,
+}
+
+/// Options of `raft-kv export`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ExportOptions {
+    #[command(flatten)]
+    pub(crate) server: Server,
+    #[command(flatten)]
+    pub(crate) etcd: EtcdOptions,
+    /// Copy although etcd's revision is below this cluster's. Restart all clients that cache revisions then.
+    #[arg(long)]
+    pub(crate) allow_lower_revision: bool,
+}
+
+/// The way to an etcd.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct EtcdOptions {
+    /// Client URLs of etcd's members, separated by commas. If one fails, the next is asked.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "http://HOST:PORT,…")]
+    pub(crate) etcd: Vec<String>,
+    /// Certificate of the authority that has signed etcd's certificates.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) etcd_ca: Option<PathBuf>,
+    /// Client certificate to show to etcd.
+    #[arg(long, value_name = "FILE", requires = "etcd_key", requires = "etcd_ca")]
+    pub(crate) etcd_cert: Option<PathBuf>,
+    /// Private key of this certificate.
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    pub(crate) etcd_key: Option<PathBuf>,
+    /// User in etcd who may access all keys.
+    #[arg(long, value_name = "NAME", requires = "etcd_password_file")]
+    pub(crate) etcd_user: Option<String>,
+    /// File with this user's password.
+    #[arg(long, value_name = "FILE", requires = "etcd_user")]
+    pub(crate) etcd_password_file: Option<PathBuf>,
 }
 
 /// Options of `raft-kv recover`.
@@ -98,6 +150,10 @@ pub(crate) struct RecoverOptions {
     /// Accept that acknowledged writes can be missing.
     #[arg(long, requires = "to")]
     pub(crate) yes: bool,
+    /// Continue at the survivor's revision, instead of far above it. Clients that have seen a later revision
+    /// then miss changes without an error.
+    #[arg(long, requires = "to")]
+    pub(crate) keep_revision: bool,
     /// Print the result, or the error, as one JSON object.
     #[arg(long)]
     pub(crate) json: bool,

@@ -13,6 +13,7 @@ mod members;
 mod monitoring;
 mod request;
 mod response;
+mod restore;
 mod rights;
 mod watch;
 
@@ -43,6 +44,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .route("/ready", get(monitoring::ready))
         .route("/metrics", get(monitoring::metrics))
         .route("/backup", get(backup::download))
+        .route("/restore", get(restore::state).put(restore::step))
         .route("/watch", get(watch::cluster))
         .route("/watch/node", get(watch::node))
         .route("/faults", get(faults::list).post(faults::inject))

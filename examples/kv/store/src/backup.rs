@@ -3,32 +3,43 @@
 //! A backup is the state machine's snapshot, followed by its checksum: XXH3 with 64 bits, little-endian.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Take, Write};
 use std::path::Path;
 
-use raft_host::WriteSnapshot;
+use raft_host::{Index, WriteSnapshot};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::machine::Machine;
+use crate::command::import::Item;
+use crate::machine::{Contents, Machine, RestoreError};
 
 /// The length of the checksum in bytes.
 const CHECKSUM: u64 = 8;
+/// The magic number and the version of etcd's database, which follow the header of its first page.
+const BOLT: [u8; 8] = [0xed, 0xda, 0x0c, 0xed, 2, 0, 0, 0];
 
-/// Computes the checksum of everything that is written to it.
-struct Hashed<W> {
-    to: W,
+/// Computes the checksum of everything that is written to it or read from it.
+struct Hashed<T> {
+    inner: T,
     hash: Xxh3,
+}
+
+impl<R: Read> Read for Hashed<R> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(bytes)?;
+        self.hash.update(bytes.get(..read).unwrap_or_default());
+        Ok(read)
+    }
 }
 
 impl<W: Write> Write for Hashed<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.to.write(bytes)?;
+        let written = self.inner.write(bytes)?;
         self.hash.update(bytes.get(..written).unwrap_or_default());
         Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.inner.flush()
     }
 }
 
@@ -37,7 +48,7 @@ impl<W: Write> Write for Hashed<W> {
 /// # Errors
 /// Returns the errors of `to`.
 pub fn write(snapshot: WriteSnapshot, to: impl Write) -> io::Result<()> {
-    let mut to = Hashed { to, hash: Xxh3::new() };
+    let mut to = Hashed { inner: to, hash: Xxh3::new() };
     snapshot(&mut to)?;
     let checksum = to.hash.digest();
     to.write_all(&checksum.to_le_bytes())?;
@@ -96,34 +107,101 @@ pub fn open(path: &Path) -> io::Result<Machine> {
 ///
 /// # Errors
 /// Returns the errors of [`open`].
-pub fn read(mut from: impl Read + Seek) -> io::Result<Machine> {
-    let damaged = || io::Error::other("the file is damaged, incomplete or not a backup");
-    let mut length = from.seek(SeekFrom::End(0))?;
-    if length % 512 == END {
-        let mut end = [0; 16];
-        from.seek(SeekFrom::End(-16))?;
-        from.read_exact(&mut end)?;
-        if end.ends_with(PADDED) {
-            length = end.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+pub fn read(from: impl Read + Seek) -> io::Result<Machine> {
+    let mut content = Content::open(from)?;
+    let machine = Machine::restore(&mut content.from);
+    content.verify(machine)
+}
+
+/// Reads the leases of a backup and then its keys, in order, with the memory of one of them.
+///
+/// The checksum is verified only at the end, so make nothing final until [`read`](Reader::read) returns `None`.
+pub struct Reader<R> {
+    content: Content<R>,
+    items: Contents,
+}
+
+impl<R: Read + Seek> Reader<R> {
+    /// Begins to read a backup from its start.
+    ///
+    /// # Errors
+    /// Returns the errors of [`open`].
+    pub fn new(from: R) -> io::Result<Reader<R>> {
+        let mut content = Content::open(from)?;
+        let items = Contents::start(&mut content.from).or_else(|error| content.verify(Err(error)))?;
+        Ok(Reader { content, items })
+    }
+
+    /// Returns the next item, or `None` once at the end of an undamaged backup.
+    ///
+    /// # Errors
+    /// Returns the errors of [`open`].
+    pub fn read(&mut self) -> io::Result<Option<Item>> {
+        match self.items.read(&mut self.content.from) {
+            Ok(Some(item)) => Ok(Some(item)),
+            end => self.content.verify(end),
         }
     }
-    let content = length.checked_sub(CHECKSUM).ok_or_else(damaged)?;
-    from.rewind()?;
-    let mut hashed = Hashed { to: io::sink(), hash: Xxh3::new() };
-    io::copy(&mut (&mut from).take(content), &mut hashed)?;
-    let mut checksum = [0; CHECKSUM as usize];
-    from.read_exact(&mut checksum)?;
-    if hashed.hash.digest() != u64::from_le_bytes(checksum) {
-        return Err(damaged());
+
+    /// Returns the index of the last command that the backup includes.
+    pub fn applied(&self) -> Index {
+        self.items.applied
     }
-    from.rewind()?;
-    Machine::restore(BufReader::new(from).take(content)).map_err(io::Error::other)
+
+    /// Returns the store's revision, or 0 if it counted none. Call [`read`](Reader::read) first.
+    pub fn revision(&self) -> i64 {
+        self.items.revision
+    }
+}
+
+/// The snapshot in a backup.
+struct Content<R> {
+    from: BufReader<Hashed<Take<R>>>,
+    checksum: u64,
+}
+
+fn damaged() -> io::Error {
+    io::Error::other("the file is damaged, incomplete or not a backup")
+}
+
+impl<R: Read + Seek> Content<R> {
+    fn open(mut from: R) -> io::Result<Content<R>> {
+        let mut length = from.seek(SeekFrom::End(0))?;
+        let mut read_at = |at: u64| {
+            let mut bytes = [0; 8];
+            from.seek(SeekFrom::Start(at)).and_then(|_| from.read_exact(&mut bytes)).map(|()| bytes)
+        };
+        if length >= 24 && read_at(16)? == BOLT {
+            return Err(io::Error::other(
+                "this is a snapshot of etcd, which only etcd can read. Turn it into a data directory with \
+                 `etcdutl snapshot restore FILE --data-dir DIR`, start `etcd --data-dir DIR`, and copy the \
+                 data with `raft-kv import --etcd http://127.0.0.1:2379`",
+            ));
+        }
+        if length % 512 == END && read_at(length - 8)? == *PADDED {
+            length = length.min(u64::from_le_bytes(read_at(length - 16)?));
+        }
+        let content = length.checked_sub(CHECKSUM).ok_or_else(damaged)?;
+        let checksum = u64::from_le_bytes(read_at(content)?);
+        from.rewind()?;
+        let hashed = Hashed { inner: from.take(content), hash: Xxh3::new() };
+        Ok(Content { from: BufReader::with_capacity(64 << 10, hashed), checksum })
+    }
+
+    /// Reads the rest, and returns `result` if the checksum is right.
+    fn verify<T>(&mut self, result: Result<T, RestoreError>) -> io::Result<T> {
+        io::copy(&mut self.from, &mut io::sink())?;
+        if self.from.get_ref().hash.digest() != self.checksum {
+            return Err(damaged());
+        }
+        result.map_err(io::Error::other)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use raft_host::{Index, StateMachine};
+    use raft_host::StateMachine;
 
     use super::*;
     use crate::command::{Command, Operation};
@@ -139,7 +217,12 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let opened = |bytes: &[u8]| {
             std::fs::write(file.path(), bytes).unwrap();
-            open(file.path())
+            let streamed = Reader::new(io::Cursor::new(bytes)).and_then(|mut reader| {
+                std::iter::from_fn(|| reader.read().transpose()).collect::<io::Result<Vec<Item>>>()
+            });
+            let opened = open(file.path());
+            assert_eq!(streamed.ok().map(|items| items.len()), opened.as_ref().ok().map(Machine::len));
+            opened
         };
         assert!(opened(&bytes).unwrap().range(b"", None).eq(machine.range(b"", None)));
         let mut padded = Vec::new();

@@ -11,6 +11,7 @@
 //! too.
 
 pub mod etcd;
+pub mod import;
 pub mod leases;
 pub mod settings;
 #[cfg(test)]
@@ -43,10 +44,13 @@ const ETCD_MEASURED: u8 = 5;
 /// Commands about leases: see [`leases`].
 const RENEW: u8 = 6;
 const TICK: u8 = 7;
-/// A measured transaction follows, which is refused if its work is too large.
+/// A measured transaction follows, which is refused if its work is too large. Or an `Enable` follows, from which
+/// on clients see the cluster's random identity.
 const ETCD_BOUNDED: u8 = 8;
 /// A change of the settings follows: see [`settings`].
 const SETTING: u8 = 9;
+/// A step of an import follows: see [`import`].
+const IMPORT: u8 = 10;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

@@ -11,6 +11,7 @@ mod cost;
 mod deadlines;
 mod events;
 mod history;
+mod import;
 mod leases;
 mod pinned;
 mod plan;
@@ -21,6 +22,7 @@ mod revisions;
 mod sessions;
 mod settings;
 mod snapshot;
+mod staged;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -41,6 +43,7 @@ use tokio::sync::watch;
 
 pub use crate::outcome::Outcome;
 pub use cost::Cost;
+pub use import::{ImportError, MAX_IDLE, size_of_key};
 pub use leases::{Renewed, Ticked};
 pub use pinned::Pinned;
 pub use reading::Reading;
@@ -48,16 +51,19 @@ pub use replica::Replica;
 pub use revisions::{Lease, MAX_DATA, MIN_HISTORY};
 pub use sessions::{MAX_SESSION_BYTES, MAX_SESSIONS};
 pub use settings::{MAX_ALARMS, Settings, Space};
+pub(crate) use snapshot::Contents;
 pub use snapshot::{Frozen, RestoreError};
 pub use store::Versioned;
 pub use txn::MAX_RESPONSE;
 pub use view::View;
 pub use work::{MAX_READ_WORK, MAX_WRITE_WORK};
 
+use crate::command::import::Import;
 use crate::command::leases::LeaseCommand;
 use crate::command::settings::Setting;
 use crate::command::{self, Command, CommandError, Operation};
 use history::Change;
+use import::Imports;
 use revisions::Revisions;
 use sessions::Sessions;
 use store::{Record, Store, lease_of};
@@ -78,6 +84,8 @@ pub enum Answer {
     /// A [`Command`] that sets a value was refused for lack of [space](Space::refuses_all_puts). Nothing
     /// changed, and its session doesn't remember it.
     Full,
+    /// The result of a step of an [`Import`]: the revision at which the store continues, once it has finished.
+    Imported(Result<Option<i64>, ImportError>),
 }
 
 /// The state machine. See the [module](self).
@@ -87,6 +95,7 @@ pub struct Machine {
     store: Store,
     sessions: Sessions,
     revisions: Revisions,
+    imports: Imports,
     /// Tells the server's watches about new revisions.
     news: watch::Sender<i64>,
 }
@@ -165,13 +174,13 @@ impl Machine {
     }
 
     /// Applies a committed command like [`answer`](Machine::answer), and converts the result.
-    /// [`Answer::Full`] becomes [`Outcome::Malformed`].
+    /// [`Answer::Full`] and a refused import become [`Outcome::Malformed`].
     pub fn apply(&mut self, index: Index, data: &Bytes) -> Outcome {
         match self.answer(index, data) {
             Answer::Plain(outcome) => outcome,
             Answer::Etcd(answer) => Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) },
-            Answer::Renewed(_) | Answer::Ticked(_) => Outcome::Done,
-            Answer::Full => Outcome::Malformed,
+            Answer::Renewed(_) | Answer::Ticked(_) | Answer::Imported(Ok(_)) => Outcome::Done,
+            Answer::Full | Answer::Imported(Err(_)) => Outcome::Malformed,
         }
     }
 
@@ -184,27 +193,29 @@ impl Machine {
         }
         self.applied = index;
         let changes = self.revisions.history.end();
-        let answer = match command::etcd::decode(data).zip(command::etcd::rules(data)) {
-            Some((Ok(write), rules)) => Answer::Etcd(self.apply_etcd(index, write, rules)),
-            Some((Err(_), _)) => Answer::Plain(Outcome::Malformed),
-            None => match LeaseCommand::decode(data) {
-                Some(Ok(LeaseCommand::Renew(ids))) => Answer::Renewed(self.renew(index, &ids)),
-                Some(Ok(LeaseCommand::Tick(tick))) => Answer::Ticked(self.tick(index, &tick)),
-                Some(Err(_)) => Answer::Plain(Outcome::Malformed),
-                None => match Setting::decode(data) {
-                    Some(Ok(setting)) => {
-                        Arc::make_mut(&mut self.revisions.settings).change(setting);
-                        Answer::Plain(Outcome::Done)
-                    }
-                    Some(Err(_)) => Answer::Plain(Outcome::Malformed),
-                    None => self.apply_command(index, data),
-                },
-            },
-        };
+        let answer = self.dispatch(index, data).unwrap_or(Answer::Plain(Outcome::Malformed));
         self.revisions.settle(&self.store, self.revisions.history.end() - changes);
         let now = self.revisions.current;
         self.news.send_if_modified(|known| std::mem::replace(known, now) != now);
         answer
+    }
+
+    fn dispatch(&mut self, index: Index, data: &Bytes) -> Result<Answer, CommandError> {
+        Ok(if let Some((write, rules)) = command::etcd::decode(data).zip(command::etcd::rules(data)) {
+            Answer::Etcd(self.apply_etcd(index, write?, rules))
+        } else if let Some(command) = LeaseCommand::decode(data) {
+            match command? {
+                LeaseCommand::Renew(ids) => Answer::Renewed(self.renew(index, &ids)),
+                LeaseCommand::Tick(tick) => Answer::Ticked(self.tick(index, &tick)),
+            }
+        } else if let Some(setting) = Setting::decode(data) {
+            Arc::make_mut(&mut self.revisions.settings).change(setting?);
+            Answer::Plain(Outcome::Done)
+        } else if let Some(import) = Import::decode(data) {
+            Answer::Imported(self.import(index, import?))
+        } else {
+            self.apply_command(index, data)
+        })
     }
 
     fn apply_command(&mut self, index: Index, data: &Bytes) -> Answer {
@@ -289,9 +300,10 @@ impl StateMachine for Machine {
         let decoded = match command::etcd::decode(command) {
             Some(write) => write.map(drop),
             None if LeaseCommand::decode(command).is_some() => Ok(()),
-            None => match Setting::decode(command) {
-                Some(setting) => setting.map(drop),
-                None => Command::decode(command.clone()).map(drop),
+            None => match (Setting::decode(command), Import::decode(command)) {
+                (Some(setting), _) => setting.map(drop),
+                (_, Some(import)) => import.map(drop),
+                (None, None) => Command::decode(command.clone()).map(drop),
             },
         };
         match decoded {

@@ -25,13 +25,14 @@ pub struct Made {
 }
 
 impl Ticker {
-    /// Returns the next tick, or `None` if there is no lease. Read `now` while you hold `machine`.
+    /// Returns the next tick, or `None` if there is neither a lease nor an unfinished import. Read `now` while you hold `machine`.
     pub fn tick(&mut self, machine: &Machine, now: Duration) -> Option<Made> {
         let number = machine.ticks();
         let since = self.since.filter(|(ticks, _)| *ticks == number).map_or(now, |(_, since)| since);
         self.since = Some((number, since));
         let tick = Tick { number, elapsed: now.saturating_sub(since), seen: machine.applied() };
-        machine.view().filter(|view| !view.leases().is_empty()).map(|_| Made { tick, at: now })
+        let has_leases = machine.view().is_some_and(|view| !view.leases().is_empty());
+        (has_leases || machine.staged().is_some()).then_some(Made { tick, at: now })
     }
 
     /// Notes that this tick has advanced the clock.

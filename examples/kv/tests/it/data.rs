@@ -311,24 +311,3 @@ fn nobody_needs_to_read_the_output() {
     }
     assert_eq!(closed(&["get", "none"]), Some(3));
 }
-
-#[test]
-fn a_restore_that_cannot_be_complete_writes_nothing() {
-    let old = Cluster::start(1, &["--max-body", "2000"]);
-    for number in 0..100 {
-        old.nodes[0].put(&format!("/kv/{number:02}"), "v").unwrap();
-    }
-    old.nodes[0].put("/kv/50", [b'v'; 1001]).unwrap();
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("backup").to_str().unwrap().to_owned();
-    run(&old, &["backup", &file], b"").unwrap();
-
-    let new = Cluster::start(1, &["--max-body", "1000"]);
-    let (code, text) = run(&new, &["restore", &file], b"").unwrap_err();
-    assert!(
-        code == 1 && text.contains("nothing is restored: the largest value (`50`, 1001 bytes)"),
-        "{text}"
-    );
-    assert!(text.contains("limit 1000 bytes"), "{text}");
-    assert_eq!(new.nodes[0].get("/kv").unwrap().json()["keys"], json!([]));
-}

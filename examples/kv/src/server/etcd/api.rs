@@ -1,7 +1,7 @@
 //! The parts that all calls share: the caller's rights, the headers of responses, and etcd's errors.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
@@ -27,7 +27,9 @@ pub(super) const NOT_POST: Error =
 /// Answers calls.
 pub(in crate::server) struct Api {
     pub(super) service: Arc<Service>,
-    cluster_id: u64,
+    /// The hash of the cluster's name.
+    named_id: u64,
+    cluster_id: OnceLock<u64>,
     /// The interval of reports to watches that have no events.
     pub(super) progress_interval: Duration,
 }
@@ -39,14 +41,25 @@ impl Api {
         cluster: &str,
         progress_interval: Duration,
     ) -> Arc<Api> {
-        let cluster_id = xxhash_rust::xxh3::xxh3_64(cluster.as_bytes());
-        Arc::new(Api { service, cluster_id, progress_interval })
+        let named_id = xxhash_rust::xxh3::xxh3_64(cluster.as_bytes());
+        Arc::new(Api { service, named_id, cluster_id: OnceLock::new(), progress_interval })
+    }
+
+    /// Returns the id of the cluster, which is fixed once the store counts revisions.
+    fn cluster_id(&self) -> Option<u64> {
+        if let Some(known) = self.cluster_id.get() {
+            return Some(*known);
+        }
+        let node = &self.service.node;
+        let shows_identity = node.read_stale(|machine| machine.view().map(|_| machine.shows_identity()))?;
+        let id = if shows_identity { node.cluster_uid()?.0 } else { self.named_id };
+        Some(*self.cluster_id.get_or_init(|| id))
     }
 
     /// Adds the node and its term to the header of a response. Without a header, the revision is 0.
     pub(super) fn complete(&self, header: &mut Option<ResponseHeader>) {
         let header = header.get_or_insert_default();
-        header.cluster_id = self.cluster_id;
+        header.cluster_id = self.cluster_id().unwrap_or(0);
         header.member_id = self.service.settings.id.get();
         header.raft_term = self.service.node.view().term.get();
     }

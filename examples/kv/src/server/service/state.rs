@@ -172,7 +172,7 @@ impl Service {
     pub(in crate::server) async fn backup(&self, deadline: Instant) -> Result<WriteSnapshot, Error> {
         let turn =
             timeout_at(deadline, self.backups.clone().acquire_owned()).await.map_err(|_| Error::Busy)?;
-        let write = self.node.snapshot();
+        let write = self.node.read_stale(|machine| machine.backup());
         Ok(Box::new(move |to| write(to).map(|()| drop(turn))))
     }
 

@@ -51,7 +51,7 @@ pub fn encode(write: Write) -> Result<Bytes, Error> {
 pub fn encode_for(write: Write, version: u32) -> Result<Bytes, Error> {
     check::write(&write)?;
     let tag = match (&write, version) {
-        (Write::Txn(_), BOUNDED_SINCE..) => ETCD_BOUNDED,
+        (Write::Txn(_) | Write::Enable(_), BOUNDED_SINCE..) => ETCD_BOUNDED,
         (Write::Txn(_), MEASURED_SINCE..) => ETCD_MEASURED,
         _ => ETCD,
     };

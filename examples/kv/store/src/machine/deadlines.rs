@@ -26,6 +26,8 @@ pub(super) struct Deadlines {
     pub(super) ticks: u64,
     /// The sum of their times, in microseconds.
     pub(super) now: u64,
+    /// The imported leases whose time hasn't begun, with the seconds that they get instead of their full time.
+    pub(super) shortened: BTreeMap<i64, i64>,
     by_lease: BTreeMap<i64, Deadline>,
     in_order: BTreeSet<(Deadline, i64)>,
 }
@@ -49,12 +51,22 @@ impl Deadlines {
 
     /// Gives a lease its full time, because of the command with this index.
     pub(super) fn renew(&mut self, lease: i64, index: Index) {
+        self.begin(lease, index, None);
+    }
+
+    /// Gives a lease these seconds, or else its full time, because of the command with this index.
+    pub(super) fn begin(&mut self, lease: i64, index: Index, seconds: Option<i64>) {
+        match seconds {
+            Some(seconds) => self.shortened.insert(lease, seconds),
+            None => self.shortened.remove(&lease),
+        };
         if self.ticks > 0 {
             self.set(lease, Deadline::Pending(index));
         }
     }
 
     pub(super) fn remove(&mut self, lease: i64) {
+        self.shortened.remove(&lease);
         if let Some(deadline) = self.by_lease.remove(&lease) {
             self.in_order.remove(&(deadline, lease));
         }
@@ -67,7 +79,8 @@ impl Deadlines {
         let seen = (Deadline::Pending(Index::ZERO), i64::MIN)..=(Deadline::Pending(tick.seen), i64::MAX);
         let begun: Vec<i64> = self.in_order.range(seen).map(|(_, lease)| *lease).collect();
         for lease in begun {
-            let micros = ttl(lease).unsigned_abs().saturating_mul(1_000_000);
+            let seconds = self.shortened.remove(&lease).unwrap_or_else(|| ttl(lease));
+            let micros = seconds.unsigned_abs().saturating_mul(1_000_000);
             self.set(lease, Deadline::At(self.now.saturating_add(micros)));
         }
     }

@@ -43,7 +43,9 @@ impl Machine {
         let (ttl, deadlines) = (self.revisions.leases.get(&lease)?.ttl, &self.revisions.deadlines);
         Some(match deadlines.get(lease) {
             Some(Deadline::At(end)) => Duration::from_micros(end.saturating_sub(deadlines.now)),
-            Some(Deadline::Pending(_)) | None => Duration::from_secs(ttl.unsigned_abs()),
+            Some(Deadline::Pending(_)) | None => {
+                Duration::from_secs(deadlines.shortened.get(&lease).unwrap_or(&ttl).unsigned_abs())
+            }
         })
     }
 
@@ -60,13 +62,14 @@ impl Machine {
     /// Advances the clock, unless another tick was earlier.
     pub(super) fn tick(&mut self, index: Index, tick: &Tick) -> Option<Ticked> {
         let (leases, deadlines) = (&self.revisions.leases, &mut self.revisions.deadlines);
-        if tick.number != deadlines.ticks || self.revisions.current == 0 {
+        if tick.number != deadlines.ticks || (self.revisions.current == 0 && self.imports.staged.is_none()) {
             return None;
         }
+        self.imports.on_tick(tick.elapsed);
         deadlines.advance(tick, |id| leases.get(&id).map_or(0, |lease| lease.ttl));
         if tick.number == 0 {
             // Earlier versions kept the deadlines in the leader's memory.
-            leases.keys().for_each(|id| deadlines.renew(*id, index));
+            leases.keys().for_each(|id| deadlines.set(*id, Deadline::Pending(index)));
         }
         let (mut ended, mut work) = (Vec::new(), 0);
         while work < ENDED_AT_ONCE

@@ -58,13 +58,16 @@ pub(super) struct Revisions {
     pub(super) current: i64,
     /// The command that made it.
     command: Index,
-    /// The first revision that can be read, or -1 if nothing was compacted.
+    /// The first revision that can be read, or -1 if nothing was compacted. Until revisions are counted, it is
+    /// 0, or the revision at which they will start.
     pub(super) compacted: i64,
     pub(super) history: History,
     pub(super) leases: BTreeMap<i64, Lease>,
     pub(super) deadlines: Deadlines,
     pub(super) limits: Limits,
     pub(super) settings: Arc<Settings>,
+    /// See [`Machine::shows_identity`](super::Machine::shows_identity).
+    pub(super) shows_identity: bool,
 }
 
 impl Revisions {
@@ -85,7 +88,22 @@ impl Revisions {
     pub(super) fn start(&mut self, index: Index, store: &Store) {
         if !self.started() {
             let index = i64::try_from(index.get()).unwrap_or(i64::MAX);
-            (self.current, self.compacted) = if store.len() == 0 { (1, -1) } else { (index, index) };
+            let (is_new, first) = (store.len() == 0 && self.compacted == 0, index.max(self.compacted));
+            (self.current, self.compacted) = if is_new { (1, -1) } else { (first, first) };
+        }
+    }
+
+    /// Returns the lowest revision to skip to. A watch that waits for the next one then finds it compacted.
+    pub(super) fn next_but_one(&self) -> i64 {
+        self.current.max(self.compacted).saturating_add(2)
+    }
+
+    /// Continues at a later revision, and compacts all history. If revisions aren't counted, they start there.
+    pub(super) fn skip_to(&mut self, revision: i64) {
+        self.compacted = revision;
+        if self.started() {
+            self.current = revision;
+            self.history.compact(revision);
         }
     }
 

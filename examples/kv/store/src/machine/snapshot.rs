@@ -19,14 +19,27 @@
 //! 'c' i64 revision, then 'k' or 'v', or 'a' key  a change, and the key before it ('a' if it was absent)
 //! ```
 //!
-//! Once the clock of the leases has ticked or there are settings, the version is 5, and these records follow
-//! the leases.
+//! A stream with any of the following records has version 5. Its revision can be 0: counting then starts at
+//! `compacted`. These records follow the leases.
 //!
 //! ```text
 //! 'o' command                                    a setting, as the command that makes it
 //! 't' u64 ticks, u64 microseconds                the clock
 //! 'd' i64 lease, u64 microseconds                the time at which a lease ends
 //! 'n' i64 lease, u64 index                       a lease whose time hasn't begun
+//! 'f' i64 lease, i64 seconds                     an imported lease that has less than its full time left
+//! 'u'                                            etcd's clients see the cluster's random identity
+//! ```
+//!
+//! These follow the changes.
+//!
+//! ```text
+//! 'F' u64 id, i64 revision                       the last import that has finished
+//! 'I' u64 id, u64 size, u8 has revisions,        an unfinished import; before the following records
+//!     u8 overwrite, u64 checksum, u64 idle microseconds
+//! 'C' u64 number                                 a chunk that it has staged
+//! 'L' i64 id, i64 ttl, i64 seconds left          a staged lease
+//! 'K', then 'k' or 'v'                           a staged key
 //! ```
 //!
 //! Versions 1 and 2 can also have addresses of nodes: 'p' u64 id, address.
@@ -34,43 +47,29 @@
 //! Numbers are little-endian. Byte strings start with their length as a `u32`. The file that contains the
 //! stream adds the checksums ([`raft_host::disk::snapshot`]).
 
-use std::fmt;
+mod contents;
+mod records;
+
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use raft_etcd::Keys;
+use raft_host::WriteSnapshot;
 use raft_proto::Index;
 use tokio::sync::watch;
 
+use super::Machine;
 use super::deadlines::Deadline;
 use super::history::{History, Numbered};
-use super::revisions::{Lease, Revisions};
-use super::sessions::{Last, Sessions};
+use super::import::Imports;
+use super::revisions::Lease;
+use super::sessions::Sessions;
 use super::settings::Settings;
-use super::store::{Record, Revised, Store};
-use super::{Machine, Outcome, Versioned};
-use crate::command::settings::Setting;
-use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
-
-const MAGIC: &[u8; 8] = b"RKVSTATE";
-const VERSION: u8 = 3;
-const WITH_REVISIONS: u8 = 4;
-const WITH_DEADLINES: u8 = 5;
-const FIRST_VERSION: u8 = 1;
-const SESSION: u8 = b's';
-const KEY: u8 = b'k';
-const ADDRESS: u8 = b'p';
-const REVISIONS: u8 = b'r';
-const LEASE: u8 = b'l';
-const SETTING: u8 = b'o';
-const CLOCK: u8 = b't';
-const DEADLINE: u8 = b'd';
-const PENDING: u8 = b'n';
-const REVISED_KEY: u8 = b'v';
-const CHANGE: u8 = b'c';
-const ABSENT_KEY: u8 = b'a';
-const END: u8 = b'e';
+use super::staged::Staged;
+use super::store::Store;
+pub(crate) use contents::Contents;
+pub use records::RestoreError;
+use records::*;
 
 /// The state machine at the time of [`Machine::freeze`]. Any thread can write it while the machine continues.
 #[derive(Debug)]
@@ -86,73 +85,53 @@ pub struct Frozen {
     clock: [u64; 2],
     deadlines: Vec<(Deadline, i64)>,
     changes: History,
+    /// Leases, each with the seconds of its first period.
+    shortened: Vec<[i64; 2]>,
     settings: Arc<Settings>,
-}
-
-/// The reason why a stream can't be restored.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum RestoreError {
-    /// The stream can't be read, or a checksum is wrong.
-    Io(io::Error),
-    /// The stream doesn't contain a state machine.
-    NotAMachine,
-    /// The stream has a version that this program doesn't support.
-    UnknownVersion(u8),
-    /// A record of this kind is invalid.
-    BadRecord(&'static str),
-    /// The counts at the end don't match the records.
-    WrongCounts,
-}
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RestoreError::Io(error) => write!(f, "the snapshot can't be read: {error}"),
-            RestoreError::NotAMachine => f.write_str("the snapshot doesn't contain a key-value map"),
-            RestoreError::UnknownVersion(v) => {
-                write!(
-                    f,
-                    "the snapshot's content has version {v}, but this program supports only {WITH_DEADLINES}"
-                )
-            }
-            RestoreError::BadRecord(what) => write!(f, "the snapshot contains an invalid record: {what}"),
-            RestoreError::WrongCounts => f.write_str("the snapshot's number of records is wrong"),
-        }
-    }
-}
-
-impl std::error::Error for RestoreError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            RestoreError::Io(error) => Some(error),
-            _ => None,
-        }
-    }
-}
-
-impl From<io::Error> for RestoreError {
-    fn from(error: io::Error) -> RestoreError {
-        RestoreError::Io(error)
-    }
+    shows_identity: bool,
+    imports: Imports,
 }
 
 impl Machine {
     /// Returns the current state for a snapshot. Shares the map and copies the sessions. This takes
     /// microseconds for any number of keys, and about a millisecond for ten thousand sessions.
     pub fn freeze(&mut self) -> Frozen {
+        let (revisions, imports) = (&self.revisions, &self.imports);
+        Frozen {
+            compacted: revisions.compacted,
+            clock: [revisions.deadlines.ticks, revisions.deadlines.now],
+            deadlines: revisions.deadlines.iter().collect(),
+            shortened: revisions.deadlines.shortened.iter().map(|(id, left)| [*id, *left]).collect(),
+            settings: revisions.settings.clone(),
+            shows_identity: revisions.shows_identity,
+            imports: Imports { staged: imports.staged.as_ref().map(Staged::freeze), ..*imports },
+            ..self.freeze_data()
+        }
+    }
+
+    /// Returns the content of a [backup](crate::backup): a snapshot without the state that only this cluster
+    /// needs. So the programs of commit c124a9a9 can read it, too.
+    pub fn backup(&self) -> WriteSnapshot {
+        let frozen = self.freeze_data();
+        Box::new(move |to| frozen.write_to(to))
+    }
+
+    fn freeze_data(&self) -> Frozen {
         let revisions = &self.revisions;
         Frozen {
             applied: self.applied,
             map: self.store.clone(),
             sessions: self.sessions.clone(),
             revision: revisions.current,
-            compacted: revisions.compacted,
+            compacted: if revisions.started() { revisions.compacted } else { 0 },
             leases: revisions.leases.iter().map(|(id, lease)| (*id, lease.ttl)).collect(),
-            clock: [revisions.deadlines.ticks, revisions.deadlines.now],
-            deadlines: revisions.deadlines.iter().collect(),
             changes: revisions.history.clone(),
-            settings: revisions.settings.clone(),
+            clock: [0; 2],
+            deadlines: Vec::new(),
+            shortened: Vec::new(),
+            settings: Arc::default(),
+            shows_identity: false,
+            imports: Imports::default(),
         }
     }
 
@@ -161,83 +140,70 @@ impl Machine {
     /// # Errors
     /// Returns an error if the stream can't be read or is invalid.
     pub fn restore(mut from: impl Read) -> Result<Machine, RestoreError> {
-        let from = &mut from;
-        if read_array::<8>(from)? != *MAGIC {
-            return Err(RestoreError::NotAMachine);
-        }
-        match read_u8(from)? {
-            FIRST_VERSION..=WITH_DEADLINES => {}
-            other => return Err(RestoreError::UnknownVersion(other)),
-        }
-        let applied = Index::new(read_u64(from)?);
-        let mut sessions = Sessions::default();
-        let mut revisions = Revisions::default();
-        let mut map = Store::default();
+        let mut machine = Machine { applied: read_start(&mut from)?, ..Machine::default() };
         loop {
-            match read_u8(from)? {
-                SESSION => {
-                    let (client, last) = read_session(from)?;
-                    if last.used > applied || !sessions.restore(client, last) {
-                        return Err(RestoreError::BadRecord("session"));
-                    }
-                }
-                kind @ (KEY | REVISED_KEY) => {
-                    let (key, record) = read_key(from, kind)?;
-                    let attached = revisions.attach(&key, &record);
-                    if !attached || record.versioned.modified > applied || !map.push(key, record) {
-                        return Err(RestoreError::BadRecord("key"));
-                    }
-                }
-                REVISIONS => [revisions.current, revisions.compacted] = [read_i64(from)?, read_i64(from)?],
-                LEASE => {
-                    let (id, ttl) = (read_i64(from)?, read_i64(from)?);
-                    revisions.leases.insert(id, Lease { ttl, ..Lease::default() });
-                }
-                SETTING => {
-                    let setting = Setting::decode(&read_bytes(from, MAX_KEY)?).and_then(Result::ok);
-                    let setting = setting.ok_or(RestoreError::BadRecord("setting"))?;
-                    Arc::make_mut(&mut revisions.settings).change(setting);
-                }
-                CLOCK => {
-                    [revisions.deadlines.ticks, revisions.deadlines.now] = [read_u64(from)?, read_u64(from)?]
-                }
-                kind @ (DEADLINE | PENDING) => {
-                    let (lease, number) = (read_i64(from)?, read_u64(from)?);
-                    if !revisions.leases.contains_key(&lease) {
-                        return Err(RestoreError::BadRecord("deadline"));
-                    }
-                    let deadline = if kind == DEADLINE {
-                        Deadline::At(number)
-                    } else {
-                        Deadline::Pending(Index::new(number))
-                    };
-                    revisions.deadlines.set(lease, deadline);
-                }
-                CHANGE => {
-                    let revision = read_i64(from)?;
-                    let (key, before) = match read_u8(from)? {
-                        ABSENT_KEY => (read_bytes(from, MAX_KEY)?, None),
-                        kind => read_key(from, kind).map(|(key, record)| (key, Some(record)))?,
-                    };
-                    // Most changed keys still exist, and share their memory.
-                    let known = map.get(&key).map(|(known, _)| known.clone());
-                    let exists = known.is_some();
-                    revisions.history.push(revision, known.unwrap_or(key), before, exists);
-                }
-                // Today, raft-host keeps them.
-                ADDRESS => drop((read_u64(from)?, read_bytes(from, MAX_KEY)?)),
-                END => {
-                    let counts = [read_u64(from)?, read_u64(from)?];
-                    if counts != [count(sessions.len()), count(map.len())] || from.read(&mut [0])? != 0 {
+            match read_record(&mut from)? {
+                Parsed::End(counts) => {
+                    let found = [count(machine.sessions.len()), count(machine.store.len())];
+                    if counts != found || from.read(&mut [0])? != 0 {
                         return Err(RestoreError::WrongCounts);
                     }
-                    revisions.history.link();
-                    let news = watch::Sender::new(revisions.current);
-                    return Ok(Machine { applied, store: map, sessions, revisions, news });
+                    machine.revisions.history.link();
+                    machine.news = watch::Sender::new(machine.revisions.current);
+                    return Ok(machine);
                 }
-                _ => return Err(RestoreError::BadRecord("unknown kind")),
+                record => machine.adopt(record).map_err(RestoreError::BadRecord)?,
             }
         }
+    }
+
+    /// Adds a record of a snapshot. Returns its kind if it contradicts the records before it.
+    fn adopt(&mut self, record: Parsed) -> Result<(), &'static str> {
+        let (revisions, staged) = (&mut self.revisions, self.imports.staged.as_mut().ok_or("import"));
+        match record {
+            Parsed::Session(client, last) => {
+                if last.used > self.applied || !self.sessions.restore(client, last) {
+                    return Err("session");
+                }
+            }
+            Parsed::Key(key, record) => {
+                let attached = revisions.attach(&key, &record);
+                if !attached || record.versioned.modified > self.applied || !self.store.push(key, record) {
+                    return Err("key");
+                }
+            }
+            Parsed::Revisions { current, compacted } => {
+                [revisions.current, revisions.compacted] = [current, compacted]
+            }
+            Parsed::Lease { id, ttl } => drop(revisions.leases.insert(id, Lease { ttl, ..Lease::default() })),
+            Parsed::Setting(setting) => Arc::make_mut(&mut revisions.settings).change(setting),
+            Parsed::Clock { ticks, now } => {
+                [revisions.deadlines.ticks, revisions.deadlines.now] = [ticks, now]
+            }
+            Parsed::Deadline(lease, _) | Parsed::Shortened { lease, .. }
+                if !revisions.leases.contains_key(&lease) =>
+            {
+                return Err("deadline");
+            }
+            Parsed::Deadline(lease, deadline) => revisions.deadlines.set(lease, deadline),
+            Parsed::Shortened { lease, seconds } => {
+                revisions.deadlines.shortened.insert(lease, seconds);
+            }
+            Parsed::Identity => revisions.shows_identity = true,
+            Parsed::Change { revision, key, before } => {
+                // Most changed keys still exist, and share their memory.
+                let known = self.store.get(&key).map(|(known, _)| known.clone());
+                let exists = known.is_some();
+                revisions.history.push(revision, known.unwrap_or(key), before, exists);
+            }
+            Parsed::Finished { id, revision } => self.imports.finished = Some((id, revision)),
+            Parsed::Import(staged) => self.imports.staged = Some(staged),
+            Parsed::StagedChunk(number) => drop(staged?.chunks.insert(number)),
+            Parsed::StagedLease(id, times) => drop(staged?.leases.insert(id, times)),
+            Parsed::StagedKey(key, record) => drop(staged?.put(&key, record)),
+            Parsed::Address | Parsed::End(_) => {}
+        }
+        Ok(())
     }
 }
 
@@ -267,7 +233,11 @@ impl Frozen {
         let counts_revisions = self.revision != 0;
         let [ticks, now] = self.clock;
         let earlier = if counts_revisions { WITH_REVISIONS } else { VERSION };
-        let is_latest = ticks > 0 || *self.settings != Settings::default();
+        let is_latest = ticks > 0
+            || *self.settings != Settings::default()
+            || self.shows_identity
+            || self.imports.staged.is_some()
+            || self.imports.finished.is_some();
         to.write_all(&[if is_latest { WITH_DEADLINES } else { earlier }])?;
         write_u64(to, self.applied.get())?;
         for (client, last) in self.sessions.iter() {
@@ -277,7 +247,7 @@ impl Frozen {
             write_u64(to, last.used.get())?;
             write_outcome(to, &last.outcome)?;
         }
-        if counts_revisions {
+        if counts_revisions || self.compacted != 0 {
             to.write_all(&[REVISIONS])?;
             write_i64s(to, [self.revision, self.compacted])?;
         }
@@ -303,6 +273,13 @@ impl Frozen {
             write_i64s(to, [*lease])?;
             write_u64(to, number)?;
         }
+        for shortened in &self.shortened {
+            to.write_all(&[SHORTENED])?;
+            write_i64s(to, *shortened)?;
+        }
+        if self.shows_identity {
+            to.write_all(&[IDENTITY])?;
+        }
         for (key, record) in self.map.select(Keys::ALL) {
             write_key(to, key, record)?;
         }
@@ -317,131 +294,38 @@ impl Frozen {
                 }
             }
         }
+        write_imports(to, &self.imports)?;
         to.write_all(&[END])?;
         write_u64(to, count(self.sessions.len()))?;
         write_u64(to, count(self.map.len()))
     }
 }
 
-const DONE: u8 = 0;
-const SWAPPED: u8 = 1;
-const NOT_SWAPPED_ABSENT: u8 = 2;
-const NOT_SWAPPED: u8 = 3;
-const DELETED: u8 = 4;
-const DELETED_NOTHING: u8 = 5;
-
-fn write_outcome(to: &mut impl Write, outcome: &Outcome) -> io::Result<()> {
-    let tag = match outcome {
-        Outcome::Done => DONE,
-        Outcome::Swapped => SWAPPED,
-        Outcome::NotSwapped { current: None } => NOT_SWAPPED_ABSENT,
-        Outcome::NotSwapped { current: Some(_) } => NOT_SWAPPED,
-        Outcome::Deleted { existed: true } => DELETED,
-        Outcome::Deleted { existed: false } => DELETED_NOTHING,
-        // Refused requests aren't recorded.
-        Outcome::StaleSerial | Outcome::Malformed | Outcome::AlreadyApplied => {
-            return Err(io::Error::other("a session can't have this outcome"));
-        }
+fn write_imports(to: &mut impl Write, imports: &Imports) -> io::Result<()> {
+    if let Some((id, revision)) = imports.finished {
+        to.write_all(&[FINISHED])?;
+        write_i64s(to, [id.cast_signed(), revision])?;
+    }
+    let Some(Staged { id, begin, chunks, checksum, idle, store, leases, .. }) = &imports.staged else {
+        return Ok(());
     };
-    to.write_all(&[tag])?;
-    match outcome {
-        Outcome::NotSwapped { current: Some(value) } => write_bytes(to, value),
-        _ => Ok(()),
+    to.write_all(&[IMPORT])?;
+    write_u64(to, *id)?;
+    write_u64(to, begin.size)?;
+    to.write_all(&[u8::from(begin.has_revisions), u8::from(begin.overwrite)])?;
+    write_u64(to, *checksum)?;
+    write_u64(to, u64::try_from(idle.as_micros()).unwrap_or(u64::MAX))?;
+    for number in chunks {
+        to.write_all(&[STAGED_CHUNK])?;
+        write_u64(to, *number)?;
     }
-}
-
-fn read_outcome(from: &mut impl Read) -> Result<Outcome, RestoreError> {
-    Ok(match read_u8(from)? {
-        DONE => Outcome::Done,
-        SWAPPED => Outcome::Swapped,
-        NOT_SWAPPED_ABSENT => Outcome::NotSwapped { current: None },
-        NOT_SWAPPED => Outcome::NotSwapped { current: Some(read_bytes(from, MAX_VALUE)?) },
-        DELETED => Outcome::Deleted { existed: true },
-        DELETED_NOTHING => Outcome::Deleted { existed: false },
-        _ => return Err(RestoreError::BadRecord("outcome")),
-    })
-}
-
-fn read_session(from: &mut impl Read) -> Result<(ClientId, Last), RestoreError> {
-    let client =
-        ClientId::new(read_bytes(from, MAX_CLIENT_ID)?).map_err(|_| RestoreError::BadRecord("client id"))?;
-    let (serial, used) = (read_u64(from)?, Index::new(read_u64(from)?));
-    Ok((client, Last { serial, used, outcome: read_outcome(from)? }))
-}
-
-fn write_key(to: &mut impl Write, key: &[u8], record: &Record) -> io::Result<()> {
-    if record.is_revised() {
-        let Revised { created, modified, version, lease } = record.revised();
-        to.write_all(&[REVISED_KEY])?;
-        write_i64s(to, [created, modified, version, lease])?;
-    } else {
-        to.write_all(&[KEY])?;
+    for (id, [ttl, left]) in leases {
+        to.write_all(&[STAGED_LEASE])?;
+        write_i64s(to, [*id, *ttl, *left])?;
     }
-    write_bytes(to, key)?;
-    write_bytes(to, &record.versioned.value)?;
-    write_u64(to, record.versioned.modified.get())
-}
-
-/// Reads the rest of a record of [`write_key`].
-fn read_key(from: &mut impl Read, kind: u8) -> Result<(Bytes, Record), RestoreError> {
-    let revised = match kind {
-        KEY => None,
-        REVISED_KEY => Some(Revised {
-            created: read_i64(from)?,
-            modified: read_i64(from)?,
-            version: read_i64(from)?,
-            lease: read_i64(from)?,
-        }),
-        _ => return Err(RestoreError::BadRecord("unknown kind of key")),
-    };
-    let (key, value) = (read_bytes(from, MAX_KEY)?, read_bytes(from, MAX_VALUE)?);
-    let versioned = Versioned { value, modified: Index::new(read_u64(from)?) };
-    Ok((key, Record::new(versioned, revised)))
-}
-
-fn count(n: usize) -> u64 {
-    u64::try_from(n).unwrap_or(u64::MAX)
-}
-
-fn write_u64(to: &mut impl Write, n: u64) -> io::Result<()> {
-    to.write_all(&n.to_le_bytes())
-}
-
-fn write_i64s<const N: usize>(to: &mut impl Write, numbers: [i64; N]) -> io::Result<()> {
-    numbers.iter().try_for_each(|n| to.write_all(&n.to_le_bytes()))
-}
-
-fn write_bytes(to: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
-    let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-    to.write_all(&len.to_le_bytes())?;
-    to.write_all(bytes)
-}
-
-fn read_array<const N: usize>(from: &mut impl Read) -> Result<[u8; N], RestoreError> {
-    let mut bytes = [0; N];
-    from.read_exact(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn read_u8(from: &mut impl Read) -> Result<u8, RestoreError> {
-    read_array::<1>(from).map(|[byte]| byte)
-}
-
-fn read_u64(from: &mut impl Read) -> Result<u64, RestoreError> {
-    read_array(from).map(u64::from_le_bytes)
-}
-
-fn read_i64(from: &mut impl Read) -> Result<i64, RestoreError> {
-    read_array(from).map(i64::from_le_bytes)
-}
-
-fn read_bytes(from: &mut impl Read, limit: usize) -> Result<Bytes, RestoreError> {
-    let len = u32::from_le_bytes(read_array(from)?);
-    let len = usize::try_from(len).unwrap_or(usize::MAX);
-    if len > limit {
-        return Err(RestoreError::BadRecord("length above the limit"));
+    for (key, record) in store.select(Keys::ALL) {
+        to.write_all(&[STAGED_KEY])?;
+        write_key(to, key, record)?;
     }
-    let mut bytes = vec![0; len];
-    from.read_exact(&mut bytes)?;
-    Ok(Bytes::from(bytes))
+    Ok(())
 }

@@ -55,6 +55,7 @@ impl Machine {
     /// Applies a write of etcd's protocol. An error means that nothing changed, unless its code is
     /// [`Code::Unknown`].
     pub(super) fn apply_etcd(&mut self, index: Index, write: Write, rules: Rules) -> Result<Written, Error> {
+        self.revisions.shows_identity |= !self.revisions.started() && rules == Rules::Bounded;
         self.revisions.start(index, &self.store);
         Ok(match write {
             Write::Enable(_) => Written::Enable(self.header()),

@@ -1,0 +1,60 @@
+//! `raft-kv restore`.
+
+mod by_key;
+
+use std::fs::File;
+use std::io;
+
+use raft_kv::backup::{self, Reader};
+use raft_kv::command::import::{Begin, Item};
+use serde_json::json;
+
+use crate::Exit;
+use crate::commands::backups::Summary;
+use crate::commands::progress::{Progress, keys_and_leases};
+use crate::commands::requests;
+use crate::commands::staging::{Upload, state_of};
+use crate::options::RestoreOptions;
+use crate::output::{remark, show};
+
+/// Runs `raft-kv restore`.
+///
+/// # Errors
+/// Returns an error if the backup is damaged, if the cluster has keys already, or if it refuses the data.
+pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
+    let unreadable = |error: io::Error| Exit::failed(format!("{}: {error}", options.file.display()));
+    let file = File::open(&options.file).map_err(unreadable)?;
+    let Summary { revision, keys, leases, size, .. } = Summary::of(&file).map_err(unreadable)?;
+    let (url, overwrite) = (&options.server.url, options.overwrite);
+    requests::run(async {
+        let before = state_of(url).await?;
+        let is_empty =
+            if let Some(state) = &before { state.keys == 0 } else { by_key::is_empty(url).await? };
+        if !is_empty && !overwrite {
+            return Err(Exit::usage("the cluster has keys already; use --overwrite to restore nevertheless"));
+        }
+        if before.is_none() {
+            remark(by_key::WARNING);
+            let keys = by_key::upload(url, &backup::read(&file).map_err(unreadable)?).await?;
+            return show(options.server.json, &json!({ "keys": keys }), &format!("restored {keys} keys"));
+        }
+        let fill = async |upload: &mut Upload<'_>| {
+            let mut reader = Reader::new(&file).map_err(unreadable)?;
+            let mut progress = Progress::new("sent", Some(keys));
+            while let Some(item) = reader.read().map_err(unreadable)? {
+                upload.add(&item).await?;
+                if let Item::Key(_) = item {
+                    progress.count();
+                }
+            }
+            Ok(())
+        };
+        let begin = Begin { size, has_revisions: revision != 0, overwrite };
+        let now = Upload::run(url, begin, (revision, options.keep_revision), fill).await?;
+        let mut text = format!("restored {}", keys_and_leases(keys, leases));
+        if begin.has_revisions {
+            text += &format!(" of revision {revision}\nThe cluster continues at revision {now}.");
+        }
+        show(options.server.json, &json!({ "keys": keys, "leases": leases, "revision": now }), &text)
+    })
+}

@@ -1,0 +1,74 @@
+//! The steps of a restore or an import: see [`raft_kv::command::import`].
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use raft_core::ReadMode;
+use raft_kv::command::import::{Import, MAX_LENGTH, SINCE, Step};
+use raft_kv::machine::{Answer, ImportError};
+use serde_json::json;
+use slog::info;
+use tokio::time::{Instant, sleep};
+
+use super::api::{Api, Shared};
+use super::request::Head;
+use crate::server::error::Error;
+use crate::server::service::{AGAIN, Proposal};
+use crate::web::failure::{self, Failure};
+
+/// The time in which the nodes of a new cluster learn each other's version, once they have a leader.
+const LEARNING: Duration = Duration::from_secs(4);
+
+/// Checks that all members know the commands.
+async fn check_version(api: &Api) -> Result<(), Failure> {
+    let start = Instant::now();
+    while api.service.node.command_version() < SINCE {
+        if start.elapsed() >= LEARNING {
+            let text = "not all nodes can restore in one step yet: update all of them";
+            return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, text, Some("none")));
+        }
+        sleep(AGAIN).await;
+    }
+    Ok(())
+}
+
+/// Handles `GET /restore`.
+pub(super) async fn state(State(api): Shared, head: Head) -> Result<Response, Failure> {
+    api.service.confirm(ReadMode::Quorum, head.deadline).await.map_err(Failure::read_refused)?;
+    check_version(&api).await?;
+    let state = api.service.node.read_stale(|machine| {
+        let revision = machine.view().map_or(0, |view| view.revision());
+        json!({ "keys": machine.len(), "revision": revision, "staged_keys": machine.staged() })
+    });
+    Ok(failure::json(StatusCode::OK, &state))
+}
+
+/// Handles `PUT /restore`, whose body is an encoded step.
+pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
+    let (service, body) = (&api.service, api.body(body, MAX_LENGTH as u64, &head).await?);
+    let Some(Ok(Import { step, .. })) = Import::decode(&body.bytes) else {
+        return Err(Failure::bad_request("the body isn't a step of a restore; use `raft-kv restore`"));
+    };
+    if service.node.command_version() < SINCE {
+        // The client has asked another node before, so this one probably lags behind.
+        return Err(Failure::write_refused("this node doesn't know yet that all nodes can restore"));
+    }
+    let (command, number) = (body.bytes.clone(), service.node.next_write());
+    let proposal = Proposal { command, number, repeatable: true, impatient: false, deadline: head.deadline };
+    let unserved = |error| Failure::of_unserved_write(error, true);
+    let revision = match service.commit(&proposal).await.map_err(unserved)?.0.output {
+        Answer::Imported(Ok(revision)) => revision,
+        Answer::Imported(Err(error @ ImportError::TooLarge { .. })) => {
+            return Err(Failure::conflict(format!("{error}; raise it with `raft-kv limit`")));
+        }
+        Answer::Imported(Err(error)) => return Err(Failure::conflict(error)),
+        _ => return Err(unserved(Error::mismatch())),
+    };
+    if let Step::Finish { .. } = step {
+        info!(service.settings.log, "restored"; "revision" => revision);
+    }
+    Ok(failure::json(StatusCode::OK, &json!({ "revision": revision })))
+}

@@ -1,0 +1,265 @@
+//! The commands that bring keys and leases into the store, all or nothing.
+//!
+//! An import begins, stages its [`Item`]s in chunks, and finishes. Clients see nothing of it until then. Chunks
+//! may arrive in any order, and each command may be repeated.
+//!
+//! ```text
+//! command   version, tag, u64 id, then one of these:
+//!   'b' u64 size, u8 has revisions, u8 overwrite
+//!   'c' u64 number, items
+//!   'f' u64 chunks, u64 checksum, i64 revision
+//!   'a'
+//! item      'k' i64 created, i64 modified, i64 version, i64 lease, key, value
+//!           'l' i64 id, i64 ttl, i64 seconds left
+//! ```
+
+use std::time::{Duration, SystemTime};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft_etcd::messages::KeyValue;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{CommandError, IMPORT, MAX_KEY, MAX_VALUE, VERSION, get_bytes, get_u8, get_value, put_bytes};
+
+/// The version of commands that brought these. Encode none while
+/// [`Host::command_version`](raft_host::Host::command_version) is lower.
+pub const SINCE: u32 = 4;
+/// The maximum length of an encoded command, in bytes.
+pub const MAX_LENGTH: usize = CHUNK_BYTES + MAX_KEY + MAX_VALUE + 128;
+
+/// A chunk ends with the item that reaches this many bytes.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The maximum number of items in a chunk, so that applying one delays other requests only briefly.
+const CHUNK_ITEMS: usize = 4_096;
+/// A clock that shows less time since 1970 isn't set.
+const CLOCK_IS_SET: Duration = Duration::from_secs(1_700_000_000);
+
+/// Returns a revision above all that a store can have reached since it was at `revision`.
+///
+/// The result is the number of microseconds since 1970. No store makes a million revisions a second, so it is
+/// also above those of every store that began at an earlier result. If the clock is behind or isn't set, the
+/// result is a billion above `revision`.
+pub fn far_above(revision: i64, now: SystemTime) -> i64 {
+    let since = now.duration_since(SystemTime::UNIX_EPOCH).ok().filter(|since| *since >= CLOCK_IS_SET);
+    let micros = since.and_then(|since| i64::try_from(since.as_micros()).ok());
+    micros.filter(|micros| *micros > revision).unwrap_or(revision.saturating_add(1_000_000_000))
+}
+
+/// A key or a lease.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Item {
+    /// A key. Its revisions and its version are 0 if it comes from a store that counted no revisions.
+    Key(KeyValue),
+    /// A lease.
+    Lease {
+        /// Its id.
+        id: i64,
+        /// Its full time, in seconds.
+        ttl: i64,
+        /// The seconds after which it ends unless it is renewed. They count from the end of the import.
+        left: i64,
+    },
+}
+
+impl Item {
+    fn encode(&self, out: &mut BytesMut) {
+        match self {
+            Item::Key(kv) => {
+                out.put_u8(b'k');
+                for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {
+                    out.put_i64_le(number);
+                }
+                put_bytes(out, &kv.key);
+                put_bytes(out, &kv.value);
+            }
+            Item::Lease { id, ttl, left } => {
+                out.put_u8(b'l');
+                [*id, *ttl, *left].into_iter().for_each(|number| out.put_i64_le(number));
+            }
+        }
+    }
+
+    /// Decodes the items of a chunk. Their keys and values are slices of `items`.
+    pub(crate) fn decode_all(mut items: Bytes) -> Result<Vec<Item>, CommandError> {
+        let (from, mut all) = (&mut items, Vec::new());
+        while !from.is_empty() {
+            all.push(match get_u8(from)? {
+                b'k' => Item::Key(KeyValue {
+                    create_revision: get_i64(from)?,
+                    mod_revision: get_i64(from)?,
+                    version: get_i64(from)?,
+                    lease: get_i64(from)?,
+                    key: get_bytes(from, MAX_KEY, CommandError::KeyTooLong)?,
+                    value: get_value(from)?,
+                }),
+                b'l' => Item::Lease { id: get_i64(from)?, ttl: get_i64(from)?, left: get_i64(from)? },
+                other => return Err(CommandError::BadFlag(other)),
+            });
+        }
+        Ok(all)
+    }
+}
+
+/// The facts about an import that are known at its beginning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Begin {
+    /// The size of the keys as it counts towards the store's limit, or 0 if it is unknown.
+    pub size: u64,
+    /// Whether the keys come from a store that counted revisions.
+    pub has_revisions: bool,
+    /// Whether the store may have keys. Those that the import lacks stay.
+    pub overwrite: bool,
+}
+
+/// A step of an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// Begins the import, and discards any other one.
+    Begin(Begin),
+    /// Stages items. [`Chunker`] makes chunks.
+    Chunk {
+        /// The number of chunks before this one.
+        number: u64,
+        /// The encoded items.
+        items: Bytes,
+    },
+    /// Makes all staged items visible at once, and compacts all history.
+    Finish {
+        /// The number of chunks.
+        chunks: u64,
+        /// The sum of their checksums.
+        checksum: u64,
+        /// The lowest revision at which the store may continue.
+        revision: i64,
+    },
+    /// Discards the staged items.
+    Abort,
+}
+
+/// A command of an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Import {
+    /// A random number that all steps of the import share.
+    pub id: u64,
+    /// The step to take.
+    pub step: Step,
+}
+
+impl Import {
+    /// Encodes the command.
+    pub fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_slice(&[VERSION, IMPORT]);
+        out.put_u64_le(self.id);
+        match &self.step {
+            Step::Begin(Begin { size, has_revisions, overwrite }) => {
+                out.put_u8(b'b');
+                out.put_u64_le(*size);
+                out.put_slice(&[u8::from(*has_revisions), u8::from(*overwrite)]);
+            }
+            Step::Chunk { number, items } => {
+                out.put_u8(b'c');
+                out.put_u64_le(*number);
+                out.put_slice(items);
+            }
+            Step::Finish { chunks, checksum, revision } => {
+                out.put_u8(b'f');
+                out.put_u64_le(*chunks);
+                out.put_u64_le(*checksum);
+                out.put_i64_le(*revision);
+            }
+            Step::Abort => out.put_u8(b'a'),
+        }
+        out.freeze()
+    }
+
+    /// Decodes a command without its items, or returns `None` if it is of another kind.
+    ///
+    /// # Errors
+    /// Returns an error if the command is damaged, or a step that only later versions know.
+    pub fn decode(command: &Bytes) -> Option<Result<Import, CommandError>> {
+        command.starts_with(&[VERSION, IMPORT]).then(|| Import::decode_fields(&mut command.slice(2..)))
+    }
+
+    fn decode_fields(from: &mut Bytes) -> Result<Import, CommandError> {
+        let id = get_u64(from)?;
+        let step = match get_u8(from)? {
+            b'b' => Step::Begin(Begin {
+                size: get_u64(from)?,
+                has_revisions: get_flag(from)?,
+                overwrite: get_flag(from)?,
+            }),
+            b'c' => Step::Chunk { number: get_u64(from)?, items: std::mem::take(from) },
+            b'f' => {
+                Step::Finish { chunks: get_u64(from)?, checksum: get_u64(from)?, revision: get_i64(from)? }
+            }
+            b'a' => Step::Abort,
+            _ => return Err(CommandError::UnknownTag(IMPORT)),
+        };
+        if from.is_empty() { Ok(Import { id, step }) } else { Err(CommandError::TrailingBytes(from.len())) }
+    }
+}
+
+/// Adds the checksum of a chunk to a sum, which doesn't depend on their order.
+pub(crate) fn add_checksum(sum: u64, number: u64, items: &[u8]) -> u64 {
+    sum.wrapping_add(xxh3_64_with_seed(items, number))
+}
+
+/// Divides items into chunks.
+#[derive(Debug, Default)]
+pub struct Chunker {
+    items: BytesMut,
+    count: usize,
+    chunks: u64,
+    checksum: u64,
+}
+
+impl Chunker {
+    /// Adds an item. Returns a chunk if it is full.
+    ///
+    /// # Errors
+    /// Returns an error if a key or its value is too long.
+    pub fn add(&mut self, item: &Item) -> Result<Option<Step>, CommandError> {
+        match item {
+            Item::Key(kv) if kv.key.len() > MAX_KEY => return Err(CommandError::KeyTooLong(kv.key.len())),
+            Item::Key(kv) if kv.value.len() > MAX_VALUE => {
+                return Err(CommandError::ValueTooLong(kv.value.len()));
+            }
+            _ => item.encode(&mut self.items),
+        }
+        self.count += 1;
+        Ok(if self.count >= CHUNK_ITEMS || self.items.len() >= CHUNK_BYTES { self.flush() } else { None })
+    }
+
+    /// Returns the items that aren't in a chunk yet, if there are any.
+    pub fn flush(&mut self) -> Option<Step> {
+        let (number, items) = (self.chunks, std::mem::take(&mut self.items).freeze());
+        (!items.is_empty()).then(|| {
+            (self.count, self.chunks) = (0, number + 1);
+            self.checksum = add_checksum(self.checksum, number, &items);
+            Step::Chunk { number, items }
+        })
+    }
+
+    /// Returns the last step. Call [`flush`](Chunker::flush) first, and send the step after all chunks were
+    /// applied.
+    pub fn finish(&self, revision: i64) -> Step {
+        Step::Finish { chunks: self.chunks, checksum: self.checksum, revision }
+    }
+}
+
+fn get_u64(from: &mut Bytes) -> Result<u64, CommandError> {
+    from.try_get_u64_le().map_err(|_| CommandError::Truncated)
+}
+
+fn get_i64(from: &mut Bytes) -> Result<i64, CommandError> {
+    get_u64(from).map(u64::cast_signed)
+}
+
+fn get_flag(from: &mut Bytes) -> Result<bool, CommandError> {
+    match get_u8(from)? {
+        flag @ (0 | 1) => Ok(flag == 1),
+        flag => Err(CommandError::BadFlag(flag)),
+    }
+}
