@@ -1,13 +1,18 @@
 //! Opens connections to names that have several addresses, of which some may not answer.
 
+mod names;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use crate::disk::needs_open_files;
+use names::{Found, SYSTEM};
 
 /// The time after which the next address is tried as well. RFC 8305 recommends this value.
 const NEXT: Duration = Duration::from_millis(250);
@@ -18,22 +23,40 @@ const NEXT: Duration = Duration::from_millis(250);
 /// tried when an attempt fails, or after 250 ms (less if `limit` is too short to try all of them). The first
 /// connection that opens wins. It sends small messages without delay (`TCP_NODELAY`).
 ///
+/// Looking up the name has a limit of its own, 15 s. If this process has found the name before, and the lookup
+/// fails or takes longer than 100 ms, the last addresses are used.
+///
 /// Nothing is sent before this returns a connection, so a request is safe to repeat after an error. The
 /// future is `Send` and needs a tokio runtime, so that it can be the connector of an HTTP client.
 ///
 /// # Errors
-/// Returns an error if the name has no address, if all addresses fail, or if none answers within `limit`. The
-/// limit includes the time to look up the name.
+/// Returns an error if the name has no address, if all addresses fail, or if none answers within `limit`.
 pub async fn connect(address: &str, limit: Duration) -> io::Result<TcpStream> {
     connect_from(0, address, limit).await
+}
+
+/// Returns the addresses of `HOST:PORT` that this process has found last, and looks the name up only if there
+/// are none. After that, a slow lookup no longer delays [`connect`], so call this before a request's timeout
+/// starts.
+///
+/// # Errors
+/// Returns an error if the name has no address, or if the lookup takes longer than 15 s.
+pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    Ok(SYSTEM.find(address, false).await?.addresses)
 }
 
 /// Connects like [`connect`], but begins with the host's address number `first`, modulo their number. Use the
 /// next one if the wrong program answered.
 pub(crate) async fn connect_from(first: usize, address: &str, limit: Duration) -> io::Result<TcpStream> {
-    let connecting = async { race(&Plan::new(lookup_host(address).await?.collect(), first, limit)).await };
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
-    timeout(limit, connecting).await.map_err(late)?
+    let Found { addresses, outdated } = SYSTEM.find(address, true).await?;
+    let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}")));
+    let connected = timeout(limit, race(&Plan::new(addresses, first, limit))).await.unwrap_or_else(late);
+    connected.map_err(|error| match outdated {
+        Some(why) if !needs_open_files(&error) => {
+            io::Error::new(error.kind(), format!("{error}, at the last known address; {why}"))
+        }
+        _ => error,
+    })
 }
 
 /// The order in which to try the addresses of a host, and the time between two attempts.

@@ -115,7 +115,7 @@ mod write;
 pub use address_book::{AddressBook, Uid};
 #[doc(no_inline)]
 pub use bytes::Bytes;
-pub use connect::connect;
+pub use connect::{connect, resolve};
 #[doc(inline)]
 pub use driver::{AdminError, Changed, Member, Status, View};
 pub use fatal::Fatal;

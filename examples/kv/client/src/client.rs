@@ -243,10 +243,15 @@ impl Client {
         if let Some(token) = &self.token {
             request = request.header("authorization", token.clone());
         }
-        let response = request.body(Full::new(ask.body.clone())).map(|request| self.http.request(request));
+        let response = request.body(Full::new(ask.body.clone())).map(|request| {
+            (format!("{}:0", request.uri().host().unwrap_or_default()), self.http.request(request))
+        });
         let limit = ask.timeout + self.grace;
         async move {
-            let response = response.map_err(|error| Trouble::Unsent(error.to_string()))?;
+            let (host, response) = response.map_err(|error| Trouble::Unsent(error.to_string()))?;
+            // A slow name lookup must not look like a request that may have arrived.
+            let found = raft_host::resolve(&host).await;
+            found.map_err(|error| Trouble::Unsent(format!("can't be reached: {error}")))?;
             match timeout(limit, response).await {
                 Ok(Ok(response)) => Ok(response),
                 Ok(Err(error)) if !was_sent(&error) => {

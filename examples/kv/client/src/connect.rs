@@ -89,7 +89,7 @@ impl Connector {
         Ok(Connector { tls: Arc::new(tls).into(), name, limit: LIMIT, connections, places, opening })
     }
 
-    /// Sets the time limit for connecting, including the encryption.
+    /// Sets the time limit for connecting, and that for the encryption. Name lookups have their own.
     pub fn within(self, limit: Duration) -> Connector {
         Connector { limit, ..self }
     }
@@ -132,16 +132,14 @@ impl Connector {
         let encrypted = server.scheme() == Some(&Scheme::HTTPS);
         let port = server.port_u16().unwrap_or(if encrypted { 443 } else { 80 });
         let addr = format!("{}:{port}", server.host().unwrap_or_default());
-        let open = async {
-            let stream = raft_host::connect(&addr, self.limit).await?;
-            let stream: Box<dyn Stream> = if encrypted {
-                Box::new(self.tls.connect(self.name, stream).await?)
-            } else {
-                Box::new(stream)
-            };
-            Ok(TokioIo::new(Pin::new(Open { stream, _place: place })))
+        let stream = raft_host::connect(&addr, self.limit).await?;
+        let stream: Box<dyn Stream> = if encrypted {
+            let agreed = timeout(self.limit, self.tls.connect(self.name, stream)).await;
+            Box::new(agreed.map_err(|_| late("the server didn't agree on encryption in time"))??)
+        } else {
+            Box::new(stream)
         };
-        timeout(self.limit, open).await.map_err(|_| late("the server didn't agree on encryption in time"))?
+        Ok(TokioIo::new(Pin::new(Open { stream, _place: place })))
     }
 }
 

@@ -1,6 +1,7 @@
 //! HTTP requests to other nodes, and to the process that started this server.
 
 use std::error::Error as _;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,6 +83,9 @@ impl Peers {
         let connection = capture_connection(&mut request);
         let client = self.credentials.borrow().others.clone();
         let deadline = outgoing.deadline + GRACE;
+        let found = timeout_at(deadline, raft_host::resolve(addr)).await;
+        let found = found.unwrap_or_else(|_| Err(io::Error::other("the name lookup hasn't finished")));
+        found.map_err(|why| Unanswered::NotSent(format!("the node at {addr} can't be reached: {why}")))?;
         let response = tokio::select! {
             response = client.request(request) => response.map_err(|error| (was_sent(&error), cause(&error))),
             () = sleep_until(deadline) => Err((true, "it didn't respond in time".to_owned())),

@@ -1,10 +1,6 @@
 //! Servers whose disk hangs: the system never finishes a flush, and reports no error.
 
-use std::io::Write;
-use std::path::Path;
-use std::process::{Command, Stdio};
-
-use crate::harness::{Cluster, Node, wait_until};
+use crate::harness::{Cluster, Node, compile_library, wait_until};
 
 /// A library that takes the place of the system's `fdatasync`. It waits while the file `DISK_HANGS` exists.
 const LIBRARY: &str = r#"
@@ -17,20 +13,11 @@ int fdatasync(int file) {
 }
 "#;
 
-/// Compiles the library with the C compiler that Rust's linker needs, too.
-fn compile(library: &Path) {
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-x", "c", "-", "-o"]).arg(library).stdin(Stdio::piped());
-    let mut compiling = compiler.spawn().unwrap();
-    compiling.stdin.take().unwrap().write_all(LIBRARY.as_bytes()).unwrap();
-    assert!(compiling.wait().unwrap().success());
-}
-
 #[test]
 fn a_server_whose_disk_hangs_is_unhealthy_until_the_disk_recovers() {
     let dir = tempfile::tempdir().unwrap();
     let library = dir.path().join("hang.so");
-    compile(&library);
+    compile_library(LIBRARY, &library);
     let mut cluster = Cluster::new(3, &[]);
     let hangs = |node: &Node| dir.path().join(node.id.to_string());
     for node in &mut cluster.nodes {

@@ -36,6 +36,16 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     program
 }
 
+/// Compiles a shared library with the C compiler that Rust's linker needs, too.
+#[cfg(target_os = "linux")]
+pub(crate) fn compile_library(source: &str, library: &Path) {
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-x", "c", "-", "-o"]).arg(library).stdin(Stdio::piped());
+    let mut compiling = compiler.spawn().unwrap();
+    compiling.stdin.take().unwrap().write_all(source.as_bytes()).unwrap();
+    assert!(compiling.wait().unwrap().success());
+}
+
 /// Polls until there is a result. Panics with `what` after [`LONG`].
 pub(crate) fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + LONG;
