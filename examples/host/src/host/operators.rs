@@ -26,6 +26,8 @@ impl<M: Machine> Host<M> {
     /// voter is a learner until it has caught up. If that takes too long, it stays one, and continues to
     /// catch up. Repeat the request then: it continues where it stopped, on any leader.
     ///
+    /// A member that is running gets another address only if the same process responds there.
+    ///
     /// # Errors
     /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
     /// [`AdminError::Unknown`].
@@ -47,10 +49,12 @@ impl<M: Machine> Host<M> {
         {
             member.check_addr().map_err(AdminError::Refused)?;
             self.node.transport.check_free(member.id, addr, member.replaces).map_err(AdminError::Refused)?;
-            if !member.may_be_down && !self.node.transport.is_member(member.id) {
-                // Leave some time for the change.
-                let patience = deadline.saturating_duration_since(Instant::now()) * 3 / 4;
-                let until = Instant::now() + patience;
+            // Leave some time for the change.
+            let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) * 3 / 4;
+            if self.node.transport.is_member(member.id) {
+                let checked = self.node.transport.check_same(member.id, addr, member.may_be_down, until);
+                checked.await.map_err(AdminError::Refused)?;
+            } else if !member.may_be_down {
                 if timeout_at(until, self.node.transport.founded()).await.is_err() {
                     return Err(AdminError::NotDone("the cluster is new and has no identity yet".to_owned()));
                 }

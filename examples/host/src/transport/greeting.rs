@@ -9,9 +9,11 @@ use raft_proto::NodeId;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::addresses::Target;
-use super::hello::{Identity, NotGreeted, Purpose};
+use super::hello::{Identity, NotGreeted, Purpose, Refusal};
 use super::outgoing::dial;
+use super::peer::Peer;
 use super::state::Transport;
+use crate::connect::resolve;
 
 /// Pause before the next attempt to connect.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -45,6 +47,52 @@ impl Transport {
         Ok(())
     }
 
+    /// Checks that a member which is running responds at its new address, and not a second machine with its
+    /// id. A member that isn't running may have moved or lost its disk, so any address is right for it.
+    ///
+    /// # Errors
+    /// Returns the reason for refusing the address. If the member `may_be_down` there, only a response is one.
+    pub(crate) async fn check_same(
+        &self,
+        id: NodeId,
+        addr: &str,
+        may_be_down: bool,
+        until: Instant,
+    ) -> Result<(), String> {
+        let running = match self.peer(id) {
+            _ if id == self.own.id => Some((self.own.process, self.own.addr.clone())),
+            Some(peer) => {
+                let process = peer.present().map(|((_, process), _)| process);
+                process.zip(peer.addresses().current())
+            }
+            None => None,
+        };
+        let Some((process, now)) = running.filter(|(_, now)| now != addr) else { return Ok(()) };
+        // The member's own state must not take over anything that a second machine says.
+        let (stranger, target) =
+            (Peer::new(id, false, None, None), Target { addr: addr.to_owned(), first: 0 });
+        let dialled = timeout_at(until, dial(self, &stranger, Purpose::Snapshot, &target)).await;
+        let refusal = |refusal: Refusal| Refusal::ByPeer(refusal.to_string()).to_string();
+        match dialled.unwrap_or_else(|late| Err(late.into())) {
+            Ok((_, other)) if other.process == process => return Ok(()),
+            Err(error) if error.to_string() == refusal(Refusal::Itself(id)) => return Ok(()),
+            Err(error) if error.to_string() != refusal(Refusal::SameId(id)) => {
+                if may_be_down && error.kind() != io::ErrorKind::InvalidData {
+                    return Ok(());
+                }
+                return Err(format!(
+                    "node {id} runs at {now}, so it can't have the address {addr}, because it doesn't respond \
+                     there: {error}. To move it, restart it with the new address. A new machine needs another id"
+                ));
+            }
+            _ => {}
+        }
+        Err(format!(
+            "node {id} runs at {now}, and a second process with its id at {addr}: stop that one, and start it with an id of its own \
+             and an empty data directory. If it must take the place of node {id}, stop the first one instead"
+        ))
+    }
+
     /// Waits until a node that isn't a member responds at this address.
     ///
     /// # Errors
@@ -58,8 +106,11 @@ impl Transport {
         let full = || NotGreeted::Refused("too many nodes that aren't members are connected".to_owned());
         let peer = self.peer_for(&Identity { id, ..self.identity(id) }).ok_or_else(full)?;
         let target = Target { addr: addr.to_owned(), first: 0 };
-        let mut why = "the time is up".to_owned();
+        let mut why = "the name lookup hasn't finished".to_owned();
         let greeting = async {
+            // A failure shows again when connecting.
+            let _ = resolve(addr).await;
+            why = "the time is up".to_owned();
             loop {
                 // The peer receives no snapshot now. Another kind of connection would replace one that it
                 // uses.

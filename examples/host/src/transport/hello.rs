@@ -78,6 +78,8 @@ pub(crate) enum Refusal {
     WrongNode { wanted: NodeId, found: NodeId },
     /// The other node has the same id.
     SameId(NodeId),
+    /// The connection comes from this very process.
+    Itself(NodeId),
     /// Too many nodes that aren't members are connected.
     TooManyGuests,
     /// The other side refused the connection for this reason.
@@ -119,6 +121,7 @@ impl fmt::Display for Refusal {
                 write!(f, "expected node {wanted}, found node {found}")
             }
             Refusal::SameId(id) => write!(f, "two nodes have the id {id}"),
+            Refusal::Itself(id) => write!(f, "node {id} has connected to itself"),
             Refusal::TooManyGuests => f.write_str("too many nodes that aren't members are connected"),
             Refusal::ByPeer(reason) => write!(f, "the peer refused: {reason}"),
         }
@@ -212,6 +215,8 @@ impl Hello {
         own.admit(&self.from, known)?;
         if self.to != own.id {
             Err(Refusal::WrongNode { wanted: self.to, found: own.id })
+        } else if self.from.id == own.id && self.from.process == own.process {
+            Err(Refusal::Itself(own.id))
         } else if self.from.id == own.id {
             Err(Refusal::SameId(own.id))
         } else {
@@ -325,7 +330,9 @@ mod tests {
         assert_eq!(hello(1, 2).check(&identity(2), &known()), Ok(()));
         let wrong = Refusal::WrongNode { wanted: node(3), found: node(2) };
         assert_eq!(hello(1, 3).check(&identity(2), &known()), Err(wrong));
-        assert_eq!(hello(2, 2).check(&identity(2), &known()), Err(Refusal::SameId(node(2))));
+        assert_eq!(hello(2, 2).check(&identity(2), &known()), Err(Refusal::Itself(node(2))));
+        let twin = Identity { process: Uid(1), ..identity(2) };
+        assert_eq!(hello(2, 2).check(&twin, &known()), Err(Refusal::SameId(node(2))));
         let other = hello(1, 2).check(&in_other_cluster(2), &known()).unwrap_err();
         assert_eq!(
             other.to_string(),

@@ -1,7 +1,7 @@
 //! Nodes refuse each other if a data directory isn't the expected one.
 
 use super::{connection_error, post};
-use crate::harness::{Cluster, wait_for, wait_until};
+use crate::harness::{Cluster, Node, wait_for, wait_until};
 
 /// The operator forgot `--join`, so node 4 has begun a cluster of its own.
 #[test]
@@ -54,4 +54,53 @@ fn a_node_that_runs_twice_is_refused() {
         })
     });
     assert_eq!(cluster.nodes[leader].put("/kv/k", "w").unwrap().status, 204);
+}
+
+/// The operator copied a node's settings to another machine, and forgot to change the id.
+#[test]
+fn a_second_machine_is_added_under_an_id_only_in_place_of_the_first() {
+    let mut cluster = Cluster::start(3, &["--election-ticks", "25"]);
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let last = cluster.nodes[leader].write("/kv/k", "v");
+    cluster.wait_applied(last);
+    let add = |by: &Node, id: u64, addr: &str| {
+        post(
+            by,
+            "/members?if-reachable",
+            &serde_json::json!({ "id": id, "raft_addr": addr, "role": "voter" }),
+        )
+    };
+    let mut others = Cluster::new(3, &["--join", "--election-ticks", "25"]);
+    for place in [leader, follower] {
+        let (second, first) = (&mut others.nodes[place], &cluster.nodes[place]);
+        let addr = second.raft.to_string();
+        let refused = add(&cluster.nodes[leader], first.id, &addr);
+        assert!(refused.status == 409 && refused.text().contains("doesn't respond there"), "{refused:?}");
+
+        let known = cluster
+            .nodes
+            .iter()
+            .map(|node| (node.id, if node.id == first.id { second.raft } else { node.raft }));
+        let members: Vec<String> = known.map(|(id, addr)| format!("{id}/{addr}")).collect();
+        second.set_argument("--cluster", &members.join(","));
+        second.start();
+        wait_until("the second machine runs", || second.status().is_some());
+        let refused = add(&cluster.nodes[leader], first.id, &addr);
+        assert!(refused.status == 409 && refused.text().contains("an id of its own"), "{refused:?}");
+        second.kill();
+
+        // This is another spelling of the member's own address.
+        let alias = format!("{}:0{}", first.raft.ip(), first.raft.port());
+        assert_eq!(add(&cluster.nodes[leader], first.id, &alias).status, 200);
+    }
+
+    cluster.nodes[follower].kill();
+    let second = &mut others.nodes[follower];
+    second.start();
+    wait_until("the machine takes the place of the lost one", || {
+        add(&cluster.nodes[leader], second.id, &second.raft.to_string()).status == 200
+    });
+    wait_until("it has the data", || {
+        second.get("/kv/k?consistency=stale").is_ok_and(|got| got.status == 200)
+    });
 }
