@@ -15,12 +15,12 @@ use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches};
 use raft_host::files::read_text;
 use toml::de::{DeTable, DeValue};
 
-use crate::options::Cli;
+use crate::options::{Cli, talk};
 
 /// The name of the command that has these sources.
 const SERVE: &str = "serve";
 /// Options that are meant for one start, so they have no environment variable.
-const ONCE: [&str; 2] = ["check", "vouch"];
+const ONCE: [&str; 3] = ["check", "vouch", "talk"];
 
 /// A mistake in the file, and its place.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,13 +69,15 @@ fn accept_variables(command: clap::Command) -> clap::Command {
 ///
 /// # Errors
 /// Returns an error for the user, with the line and column if the file is invalid.
-pub(crate) fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let invalid = |why: String| clap::Error::raw(ErrorKind::InvalidValue, why + "\n");
+    let mut args = talk::translate(args).map_err(invalid)?;
     // The required options may be in the file, so errors matter only once that was read.
     if let Ok(given) = command().ignore_errors(true).try_get_matches_from(&args)
         && let Some(given) = given.subcommand_matches(SERVE)
         && let Some(path) = given.get_one::<std::path::PathBuf>("config")
     {
-        args.extend(read(path, given).map_err(|why| clap::Error::raw(ErrorKind::InvalidValue, why + "\n"))?);
+        args.extend(read(path, given).map_err(invalid)?);
     }
     let matches = command().try_get_matches_from(args)?;
     Ok(Cli { json: wants_json(&matches), ..Cli::from_arg_matches(&matches)? })

@@ -6,6 +6,7 @@ mod health;
 mod lab;
 mod node;
 mod serve;
+pub(crate) mod talk;
 mod urls;
 
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ pub(crate) use urls::Urls;
 
 /// A durable, replicated key-value server.
 #[derive(Debug, Parser)]
-#[command(name = "raft-kv", version, about, long_about = None)]
+#[command(name = "raft-kv", version, about, long_about = None, after_help = talk::help())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

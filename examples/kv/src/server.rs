@@ -14,6 +14,7 @@ mod etcd;
 mod http;
 mod live;
 mod logging;
+mod narrator;
 mod peers;
 mod service;
 
@@ -37,7 +38,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::faults::{Line, Links};
-use crate::options::{LogTo, ServeOptions};
+use crate::options::{LogTo, ServeOptions, talk};
 use crate::task::spawn;
 use crate::web::connections::{self, Pool, Routes};
 use crate::web::origin::Hosts;
@@ -68,6 +69,13 @@ const NO_HOST: &str = "lists of members name a loopback address for this node, w
 /// # Errors
 /// Returns an error if the server can't start with these options, or if it fails later.
 pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
+    check_and_serve(options).map_err(|exit| match exit {
+        Exit::Usage(why) if options.talk => Exit::Usage(talk::reword(&why)),
+        exit => exit,
+    })
+}
+
+fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
     options.validate().map_err(Exit::Usage)?;
     check_certificate(options)?;
     let credentials = Credentials::load(options).map_err(Exit::Usage)?;
@@ -307,6 +315,9 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         Live { options: options.clone(), node: node.clone(), credentials: sender, level, log: log.clone() };
     spawn(live.reload_at(hangup));
     announce_ready(options);
+    if options.talk {
+        spawn(narrator::run(options.clone(), node.clone()));
+    }
 
     tokio::select! {
         biased;

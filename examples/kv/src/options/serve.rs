@@ -110,6 +110,9 @@ pub(crate) struct ServeOptions {
     /// it. `raft-kv cluster` sets this.
     #[arg(long, value_name = "IP:PORT", requires = "stop_on_stdin_eof", hide = true)]
     pub(crate) supervisor: Option<SocketAddr>,
+    /// Print what the node does, for somebody who follows the talk. The talk's command line sets this.
+    #[arg(long, hide = true)]
+    pub(crate) talk: bool,
     /// Stop when standard input closes, which happens when the parent process ends.
     #[arg(long)]
     pub(crate) stop_on_stdin_eof: bool,

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod access;
+mod authorities;
 mod batching;
 mod bench;
 mod certificates;
@@ -35,8 +36,11 @@ mod reload;
 mod scenarios;
 mod settings;
 mod simulated;
+#[cfg(target_os = "linux")]
+mod slow_names;
 mod snapshots;
 mod status;
+mod talk;
 mod torture;
 mod watch;
 mod why;

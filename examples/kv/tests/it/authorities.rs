@@ -1,0 +1,165 @@
+//! Certificates of etcd's clients with a common name and an authority of their own, as kubeadm issues them.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::Arc;
+
+use raft_host::crypto_provider;
+use raft_host::files::{read_certificates, read_private_key};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use tempfile::TempDir;
+
+use crate::harness::{Cluster, Node, free_addr, program, signal, wait_until};
+
+/// Returns a directory with the files of nodes 1 and 2, and those of the clients' authority `etcd`.
+fn certificates() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let made = program().arg("certificates").arg(dir.path()).args(["1", "2", "--client", "admin"]).output();
+    assert!(made.unwrap().status.success());
+    let issue = |name: &str, issuer: Option<&Issuer<'_, KeyPair>>, change: fn(&mut CertificateParams)| {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::CommonName, name);
+        change(&mut params);
+        let cert = issuer.map_or_else(|| params.self_signed(&key), |issuer| params.signed_by(&key, issuer));
+        fs::write(dir.path().join(format!("{name}.pem")), cert.unwrap().pem()).unwrap();
+        fs::write(dir.path().join(format!("{name}-key.pem")), key.serialize_pem()).unwrap();
+        Issuer::new(params, key)
+    };
+    let signs = |params: &mut CertificateParams| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let etcd = issue("etcd", None, signs);
+    issue("below", Some(&etcd), signs);
+    issue("server", Some(&etcd), |params| {
+        params.subject_alt_names = vec![rcgen::SanType::DnsName("etcd.example".try_into().unwrap())];
+        params.extended_key_usages = vec![ServerAuth];
+    });
+    issue("expired", Some(&etcd), |params| params.not_after = date_time_ymd(2001, 1, 1));
+    for client in ["apiserver", "other"] {
+        issue(client, Some(&etcd), |params| params.extended_key_usages = vec![ClientAuth]);
+    }
+    issue("impostor", Some(&etcd), |params| {
+        params.subject_alt_names = vec![rcgen::SanType::DnsName("node-2.raft".try_into().unwrap())];
+    });
+    dir
+}
+
+/// Sends bytes with the certificate of `client`, and trusts the authority `ca` for the server's `name`.
+/// Returns the start of the response, or the error.
+fn exchange(dir: &Path, addr: SocketAddr, [ca, name]: [&str; 2], client: Option<&str>, sent: &str) -> String {
+    let chain = |name: &str| read_certificates(&dir.join(format!("{name}.pem"))).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(chain(ca));
+    let config = ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
+    let config = config.unwrap().with_root_certificates(roots);
+    let config = match client {
+        None => config.with_no_client_auth(),
+        Some(name) => {
+            let key = read_private_key(&dir.join(format!("{name}-key.pem"))).unwrap();
+            config.with_client_auth_cert(chain(name), key).unwrap()
+        }
+    };
+    let encrypted = ClientConnection::new(Arc::new(config), name.to_owned().try_into().unwrap()).unwrap();
+    let mut start = [0; 12];
+    let exchanged = TcpStream::connect(addr).and_then(|stream| {
+        let mut stream = StreamOwned::new(encrypted, stream);
+        stream.write_all(sent.as_bytes()).and_then(|()| stream.read_exact(&mut start))
+    });
+    exchanged.map_or_else(|error| error.to_string(), |()| String::from_utf8_lossy(&start).into_owned())
+}
+
+/// Returns the status of a request to etcd's port, or `None` if the connection is refused.
+fn status(dir: &Path, addr: SocketAddr, client: Option<&str>, request: &str) -> Option<u16> {
+    let sent =
+        format!("{request} HTTP/1.1\r\nhost: etcd.example\r\ncontent-length: 14\r\n\r\n{{\"key\":\"aw==\"}}");
+    exchange(dir, addr, ["etcd", "etcd.example"], client, &sent).strip_prefix("HTTP/1.1 ")?.parse().ok()
+}
+
+fn wait_for_log(node: &Node, message: &str, reason: &str) {
+    wait_until(message, || {
+        node.log().iter().any(|line| line["msg"] == message && line["reason"].to_string().contains(reason))
+    });
+}
+
+#[test]
+fn common_names_get_rights_and_the_two_authorities_stay_apart() {
+    let (files, put, range) = (certificates(), "POST /v3/kv/put", "POST /v3/kv/range");
+    let (dir, addrs) = (files.path(), [free_addr(), free_addr()]);
+    let mut cluster = Cluster::new(2, &["--https"]);
+    for (node, addr) in cluster.nodes.iter_mut().zip(addrs) {
+        let id = node.id;
+        let flags = format!(
+            "--raft-ca ca.pem --raft-cert node-{id}.pem --raft-key node-{id}-key.pem --etcd-addr {addr} \
+             --etcd-cert server.pem --etcd-key server-key.pem --etcd-client-ca etcd.pem --config {id}.toml"
+        );
+        flags.split(' ').for_each(|flag| node.add_flag(flag));
+        node.run_before("sh", &format!("cd {}", dir.display()));
+        fs::write(dir.join(format!("{id}.toml")), "etcd-client = ['write:apiserver']").unwrap();
+    }
+    cluster.start_all();
+    let [first, second] = &cluster.nodes[..] else { panic!("two nodes") };
+    for addr in addrs {
+        wait_until("the client writes", || status(dir, addr, Some("apiserver"), put) == Some(200));
+    }
+    wait_for_log(first, "connections are encrypted, but any client has all rights", "--tokens");
+    assert_eq!(status(dir, addrs[0], Some("other"), range), Some(403));
+    wait_for_log(first, "refused a client's certificate", "--etcd-client 'write:other'");
+    assert_eq!(status(dir, addrs[0], None, range), Some(400));
+    assert_eq!(status(dir, addrs[0], None, "GET /version"), Some(200));
+    for of_nodes in ["node-1", "client-admin"] {
+        assert_eq!(status(dir, addrs[1], Some(of_nodes), range), None);
+    }
+    wait_for_log(second, "refused a client's certificate", "UnknownIssuer");
+    exchange(dir, first.raft, ["ca", "node-1.raft"], Some("impostor"), "hello");
+    wait_for_log(first, "refused a connection", "UnknownIssuer");
+
+    // Whichever node leads, it doesn't know the other's token, which forwarding must not need.
+    for (node, addr) in cluster.nodes.iter().zip(addrs) {
+        let id = node.id;
+        fs::write(dir.join(format!("{id}.tokens")), format!("admin {id:016}")).unwrap();
+        let settings =
+            format!("etcd-client = ['write:other']\netcd-require-cert = true\ntokens = '{id}.tokens'");
+        fs::write(dir.join(format!("{id}.toml")), settings).unwrap();
+        signal("HUP", node.pid());
+        wait_until("a certificate is required", || status(dir, addr, None, "GET /version").is_none());
+    }
+    for addr in addrs {
+        wait_until("the other client writes", || status(dir, addr, Some("other"), put) == Some(200));
+        assert_eq!(status(dir, addr, Some("apiserver"), range), Some(403));
+    }
+}
+
+#[test]
+fn the_check_names_what_is_wrong_with_the_certificates() {
+    let dir = certificates();
+    let start = "serve --check --id 2 --data-dir data --http-addr 127.0.0.1:1 --raft-addr 127.0.0.1:2 \
+        --cluster 2/127.0.0.1:2 --etcd-addr 127.0.0.1:3";
+    let of_node = "--raft-ca ca.pem --raft-cert node-2.pem --raft-key node-2-key.pem --https";
+    let related = "--raft-ca etcd.pem --raft-cert impostor.pem --raft-key impostor-key.pem \
+        --etcd-cert server.pem --etcd-key server-key.pem";
+    for (options, code, expected) in [
+        ("--etcd-client-ca etcd.pem".to_owned(), 2, "needs encryption"),
+        (
+            "--etcd-cert server.pem --etcd-key server-key.pem --etcd-require-cert".to_owned(),
+            2,
+            "add --etcd-client-ca",
+        ),
+        ("--etcd-cert server.pem --etcd-key other-key.pem".to_owned(), 2, "doesn't belong to"),
+        ("--etcd-cert other.pem --etcd-key other-key.pem".to_owned(), 2, "isn't one for servers"),
+        ("--etcd-cert expired.pem --etcd-key expired-key.pem".to_owned(), 2, "has expired"),
+        ("--etcd-cert server.pem --etcd-key server-key.pem".to_owned(), 0, "isn't valid for 127.0.0.1"),
+        (format!("{of_node} --etcd-client apiserver"), 2, "a colon and a common name"),
+        (format!("{of_node} --etcd-client-ca missing.pem"), 2, "missing.pem"),
+        (format!("{of_node} --etcd-client-ca ca.pem"), 2, "pass for each other"),
+        (format!("{related} --etcd-client-ca below.pem"), 2, "pass for each other"),
+        (of_node.to_owned(), 0, "reaches 127.0.0.1:1 or 127.0.0.1:3 can read"),
+        (format!("{of_node} --etcd-require-cert"), 0, "reaches 127.0.0.1:1 can read"),
+    ] {
+        let line = format!("{start} {options}");
+        let output = program().args(line.split(' ')).current_dir(&dir).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(code) && said.contains(expected), "{options}: {said}");
+    }
+}
