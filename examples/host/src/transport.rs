@@ -38,6 +38,7 @@
 //! * [`lane`]: the queue of a connection, and writing
 //! * [`packet`]: the content of the frames
 //! * [`signs`]: keepalives, and what follows from their absence
+//! * [`round_trips`]: the time that heartbeats and their replies take
 //! * [`frame`]: the framing of packets, and the limit on their size
 //! * [`spare`]: files for connections when too many are open
 //! * [`tasks`]: the tasks of the connections
@@ -65,6 +66,7 @@ mod packet;
 mod peer;
 #[cfg(feature = "faults")]
 mod recording;
+pub(crate) mod round_trips;
 mod send;
 mod signs;
 mod snapshots;

@@ -65,6 +65,7 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Recover(options) => recover::run(&options),
         Command::Member(command) => admin::member(&command),
         Command::Transfer(options) => admin::transfer(&options),
+        Command::Limit(options) => admin::limit(&options),
         Command::Status(options) => status::status(&options),
         Command::Health(options) => admin::health(&options),
         Command::Metrics(options) => admin::metrics(&options),

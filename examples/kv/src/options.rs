@@ -4,6 +4,7 @@ mod bench;
 mod data;
 mod health;
 mod lab;
+mod limit;
 mod node;
 mod serve;
 pub(crate) mod talk;
@@ -28,6 +29,7 @@ pub(crate) use data::{
 };
 pub(crate) use health::{FaultOptions, HealthOptions, LogLevelOptions, MetricsOptions};
 pub(crate) use lab::LabOptions;
+pub(crate) use limit::LimitOptions;
 use node::Chosen;
 pub(crate) use serve::ServeOptions;
 pub(crate) use urls::Urls;
@@ -85,6 +87,8 @@ pub(crate) enum Command {
     Member(MemberCommand),
     /// Transfer leadership to another node.
     Transfer(TransferOptions),
+    /// Show or change the limit on the size of a cluster's keys and values.
+    Limit(LimitOptions),
     /// Show the status of every node, one line each.
     Status(StatusOptions),
     /// Check whether a node does its part.

@@ -277,11 +277,14 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     spawn(obey(node.clone(), lines));
     let (drain, stopping) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));
+    let pool = Pool::new(log.clone());
     let settings = Settings {
         id: options.id,
         raft_addr,
         etcd_url: options.etcd_url(),
         https: options.https,
+        encrypts_peers: options.raft_ca.is_some(),
+        connections: pool.clone(),
         hosts: Hosts::new(&options.advertised(), &options.allowed_hosts()),
         max_body: options.tuning.max_body,
         max_response_memory: options.tuning.max_response_memory,
@@ -291,7 +294,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         monitor: Monitor::new(node.clone(), options.tuning.tick_ms),
         log: log.clone(),
     };
-    let (service, pool) = (Service::new(settings, node.clone(), processors()), Pool::new(log.clone()));
+    let service = Service::new(settings, node.clone(), processors());
     service.start();
     let stopped = || {
         let service = service.clone();
@@ -307,7 +310,6 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         level: level.clone(),
         supervisor: options.supervisor,
         news: broadcast::Sender::new(64),
-        connections: pool.clone(),
     };
     let routes = Routes::new(http::router(Arc::new(api)), move || credentials.borrow().tls.clone());
     let mut http = spawn(connections::serve(http_listener, routes, pool, stopped()));

@@ -197,7 +197,9 @@ impl Drop for Unfinished {
 fn register_links(all: &mut Registry, links: &[PeerLink]) {
     let connected = PeerGauge::default();
     let (dropped, sent, failed) = (PeerCounter::default(), PeerCounter::default(), PeerCounter::default());
+    let unsent = Family::<[(&str, String); 1], Counter>::default();
     for link in links.iter().filter(|link| link.member) {
+        unsent.get_or_create(&[("To", format!("{:x}", link.id))]).inc_by(link.messages_dropped);
         let peer = [("peer", link.id)];
         connected.get_or_create(&peer).set(link.connected.into());
         dropped.get_or_create(&peer).inc_by(link.messages_dropped);
@@ -206,6 +208,7 @@ fn register_links(all: &mut Registry, links: &[PeerLink]) {
     }
     all.register("raft_peer_connected", "Whether this node is connected to the peer", connected);
     all.register("raft_peer_messages_dropped", "Messages to the peer that were dropped", dropped);
+    all.register("etcd_network_peer_sent_failures", "Messages to the peer that were dropped", unsent);
     all.register("raft_peer_snapshots_sent", "Snapshots sent to the peer", sent);
     all.register("raft_peer_snapshots_failed", "Snapshots that couldn't be sent to the peer", failed);
 }

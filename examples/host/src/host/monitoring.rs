@@ -44,6 +44,11 @@ impl<M: Machine> Host<M> {
         let status = self.status().await?;
         let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
         let mut all = self.node.measured.registry(&status, &self.node.transport.links(), queued);
+        all.register(
+            "etcd_network_peer_round_trip_time_seconds",
+            "Time from a heartbeat to the peer's reply. Only a leader measures it",
+            self.node.transport.round_trips.times.clone(),
+        );
         if let Some(at) = self.node.transport.certificate_expires() {
             let help = "When this node's certificate expires, in seconds since 1970";
             all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));

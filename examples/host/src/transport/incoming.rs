@@ -206,6 +206,7 @@ async fn read_messages(
         }
         if let Packet::Message(group, message) = &packet {
             transport.recorder.received(*group, message, from);
+            transport.round_trips.received(*group, message);
         }
         // If the queue is full, only this peer has to wait.
         if transport.events.send(PeerEvent::Packet(from, packet)).await.is_err() {

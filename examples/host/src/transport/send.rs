@@ -24,8 +24,10 @@ impl Transport {
         group: GroupId,
         messages: impl IntoIterator<Item = Message>,
     ) -> Vec<NodeId> {
-        let recorded =
-            messages.into_iter().inspect(|message| self.recorder.sent(group, message, &self.links));
+        let recorded = messages.into_iter().inspect(|message| {
+            self.recorder.sent(group, message, &self.links);
+            self.round_trips.sent(group, message);
+        });
         let passed =
             recorded.filter_map(|message| self.links.pass(self.own.id, &self.events, group, message));
         self.deliver(group, passed)

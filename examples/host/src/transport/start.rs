@@ -73,6 +73,7 @@ impl Transport {
             spare: Spare::new(),
             links: Default::default(),
             recorder: Default::default(),
+            round_trips: Default::default(),
             runtime: Handle::current(),
             tasks: Tasks::default(),
             log,

@@ -16,6 +16,7 @@ use super::faults::{Links, Recorder};
 use super::hello::{Identity, Known};
 use super::inbox::Inbox;
 use super::peer::{Peer, PeerLink, Peers};
+use super::round_trips::RoundTrips;
 use super::spare::Spare;
 use super::tasks::Tasks;
 use super::tls::Tls;
@@ -38,6 +39,7 @@ pub(crate) struct Transport {
     pub(super) spare: Spare,
     pub(super) links: Links,
     pub(super) recorder: Recorder,
+    pub(crate) round_trips: RoundTrips,
     pub(super) runtime: Handle,
     pub(super) tasks: Tasks,
     pub(super) log: Logger,

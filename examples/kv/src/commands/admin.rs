@@ -1,6 +1,7 @@
 //! Commands that look after a running cluster: `raft-kv member`, `transfer`, `fault` and others.
 
 mod adding;
+mod limit;
 
 use std::fmt::Write;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Exit;
-use crate::commands::requests::{ask, ask_json, exchange, number, refused, run, text};
+use crate::commands::requests::{OWN_HEALTH, ask, ask_json, exchange, number, refused, run, text};
 use crate::commands::status::or_dash;
 use crate::faults::Fault;
 use crate::options::{
@@ -21,6 +22,7 @@ use crate::options::{
 };
 use crate::output::{print, remark, show};
 use adding::{Adding, Unfinished};
+pub(crate) use limit::limit;
 
 /// Timeout for removals and transfers.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -81,8 +83,11 @@ pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
 /// # Errors
 /// Returns an error if the node isn't healthy.
 pub(crate) fn health(options: &HealthOptions) -> Result<(), Exit> {
-    let path = if options.ready { "/ready" } else { "/health" };
+    let path = if options.ready { "/ready" } else { OWN_HEALTH };
     let health = run(ask_json(&options.server.url, Method::GET, path, None, SOON))?;
+    if let Some(warning) = text(&health, "warning") {
+        remark(format_args!("raft-kv: warning: {warning}"));
+    }
     show(options.server.json, &health, text(&health, "status").unwrap_or("ok"))
 }
 

@@ -28,6 +28,9 @@ use search::{MOMENT, search};
 
 pub(crate) use raft_kv_client::run;
 
+/// The path for the health of a node alone. A full store is a matter of the whole cluster, and must not hold up
+/// a script that waits for a node.
+pub(crate) const OWN_HEALTH: &str = "/health?exclude=NOSPACE";
 /// The header with the id of the node that responds. A proxy has none.
 const NODE: &str = "x-raft-node";
 /// The header with the outcome of a failed change.
@@ -107,7 +110,7 @@ impl Access {
     /// Asks one server after the other until one can answer. That is safe because nothing changes.
     async fn read(&self, ask: &Ask, hosts: &[String]) -> Result<Response<Incoming>, Exit> {
         // These describe the server that is asked, so another one has no better answer.
-        let is_about_server = ["/health", "/ready"].contains(&&*ask.target);
+        let is_about_server = [OWN_HEALTH, "/ready"].contains(&&*ask.target);
         let settles = |response: &Response<Incoming>| is_about_server || !is_temporary(response.status());
         let found = search(hosts, MOMENT, |host| self.client.begin(host, ask), settles).await;
         let (host, response) = found.map_err(|failures| unavailable(&failures))?;
@@ -154,7 +157,7 @@ impl Access {
     async fn find(&self, ask: &Ask, hosts: &[String]) -> Result<String, Exit> {
         let is_fault = ask.target == "/faults";
         // The page of `raft-kv cluster` answers `/faults` itself.
-        let target = if is_fault { "/faults" } else { "/health" };
+        let target = if is_fault { "/faults" } else { OWN_HEALTH };
         let question = Ask { timeout: ask.timeout.min(SOON), ..Ask::get(target) };
         let respond = |host: &str| {
             let response = self.client.begin(host, &question);

@@ -23,6 +23,8 @@ pub(super) enum Error {
     Read(ReadError),
     /// Nothing was done, because too many large responses or backups are in flight.
     Busy,
+    /// Nothing was done, because the store is full or its alarm was raised.
+    Full,
     /// The store or a limit refuses the request.
     Refused(raft_etcd::Error),
 }
@@ -57,6 +59,9 @@ impl fmt::Display for Error {
             }
             Error::Read(error) => error.fmt(f),
             Error::Busy => f.write_str("too many large responses are in flight; try again later"),
+            Error::Full => f.write_str(
+                "the store accepts no more values; delete keys, or check and raise its limit with `raft-kv limit`",
+            ),
             Error::Refused(error) => error.fmt(f),
         }
     }

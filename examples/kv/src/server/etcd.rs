@@ -7,7 +7,9 @@
 //! * [`range_stream`]: a range in parts
 //! * [`locks`], [`queue`]: locks and elections
 //! * [`health`]: gRPC's health service
-//! * [`cluster`]: members, status and backups
+//! * [`members`]: the list of members, and changes to it
+//! * [`cluster`]: status, alarms and backups
+//! * [`probes`]: health checks and metrics
 //! * [`outlet`]: encodes responses, and sends them in parts
 //! * [`gateway`]: the same calls as JSON
 
@@ -17,7 +19,9 @@ mod cluster;
 mod gateway;
 mod health;
 mod locks;
+mod members;
 mod outlet;
+mod probes;
 mod queue;
 mod range_stream;
 mod streams;
@@ -63,7 +67,8 @@ impl Protocol for Api {
 
     fn is_vital(&self, request: &Request<Body>) -> bool {
         let path = request.uri().path();
-        matches!(path, "/health" | "/version" | "/v3/maintenance/status" | "/etcdserverpb.Maintenance/Status")
+        probes::Probe::of(path).is_some()
+            || matches!(path, "/version" | "/v3/maintenance/status" | "/etcdserverpb.Maintenance/Status")
             || calls::method(path) == Some("Health/Check")
     }
 

@@ -8,6 +8,7 @@ mod backup;
 mod data;
 mod faults;
 mod keys;
+mod limit;
 mod log_level;
 mod members;
 mod monitoring;
@@ -51,6 +52,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .route("/members", get(members::list).post(members::add))
         .route("/members/{id}", delete(members::remove))
         .route("/transfer", post(members::transfer))
+        .route("/limit", get(limit::get).put(limit::put))
         .route("/log-level", get(log_level::get).put(log_level::put))
         .route("/etcd/url", get(members::etcd_url))
         .merge(api.service.earlier.clone().routes())

@@ -9,21 +9,30 @@
 //! * [`leases`]: renewals, and the leader's clock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
+//! * [`space`]: the limit on the store's size
+//! * [`urls`]: the members' URLs for etcd's clients
+//! * [`metrics`], [`counters`]: the figures for Prometheus
 
 mod condition;
 mod confirmations;
+mod counters;
 mod keys;
 mod leases;
 mod memory;
+mod metrics;
 mod pages;
 mod replicated;
+mod space;
 mod state;
+mod urls;
 mod watches;
 
 use std::sync::Arc;
 
 use crate::task::spawn;
+pub(super) use counters::Counted;
 pub(super) use memory::Charged;
+pub(super) use metrics::METRICS_TYPE;
 pub(super) use replicated::{AGAIN, Proposal};
 pub(super) use state::{Service, Settings};
 pub(super) use watches::WatchStream;
@@ -32,10 +41,12 @@ impl Service {
     /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
-        let [a, b, c, d] = [(); 4].map(|()| self.clone());
+        let [a, b, c, d, e, f] = [(); 6].map(|()| self.clone());
         spawn(async move { condition::follow(&a.node, a.settings.id, &a.condition).await });
         spawn(async move { b.confirmations.run(&b.node, b.settings.request_timeout).await });
         spawn(async move { c.run_lease_clock().await });
         spawn(async move { d.dispatch_changes().await });
+        spawn(async move { e.publish_urls().await });
+        spawn(async move { f.warn_of_space().await });
     }
 }

@@ -45,6 +45,13 @@ pub(crate) fn decode(text: &str, plus_is_space: bool) -> Result<Vec<u8>, TextErr
     Ok(bytes)
 }
 
+/// Returns whether a query has this parameter, with any value unless one is given. Ignores other parameters.
+pub(crate) fn has_parameter(query: Option<&str>, name: &str, value: Option<&str>) -> bool {
+    let mut pairs =
+        query.unwrap_or_default().split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.any(|pair| pair.0 == name && value.is_none_or(|value| pair.1 == value))
+}
+
 /// Encodes a key so that it can be part of a path or a query.
 ///
 /// Slashes stay as they are, except next to a segment `.` or `..`: clients would resolve it before they send

@@ -6,10 +6,13 @@ mod client;
 mod leaderless;
 mod leases;
 mod many_leases;
+mod members;
+mod monitoring;
 mod own_writes;
 mod past_bugs;
 mod rights;
 mod servers;
+mod space;
 mod uptime;
 mod watches;
 

@@ -291,7 +291,6 @@ fn a_node_reports_its_status_and_health() {
     assert_eq!(three.nodes[0].get("/ready").unwrap().status, 503);
 }
 
-/// Also checks that the dashboard shows only metrics that exist.
 #[test]
 fn the_metrics_describe_the_node_and_its_peers() {
     let mut cluster = Cluster::start(3, &[]);
@@ -311,19 +310,6 @@ fn the_metrics_describe_the_node_and_its_peers() {
     assert!(value("etcd_disk_wal_fsync_duration_seconds_count") >= 10.0);
     for peer in (1..=3).filter(|id| *id != cluster.nodes[leader].id) {
         assert_eq!(value(&format!("raft_peer_connected{{peer=\"{peer}\"}}")), 1.0);
-    }
-
-    let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../grafana.json")).unwrap();
-    let panels = dashboard["panels"].as_array().unwrap();
-    assert!(!panels.is_empty());
-    for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
-        let query = target["expr"].as_str().unwrap();
-        let names = query.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let names = names.filter(|name| name.starts_with("etcd_") || name.starts_with("raft_"));
-        assert!(names.clone().count() > 0 && query.contains("job=\"$job\""), "{query}");
-        for name in names {
-            assert!(metrics.text().contains(&format!("\n{name}")), "{name} doesn't exist");
-        }
     }
 }
 

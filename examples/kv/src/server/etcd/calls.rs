@@ -11,6 +11,7 @@ use super::api::{Api, Caller, decode};
 use super::outlet::{Outlet, PART};
 use super::{cluster, health, locks, range_stream, streams, unary};
 use crate::access::Right;
+use crate::server::service::Counted;
 use crate::task::spawn;
 
 /// Returns the names of the service and the method in a path of gRPC, such as `KV/Range`.
@@ -41,7 +42,10 @@ fn needed(method: &str) -> Option<Right> {
         | "Election/Campaign"
         | "Election/Proclaim"
         | "Election/Resign" => Some(Right::Write),
-        "Maintenance/Defragment" => Some(Right::Admin),
+        "Maintenance/Defragment"
+        | "Maintenance/MoveLeader"
+        | "Cluster/MemberRemove"
+        | "Cluster/MemberPromote" => Some(Right::Admin),
         // The other calls change nothing, or aren't supported.
         _ => Some(Right::Read),
     }
@@ -85,8 +89,22 @@ pub(super) async fn start(
     api: &Arc<Api>,
     method: &str,
     caller: Caller,
+    requests: Requests,
+    form: Form,
+) -> Result<Replies, Error> {
+    let mut counted = Counted::begin(method);
+    let started = start_counted(api, method, caller, requests, form, &mut counted).await;
+    counted.end(&started);
+    started
+}
+
+async fn start_counted(
+    api: &Arc<Api>,
+    method: &str,
+    caller: Caller,
     mut requests: Requests,
     form: Form,
+    counted: &mut Counted,
 ) -> Result<Replies, Error> {
     admit(api, method, &caller)?;
     let deadline = api.service.deadline();
@@ -96,13 +114,13 @@ pub(super) async fn start(
     }
     if is_stream(method) {
         let (outlet, replies) = Outlet::new(form);
-        spawn(stream(api.clone(), method.to_owned(), caller, requests, outlet));
+        spawn(stream(api.clone(), method.to_owned(), caller, requests, outlet, counted.take()));
         return Ok(replies);
     }
     let request = only_request(&mut requests, deadline).await?;
     if is_wait(method) {
         let (outlet, replies) = Outlet::new(form);
-        spawn(wait(api.clone(), method.to_owned(), caller, (request, requests), outlet));
+        spawn(wait(api.clone(), method.to_owned(), caller, (request, requests), outlet, counted.take()));
         return Ok(replies);
     }
     let response = unary::answer(api, method, &caller, request, form, deadline).await?;
@@ -124,7 +142,14 @@ async fn only_request(requests: &mut Requests, deadline: Instant) -> Result<Byte
 }
 
 /// Serves a stream.
-async fn stream(api: Arc<Api>, method: String, caller: Caller, mut requests: Requests, outlet: Outlet) {
+async fn stream(
+    api: Arc<Api>,
+    method: String,
+    caller: Caller,
+    mut requests: Requests,
+    outlet: Outlet,
+    counted: Counted,
+) {
     let (api, to) = (&*api, &outlet);
     let serve = async {
         match method.as_str() {
@@ -145,6 +170,7 @@ async fn stream(api: Arc<Api>, method: String, caller: Caller, mut requests: Req
         Some(needed) => while_allowed(api, &caller, needed, to, serve).await,
         None => serve.await,
     };
+    counted.end(&result);
     outlet.end(result).await;
 }
 
@@ -153,18 +179,25 @@ async fn wait(
     api: Arc<Api>,
     method: String,
     mut caller: Caller,
-    (request, counted): (Bytes, Requests),
+    (request, held): (Bytes, Requests),
     outlet: Outlet,
+    counted: Counted,
 ) {
     let mut waiter = match locks::join(&api, &method, request).await {
         Ok(waiter) => waiter,
-        Err(error) => return outlet.end(Err(error)).await,
+        Err(error) => {
+            let result = Err(error);
+            counted.end(&result);
+            return outlet.end(result).await;
+        }
     };
-    drop(counted);
+    drop(held);
     // Without a leader, the waiter could neither leave the queue nor win on another node.
     caller.needs_leader = false;
     let won = locks::win(&api, &method, &mut waiter, &outlet);
-    if let Err(error) = while_allowed(&api, &caller, Right::Write, &outlet, won).await {
+    let result = while_allowed(&api, &caller, Right::Write, &outlet, won).await;
+    counted.end(&result);
+    if let Err(error) = result {
         outlet.end(Err(error)).await;
         waiter.leave(&api.service).await;
     }

@@ -1,120 +1,100 @@
-//! Members, status and backups.
+//! Status, alarms and backups.
 
-use std::future::pending;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use axum::http::Method;
 use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_etcd::messages::{
-    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, Member, MemberListRequest,
-    MemberListResponse, SnapshotResponse, StatusResponse,
+    AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, SnapshotResponse, StatusResponse,
 };
 use raft_etcd::{Code, Error};
 use raft_kv::backup;
-use raft_kv::machine::MAX_DATA;
-use raft_proto::NodeId;
+use raft_kv::command::settings::Setting;
+use raft_kv::machine::MAX_ALARMS;
 use slog::warn;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::api::{Api, Caller, VERSION};
 use super::outlet::Outlet;
 use crate::access::Right;
-use crate::server::peers::Outgoing;
 
 /// The time after which a backup ends if the client doesn't read.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The size of the parts of a backup.
 const BLOB: usize = 64 << 10;
-/// The time limit for asking a node for its URL.
-const URL: Duration = Duration::from_millis(500);
-
-pub(super) async fn members(
-    api: &Api,
-    caller: &Caller,
-    request: &MemberListRequest,
-) -> Result<MemberListResponse, Error> {
-    let service = &api.service;
-    if request.linearizable {
-        service.confirm(ReadMode::Quorum, service.deadline()).await?;
-    }
-    let status = service.node.status().await.ok_or(Error::TIMEOUT)?;
-    let links = service.node.links();
-    let mut ids: Vec<(u64, bool)> = [(&status.conf_state.voters, false), (&status.conf_state.learners, true)]
-        .into_iter()
-        .flat_map(|(ids, is_learner)| ids.iter().map(move |id| (*id, is_learner)))
-        .collect();
-    ids.sort_unstable();
-    let mut members = Vec::new();
-    for (id, is_learner) in ids {
-        let link = links.iter().find(|link| link.id == id);
-        let peer = link.map_or_else(|| Some(service.settings.raft_addr.clone()), |it| it.raft_addr.clone());
-        members.push(Member {
-            id,
-            name: format!("node-{id}"),
-            peer_urls: peer.map(|addr| format!("http://{addr}")).into_iter().collect(),
-            client_urls: client_url(api, caller, id).await.into_iter().collect(),
-            is_learner,
-        });
-    }
-    Ok(MemberListResponse { header: api.header(), members })
-}
-
-/// Returns the URL at which clients reach a node, if it has one and responds.
-async fn client_url(api: &Api, caller: &Caller, id: u64) -> Option<String> {
-    let (service, id) = (&api.service, NodeId::new(id)?);
-    if id == service.settings.id {
-        return service.settings.etcd_url.clone();
-    }
-    let credentials = service.settings.credentials.borrow().clone();
-    let token = credentials.tokens.as_ref().and_then(|tokens| {
-        let sent = caller.identity().token.filter(|sent| tokens.right_of(sent).is_some());
-        sent.or(tokens.with_right(Right::Read))
-    });
-    let request = Outgoing::new(Method::GET, "/etcd/url".to_owned(), token, Instant::now() + URL);
-    let response = service.peers.send(&service.node.service_addr(id)?, &request, pending()).await.ok()?;
-    let url = String::from_utf8(response.body().to_vec()).ok()?;
-    Some(url).filter(|url| response.status().is_success() && !url.is_empty())
-}
 
 pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
     let service = &api.service;
     let status = service.node.status().await.ok_or(Error::TIMEOUT)?;
-    let ((keys, history), is_full) = service.view(|view| (view.sizes(), view.is_full()))?;
+    let space = service.space();
     let leader = status.leader.filter(|_| !service.is_removed());
-    let alarm = is_full.then(|| "alarm:NOSPACE ".to_owned());
+    let alarms = alarms(api).into_iter().map(|member| format!("memberID:{member} alarm:NOSPACE "));
     let leaderless = leader.is_none().then(|| Error::NO_LEADER.to_string());
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     Ok(StatusResponse {
         header: api.header(),
         version: VERSION.to_owned(),
-        db_size: size(keys.saturating_add(history)),
-        db_size_in_use: size(keys),
-        db_size_quota: size(MAX_DATA),
+        db_size: size(space.data.saturating_add(space.history)),
+        db_size_in_use: size(space.data),
+        db_size_quota: size(space.limit),
         leader: leader.unwrap_or(0),
         raft_index: status.commit,
         raft_term: status.term,
         raft_applied_index: status.applied,
-        errors: alarm.into_iter().chain(leaderless).collect(),
+        errors: alarms.chain(leaderless).collect(),
         is_learner: status.conf_state.learners.contains(&status.id),
         storage_version: "3.5.0".to_owned(),
     })
 }
 
-/// Answers a request about alarms. The only one is that the store has reached its limit, which ends by itself
-/// once there is space.
-pub(super) async fn alarm(api: &Api, request: &AlarmRequest) -> Result<AlarmResponse, Error> {
-    let service = &api.service;
-    service.confirm(ReadMode::Quorum, service.deadline()).await?;
-    let is_full = service.view(|view| view.is_full())?;
-    let is_wanted = request.alarm() != AlarmType::Corrupt && request.action() == AlarmAction::Get;
-    let alarm = AlarmMember { member_id: service.settings.id.get(), alarm: AlarmType::Nospace as i32 };
-    Ok(AlarmResponse {
-        header: api.header(),
-        alarms: (is_full && is_wanted).then_some(alarm).into_iter().collect(),
+/// Returns the members in whose name the alarm `NOSPACE` holds: those for which a client has raised it, and this
+/// one while the store is at its limit.
+fn alarms(api: &Api) -> BTreeSet<u64> {
+    api.service.node.read_stale(|machine| {
+        let (space, mut members) = (machine.space(), machine.settings().alarms.clone());
+        members.extend((space.data >= space.limit).then_some(api.service.settings.id.get()));
+        members
     })
+}
+
+/// Lists, raises or disarms the alarm `NOSPACE`. The alarm of a store at its limit ends only with free space.
+pub(super) async fn alarm(
+    api: &Api,
+    caller: &Caller,
+    request: &AlarmRequest,
+) -> Result<AlarmResponse, Error> {
+    let (service, member, deadline) = (&api.service, request.member_id, api.service.deadline());
+    if request.action() != AlarmAction::Get {
+        caller.needs(Right::Admin)?;
+    }
+    service.confirm(ReadMode::Quorum, deadline).await?;
+    let is_raised = || service.node.read_stale(|machine| machine.settings().alarms.contains(&member));
+    let members = match (request.action(), request.alarm()) {
+        (AlarmAction::Get, AlarmType::None | AlarmType::Nospace) => alarms(api),
+        (AlarmAction::Activate, AlarmType::Nospace) => {
+            service.set(&Setting::Raise(member), deadline).await?;
+            if !is_raised() && alarms(api).len() >= MAX_ALARMS {
+                let text = format!("the alarm was raised for too many members (limit {MAX_ALARMS})");
+                return Err(Error::new(Code::ResourceExhausted, text));
+            }
+            BTreeSet::from([member])
+        }
+        (AlarmAction::Activate, AlarmType::Corrupt) => {
+            let text =
+                "raft-kv has no alarm CORRUPT: stop the node, or remove it with `raft-kv member remove`";
+            return Err(Error::new(Code::Unimplemented, text));
+        }
+        (AlarmAction::Deactivate, AlarmType::Nospace) if is_raised() => {
+            service.set(&Setting::Disarm(member), deadline).await?;
+            BTreeSet::from([member])
+        }
+        _ => BTreeSet::new(),
+    };
+    let alarm = |member_id| AlarmMember { member_id, alarm: AlarmType::Nospace as i32 };
+    Ok(AlarmResponse { header: api.header(), alarms: members.into_iter().map(alarm).collect() })
 }
 
 /// Sends a backup, which `raft-kv restore` reads.

@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use raft_core::ReadMode;
 use raft_etcd::json::{self, Call, from_json};
 use raft_etcd::wire::{Form, Requests};
 use raft_etcd::{Code, Error};
@@ -14,6 +13,7 @@ use serde_json::{Deserializer, Value, json};
 use tokio::time::timeout_at;
 
 use super::api::{Api, CLUSTER_VERSION, Caller, NOT_POST, VERSION};
+use super::probes::Probe;
 use super::{calls, unary};
 use crate::server::budget::{Held, Unread};
 use crate::server::service::Service;
@@ -25,14 +25,12 @@ pub(super) async fn answer(api: &Arc<Api>, caller: Caller, head: &Parts, body: B
     if let Err(failure) = service.settings.hosts.check_etcd(head, is_encrypted) {
         return failure.into_response();
     }
+    if let Some(probe) = Probe::of(head.uri.path()) {
+        return probe.answer(service, &caller, &head.uri).await;
+    }
     match head.uri.path() {
         "/version" => {
             respond(StatusCode::OK, &json!({ "etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION }))
-        }
-        "/health" => {
-            let health = service.confirm(ReadMode::Quorum, service.deadline()).await.is_ok();
-            let status = if health { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            respond(status, &json!({ "health": health.to_string() }))
         }
         _ => call(api, caller, head, body).await.unwrap_or_else(|error| refuse(&error)),
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::api::{Api, Caller, decode};
 use super::outlet::{encode, weight};
-use super::{cluster, health, locks};
+use super::{cluster, health, locks, members};
 use crate::access::Right;
 use crate::server::service::{Charged, Service};
 
@@ -92,11 +92,18 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
             };
             encode(&api.service, ids, list).await
         }
-        "Cluster/MemberList" => {
-            finish(api, cluster::members(api, caller, &decode(request)?).await?, form).await
+        "Cluster/MemberList" => finish(api, members::list(api, caller, &decode(request)?).await?, form).await,
+        "Cluster/MemberRemove" => {
+            finish(api, members::remove(api, caller, &decode(request)?).await?, form).await
+        }
+        "Cluster/MemberPromote" => {
+            finish(api, members::promote(api, caller, &decode(request)?).await?, form).await
+        }
+        "Maintenance/MoveLeader" => {
+            finish(api, members::move_leader(api, &decode(request)?).await?, form).await
         }
         "Maintenance/Status" => finish(api, cluster::status(api).await?, form).await,
-        "Maintenance/Alarm" => finish(api, cluster::alarm(api, &decode(request)?).await?, form).await,
+        "Maintenance/Alarm" => finish(api, cluster::alarm(api, caller, &decode(request)?).await?, form).await,
         "Maintenance/Defragment" => finish(api, DefragmentResponse { header: api.header() }, form).await,
         "Auth/Authenticate" => finish(api, authenticate(api, decode(request)?)?, form).await,
         "Auth/AuthStatus" => {
@@ -119,10 +126,11 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
 
 /// Returns the error for a call that raft-kv doesn't have.
 pub(super) fn unsupported(call: &str) -> Error {
-    Error::new(
-        Code::Unimplemented,
-        format!("raft-kv doesn't support {call}; its HTTP API may do what you need"),
-    )
+    let advice = match call.starts_with("Cluster/Member") || call.starts_with("/v3/cluster/member/") {
+        true => "use `raft-kv member add` to add a member or to change its address",
+        false => "its HTTP API may do what you need",
+    };
+    Error::new(Code::Unimplemented, format!("raft-kv doesn't support {call}; {advice}"))
 }
 
 /// Computes a checksum from this node's own state, so that it needs no leader.

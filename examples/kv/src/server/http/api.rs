@@ -17,7 +17,6 @@ use crate::server::earlier::Earlier;
 use crate::server::error::Error;
 use crate::server::logging::LevelSwitch;
 use crate::server::service::Service;
-use crate::web::connections::Pool;
 use crate::web::failure::Failure;
 
 /// The service, and the settings that only the HTTP API has.
@@ -30,7 +29,6 @@ pub(in crate::server) struct Api {
     pub(in crate::server) supervisor: Option<SocketAddr>,
     /// The faults that clients inject, for those who watch.
     pub(in crate::server) news: broadcast::Sender<Event>,
-    pub(in crate::server) connections: Arc<Pool>,
 }
 
 pub(super) type Shared = State<Arc<Api>>;

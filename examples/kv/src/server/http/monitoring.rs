@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use prometheus_client::encoding::prometheus_text;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
 use raft_core::ReadMode;
 use raft_host::PeerLink;
 use raft_proto::NodeId;
@@ -15,7 +12,10 @@ use serde::Serialize;
 
 use super::api::Shared;
 use super::request::Head;
+use crate::server::error::Error;
+use crate::server::service::METRICS_TYPE;
 use crate::web::failure::{Failure, json};
+use crate::web::text;
 
 /// `GET /status`.
 #[derive(Serialize)]
@@ -56,7 +56,7 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
     Ok(json(StatusCode::OK, &status))
 }
 
-pub(super) async fn health(State(api): Shared) -> Result<Response, Failure> {
+pub(super) async fn health(State(api): Shared, uri: Uri) -> Result<Response, Failure> {
     // A healthy node also has a responsive event loop.
     let Some(node) = api.service.node.status().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
@@ -64,7 +64,13 @@ pub(super) async fn health(State(api): Shared) -> Result<Response, Failure> {
     if let Some(trouble) = trouble(&node, api.service.node.stalled_write()) {
         return Err(Failure::unavailable(trouble));
     }
-    let body = serde_json::json!({ "status": "ok", "role": node.role, "leader": node.leader });
+    let mut body = serde_json::json!({ "status": "ok", "role": node.role, "leader": node.leader });
+    if let Some(lack) = api.service.lack_of_space() {
+        if !text::has_parameter(uri.query(), "exclude", Some("NOSPACE")) {
+            return Err(Failure::unavailable(lack));
+        }
+        body["warning"] = lack.into();
+    }
     Ok(json(StatusCode::OK, &body))
 }
 
@@ -103,42 +109,19 @@ fn trouble(node: &raft_host::Status, stalled: Option<Duration>) -> Option<String
 }
 
 pub(super) async fn ready(State(api): Shared, head: Head) -> Result<Response, Failure> {
+    if api.service.is_removed() {
+        return Err(Failure::read_refused(Error::Removed));
+    }
     let confirmed = api.service.node.confirm_read(ReadMode::Quorum, head.deadline).await;
     confirmed.map_err(Failure::read_refused)?;
     Ok(json(StatusCode::OK, &serde_json::json!({ "status": "ok" })))
 }
 
 pub(super) async fn metrics(State(api): Shared) -> Result<Response, Failure> {
-    let Some(mut all) = api.service.node.metrics().await else {
+    let Some(text) = api.service.metrics().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
-    let (keys, sessions) = api.service.node.read_stale(|machine| (machine.len(), machine.sessions()));
-    all.register("raft_kv_keys", "Keys", ConstGauge::new(keys as u64));
-    all.register("raft_kv_sessions", "Remembered clients", ConstGauge::new(sessions as u64));
-    let (connections, (streams, watches)) = (api.connections.stats(), api.service.watch_counts());
-    let [responses, events] = api.service.memory_used();
-    for (name, help, value) in [
-        ("raft_kv_connections", "Open connections of clients", connections.open),
-        ("raft_kv_connections_limit", "Connections that clients may have", connections.limit),
-        ("raft_kv_watch_streams", "Streams of watches", streams as u64),
-        ("raft_kv_watches", "Watches", watches as u64),
-        ("raft_kv_response_memory_bytes", "Memory of large responses in flight", responses),
-        ("raft_kv_event_memory_bytes", "Memory of large events in flight", events),
-    ] {
-        all.register(name, help, ConstGauge::new(value));
-    }
-    let refused = ConstCounter::new(connections.refused);
-    all.register("raft_kv_connections_refused", "Connections refused at the limit", refused);
-    let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
-    all.register(
-        "raft_kv_optimised",
-        "Whether the build is optimised",
-        ConstGauge::new(u64::from(is_optimised)),
-    );
-    let mut text = String::new();
-    // Writing to a string can't fail.
-    let _ = prometheus_text::encode(&mut text, &all);
-    Ok(([(header::CONTENT_TYPE, prometheus_text::CONTENT_TYPE)], text).into_response())
+    Ok(([(header::CONTENT_TYPE, METRICS_TYPE)], text).into_response())
 }
 
 #[cfg(test)]

@@ -66,6 +66,7 @@ mod tests {
             (Method::PUT, "/restore", "wa"),
             (Method::DELETE, "/members/1", "a"),
             (Method::POST, "/transfer", "a"),
+            (Method::PUT, "/limit", "a"),
             (Method::GET, "/health", "rwax"),
         ] {
             for letter in ["r", "w", "a", "x"] {

@@ -84,6 +84,8 @@ impl Service {
                 }
             };
             match written {
+                // This says nothing about an earlier attempt that is still in flight.
+                Ok(Applied { output: Answer::Full, .. }) => Attempt::Refused(Err(Error::Full)),
                 Ok(applied) => {
                     self.settings.monitor.committed(start.elapsed());
                     Attempt::Decided(Ok((applied, view.leader)))
@@ -123,6 +125,8 @@ impl Service {
             };
             match confirmed {
                 Ok(()) => Attempt::Decided(Ok(())),
+                // The removal arrived while the read was waiting.
+                Err(_) if self.is_removed() => Attempt::Refused(Err(Error::Removed)),
                 Err(error @ ReadError::LeasesAreOff) => Attempt::Refused(Err(Error::Read(error))),
                 Err(ReadError::NoLeader) => Attempt::NotDone(Err(Error::no_leader(self.node.view()))),
                 Err(error) => Attempt::NotDone(Err(Error::Read(error))),

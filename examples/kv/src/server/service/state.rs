@@ -22,6 +22,7 @@ use crate::server::credentials::Credentials;
 use crate::server::earlier::Earlier;
 use crate::server::error::Error;
 use crate::server::peers::Peers;
+use crate::web::connections::Pool;
 use crate::web::origin::Hosts;
 use crate::web::watch::Monitor;
 
@@ -37,6 +38,10 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) etcd_url: Option<String>,
     /// Whether the nodes serve clients with HTTPS.
     pub(in crate::server) https: bool,
+    /// Whether the connections between the nodes are encrypted.
+    pub(in crate::server) encrypts_peers: bool,
+    /// The slots of the clients of both protocols.
+    pub(in crate::server) connections: Arc<Pool>,
     /// The host names that clients may use.
     pub(in crate::server) hosts: Hosts,
     pub(in crate::server) max_body: u64,
@@ -83,6 +88,8 @@ pub(in crate::server) struct Service {
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
+    /// The last responses of the members that haven't published their URL.
+    pub(super) asked_urls: Mutex<HashMap<u64, String>>,
 }
 
 impl Service {
@@ -104,6 +111,7 @@ impl Service {
             is_enabled: AtomicBool::new(false),
             watches: Mutex::default(),
             opened: Notify::new(),
+            asked_urls: Mutex::default(),
             settings,
             peers,
             requests,

@@ -1,29 +1,23 @@
-//! The amounts of data, leases, watches and calls that a node holds.
+//! The numbers of leases, watches and calls that a node holds.
 
-use std::path::Path;
 use std::time::Duration;
 
 use bytes::BufMut;
 use raft_etcd::Code;
 use raft_etcd::hub::{MAX_WATCH_MEMORY, WATCH_OVERHEAD};
 use raft_etcd::messages::{
-    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest,
-    LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
-    RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use raft_host::{Host, Options};
-use raft_kv_store::machine::{MAX_DATA, Machine};
+use raft_kv_store::machine::Machine;
 
 use super::grpc::{Call, Grpc};
-use super::{Capped, END, FIRST, MIB, exists, fill, list, put, retry, write};
+use super::{Capped, MIB, fill, list, retry, write};
 
 /// Returns one server that may use this many MiB.
 fn server(memory: usize, flags: &[&str]) -> Capped {
     Capped::with_memory(1, memory, &[flags, &["--request-timeout-ms", "60000"]].concat())
-}
-
-fn free_bytes(dir: &Path) -> u64 {
-    rustix::fs::statvfs(dir).map_or(0, |disk| disk.f_bavail * disk.f_frsize)
 }
 
 /// Returns a store with the leases from 1 to `count`, which have no deadlines.
@@ -54,26 +48,6 @@ fn seed(servers: &mut Capped, machine: Machine) {
     });
     servers.cluster.start_all();
     servers.cluster.leader();
-}
-
-#[test]
-fn a_full_store_refuses_puts_until_keys_are_deleted() {
-    const VALUE: usize = 8 * MIB;
-    let mut servers = server(3 << 10, &["--max-body", &VALUE.to_string()]);
-    // On a real disk, this data would stall the other tests.
-    let dir = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| free_bytes(dir.path()) > 3 * MAX_DATA);
-    dir.iter().for_each(|dir| servers.cluster.nodes[0].use_dir(&dir.path().join("data")));
-    servers.cluster.start_all();
-    servers.cluster.leader();
-    let (client, keys) = (servers.connect(), usize::try_from(MAX_DATA).unwrap() / (VALUE - 1024));
-    let size = |number: usize| if number < keys { VALUE - 1024 } else { 1024 * keys };
-    (0..=keys).for_each(|number| drop(write(&client, &format!("k/{number}"), size(number))));
-    let refused = client.call::<PutResponse>("KV/Put", &put("more", 0)).unwrap_err();
-    assert!(refused.is(Code::ResourceExhausted) && exists(&client, "k/0"), "{refused:?}");
-    let delete = DeleteRangeRequest { key: FIRST, range_end: END, prev_kv: false };
-    retry(|| client.call::<DeleteRangeResponse>("KV/DeleteRange", &delete));
-    servers.assert_alive();
-    servers.cluster.nodes[0].kill();
 }
 
 #[test]

@@ -1,0 +1,115 @@
+# Alerts for Prometheus. Add this file to `rule_files`, and give each cluster a job whose name contains `raft-kv`.
+# "Monitor a cluster" in HANDBOOK.md says more about each symptom.
+groups:
+  - name: raft-kv
+    rules:
+      - alert: RaftKvNodeDown
+        expr: up{job=~".*raft-kv.*"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} doesn't respond. Start it, or replace it."
+
+      - alert: RaftKvNoLeader
+        expr: etcd_server_has_leader{job=~".*raft-kv.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader. Check its network, and start the missing nodes."
+
+      - alert: RaftKvPeerUnreachable
+        expr: raft_peer_connected{job=~".*raft-kv.*"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't connect to node {{ $labels.peer }}. GET /status has the reason."
+
+      - alert: RaftKvFrequentElections
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*raft-kv.*"}[30m])) > 6
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader of {{ $labels.job }} keeps changing. Look for slow disks, overload and lost packets."
+
+      - alert: RaftKvNodeRecovering
+        expr: raft_full_standing{job=~".*raft-kv.*"} == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} still lacks data, and doesn't count for a majority. Read the leader's log."
+
+      - alert: RaftKvSnapshotsFail
+        expr: increase(raft_peer_snapshots_failed_total{job=~".*raft-kv.*"}[15m]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.peer }} receives no snapshot. The log of {{ $labels.instance }} has the reason."
+
+      - alert: RaftKvSlowNetwork
+        expr: |
+          histogram_quantile(0.9, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*raft-kv.*"}[5m])) > 0.2
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Heartbeats of {{ $labels.instance }} are slow. Check the network, or raise tick-ms."
+
+      - alert: RaftKvStoreNearlyFull
+        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*raft-kv.*"} >= 0.8 * etcd_server_quota_backend_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses 80% of the limit. Delete keys, or raise it with `raft-kv limit`."
+
+      - alert: RaftKvStoreFull
+        expr: max by (job) (raft_kv_full{job=~".*raft-kv.*"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} refuses puts. `raft-kv limit` shows the reason."
+
+      - alert: RaftKvDiskFull
+        expr: raft_disk_full{job=~".*raft-kv.*"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full. Free some space."
+
+      - alert: RaftKvDiskHangs
+        expr: raft_disk_write_unfinished_seconds{job=~".*raft-kv.*"} > 10
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs. Look for errors in the kernel's log."
+
+      - alert: RaftKvSlowDisk
+        expr: |
+          histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*raft-kv.*"}[5m])) > 0.1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow or shared. Move the data directory."
+
+      - alert: RaftKvCallsFail
+        expr: |
+          sum by (job, instance) (rate(grpc_server_handled_total{
+            job=~".*raft-kv.*", grpc_code=~"Unavailable|ResourceExhausted|Internal|Unknown"}[5m]))
+          > 0.05 * sum by (job, instance) (rate(grpc_server_handled_total[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 5% of the calls of etcd's clients fail on {{ $labels.instance }}. Read its log."
+
+      - alert: RaftKvOverloaded
+        expr: raft_requests_queued{job=~".*raft-kv.*"} > 1000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can't keep up. Slow down the clients."
+
+      - alert: RaftKvConnectionsRunOut
+        expr: raft_kv_connections{job=~".*raft-kv.*"} > 0.9 * raft_kv_connections_limit
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse clients. Raise its limit on open files."
+
+      - alert: RaftKvCertificateExpires
+        expr: raft_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within two weeks. Renew it."

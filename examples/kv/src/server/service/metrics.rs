@@ -1,0 +1,62 @@
+//! The metrics that both ports serve to Prometheus.
+
+use prometheus_client::encoding::prometheus_text;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use super::counters;
+use super::state::Service;
+
+/// The media type of the metrics.
+pub(in crate::server) const METRICS_TYPE: &str = prometheus_text::CONTENT_TYPE;
+
+/// Returns the size of this process in memory in bytes, on Linux.
+fn resident_memory() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
+    size.trim().parse().ok().map(|kib: u64| kib << 10)
+}
+
+impl Service {
+    /// Returns all metrics as text, or `None` if the node doesn't respond.
+    pub(in crate::server) async fn metrics(&self) -> Option<String> {
+        let mut all = self.node.metrics().await?;
+        let (keys, sessions, space) =
+            self.node.read_stale(|machine| (machine.len(), machine.sessions(), machine.space()));
+        let (connections, (streams, watches)) = (self.settings.connections.stats(), self.watch_counts());
+        let [responses, events] = self.memory_used();
+        let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
+        let always = [
+            ("raft_kv_keys", "Keys", keys as u64),
+            ("raft_kv_sessions", "Remembered clients", sessions as u64),
+            ("raft_kv_connections", "Open connections of clients", connections.open),
+            ("raft_kv_connections_limit", "Connections that clients may have", connections.limit),
+            ("raft_kv_watch_streams", "Streams of watches", streams as u64),
+            ("raft_kv_watches", "Watches", watches as u64),
+            ("etcd_debugging_mvcc_watcher_total", "Watches", watches as u64),
+            ("raft_kv_response_memory_bytes", "Memory of large responses in flight", responses),
+            ("raft_kv_event_memory_bytes", "Memory of large events in flight", events),
+            ("raft_kv_optimised", "Whether the build is optimised", is_optimised.into()),
+            // etcd's alerts compare this size with the limit, to which the history doesn't count.
+            ("etcd_mvcc_db_total_size_in_bytes", "Size of the keys and values", space.data),
+            ("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the keys and values", space.data),
+            ("raft_kv_history_bytes", "Size of the history of old values", space.history),
+            ("raft_kv_full", "Whether puts fail for lack of space", self.lack_of_space().is_some().into()),
+        ];
+        let limit = self.is_limited(&space).then_some(space.limit);
+        let sometimes = [
+            ("etcd_server_quota_backend_bytes", "Limit on the size of the keys and values", limit),
+            ("process_resident_memory_bytes", "Size of the process in memory", resident_memory()),
+        ];
+        let present = sometimes.into_iter().filter_map(|(name, help, value)| Some((name, help, value?)));
+        for (name, help, value) in always.into_iter().chain(present) {
+            all.register(name, help, ConstGauge::new(value));
+        }
+        let refused = ConstCounter::new(connections.refused);
+        all.register("raft_kv_connections_refused", "Connections refused at the limit", refused);
+        let mut text = String::new();
+        // Writing to a string can't fail.
+        let _ = prometheus_text::encode(&mut text, &all).and_then(|()| counters::encode(&mut text));
+        Some(text)
+    }
+}

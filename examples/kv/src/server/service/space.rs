@@ -1,0 +1,135 @@
+//! The limit on the store's size, the alarm `NOSPACE`, and the warnings about both.
+
+use std::time::Duration;
+
+use raft_kv::command::settings::{self, Setting};
+use raft_kv::machine::{Answer, Outcome, Space};
+use slog::{info, warn};
+use tokio::time::{Instant, sleep};
+
+use super::replicated::{AGAIN, Proposal};
+use super::state::Service;
+use crate::server::error::Error;
+
+/// The time between two looks at the size.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The time after which a warning is repeated.
+const REPEAT: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Shortage {
+    /// Four fifths of the limit are used.
+    Near,
+    Full,
+}
+
+/// Decides when to warn. A size that swings around a threshold doesn't fill the log.
+#[derive(Default)]
+struct Warnings {
+    /// The last warning, the limit at that time, and the time.
+    last: Option<(Shortage, u64, Instant)>,
+}
+
+impl Warnings {
+    fn due(&mut self, space: &Space, now: Instant) -> Option<Shortage> {
+        let shortage = match space.is_full() {
+            true => Shortage::Full,
+            false => (space.data >= space.limit / 5 * 4).then_some(Shortage::Near)?,
+        };
+        let is_news = |(last, limit, at)| shortage > last || limit != space.limit || now >= at + REPEAT;
+        self.last.is_none_or(is_news).then(|| {
+            self.last = Some((shortage, space.limit, now));
+            shortage
+        })
+    }
+}
+
+/// Explains why puts fail, and what to do.
+fn explain(Space { data, limit, .. }: &Space) -> String {
+    match data >= limit {
+        true => format!(
+            "the store is full: it has {data} bytes (limit {limit}); delete keys, or raise the limit with \
+             `raft-kv limit`"
+        ),
+        false => "the alarm NOSPACE was raised; end it with `etcdctl alarm disarm`".to_owned(),
+    }
+}
+
+impl Service {
+    /// Returns the sizes and the limit, as far as this node knows them.
+    pub(in crate::server) fn space(&self) -> Space {
+        self.node.read_stale(|machine| machine.space())
+    }
+
+    /// Returns whether the limit concerns clients of this node. The default holds only for etcd's protocol.
+    pub(in crate::server) fn is_limited(&self, space: &Space) -> bool {
+        space.is_set || self.settings.etcd_url.is_some()
+    }
+
+    /// Returns the reason why puts on this node fail for lack of space, if they do.
+    pub(in crate::server) fn lack_of_space(&self) -> Option<String> {
+        let space = self.space();
+        (space.is_alarmed || (space.is_full() && self.is_limited(&space))).then(|| explain(&space))
+    }
+
+    /// Changes a setting of the cluster, and waits until this node shows it.
+    pub(in crate::server) async fn set(&self, setting: &Setting, deadline: Instant) -> Result<(), Error> {
+        // The nodes of a new cluster learn each other's version within moments.
+        while self.node.command_version() < settings::SINCE {
+            if Instant::now() + AGAIN >= deadline {
+                let view = self.node.view();
+                let text = "not all nodes know this setting yet: update all of them";
+                let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
+                return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
+            }
+            sleep(AGAIN).await;
+        }
+        let (command, number) = (setting.encode(), self.node.next_write());
+        // A late repetition could undo the change of another operator.
+        let proposal = Proposal { command, number, repeatable: false, impatient: false, deadline };
+        let Answer::Plain(Outcome::Done) = self.commit(&proposal).await?.0.output else {
+            return Err(Error::mismatch());
+        };
+        info!(self.settings.log, "setting changed"; "to" => ?setting);
+        Ok(())
+    }
+
+    /// Warns before the store is full, and while it is.
+    pub(super) async fn warn_of_space(&self) {
+        let (log, mut warnings) = (&self.settings.log, Warnings::default());
+        loop {
+            sleep(INTERVAL).await;
+            let Some(space) = Some(self.space()).filter(|it| it.is_alarmed || self.is_limited(it)) else {
+                continue;
+            };
+            match warnings.due(&space, Instant::now()) {
+                Some(Shortage::Near) => {
+                    warn!(log, "the store is nearly full"; "bytes" => space.data, "limit" => space.limit);
+                }
+                Some(Shortage::Full) => {
+                    warn!(log, "puts fail for lack of space"; "reason" => explain(&space))
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_is_repeated_only_after_a_while_or_for_another_limit() {
+        let (start, mut warnings) = (Instant::now(), Warnings::default());
+        let mut due = |data, limit, seconds| {
+            let mut space = Space::default();
+            (space.data, space.limit) = (data, limit);
+            warnings.due(&space, start + Duration::from_secs(seconds))
+        };
+        let (near, full) = (Some(Shortage::Near), Some(Shortage::Full));
+        let found = [79, 80, 79, 80, 100, 99, 100].map(|data| due(data, 100, 0));
+        assert_eq!(found, [None, near, None, None, full, None, None]);
+        assert_eq!([due(100, 100, 599), due(100, 100, 600), due(100, 110, 601)], [None, full, near]);
+    }
+}
