@@ -210,8 +210,16 @@ impl ServeOptions {
         let mut addrs =
             [Some(self.http_addr), self.etcd_addr.filter(|_| self.etcd_cert.is_none())].into_iter().flatten();
         if let Some(addr) = addrs.find(|addr| !encrypted && !addr.ip().is_loopback()) {
+            let https = if addr == self.http_addr { "--https" } else { "--https or --etcd-cert" };
             return Err(format!(
-                "clients' data would reach {addr} without encryption: use --https, or --plain-http if you trust the network",
+                "clients' data would reach {addr} without encryption: use {https}, or --plain-http if you trust the network",
+            ));
+        }
+        if self.raft_ca.is_none() && !self.plain_text && !self.raft_addr.ip().is_loopback() {
+            return Err(format!(
+                "everyone who can reach {} could control the node: give it certificates with --raft-ca, or use \
+                 --plain-text if you trust the network",
+                self.raft_addr
             ));
         }
         let certified = [
