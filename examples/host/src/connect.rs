@@ -23,8 +23,8 @@ const NEXT: Duration = Duration::from_millis(250);
 /// tried when an attempt fails, or after 250 ms (less if `limit` is too short to try all of them). The first
 /// connection that opens wins. It sends small messages without delay (`TCP_NODELAY`).
 ///
-/// Looking up the name has a limit of its own, 15 s. If this process has found the name before, and the lookup
-/// fails or takes longer than 100 ms, the last addresses are used.
+/// Looking up the name has a limit of its own, 15 s. If this process has found the name before, and the
+/// lookup fails or takes longer than 100 ms, the last addresses are used.
 ///
 /// Nothing is sent before this returns a connection, so a request is safe to repeat after an error. The
 /// future is `Send` and needs a tokio runtime, so that it can be the connector of an HTTP client.

@@ -194,7 +194,9 @@ fn unknown(name: &str) -> String {
     let mut what = format!("there is no setting `{name}`");
     let visible = |serve: clap::Command| {
         // The parser also suggests hidden options.
-        serve.mut_args(|arg| if arg.is_hide_set() { arg.long(Resettable::Reset) } else { arg })
+        serve.mut_args(|arg| {
+            if arg.is_hide_set() { arg.long(Resettable::Reset).action(ArgAction::Set) } else { arg }
+        })
     };
     let command = Cli::command().mut_subcommand(SERVE, visible);
     let parsed = command.try_get_matches_from(["raft-kv", SERVE, &format!("--{name}")]);

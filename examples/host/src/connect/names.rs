@@ -1,8 +1,9 @@
 //! Looks up host names, which can take much longer than connecting.
 //!
 //! While its first name server is down, the system needs five seconds for each lookup, and a lookup can't be
-//! cancelled. So each name has at most one lookup at a time, on a thread that no runtime waits for. Its result
-//! is kept even if it arrives late, and the last addresses serve while the next lookup is slow or fails.
+//! cancelled. So each name has at most one lookup at a time, on a thread that no runtime waits for. Its
+//! result is kept even if it arrives late, and the last addresses serve while the next lookup is slow or
+//! fails.
 
 use std::collections::BTreeMap;
 use std::io;

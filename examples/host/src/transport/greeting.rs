@@ -51,7 +51,8 @@ impl Transport {
     /// id. A member that isn't running may have moved or lost its disk, so any address is right for it.
     ///
     /// # Errors
-    /// Returns the reason for refusing the address. If the member `may_be_down` there, only a response is one.
+    /// Returns the reason for refusing the address. If the member `may_be_down` there, only a response is
+    /// one.
     pub(crate) async fn check_same(
         &self,
         id: NodeId,

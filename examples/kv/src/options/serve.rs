@@ -25,13 +25,15 @@ pub(crate) struct ServeOptions {
     /// Address to serve clients on.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) http_addr: SocketAddr,
-    /// HTTP address advertised to clients and other nodes [default: --http-addr; for 0.0.0.0, this node's host in --cluster].
+    /// HTTP address advertised to clients and other nodes [default: --http-addr; for 0.0.0.0, this node's
+    /// host in --cluster].
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port)]
     pub(crate) advertise_http_addr: Option<String>,
     /// Address to serve etcd's clients on, usually with port 2379. Without it, there is only the HTTP API.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) etcd_addr: Option<SocketAddr>,
-    /// Address advertised to etcd's clients [default: --etcd-addr; for 0.0.0.0, the host of the advertised HTTP address].
+    /// Address advertised to etcd's clients [default: --etcd-addr; for 0.0.0.0, the host of the advertised
+    /// HTTP address].
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port, requires = "etcd_addr")]
     pub(crate) advertise_etcd_addr: Option<String>,
     /// Encrypt the connections of etcd's clients with this certificate [default: with --https, --raft-cert].
@@ -110,7 +112,7 @@ pub(crate) struct ServeOptions {
     /// it. `raft-kv cluster` sets this.
     #[arg(long, value_name = "IP:PORT", requires = "stop_on_stdin_eof", hide = true)]
     pub(crate) supervisor: Option<SocketAddr>,
-    /// Print what the node does, for somebody who follows the talk. The talk's command line sets this.
+    /// Print what the node does, for people who follow the talk. The talk's command line sets this.
     #[arg(long, hide = true)]
     pub(crate) talk: bool,
     /// Stop when standard input closes, which happens when the parent process ends.
@@ -170,7 +172,8 @@ impl ServeOptions {
         Some(format!("{scheme}://{}", self.etcd_advertised()?))
     }
 
-    /// Returns whether etcd's clients may be on other machines, but only a loopback address is known for them.
+    /// Returns whether etcd's clients may be on other machines, but only a loopback address is known for
+    /// them.
     pub(crate) fn lacks_etcd_host(&self) -> bool {
         self.etcd_addr.is_some_and(|addr| addr.ip().is_unspecified())
             && self.advertise_etcd_addr.as_deref().and_then(host).is_none()

@@ -1,4 +1,4 @@
-//! Tells somebody who follows the talk what the node does, and where it differs from the talk's program.
+//! Tells people who follow the talk what the node does, and where it differs from the talk's program.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -47,7 +47,7 @@ fn invalid_server_options_are_rejected() {
         (("--cluster", "1/127.0.0.1:0"), "node 1: `127.0.0.1:0` is not of the form HOST:PORT"),
         (("--http-addr", "127.0.0.1:0"), "--http-addr 127.0.0.1:0 has no port"),
         (("--http-addr", "127.0.0.1:2"), "--http-addr and --raft-addr are both 127.0.0.1:2"),
-        (("--raft-addr", "0.0.0.0:0"), "give it certificates, or ask for plain text"),
+        (("--raft-addr", "0.0.0.0:0"), "give it certificates with --raft-ca, or use --plain-text"),
         (("--raft-ca", "ca.pem"), "--raft-cert"),
         (("--http-addr", "localhost"), "localhost"),
         (("--advertise-http-addr", "localhost"), "`localhost` is not of the form HOST:PORT"),

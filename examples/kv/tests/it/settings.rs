@@ -56,7 +56,8 @@ fn files_are_accepted_in_all_forms_or_the_form_is_named() {
     }
 }
 
-/// Followers forward the writes of etcd's clients to a leader of an earlier version with a token of their own.
+/// Followers forward the writes of etcd's clients to a leader of an earlier version with a token of their
+/// own.
 #[test]
 fn etcds_protocol_needs_a_token_that_may_write() {
     let settings = format!("{SETTINGS}etcd-addr = '127.0.0.1:2379'\n");

@@ -2,8 +2,8 @@
 
 use crate::harness::{Cluster, compile_library, program, wait_until};
 
-/// A library that takes the place of the system's `getaddrinfo`. It needs 2.2 s to find `IP.test` at `IP`, and
-/// knows no other name.
+/// A library that takes the place of the system's `getaddrinfo`. It needs 2.2 s to find `IP.test` at `IP`,
+/// and knows no other name.
 const LIBRARY: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
