@@ -33,12 +33,15 @@ impl Service {
             let mut news = self.node.read_stale(|machine| machine.subscribe());
             loop {
                 while self.watch_counts().0 == 0 {
+                    // Fails if there are no revisions yet.
+                    let _ = self.view(|view| view.retain_changes(None));
                     self.opened.notified().await;
                 }
                 news.mark_unchanged();
                 if let Ok(pinned) = self.pin() {
                     let from = self.watches().hub.revision() + 1;
-                    if pinned.view().changed_keys(from).is_ok_and(|mut changes| changes.nth(MANY).is_some()) {
+                    if pinned.view().retained_keys(from).is_ok_and(|mut changes| changes.nth(MANY).is_some())
+                    {
                         let service = self.clone();
                         // Fails only if the server stops.
                         let _ = tokio::task::spawn_blocking(move || service.dispatch(&pinned)).await;
@@ -57,10 +60,12 @@ impl Service {
         let Watches { hub, wakers } = &mut *self.watches();
         let wake = |stream| wakers.get(&stream).into_iter().for_each(|waker| waker.notify_one());
         let view = pinned.view();
-        match view.changed_keys(hub.revision() + 1) {
+        match view.retained_keys(hub.revision() + 1) {
             Ok(changes) => hub.dispatch(changes, view.revision(), wake),
             Err(_) => hub.missed(view.revision(), wake),
         }
+        // Otherwise a compaction that overtakes this task would cancel the watches of all keys.
+        view.retain_changes(Some(view.revision()));
     }
 }
 

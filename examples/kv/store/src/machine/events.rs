@@ -78,8 +78,31 @@ impl<'a> View<'a> {
     /// # Errors
     /// Returns [`Error::COMPACTED`] if the revision was compacted.
     pub fn changed_keys(&self, from: i64) -> Result<impl Iterator<Item = (i64, &'a Bytes)> + use<'a>, Error> {
-        let changes = self.history().changes(self.first_change(from)?..self.history().end());
-        Ok(changes.map(|found| (found.revision, &found.change.key)))
+        Ok(self.keys_from(self.first_change(from)?))
+    }
+
+    /// Like [`changed_keys`](View::changed_keys), but includes the compacted changes that were
+    /// [retained](View::retain_changes). The result can differ between nodes.
+    ///
+    /// # Errors
+    /// Returns [`Error::COMPACTED`] if some of the changes are no longer in memory.
+    pub fn retained_keys(
+        &self,
+        from: i64,
+    ) -> Result<impl Iterator<Item = (i64, &'a Bytes)> + use<'a>, Error> {
+        let retained = |compacted| self.history().first_in_memory(from, self.compacted()).ok_or(compacted);
+        Ok(self.keys_from(self.first_change(from).or_else(retained)?))
+    }
+
+    /// Keeps the changes after a revision in the machine's memory even if they get compacted, until the next
+    /// call. `None` keeps none. This has no effect on commands and snapshots.
+    pub fn retain_changes(&self, after: Option<i64>) {
+        // A change of that revision itself proves that none after it was freed.
+        self.history().retain(after);
+    }
+
+    fn keys_from(&self, number: u64) -> impl Iterator<Item = (i64, &'a Bytes)> + use<'a> {
+        self.history().changes(number..self.history().end()).map(|found| (found.revision, &found.change.key))
     }
 
     /// Returns the number of the first change from a revision on.

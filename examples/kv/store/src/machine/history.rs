@@ -7,6 +7,8 @@
 //! differ between nodes, so neither may decide the effect of a command.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use raft_etcd::Keys;
@@ -58,6 +60,8 @@ pub(super) struct History {
     size: u64,
     /// The part of `size` that is compacted.
     compacted_size: u64,
+    /// The first revision whose changes must stay in memory even if they are compacted, or 0. Clones share it.
+    retained: Arc<AtomicI64>,
 }
 
 impl History {
@@ -185,9 +189,35 @@ impl History {
         self.start - self.freed
     }
 
+    /// Sets the first revision whose changes aren't freed.
+    pub(super) fn retain(&self, from: Option<i64>) {
+        self.retained.store(from.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Returns the number of the first change from a revision on, even if it is compacted. Returns `None` if a
+    /// change of a revision before `end` may be missing.
+    pub(super) fn first_in_memory(&self, from: i64, end: i64) -> Option<u64> {
+        let earlier = self.log.rank(b"", |stamp| stamp.revision < from);
+        // Otherwise a part of the first revision may have been freed.
+        if earlier == 0 && self.freed > 0 {
+            return None;
+        }
+        let (first, mut last) = (self.freed + earlier as u64, from - 1);
+        for Numbered { revision, .. } in self.changes(first..self.start.max(first)) {
+            // An import skips revisions.
+            last = Some(revision).filter(|revision| *revision <= last + 1)?;
+        }
+        (last + 1 >= end).then_some(first)
+    }
+
     /// Frees the oldest compacted changes, at most `most`.
     pub(super) fn free(&mut self, most: u64) {
-        let count = self.position(self.freed + self.unfreed().min(most));
+        let mut count = self.position(self.freed + self.unfreed().min(most));
+        if let from @ 1.. = self.retained.load(Ordering::Relaxed)
+            && count > 0
+        {
+            count = count.min(self.log.rank(b"", |stamp| stamp.revision < from));
+        }
         self.log.drain(0..count, |_, change| {
             self.by_key.remove(&change.key, |other| order(other, &change.key, self.freed));
             self.freed += 1;

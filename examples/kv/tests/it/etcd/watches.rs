@@ -42,3 +42,18 @@ fn progress_is_reported_at_the_set_interval_once_a_watch_has_started() {
     client.create("k");
     assert_eq!(silent.next().unwrap().events.len(), 1, "a watch gets reports that it didn't ask for");
 }
+
+#[test]
+fn a_compaction_cancels_no_watch_that_has_missed_nothing() {
+    let servers = Servers::start(3, &[]);
+    let [leader, follower, _] = servers.roles();
+    let client = &servers.clients[leader];
+    let mut idle = servers.clients[follower].watch(&watch_from("k", 0));
+    // The follower gets the writes and their compaction in one batch.
+    servers.isolate(follower);
+    let [.., last] = ["other-1", "other-2", "other-3"].map(|key| client.create(key));
+    client.compact(last);
+    servers.heal(follower);
+    let created = servers.clients[follower].create("k");
+    assert_eq!(idle.revisions_up_to(created, created), [created]);
+}

@@ -328,3 +328,21 @@ fn the_server_learns_of_new_revisions_and_of_a_restore() {
     assert!(news.has_changed().is_err());
     assert_eq!(*at.0.subscribe().borrow(), 2);
 }
+
+#[test]
+fn compacted_changes_stay_in_memory_only_while_they_are_retained() {
+    let mut at = At(Machine::new(), 0);
+    at.set("a", "").unwrap();
+    at.0.pin().unwrap().view().retain_changes(Some(2));
+    for key in ["b", "c", "d"] {
+        at.set(key, "").unwrap();
+    }
+    at.write(Write::Compact(CompactionRequest { revision: 5, physical: false })).unwrap();
+    let revisions =
+        |view: View<'_>| view.retained_keys(3).map(|keys| keys.map(|it| it.0).collect::<Vec<_>>());
+    assert_eq!(revisions(at.view()), Ok(vec![3, 4, 5]));
+    assert_eq!(revisions(restored(&mut at.0).view().unwrap()), Err(Error::COMPACTED));
+    at.view().retain_changes(None);
+    at.set("e", "").unwrap();
+    assert_eq!((revisions(at.view()), at.view().unfreed()), (Err(Error::COMPACTED), 0));
+}
