@@ -5,6 +5,8 @@ mod calls;
 mod client;
 mod leaderless;
 mod leases;
+mod locks;
+mod long_reads;
 mod many_leases;
 mod members;
 mod monitoring;
@@ -13,6 +15,7 @@ mod past_bugs;
 mod rights;
 mod servers;
 mod space;
+mod surface;
 mod uptime;
 mod watches;
 

@@ -38,10 +38,10 @@ impl Service {
         &self,
         mut request: RangeRequest,
     ) -> Result<Charged<RangeResponse>, Error> {
-        let (pinned, most) = (self.pin()?, QUICK.min(self.settings.max_response_memory));
+        let pinned = self.pin()?;
         let measure = move || loop {
             let bytes = pinned.view().range_cost(&request, u64::MAX)?.unwrap_or_default().bytes;
-            if bytes <= most || request.limit <= 1 {
+            if bytes <= QUICK || request.limit <= 1 {
                 return Ok::<_, Error>((bytes, request, pinned));
             }
             request.limit /= 2;

@@ -44,8 +44,10 @@ fn finish<T>(what: &str, future: impl Future<Output = T>) -> T {
     RUNTIME.block_on(async { timeout(LONG, future).await }).unwrap_or_else(|_| panic!("timed out: {what}"))
 }
 
+/// Returns the path of a method. Those of other packages than `etcdserverpb` are named by their path.
 fn path(method: &str) -> PathAndQuery {
-    format!("/etcdserverpb.{method}").parse().unwrap()
+    let package = if method.starts_with('/') { "" } else { "/etcdserverpb." };
+    format!("{package}{method}").parse().unwrap()
 }
 
 impl Client {
@@ -125,6 +127,11 @@ impl<Q, A> Stream<Q, A> {
     /// Returns the next response, or the error that has ended the stream.
     pub(super) fn next(&mut self) -> Result<A, Status> {
         self.next_within(LONG).expect("the stream is silent")
+    }
+
+    /// Returns all remaining responses, or the error that ends them.
+    pub(super) fn rest(mut self) -> Result<Vec<A>, Status> {
+        std::iter::from_fn(|| finish("the stream ends", self.responses.message()).transpose()).collect()
     }
 
     /// Returns the next response or error, or `None` if neither arrives in time.
