@@ -4,8 +4,8 @@
 //!
 //! Requests are read as leniently as etcd reads them. A number can be quoted or not, and have a fraction of
 //! zero or an exponent. An enum is a name or a number. Base64 needs no padding, and can use the alphabet for
-//! URLs. A field can have its name in snake case or in camel case. Unknown fields and unknown names in enums are
-//! ignored, because a newer client may send them.
+//! URLs. A field can have its name in snake case or in camel case. Unknown fields and unknown names in enums
+//! are ignored, because a newer client may send them.
 
 #[rustfmt::skip]
 mod generated;

@@ -26,8 +26,8 @@ pub(super) fn method(path: &str) -> Option<&str> {
     (package == expected).then_some(method)
 }
 
-/// Returns the right that a call needs at least, or `None` if it is open to everyone. A transaction that writes
-/// needs more.
+/// Returns the right that a call needs at least, or `None` if it is open to everyone. A transaction that
+/// writes needs more.
 fn needed(method: &str) -> Option<Right> {
     match method {
         "Auth/Authenticate" | "Health/Check" | "Health/Watch" => None,

@@ -1,5 +1,5 @@
-//! gRPC's health service. As in etcd, it tells whether this node accepts calls, and not whether the cluster has
-//! a leader.
+//! gRPC's health service. As in etcd, it tells whether this node accepts calls, and not whether the cluster
+//! has a leader.
 
 use raft_etcd::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use raft_etcd::{Code, Error};

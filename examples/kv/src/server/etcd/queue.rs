@@ -1,7 +1,7 @@
 //! The queue behind a lock or an election, in the layout of etcd's client for Go.
 //!
-//! Each waiter has the key `NAME/LEASE`, with the lease's id in hexadecimal, and the oldest key wins. A waiter
-//! watches only its own key and the one before it, so a release wakes one waiter.
+//! Each waiter has the key `NAME/LEASE`, with the lease's id in hexadecimal, and the oldest key wins. A
+//! waiter watches only its own key and the one before it, so a release wakes one waiter.
 
 use bytes::Bytes;
 use raft_core::ReadMode;
@@ -229,7 +229,8 @@ impl<'a> Changes<'a> {
         Ok(Changes(stream))
     }
 
-    /// Waits for the next changes: a key's new state, or `None` if a key was deleted or changes were compacted.
+    /// Waits for the next changes: a key's new state, or `None` if a key was deleted or changes were
+    /// compacted.
     pub(super) async fn next(&self) -> Result<Charged<Vec<Option<KeyValue>>>, Error> {
         loop {
             self.0.woken().await;

@@ -1,7 +1,7 @@
 //! `KV/RangeStream`: the response to a range, in parts that all show one revision.
 //!
-//! The next part is read when the client has taken the previous one. The stream holds no state of the store in
-//! between, so it fails if a compaction overtakes it, as in etcd.
+//! The next part is read when the client has taken the previous one. The stream holds no state of the store
+//! in between, so it fails if a compaction overtakes it, as in etcd.
 
 use raft_core::ReadMode;
 use raft_etcd::messages::{RangeRequest, RangeResponse, RangeStreamResponse, SortOrder, SortTarget};

@@ -51,8 +51,8 @@ impl Service {
         Ok(self.aside(None, move || reserved.map(|()| pinned.view().range(&request)).transpose()).await??)
     }
 
-    /// Computes the checksum of this node's keys at a revision, or at the current one for 0. It doesn't depend
-    /// on the history, so compactions don't change it.
+    /// Computes the checksum of this node's keys at a revision, or at the current one for 0. It doesn't
+    /// depend on the history, so compactions don't change it.
     pub(in crate::server) async fn checksum(&self, revision: i64) -> Result<Checksum, Error> {
         let _turn = timeout_at(self.deadline(), self.checksums.acquire()).await.map_err(|_| Error::Busy)?;
         let (pinned, mut hasher) = (self.pin()?, Box::new(Xxh3::new()));

@@ -60,7 +60,8 @@ pub(super) struct History {
     size: u64,
     /// The part of `size` that is compacted.
     compacted_size: u64,
-    /// The first revision whose changes must stay in memory even if they are compacted, or 0. Clones share it.
+    /// The first revision whose changes must stay in memory even if they are compacted, or 0. Clones share
+    /// it.
     retained: Arc<AtomicI64>,
 }
 
@@ -194,8 +195,8 @@ impl History {
         self.retained.store(from.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Returns the number of the first change from a revision on, even if it is compacted. Returns `None` if a
-    /// change of a revision before `end` may be missing.
+    /// Returns the number of the first change from a revision on, even if it is compacted. Returns `None` if
+    /// a change of a revision before `end` may be missing.
     pub(super) fn first_in_memory(&self, from: i64, end: i64) -> Option<u64> {
         let earlier = self.log.rank(b"", |stamp| stamp.revision < from);
         // Otherwise a part of the first revision may have been freed.
