@@ -12,6 +12,7 @@ mod members;
 mod monitoring;
 mod own_writes;
 mod past_bugs;
+mod restore;
 mod rights;
 mod servers;
 mod space;

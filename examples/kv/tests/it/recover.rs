@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::{Cluster, program, wait_until};
+use crate::harness::{Cluster, free_addr, program, request, wait_for, wait_until};
 
 /// Runs `raft-kv recover`. Returns the exit code and all output.
 fn recover(arguments: &[&Path]) -> (i32, String) {
@@ -13,7 +13,19 @@ fn recover(arguments: &[&Path]) -> (i32, String) {
 
 #[test]
 fn the_survivor_of_three_nodes_begins_a_new_cluster() {
-    let mut cluster = Cluster::start(3, &[]);
+    let (mut cluster, addrs) = (Cluster::new(3, &[]), [(); 3].map(|()| free_addr()));
+    for (node, addr) in cluster.nodes.iter_mut().zip(addrs) {
+        node.set_argument("--etcd-addr", &addr.to_string());
+    }
+    cluster.start_all();
+    cluster.leader();
+    // Returns the cluster id and the revision that etcd's clients see.
+    let header = |place: usize| {
+        let read = || request(addrs[place], "POST", "/v3/kv/range", &[], br#"{"key": "MA=="}"#).ok();
+        let header = wait_for("a read", || read().filter(|it| it.status == 200)).json()["header"].take();
+        ["cluster_id", "revision"].map(|name| header[name].as_str().unwrap().parse::<u64>().unwrap())
+    };
+    let [old_id, _] = header(0);
     for number in 0..50 {
         assert_eq!(cluster.nodes[0].put(&format!("/kv/{number}"), number.to_string()).unwrap().status, 204);
     }
@@ -47,6 +59,8 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
         assert_eq!(value.text(), number.to_string());
     }
     assert_eq!(cluster.nodes[2].put("/kv/new", "1").unwrap().status, 204);
+    let [id, revision] = header(2);
+    assert!(id != old_id && revision > 1_000_000_000, "{id} {revision}");
 
     // A lost machine comes back with its old data. It must not take part.
     cluster.nodes[0].start();
@@ -74,4 +88,5 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
     cluster.nodes[2].stop();
     cluster.leader();
     assert_eq!(cluster.nodes[0].get("/kv/new").unwrap().text(), "1");
+    assert_eq!(header(0), [id, revision]);
 }

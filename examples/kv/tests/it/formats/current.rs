@@ -35,7 +35,7 @@ fn check(machine: &Machine, dir: &Path) {
     let Some(view) = machine.view() else { return };
     let key = Bytes::from("key-1");
     assert_eq!(view.leases()[&7].keys, BTreeSet::from([key.clone()]));
-    let mut events = view.events(1, Keys::new(&key, b"")).unwrap();
+    let mut events = view.events(view.compacted().max(1), Keys::new(&key, b"")).unwrap();
     let values = [events.next(), events.next()].map(|event| event.unwrap().kv.unwrap().value);
     assert_eq!((values, events.next()), (["an earlier value", "a value"].map(Bytes::from), None));
 }
@@ -70,6 +70,8 @@ async fn data_directories_of_each_format_can_be_opened() {
         assert_eq!(outcome, Outcome::Swapped);
 
         node.read_stale(|machine| check(machine, &kept));
+        let later = node.read_stale(|machine| (machine.staged(), machine.shows_identity()));
+        assert_eq!(later, if kept.ends_with("5") { (Some(1), true) } else { (None, false) });
         let status = node.status().await.unwrap();
         assert!(status.snapshot > 1_000 && status.last > status.snapshot, "{status:?}");
         assert_eq!((status.conf_state.voters, status.conf_state.learners), (vec![1], vec![2]));

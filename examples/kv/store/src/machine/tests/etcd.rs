@@ -1,6 +1,7 @@
 //! Behaviour that clients of etcd rely on, and the limits.
 
 mod deadlines;
+mod import;
 mod responses;
 mod settings;
 mod work;

@@ -26,7 +26,7 @@ impl At {
         }
     }
 
-    fn pass(&mut self, seconds: u64) -> Vec<i64> {
+    pub(super) fn pass(&mut self, seconds: u64) -> Vec<i64> {
         self.tick(self.next_tick(seconds)).unwrap()
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::command::settings::{MAX_URL, Setting};
 
 impl At {
-    fn answer(&mut self, command: &Bytes) -> Answer {
+    pub(super) fn answer(&mut self, command: &Bytes) -> Answer {
         self.1 += 1;
         self.0.answer(Index::new(self.1), command)
     }
