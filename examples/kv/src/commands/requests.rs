@@ -28,8 +28,8 @@ use search::{MOMENT, search};
 
 pub(crate) use raft_kv_client::run;
 
-/// The path for the health of a node alone. A full store is a matter of the whole cluster, and must not hold up
-/// a script that waits for a node.
+/// The path for the health of a node alone. A full store is a matter of the whole cluster, and must not hold
+/// up a script that waits for a node.
 pub(crate) const OWN_HEALTH: &str = "/health?exclude=NOSPACE";
 /// The header with the id of the node that responds. A proxy has none.
 const NODE: &str = "x-raft-node";

@@ -50,8 +50,8 @@ pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
     })
 }
 
-/// Returns the members in whose name the alarm `NOSPACE` holds: those for which a client has raised it, and this
-/// one while the store is at its limit.
+/// Returns the members in whose name the alarm `NOSPACE` holds: those for which a client has raised it, and
+/// this one while the store is at its limit.
 fn alarms(api: &Api) -> BTreeSet<u64> {
     api.service.node.read_stale(|machine| {
         let (space, mut members) = (machine.space(), machine.settings().alarms.clone());

@@ -16,8 +16,8 @@ use super::settings::{Settings, Space};
 use super::store::{Record, Revised, Store, lease_of};
 
 /// The size of the keys and their values at which etcd's protocol accepts no more of them, in bytes, until
-/// [another limit](Settings::limit) is set. Each key counts 200 bytes more than it has. All nodes must agree on
-/// this number.
+/// [another limit](Settings::limit) is set. Each key counts 200 bytes more than it has. All nodes must agree
+/// on this number.
 pub const MAX_DATA: u64 = 2 << 30;
 /// The size up to which the history is always kept, in bytes, unless a client compacts it. It may also grow
 /// to the size of the keys and their values, as long as both together don't exceed the limit. All nodes
@@ -58,8 +58,8 @@ pub(super) struct Revisions {
     pub(super) current: i64,
     /// The command that made it.
     command: Index,
-    /// The first revision that can be read, or -1 if nothing was compacted. Until revisions are counted, it is
-    /// 0, or the revision at which they will start.
+    /// The first revision that can be read, or -1 if nothing was compacted. Until revisions are counted, it
+    /// is 0, or the revision at which they will start.
     pub(super) compacted: i64,
     pub(super) history: History,
     pub(super) leases: BTreeMap<i64, Lease>,
@@ -98,7 +98,8 @@ impl Revisions {
         self.current.max(self.compacted).saturating_add(2)
     }
 
-    /// Continues at a later revision, and compacts all history. If revisions aren't counted, they start there.
+    /// Continues at a later revision, and compacts all history. If revisions aren't counted, they start
+    /// there.
     pub(super) fn skip_to(&mut self, revision: i64) {
         self.compacted = revision;
         if self.started() {
