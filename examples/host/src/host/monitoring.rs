@@ -24,8 +24,9 @@ impl<M: Machine> Host<M> {
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
     }
 
-    /// Returns the random identity of the cluster. It is the same on all nodes and never changes, and a cluster
-    /// that is rebuilt or recovered gets another one. `None` until this node has applied the first leader's record.
+    /// Returns the random identity of the cluster. It is the same on all nodes and never changes, and a
+    /// cluster that is rebuilt or recovered gets another one. `None` until this node has applied the first
+    /// leader's record.
     pub fn cluster_uid(&self) -> Option<Uid> {
         self.group.machine.cluster.get().copied()
     }

@@ -115,7 +115,8 @@ pub fn read(from: impl Read + Seek) -> io::Result<Machine> {
 
 /// Reads the leases of a backup and then its keys, in order, with the memory of one of them.
 ///
-/// The checksum is verified only at the end, so make nothing final until [`read`](Reader::read) returns `None`.
+/// The checksum is verified only at the end, so make nothing final until [`read`](Reader::read) returns
+/// `None`.
 pub struct Reader<R> {
     content: Content<R>,
     items: Contents,

@@ -44,8 +44,8 @@ const ETCD_MEASURED: u8 = 5;
 /// Commands about leases: see [`leases`].
 const RENEW: u8 = 6;
 const TICK: u8 = 7;
-/// A measured transaction follows, which is refused if its work is too large. Or an `Enable` follows, from which
-/// on clients see the cluster's random identity.
+/// A measured transaction follows, which is refused if its work is too large. Or an `Enable` follows, from
+/// which on clients see the cluster's random identity.
 const ETCD_BOUNDED: u8 = 8;
 /// A change of the settings follows: see [`settings`].
 const SETTING: u8 = 9;

@@ -84,7 +84,8 @@ pub enum Answer {
     /// A [`Command`] that sets a value was refused for lack of [space](Space::refuses_all_puts). Nothing
     /// changed, and its session doesn't remember it.
     Full,
-    /// The result of a step of an [`Import`]: the revision at which the store continues, once it has finished.
+    /// The result of a step of an [`Import`]: the revision at which the store continues, once it has
+    /// finished.
     Imported(Result<Option<i64>, ImportError>),
 }
 

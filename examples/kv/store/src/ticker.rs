@@ -25,7 +25,8 @@ pub struct Made {
 }
 
 impl Ticker {
-    /// Returns the next tick, or `None` if there is neither a lease nor an unfinished import. Read `now` while you hold `machine`.
+    /// Returns the next tick, or `None` if there is neither a lease nor an unfinished import. Read `now`
+    /// while you hold `machine`.
     pub fn tick(&mut self, machine: &Machine, now: Duration) -> Option<Made> {
         let number = machine.ticks();
         let since = self.since.filter(|(ticks, _)| *ticks == number).map_or(now, |(_, since)| since);

@@ -32,7 +32,8 @@ const TXN_BYTES: usize = 1 << 20;
 /// Runs `raft-kv export`.
 ///
 /// # Errors
-/// Returns an error if etcd has keys or a lower revision, if the copy fails, or if it differs from the original.
+/// Returns an error if etcd has keys or a lower revision, if the copy fails, or if it differs from the
+/// original.
 pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
     requests::run(async {
         let (etcd, url) = (Etcd::connect(&options.etcd).await?, &options.server.url);
@@ -44,9 +45,9 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
         let source = Summary::of(&file).map_err(unusable)?;
         if before.revision < source.revision && !options.allow_lower_revision {
             return Err(Exit::usage(format!(
-                "etcd's revision {} is below this cluster's {}, so clients would miss changes without an error. \
-                 Save a snapshot of the empty etcd, and start it from `etcdutl snapshot restore --mark-compacted \
-                 --bump-revision {}`. Or add --allow-lower-revision",
+                "etcd's revision {} is below this cluster's {}, so clients would miss changes without an \
+                 error. Save a snapshot of the empty etcd, and start it from `etcdutl snapshot restore \
+                 --mark-compacted --bump-revision {}`. Or add --allow-lower-revision",
                 before.revision,
                 source.revision,
                 far_above(source.revision, SystemTime::now()),
@@ -75,8 +76,8 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
         let later =
             now.map(|now| describe_later("The cluster", source.revision, now) + "\n").unwrap_or_default();
         let result = json!({
-            "keys": source.keys, "leases": source.leases, "expired_keys": expired, "source_revision": source.revision,
-            "later_revisions": now.map(|now| now - source.revision), "revision": revision,
+            "keys": source.keys, "leases": source.leases, "expired_keys": expired, "revision": revision,
+            "source_revision": source.revision, "later_revisions": now.map(|now| now - source.revision),
         });
         let (copied, compared) = (keys_and_leases(source.keys, source.leases), describe(expired));
         let text =

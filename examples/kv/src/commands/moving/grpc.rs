@@ -102,7 +102,8 @@ impl Etcd {
         }
         let (etcd, mut reasons) = (Etcd { members, tls, user, link: Mutex::default() }, Vec::new());
         for member in &etcd.members {
-            // A server of another protocol, or one that refuses the certificate, fails only at the first call.
+            // A server of another protocol, or one that refuses the certificate, fails only at the first
+            // call.
             match etcd.attempt("Maintenance/Status", &wire::reply(&()), CONNECT).await {
                 Err(Failure::Unavailable(why)) => reasons.push(format!("{member}: {why}")),
                 Err(failure) if failure.is(&Error::AUTH_FAILED) => return Err(failure.into()),

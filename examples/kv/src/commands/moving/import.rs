@@ -51,8 +51,8 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Exit> {
         })?;
         let (compared, later) = (describe(expired), describe_later("etcd", source.revision, now));
         let result = json!({
-            "keys": source.keys, "leases": count, "expired_keys": expired,
-            "source_revision": source.revision, "later_revisions": now - source.revision, "revision": revision,
+            "keys": source.keys, "leases": count, "expired_keys": expired, "revision": revision,
+            "source_revision": source.revision, "later_revisions": now - source.revision,
         });
         let text = format!("{copied}\n{compared}\n{later}\nThe cluster continues at revision {revision}.");
         show(options.server.json, &result, &text)

@@ -26,8 +26,9 @@ const AT_ONCE: usize = 64;
 
 /// The difference to a restore on updated servers.
 pub(super) const WARNING: &str = "\
-Not all servers are updated, so the keys are written one by one. Their revisions and versions are lost, keys
-with a lease are left out, and an interruption leaves a part behind. Restart all clients that cache revisions.";
+Not all servers are updated, so the keys are written one by one. Their revisions and versions are lost,
+keys with a lease are left out, and an interruption leaves a part behind.
+Restart all clients that cache revisions.";
 
 /// Returns whether the cluster has no keys.
 pub(super) async fn is_empty(url: &Urls) -> Result<bool, Exit> {

@@ -1,7 +1,7 @@
 //! The commands that bring keys and leases into the store, all or nothing.
 //!
-//! An import begins, stages its [`Item`]s in chunks, and finishes. Clients see nothing of it until then. Chunks
-//! may arrive in any order, and each command may be repeated.
+//! An import begins, stages its [`Item`]s in chunks, and finishes. Clients see nothing of it until then.
+//! Chunks may arrive in any order, and each command may be repeated.
 //!
 //! ```text
 //! command   version, tag, u64 id, then one of these:

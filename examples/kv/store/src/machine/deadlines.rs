@@ -26,7 +26,8 @@ pub(super) struct Deadlines {
     pub(super) ticks: u64,
     /// The sum of their times, in microseconds.
     pub(super) now: u64,
-    /// The imported leases whose time hasn't begun, with the seconds that they get instead of their full time.
+    /// The imported leases whose time hasn't begun, with the seconds that they get instead of their full
+    /// time.
     pub(super) shortened: BTreeMap<i64, i64>,
     by_lease: BTreeMap<i64, Deadline>,
     in_order: BTreeSet<(Deadline, i64)>,

@@ -47,7 +47,7 @@ impl fmt::Display for ImportError {
             }
             ImportError::Unknown => write!(
                 f,
-                "the cluster has discarded the data, because another restore began or nothing arrived for {} s",
+                "the cluster has discarded the data: another restore began, or nothing arrived for {} s",
                 MAX_IDLE.as_secs()
             ),
             ImportError::Invalid(what) => write!(f, "the data is invalid: {what}"),

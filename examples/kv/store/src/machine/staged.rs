@@ -38,7 +38,8 @@ impl Staged {
         Staged { chunks, store, leases, attached: BTreeMap::new(), ..*self }
     }
 
-    /// Adds an item of the command with this index. Returns false if the item is invalid, or was added before.
+    /// Adds an item of the command with this index. Returns false if the item is invalid, or was added
+    /// before.
     #[must_use]
     pub(super) fn add(&mut self, index: Index, item: &Item) -> bool {
         let has_revisions = self.begin.has_revisions;
