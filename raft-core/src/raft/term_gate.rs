@@ -8,7 +8,7 @@
 //!   RequestVote     │ dropped ³             │ delivered           │ dropped ⁴, or step down
 //!   PreVote         │ refused               │ delivered           │ dropped ⁴, or delivered
 //!   pre-vote grant  │ dropped               │ dropped             │ delivered if it is for the next term ⁵
-//!   pre-vote refusal│ delivered ⁶           │ delivered           │ step down
+//!   pre-vote refusal│ delivered ⁶           │ delivered           │ step down ⁷
 //!   vote            │ dropped               │ delivered           │ step down ⁷
 //!   other replies   │ dropped               │ delivered           │ step down
 //!   Propose, ReadIndex: no term, delivered
@@ -25,8 +25,9 @@
 //!    any other term is a late reply to an earlier request.
 //! 6. Only to a pre-candidate. A voter refuses in its own term, which may be lower. The refusal doesn't count
 //!    as a vote, but the commit index in it is valid in any term.
-//! 7. A candidate campaigns again with the next tick. The voter refused only because of the term (3), and may
-//!    be campaigning itself. With equal timeouts, both would raise the term in turns.
+//! 7. A candidate or pre-candidate campaigns again with the next tick. The voter refused only because of the
+//!    term, and may be campaigning itself, in a configuration without this node. With equal timeouts, it would
+//!    always be a term ahead.
 
 #[cfg(test)]
 mod tests;
@@ -156,6 +157,7 @@ fn judge_higher(view: &View, message: &Message, leads: Option<NodeId>) -> Verdic
         Body::PreVote(_) => Verdict::Deliver,
         Body::RequestVote(_) if view.role == RoleKind::Follower => step_down(Timer::Keep),
         Body::RequestVoteReply(_) if view.role == RoleKind::Candidate => step_down(Timer::End),
+        Body::PreVoteReply(_) if view.role == RoleKind::PreCandidate => step_down(Timer::End),
         Body::RequestVote(_)
         | Body::RequestVoteReply(_)
         | Body::PreVoteReply(_)

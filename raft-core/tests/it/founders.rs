@@ -2,7 +2,7 @@
 
 use raft_core::{ConfChangeKind, MemoryStorage, RoleKind, Standing};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, disk_with};
 use crate::helpers::*;
 use crate::newcomers::founder;
 
@@ -142,4 +142,22 @@ fn late_votes_of_the_first_term_do_not_elect_a_wiped_founder() {
     assert_eq!((cluster.role(1), cluster.status(1).standing), (RoleKind::Candidate, Standing::Blank));
     cluster.rounds(5);
     assert_eq!(cluster.applied(1), ["x"]);
+}
+
+/// Node 2 knows only the first members, and the other two have lost their disks. So it wins every pre-vote,
+/// and fails every roll call. Node 5 has the data, but isn't asked, and so doesn't learn these terms.
+#[test]
+fn a_founder_that_campaigns_for_ever_does_not_keep_the_others_a_term_behind() {
+    let disks = [
+        (1, MemoryStorage::joining()),
+        (2, disk_with(&[1, 2, 3], &[1], 0)),
+        (3, MemoryStorage::joining()),
+        (5, disk_with(&[1, 2, 5], &[1, 1, 1], 3)),
+    ];
+    let mut cluster = Cluster::from_disks(disks, |_| {});
+    for _ in 0..40 {
+        cluster.node_mut(2).set_election_timeout(10);
+        cluster.round();
+    }
+    assert_eq!(cluster.leader(), Some(5));
 }

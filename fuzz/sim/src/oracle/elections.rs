@@ -315,14 +315,16 @@ impl Elections {
                 let removed = cause == Cause::Configured;
                 let higher = term > before.hard.term;
                 let campaigned = matches!(before.role, Some(RoleKind::Candidate | RoleKind::PreCandidate));
-                if higher
-                    && before.role == Some(RoleKind::Candidate)
-                    && cause == Cause::Message(Kind::VoteReply)
-                {
+                let is_refused = matches!(
+                    (before.role, cause),
+                    (Some(RoleKind::Candidate), Cause::Message(Kind::VoteReply))
+                        | (Some(RoleKind::PreCandidate), Cause::Message(Kind::PreVoteReply))
+                );
+                if higher && is_refused {
                     // It only missed the term, so it needn't wait for another timeout.
                     let campaigner = &mut self.campaigners[cx.at];
                     let least = u64::from(raw.config().election_ticks);
-                    campaigner.quiet_since = campaigner.ticks.saturating_sub(least);
+                    campaigner.quiet_since = campaigner.ticks.wrapping_sub(least);
                 }
                 let by_leader =
                     matches!(cause, Cause::Message(Kind::Append | Kind::Heartbeat | Kind::Snapshot));
@@ -370,7 +372,7 @@ impl Elections {
                 format!("node {id} campaigns before its snapshot is durable"),
             );
         }
-        let waited = campaigner.ticks - campaigner.quiet_since;
+        let waited = campaigner.ticks.wrapping_sub(campaigner.quiet_since);
         if cause == Cause::Tick && waited < u64::from(least) {
             return broken(
                 Invariant::CampaignRules,

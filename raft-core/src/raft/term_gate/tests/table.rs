@@ -41,7 +41,7 @@ const TABLE: &str = "
     PreVote             r r    DDDD    DDDD    llll
     PreVote!            r r    DDDD    DDDD    DDDD
     PreVoteReply+       o o    oooo    nnnn    nnnn
-    PreVoteReply-       p p    DDDD    ssss    ssss
+    PreVoteReply-       p p    DDDD    sess    sess
     RequestVoteReply+   x x    DDDD    sses    sses
     RequestVoteReply-   x x    DDDD    sses    sses
     AppendEntriesReply+ x x    DDDD    ssss    ssss
