@@ -27,7 +27,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use raft_proto::{ConfChangeV2, ConfState, Entry, Index, Message, NodeId};
+use raft_proto::{ConfChangeV2, ConfState, Entry, Index, LogPosition, Message, NodeId};
 
 use self::candidate::{Candidate, Vote};
 use self::common::{Common, Next, Timer};
@@ -348,6 +348,18 @@ impl<S: Storage> Raft<S> {
             if lent {
                 core::mem::swap(&mut common.outbox.messages, buffer);
             }
+        }
+    }
+
+    /// Handles a committed position that a node without a leader has learned from another.
+    pub(crate) fn report_committed(&mut self, commit: LogPosition) {
+        match &mut self.role {
+            Role::Follower(_) => _ = election::learn_commit(&mut self.common, commit),
+            Role::Candidate(candidate) => {
+                let next = candidate.on_commit(&mut self.common, commit);
+                self.become_next(next);
+            }
+            Role::Leader(_) => {}
         }
     }
 

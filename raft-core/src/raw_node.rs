@@ -9,7 +9,7 @@ mod testing;
 use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 
-use raft_proto::{ConfChangeV2, ConfState, Index, Message, NodeId, Term};
+use raft_proto::{ConfChangeV2, ConfState, Index, LogPosition, Message, NodeId, Term};
 
 use crate::config::{Config, ConfigError};
 use crate::error::{
@@ -234,6 +234,17 @@ impl<S: Storage> RawNode<S> {
     pub fn vouch_for_storage(&mut self) {
         self.raft_mut().common.vouch();
     }
+
+    /// Tells this node that every other node [vouches for its storage](RawNode::vouch_for_storage) at each
+    /// start, as plain Raft assumes. Such nodes never have to catch up. So as a leader, it no longer refuses
+    /// a change of the voters with [`VotersCatchingUp`](crate::ConfChangeRefusal::VotersCatchingUp).
+    ///
+    /// That suits programs that come from etcd's library or from raft-rs, and add one voter right after the
+    /// other. As there, the cluster then stalls if a majority of the new voters doesn't run. The effect ends
+    /// with a restart.
+    pub fn vouch_for_peers(&mut self) {
+        self.raft.common.election.trusts_peers = true;
+    }
 }
 
 /// # Reports from the transport, the storage and the state machine
@@ -253,6 +264,15 @@ impl<S: Storage> RawNode<S> {
     /// no effect if no snapshot is in flight to `peer`.
     pub fn report_snapshot(&mut self, peer: NodeId, status: SnapshotStatus) {
         self.raft_mut().report_snapshot(peer, status);
+    }
+
+    /// Reports that another node knows the entry at `position` to be committed. The nodes of raft-rs say so
+    /// in their requests for votes, for example.
+    ///
+    /// If this commits a membership change in its log, a node that doesn't lead applies it without waiting
+    /// for a leader. So a promoted learner can campaign. Otherwise the call has no effect.
+    pub fn report_committed(&mut self, position: LogPosition) {
+        self.raft_mut().report_committed(position);
     }
 
     /// Requests a snapshot from the leader, because the state machine can't continue from its own state. Its

@@ -91,7 +91,8 @@ pub trait Storage {
 
     /// Returns a snapshot to send to the node `to`. It must have the index `at_least` or a higher one, and
     /// its configuration must contain `to`, because a node refuses any other snapshot. The core doesn't send
-    /// a snapshot that breaks these rules, and counts it as a storage failure.
+    /// a snapshot that breaks these rules, and counts it as a storage failure. There is one exception: an
+    /// older snapshot is enough if it contains `to`, the log continues it, and `to` asked for no newer one.
     ///
     /// The index, the state and the configuration must be from the same moment. The core doesn't call this
     /// while it [applies a membership change](crate::RawNode::apply_conf_change), but it may do so before you

@@ -139,6 +139,29 @@ fn lost_data_is_a_warning() {
     assert_eq!(found.map(|event| event.level), Some(Level::WARN));
 }
 
+/// Node 1 asks for a snapshot with each heartbeat, and the storage has none.
+#[test]
+fn a_snapshot_that_is_never_made_is_a_warning() {
+    let warnings = |ticks| {
+        let events = events(|node| {
+            node.campaign().unwrap();
+            let ready = node.ready();
+            node.storage_mut().persist(&ready).unwrap();
+            node.advance(ready).unwrap();
+            node.step(from_node_1(Body::RequestVoteReply(VoteReply::Granted))).unwrap();
+            for _ in 0..ticks {
+                let wanted = raft_core::AppendEntriesReply::SnapshotWanted { at_least: Index::new(1) };
+                node.step(from_node_1(Body::AppendEntriesReply(wanted))).unwrap();
+                node.tick();
+            }
+        });
+        let text = "a peer still waits for a snapshot: make one when a Ready has snapshot_needed";
+        let is_warning = |event: &&Recorded| event.level == Level::WARN;
+        events.iter().filter(is_warning).filter(|event| event.is(text, &[("peer", Value::Number(1))])).count()
+    };
+    assert_eq!([99, 101, 250].map(warnings), [0, 1, 2]);
+}
+
 /// Node 1 answers once, right after the election.
 #[test]
 fn a_lost_quorum_names_the_silent_voters() {

@@ -75,6 +75,12 @@ impl<'a, S: Storage> Inspect<'a, S> {
         self.raft.has_applied_in_term()
     }
 
+    /// Returns whether this node leads, and refuses membership changes because an earlier one may be
+    /// unapplied. A new leader assumes that until it has applied the entries of earlier terms.
+    pub fn has_pending_conf_change(&self) -> bool {
+        self.raft.leader().is_some_and(|leader| leader.has_pending_conf_change(&self.raft.common))
+    }
+
     /// Returns whether all committed entries are held by a quorum that spans at least two commit groups. In a
     /// joint configuration, both halves need such a quorum.
     ///

@@ -478,6 +478,23 @@ fn a_promoted_learner_counts() {
     assert_eq!(cluster.commit(1), 4);
 }
 
+/// Node 3 has the entry of its promotion, but hears nothing more from the leader.
+#[test]
+fn a_learner_that_is_told_of_its_committed_promotion_applies_it() {
+    let mut cluster = elected(&[1, 2], &[3]);
+    cluster.change_and_settle(1, change(&[(AddLearner, 3)]));
+    cluster.propose_change(1, change(&[(AddVoter, 3)]));
+    cluster.deliver_if(|message| message.to == id(3));
+    let promotion = cluster.node(3).last_position();
+    let mut report = |position| {
+        cluster.node_mut(3).report_committed(position);
+        cluster.pump(3);
+        cluster.node(3).membership().is_voter(id(3))
+    };
+    assert!(!report(at(promotion.term.get() + 1, promotion.index.get())), "another entry");
+    assert!(report(promotion));
+}
+
 // -- snapshots
 
 #[test]

@@ -534,3 +534,19 @@ fn a_founder_remembers_after_a_restart_that_its_cluster_is_not_new() {
         assert_eq!(cluster.leader(), None, "only nodes 4 and 5 have the write");
     }
 }
+
+/// Node 2 hasn't responded yet when node 3 is added.
+#[test]
+fn a_leader_that_vouches_for_its_peers_adds_one_voter_right_after_the_other() {
+    let mut cluster = Cluster::with_spares(&[1], &[2, 3], |_| {});
+    cluster.elect(1);
+    cluster.isolate(2);
+    cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, 2)]));
+    let third = change(&[(ConfChangeKind::AddVoter, 3)]);
+    assert_voters_are_catching_up(&mut cluster, 1, &third);
+    assert!(!cluster.node(1).inspect().has_pending_conf_change());
+
+    cluster.node_mut(1).vouch_for_peers();
+    cluster.propose_change(1, third);
+    assert!(cluster.node(1).inspect().has_pending_conf_change());
+}

@@ -173,3 +173,20 @@ fn no_snapshot_is_requested_while_a_membership_change_is_being_applied() {
         assert_eq!(node.storage().at_least.get(), index(12), "an older snapshot doesn't include node 4");
     }
 }
+
+/// Storages that were written for other libraries keep their last snapshot, whatever has changed since.
+#[test]
+fn a_snapshot_from_before_the_last_change_goes_to_the_peers_that_it_contains() {
+    let mut node = leader(|_| {});
+    *node.storage().snapshot.borrow_mut() = Some(snapshot(at(1, 10), conf_state(&[1, 2, 3], &[])));
+    propose_change(&mut node, change(&[(AddLearner, 4)]));
+    drive_and_apply(&mut node);
+    node.step(message(2, 1, 2, accepted(12))).unwrap();
+    drive_and_apply(&mut node);
+    assert_eq!(snapshots_for_an_empty_peer(&mut node), 1);
+
+    node.step(message(4, 1, 2, rejected(11, at(0, 0)))).unwrap();
+    assert!(!drive_and_apply(&mut node).iter().any(is_snapshot));
+    let reason = Inconsistency::SnapshotTooOld;
+    assert_eq!(node.why_paused(id(4)), Some(WhyPaused::SnapshotRefused { reason }));
+}

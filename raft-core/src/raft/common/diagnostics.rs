@@ -8,7 +8,10 @@ use raft_proto::{Index, NodeId};
 use super::Common;
 use crate::report::Counters;
 use crate::storage::{Inconsistency, Storage};
-use crate::trace::info;
+use crate::trace::{info, warn};
+
+/// The number of election timeouts after which a leader warns that a peer gets no snapshot.
+const SNAPSHOT_PATIENCE: u64 = 10;
 
 /// The events so far. Each part is allocated with its first event, because most nodes have few.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +34,8 @@ struct UnsentSnapshot {
     why: NoSnapshot,
     /// The tick at which the storage was asked.
     asked: u64,
+    /// The tick at which it was first asked, or at which the leader last warned.
+    since: u64,
 }
 
 /// The reason why a leader can't send a snapshot.
@@ -68,22 +73,42 @@ impl<S: Storage> Common<S> {
         mistakes.late_messages = mistakes.late_messages.saturating_add(1);
     }
 
-    /// Notes whether the leader can send the snapshot that a peer needs.
+    /// Notes whether the leader can send the snapshot that a peer needs. Warns every few election timeouts
+    /// while it can't.
     pub(crate) fn on_snapshot_asked(&mut self, peer: NodeId, problem: Option<NoSnapshot>) {
+        let asked = self.clock.now();
+        let mut since = self.recently_unsent(peer).map_or(asked, |known| known.since);
         if let Some(mistakes) = &mut self.diagnostics.mistakes {
             mistakes.unsent_snapshots.retain(|known| known.peer != peer);
         }
-        if let Some(why) = problem {
-            let mistakes = self.diagnostics.mistakes.get_or_insert_default();
-            mistakes.unsent_snapshots.push(UnsentSnapshot { peer, why, asked: self.clock.now() });
+        let Some(why) = problem else { return };
+        let patience = u64::from(self.clock.election_ticks()).saturating_mul(SNAPSHOT_PATIENCE);
+        if asked.saturating_sub(since) >= patience {
+            since = asked;
+            match why {
+                NoSnapshot::Missing { at_least } => {
+                    warn!(self.trace, "a peer still waits for a snapshot: make one when a Ready has snapshot_needed",
+                        "peer" => peer, "at_least" => at_least);
+                }
+                NoSnapshot::Refused(why) => {
+                    warn!(self.trace, "a peer still waits for a snapshot: that of the storage can't be sent",
+                        "peer" => peer, "why" => why);
+                }
+            }
         }
+        let mistakes = self.diagnostics.mistakes.get_or_insert_default();
+        mistakes.unsent_snapshots.push(UnsentSnapshot { peer, why, asked, since });
     }
 
     /// Returns why the leader can't send the snapshot for which a peer waits. An active peer makes the leader
     /// ask with each heartbeat, so older answers say nothing.
     pub(crate) fn unsent_snapshot(&self, peer: NodeId) -> Option<NoSnapshot> {
+        self.recently_unsent(peer).map(|known| known.why)
+    }
+
+    fn recently_unsent(&self, peer: NodeId) -> Option<&UnsentSnapshot> {
         let unsent = &self.diagnostics.mistakes.as_ref()?.unsent_snapshots;
         let recent = |known: &&UnsentSnapshot| known.asked >= self.clock.one_timeout_ago();
-        unsent.iter().filter(recent).find(|known| known.peer == peer).map(|known| known.why)
+        unsent.iter().filter(recent).find(|known| known.peer == peer)
     }
 }

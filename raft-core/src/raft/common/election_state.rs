@@ -27,21 +27,30 @@ pub(crate) struct ElectionState {
     vote: Option<NodeId>,
     standing: Standing,
     pub(super) provenance: Provenance,
+    /// Whether the caller has vouched that no other node ever forgets anything.
+    pub(crate) trusts_peers: bool,
     changed: bool,
 }
 
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState { term, vote, standing, provenance, changed: _ } = self;
-        (term, vote, standing, provenance).hash(state);
+        let ElectionState { term, vote, standing, provenance, trusts_peers, changed: _ } = self;
+        (term, vote, standing, provenance, trusts_peers).hash(state);
     }
 }
 
 impl ElectionState {
     /// Restores the state from storage.
     pub(crate) fn new(HardState { term, vote, .. }: HardState, standing: Standing) -> ElectionState {
-        ElectionState { term, vote, standing, provenance: Provenance::Unknown, changed: false }
+        ElectionState {
+            term,
+            vote,
+            standing,
+            provenance: Provenance::Unknown,
+            trusts_peers: false,
+            changed: false,
+        }
     }
 
     #[inline(always)]

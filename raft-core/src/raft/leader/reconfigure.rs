@@ -63,7 +63,7 @@ fn check_caught_up<S: Storage>(
     next: &Configuration,
 ) -> Result<(), ConfChangeRefusal> {
     let (voters, next, progress) = (common.membership.voters(), next.voters(), &leader.progress);
-    if next == voters {
+    if next == voters || common.election.trusts_peers {
         return Ok(());
     }
     // Without validation, voters that haven't accepted anything in this term are presumed to have full
@@ -82,6 +82,11 @@ fn check_caught_up<S: Storage>(
 }
 
 impl Leader {
+    /// Returns whether an earlier membership change may be unapplied.
+    pub(crate) fn has_pending_conf_change<S: Storage>(&self, common: &Common<S>) -> bool {
+        self.pending_conf_index > common.log.applied()
+    }
+
     /// Handles an applied membership change. `renewed` are the nodes that were removed and added again.
     pub(crate) fn on_membership<S: Storage>(&mut self, common: &mut Common<S>, renewed: &[NodeId]) -> Next {
         self.rebuild_progress(common, renewed);

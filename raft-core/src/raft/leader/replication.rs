@@ -150,7 +150,8 @@ fn read_snapshot<S: Storage>(
     to: NodeId,
     at_least: Index,
 ) -> Result<Snapshot, StorageError> {
-    let at_least = common.log.first_index()?.prev().max(common.membership.changed_at()).max(at_least);
+    let needed = common.log.first_index()?.prev().max(at_least);
+    let at_least = needed.max(common.membership.changed_at());
     let snapshot = match common.log.storage().snapshot(at_least, to) {
         Err(error @ StorageError::SnapshotTemporarilyUnavailable) => {
             common.outbox.events().snapshot_needed = Some(at_least);
@@ -166,6 +167,11 @@ fn read_snapshot<S: Storage>(
     } else if *index > Index::LIMIT || *term > common.term() {
         Inconsistency::OutOfRange
     } else if *index < at_least {
+        // The peer gets the later changes with the log.
+        let has_peer = Configuration::from_conf_state(conf_state).is_ok_and(|members| members.contains(to));
+        if has_peer && *index >= needed {
+            return Ok(snapshot);
+        }
         Inconsistency::SnapshotTooOld
     } else {
         match Configuration::from_conf_state(conf_state) {
