@@ -12,6 +12,7 @@
 //! | [`membership`] | adding, removing and replacing machines; lost disks |
 //! | [`many_groups`] | many Raft groups in one process |
 //! | [`testing`] | your storage and your state machine in a simulated cluster |
+//! | [`no_std`] | programs without an operating system |
 //! | [`from_etcd`] | for users of etcd's Go library; clusters with nodes of both kinds |
 //! | [`from_raft_rs`] | for users of tikv's library |
 //!
@@ -28,6 +29,7 @@ pub mod from_raft_rs;
 pub mod many_groups;
 pub mod membership;
 pub mod network;
+pub mod no_std;
 pub mod reads;
 pub mod storage;
 // Its examples need raft-sim, so the documentation tests of that package run them.

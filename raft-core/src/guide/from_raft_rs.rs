@@ -1,7 +1,38 @@
 //! Coming from tikv's raft-rs.
 //!
-//! Both libraries descend from etcd's design, so much is alike. This page maps the names and lists what your
-//! program must do differently.
+//! To try this core without changing your code, use `examples/raft-rs` in the repository, which has the
+//! interface of raft-rs. This page is about the native interface. Both libraries descend from etcd's design,
+//! so much is alike.
+//!
+//! # The loop
+//!
+//! | step | raft-rs | raft-core |
+//! |---|---|---|
+//! | send | `send(ready.take_messages())` | `send(take(&mut ready.messages))` |
+//! | write | `apply_snapshot(ready.snapshot())`, `append(ready.entries())`, `set_hardstate(ready.hs())` | `ready.snapshot`, `ready.entries`, `ready.hard_state`, all or nothing |
+//! | send | `send(ready.take_persisted_messages())` | `send(take(&mut ready.persisted_messages))` |
+//! | apply | `apply(ready.take_committed_entries())`, also before the write | `apply(&ready.committed_entries)`, after the write |
+//! | snapshot | | `if ready.snapshot_needed.is_some() { make_snapshot() }` |
+//! | acknowledge | `let mut light = node.advance(ready)` | `node.advance(ready)?` |
+//! | again | `set_commit(light.commit_index())`, `send(light.take_messages())`, `apply(light.take_committed_entries())`, `node.advance_apply()` | `while node.has_ready()` |
+//!
+//! [`first_service`](super::first_service) has the whole loop. A program that was ported line by line usually
+//! meets these three differences:
+//!
+//! - **`RawNode::new` returns `AppliedOutsideLog`.** If the log begins with a snapshot, set
+//!   [`Config::applied`] to its index or a later one. raft-rs skips compacted entries by itself.
+//! - **A new node never applies anything.** It learns the members from a snapshot, and the leader reports
+//!   [`Ready::snapshot_needed`] if the storage has none that contains this node. [`MemoryStorage`] makes none
+//!   by itself. After ten election timeouts, the leader warns in its log.
+//! - **A membership change never arrives.** [`propose_conf_change`] returns `Ok` with
+//!   [`ConfChangeProposal::Refused`] while an earlier change is unapplied, or while too few voters have caught
+//!   up. Propose it again later, and add new nodes as learners first.
+//!
+//! # Messages and stored data
+//!
+//! **The feature `wire` misreads the bytes of raft-rs, without an error.** It has etcd's encoding, which is
+//! nearly the same. But it drops the context of an entry, and takes "add a learner" for "update a node", so
+//! the learner is never added. Decode with `eraftpb` and convert the values, as `examples/raft-rs` does.
 //!
 //! # Names
 //!
@@ -41,7 +72,8 @@
 //! | `request_snapshot()` | [`request_snapshot()`], [`cancel_snapshot_request()`]; the follower continues to acknowledge entries |
 //! | `set_priority`, `set_check_quorum`, … | [`reconfigure`] |
 //! | `commit_to_current_term`, `apply_to_current_term` | [`has_committed_in_term`], [`has_applied_in_term`], which are true only on a leader |
-//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index, and the candidate replies with its own if that is newer |
+//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index, and the candidate replies with its own if that is newer. Beside nodes of raft-rs, call [`report_committed`] |
+//! | `has_pending_conf` | [`has_pending_conf_change`] |
 //! | `Error::ProposalDropped` | a [`ProposeError`] that gives the reason |
 //! | `INVALID_ID` | `Option<NodeId>` |
 //!
@@ -66,6 +98,8 @@
 //!
 //! [`Body`]: crate::Body
 //! [`ConfChangeV2::context`]: crate::ConfChangeV2::context
+//! [`ConfChangeProposal::Refused`]: crate::ConfChangeProposal::Refused
+//! [`Config::applied`]: crate::Config::applied
 //! [`Config::new(id, seed)`]: crate::Config::new
 //! [`Config`]: crate::Config
 //! [`Entry`]: crate::Entry
@@ -76,6 +110,7 @@
 //! [`Payload`]: crate::Payload
 //! [`ProposeError`]: crate::ProposeError
 //! [`Ready::data_loss`]: crate::Ready::data_loss
+//! [`Ready::snapshot_needed`]: crate::Ready::snapshot_needed
 //! [`Ready`]: crate::Ready
 //! [`Storage::entries(range, max_bytes)`]: crate::Storage::entries
 //! [`Storage::snapshot(at_least, to)`]: crate::Storage::snapshot
@@ -89,6 +124,7 @@
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`has_applied_in_term`]: crate::Inspect::has_applied_in_term
 //! [`has_committed_in_term`]: crate::Inspect::has_committed_in_term
+//! [`has_pending_conf_change`]: crate::Inspect::has_pending_conf_change
 //! [`has_ready()`]: crate::RawNode::has_ready
 //! [`heartbeat_ticks`]: crate::Config::heartbeat_ticks
 //! [`is_group_consistent`]: crate::Inspect::is_group_consistent
@@ -105,9 +141,11 @@
 //! [`priority`]: crate::Config::priority
 //! [`propose(data)`]: crate::RawNode::propose
 //! [`propose_conf_change(change)`]: crate::RawNode::propose_conf_change
+//! [`propose_conf_change`]: crate::RawNode::propose_conf_change
 //! [`read_index(context, mode)`]: crate::RawNode::read_index
 //! [`ready()`]: crate::RawNode::ready
 //! [`reconfigure`]: crate::RawNode::reconfigure
+//! [`report_committed`]: crate::RawNode::report_committed
 //! [`report_snapshot`]: crate::RawNode::report_snapshot
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
 //! [`request_snapshot()`]: crate::RawNode::request_snapshot
