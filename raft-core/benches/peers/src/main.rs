@@ -4,19 +4,38 @@
 mod allocator;
 #[path = "../../harness/mod.rs"]
 mod harness;
+#[cfg(not(feature = "layer"))]
 #[path = "../../ours/mod.rs"]
 mod ours;
+#[cfg(not(feature = "layer"))]
 #[path = "../../../../raft-proto/benches/ours/mod.rs"]
 mod ours_encoded;
 mod theirs;
+
+/// The same program as `theirs`, on the package that takes the place of the `raft` crate.
+#[cfg(feature = "layer")]
+#[path = "."]
+#[allow(clippy::duplicate_mod)]
+mod layered {
+    use layer as raft;
+    pub mod theirs;
+}
+
+#[allow(clippy::single_component_path_imports)]
+use raft;
 
 use allocator::{Allocations, freed_by};
 use harness::clock::{CpuTime, median};
 use harness::weight::{self, Weight};
 use harness::{Scale, Spec, Unmeasured, chosen, codec, valgrind};
-use ours::{Ours, Shared};
-use ours_encoded::OurCodec;
+#[cfg(feature = "layer")]
+use layered::theirs::{TheirCodec as OurCodec, Theirs as Ours, Theirs as OursShared};
 use theirs::{TheirCodec, Theirs};
+#[cfg(not(feature = "layer"))]
+use {ours::Ours, ours_encoded::OurCodec};
+
+#[cfg(not(feature = "layer"))]
+type OursShared = Ours<ours::Shared>;
 
 const ROUNDS: usize = 14;
 /// The prefix of a workload that runs on the other core.
@@ -84,7 +103,7 @@ fn main() {
     println!("\n|  | bytes ours | bytes theirs |\n|---|---|---|");
     let name = |weight: &Weight| weight.name;
     for (ours, theirs) in
-        chosen(weight::all::<Ours<Shared>>(), name).iter().zip(&chosen(weight::all::<Theirs>(), name))
+        chosen(weight::all::<OursShared>(), name).iter().zip(&chosen(weight::all::<Theirs>(), name))
     {
         println!("| {} | {} | {} |", ours.name, ours.weigh(freed_by), theirs.weigh(freed_by));
     }

@@ -1,10 +1,11 @@
-//! Runs the workloads on the `raft` crate.
+//! Runs the workloads on the `raft` crate, or on another one with its interface.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 
+use super::raft;
 use crate::harness::codec::{Codec, ENTRIES};
 use crate::harness::weight::{Parts, Weighed};
 use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Setup, Tally};
@@ -209,7 +210,8 @@ pub struct TheirCodec {
 mod encoding {
     use bytes::Bytes;
     use protobuf::Message as _;
-    use raft::eraftpb::Message;
+
+    use super::Message;
 
     pub fn encode(message: &Message) -> Vec<u8> {
         message.write_to_bytes().unwrap()
@@ -232,7 +234,8 @@ mod encoding {
 mod encoding {
     use bytes::Bytes;
     use prost::Message as _;
-    use raft::eraftpb::Message;
+
+    use super::Message;
 
     pub fn encode(message: &Message) -> Vec<u8> {
         message.encode_to_vec()

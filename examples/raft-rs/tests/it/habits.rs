@@ -1,0 +1,298 @@
+//! What programs for tikv's crate rely on, although the core alone behaves differently.
+
+use std::collections::BTreeMap;
+
+use raft::prelude::*;
+use raft::storage::MemStorage;
+use raft::{Error, StateRole};
+
+use crate::decode;
+
+type Node = RawNode<MemStorage>;
+
+fn start(config: Config, storage: &MemStorage) -> Node {
+    RawNode::new(&config, storage.clone(), &slog::Logger::root(slog::Discard, slog::o!())).unwrap()
+}
+
+fn founder(id: u64, voters: &[u64]) -> Node {
+    start(Config::new(id), &MemStorage::new_with_conf_state((voters.to_vec(), vec![])))
+}
+
+fn change(kind: ConfChangeType, node_id: u64) -> ConfChange {
+    let mut change = ConfChange { node_id, ..ConfChange::default() };
+    change.set_change_type(kind);
+    change
+}
+
+/// Handles all `Ready`s. Returns the messages and the committed entries.
+fn work(node: &mut Node, applies_changes: bool) -> (Vec<Message>, Vec<Entry>) {
+    let (storage, mut messages, mut committed) = (node.store().clone(), Vec::new(), Vec::new());
+    let mut apply = |node: &mut Node, entries: Vec<Entry>| {
+        for entry in entries {
+            if entry.get_entry_type() == EntryType::EntryConfChange && applies_changes {
+                let members = node.apply_conf_change(&decode::<ConfChange>(&entry.data).unwrap());
+                storage.wl().set_conf_state(members.unwrap());
+            }
+            committed.push(entry);
+        }
+    };
+    while node.has_ready() {
+        let mut ready = node.ready();
+        assert!(ready.snapshot().is_empty());
+        apply(node, ready.take_committed_entries());
+        storage.wl().append(ready.entries()).unwrap();
+        ready.hs().into_iter().for_each(|state| storage.wl().set_hardstate(state.clone()));
+        messages.extend(ready.take_messages().into_iter().chain(ready.take_persisted_messages()));
+        let mut light = node.advance(ready);
+        light.commit_index().into_iter().for_each(|commit| storage.wl().mut_hard_state().commit = commit);
+        messages.extend(light.take_messages());
+        apply(node, light.take_committed_entries());
+        node.advance_apply();
+    }
+    (messages, committed)
+}
+
+/// Passes messages until there are none. Returns the commands that each node has applied meanwhile.
+fn settle(nodes: &mut [&mut Node]) -> BTreeMap<u64, Vec<Vec<u8>>> {
+    let mut applied: BTreeMap<u64, Vec<Vec<u8>>> = BTreeMap::new();
+    while let Some(node) = nodes.iter_mut().find(|node| node.has_ready()) {
+        let (messages, entries) = work(node, true);
+        let commands =
+            entries.iter().filter(|it| it.get_entry_type() == EntryType::EntryNormal && !it.data.is_empty());
+        applied.entry(node.raft.id).or_default().extend(commands.map(|entry| entry.data.to_vec()));
+        for message in messages {
+            if let Some(node) = nodes.iter_mut().find(|node| node.raft.id == message.to) {
+                node.step(message).unwrap();
+            }
+        }
+    }
+    applied
+}
+
+#[test]
+fn the_only_voter_leads_at_once() {
+    let ways: [fn(&mut Node); 3] = [
+        |node| node.campaign().unwrap(),
+        |node| while !node.tick() {},
+        |node| {
+            node.raft.become_candidate();
+            node.raft.become_leader();
+        },
+    ];
+    for (way, pre_vote) in ways.into_iter().flat_map(|way| [(way, false), (way, true)]) {
+        let storage = MemStorage::new_with_conf_state((vec![1], vec![2]));
+        let mut node = start(Config { pre_vote, ..Config::new(1) }, &storage);
+        way(&mut node);
+        assert_eq!((node.raft.state, node.raft.term, node.raft.leader_id), (StateRole::Leader, 1, 1));
+        node.propose(vec![], vec![7]).unwrap();
+        let ready = node.ready();
+        assert_eq!((ready.hs().unwrap().vote, ready.must_sync(), ready.entries().len()), (1, true, 2));
+        assert_eq!(ready.ss().unwrap().raft_state, StateRole::Leader);
+        assert!(ready.messages().is_empty(), "the learner hears nothing before the vote is durable");
+        assert!(!ready.persisted_messages().is_empty() && ready.committed_entries().is_empty());
+    }
+}
+
+#[test]
+fn one_of_several_voters_cannot_be_made_leader() {
+    let mut node = founder(1, &[1, 2, 3]);
+    node.raft.become_candidate();
+    node.raft.become_leader();
+    assert_eq!((node.raft.state, node.raft.term), (StateRole::Candidate, 1));
+    assert!(node.raft.why_not_leader().is_some());
+}
+
+#[test]
+fn a_new_cluster_elects_a_leader_without_one_of_its_voters() {
+    let (mut one, mut two) = (founder(1, &[1, 2, 3]), founder(2, &[1, 2, 3]));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two]);
+    assert_eq!((two.raft.leader_id, two.raft.raft_log.committed), (1, 1));
+    assert_eq!(
+        one.status().progress.unwrap().iter().map(|(_, it)| it.matched).collect::<Vec<_>>(),
+        [1, 1, 0]
+    );
+}
+
+#[test]
+fn a_program_can_make_a_follower_forget_its_leader_but_not_choose_one() {
+    let (mut one, mut two) = (founder(1, &[1, 2, 3]), founder(2, &[1, 2, 3]));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two]);
+    two.raft.leader_id = 3;
+    two.tick();
+    assert_eq!(two.raft.leader_id, 1);
+    two.raft.leader_id = raft::INVALID_ID;
+    assert_eq!(two.propose(vec![], vec![7]), Err(Error::ProposalDropped));
+}
+
+/// The snapshots of this storage have no data, so one would lose the command.
+#[test]
+fn a_node_without_members_joins_by_the_log() {
+    let (mut one, mut two) = (founder(1, &[1]), start(Config::new(2), &MemStorage::new()));
+    one.campaign().unwrap();
+    one.propose(vec![], b"x".to_vec()).unwrap();
+    for id in [1, 2] {
+        one.propose_conf_change(vec![], change(ConfChangeType::AddNode, id)).unwrap();
+        work(&mut one, true);
+    }
+    one.ping();
+    assert_eq!(settle(&mut [&mut one, &mut two])[&2], [b"x"]);
+    assert_eq!(two.raft.prs().conf().to_conf_state().voters, [1, 2]);
+    assert_eq!(two.raft.raft_log.applied, 4);
+}
+
+#[test]
+fn a_voter_is_added_before_the_last_one_has_responded() {
+    let mut node = founder(1, &[1]);
+    node.campaign().unwrap();
+    for id in [2, 3] {
+        work(&mut node, true);
+        node.propose_conf_change(b"address".to_vec(), change(ConfChangeType::AddNode, id)).unwrap();
+    }
+    assert!(node.raft.has_pending_conf());
+    let entry = node.ready().take_entries().pop().unwrap();
+    assert_eq!((entry.get_entry_type(), entry.get_context()), (EntryType::EntryConfChange, &b"address"[..]));
+}
+
+#[test]
+fn a_declined_change_has_no_effect_and_blocks_nothing() {
+    let mut node = founder(1, &[1]);
+    node.campaign().unwrap();
+    node.propose_conf_change(vec![], change(ConfChangeType::AddNode, 2)).unwrap();
+    work(&mut node, false);
+    assert_eq!((node.raft.has_pending_conf(), node.raft.raft_log.applied), (false, 2));
+
+    let node = start(Config { applied: 2, ..Config::new(1) }, node.store());
+    assert!(node.raft.prs().is_singleton());
+}
+
+/// The program applies its log at the start, and may compact it, before it asks for a `Ready`.
+#[test]
+fn changes_may_be_applied_before_they_are_delivered() {
+    use ConfChangeType::{AddLearnerNode, RemoveNode};
+    let changes = [change(AddLearnerNode, 2), change(RemoveNode, 2), change(AddLearnerNode, 3)];
+    for (early, compacted) in [(2, 0), (2, 2), (3, 4)] {
+        let mut node = founder(1, &[1]);
+        node.campaign().unwrap();
+        for change in &changes {
+            node.propose_conf_change(vec![], change.clone()).unwrap();
+            work(&mut node, false);
+        }
+        let mut node = start(Config::new(1), node.store());
+        changes[..early].iter().for_each(|change| _ = node.apply_conf_change(change).unwrap());
+        node.store().wl().compact(compacted + 1).unwrap();
+        assert_eq!(work(&mut node, true).1.len() as u64, 4 - compacted);
+        assert_eq!(
+            (node.raft.prs().conf().to_conf_state().learners, node.raft.raft_log.applied),
+            (vec![3], 4)
+        );
+    }
+}
+
+#[test]
+fn a_change_that_is_not_in_the_log_is_refused_unless_it_changes_nothing() {
+    let mut node = founder(1, &[1]);
+    assert_eq!(node.apply_conf_change(&change(ConfChangeType::AddNode, 1)).unwrap().voters, [1]);
+    let refused = node.apply_conf_change(&change(ConfChangeType::AddNode, 2));
+    assert!(matches!(refused, Err(Error::ConfChangeError(why)) if why.contains("no committed")));
+}
+
+/// Node 3 has the entry of its promotion, and the longest log.
+#[test]
+fn a_request_for_a_vote_tells_a_learner_of_its_promotion() {
+    let members = || MemStorage::new_with_conf_state((vec![1, 2], vec![3]));
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|id| start(Config::new(id), &members()));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    one.propose_conf_change(vec![], change(ConfChangeType::AddNode, 3)).unwrap();
+    for message in work(&mut one, true).0 {
+        [&mut two, &mut three][message.to as usize - 2].step(message).unwrap();
+    }
+    settle(&mut [&mut one, &mut two]);
+    assert!(!three.raft.promotable());
+    two.campaign().unwrap();
+    let request = work(&mut two, true).0.into_iter().find(|message| message.to == 3).unwrap();
+    three.step(request).unwrap();
+    work(&mut three, true);
+    assert!(three.raft.promotable());
+}
+
+/// tikv's crate panics on the heartbeat.
+#[test]
+fn a_follower_that_lost_its_log_gets_it_again() {
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|id| founder(id, &[1, 2, 3]));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    one.propose(vec![], b"x".to_vec()).unwrap();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    let mut two = founder(2, &[1, 2, 3]);
+    one.ping();
+    assert_eq!(settle(&mut [&mut one, &mut two, &mut three])[&2], [b"x"]);
+}
+
+#[test]
+fn election_timeouts_stay_in_their_range() {
+    let ticks = |_| {
+        let config = Config { min_election_tick: 50, max_election_tick: 53, ..Config::new(1) };
+        let mut node = start(config, &MemStorage::new_with_conf_state((vec![1, 2], vec![])));
+        (1..).find(|_| node.tick()).unwrap()
+    };
+    assert_eq!((0..200).map(ticks).collect::<std::collections::BTreeSet<_>>(), [50, 51, 52].into());
+}
+
+#[test]
+fn invalid_input_gets_an_error_that_says_why() {
+    let mut node = founder(1, &[1, 2]);
+    let mut message = |kind, from, term| {
+        let mut message = Message { from, to: 1, term, ..Message::default() };
+        message.set_msg_type(kind);
+        node.step(message).unwrap_err()
+    };
+    assert_eq!(message(MessageType::MsgHup, 2, 0), Error::StepLocalMsg);
+    assert_eq!(message(MessageType::MsgAppendResponse, 9, 1), Error::StepPeerNotFound);
+    assert!(message(MessageType::MsgSnapshot, 2, 1).to_string().contains("snapshot"));
+    assert!(message(MessageType::MsgReadIndexResp, 2, 1).to_string().contains("exactly one entry"));
+    assert_eq!(node.propose(vec![], vec![1]), Err(Error::ProposalDropped));
+    let error = Config { heartbeat_tick: 20, ..Config::new(1) }.validate().unwrap_err();
+    assert_eq!(error.to_string(), "election_tick must be greater than heartbeat_tick");
+}
+
+/// Random bytes rarely decode, so this changes the fields of valid messages.
+#[test]
+fn no_message_makes_a_node_panic() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut accepted = 0;
+    for _ in 0..300 {
+        let (mut one, mut two) = (founder(1, &[1, 2]), founder(2, &[1, 2]));
+        one.campaign().unwrap();
+        settle(&mut [&mut one, &mut two]);
+        for _ in 0..100 {
+            let mut bytes = vec![0x08, rng.u8(0..21)];
+            for field in (2..16).filter(|field| ![7, 9, 12].contains(field)) {
+                bytes.extend([field << 3, rng.u8(0..3)]);
+            }
+            if rng.bool() {
+                bytes.extend([
+                    0x3a,
+                    9,
+                    0x08,
+                    rng.u8(0..4),
+                    0x10,
+                    rng.u8(0..3),
+                    0x18,
+                    rng.u8(0..4),
+                    0x22,
+                    1,
+                    8,
+                ]);
+            }
+            // Only prost decodes unknown types.
+            let Ok(message) = decode::<Message>(&bytes) else { continue };
+            let node = if rng.bool() { &mut one } else { &mut two };
+            accepted += usize::from(node.step(message).is_ok());
+            work(node, false);
+        }
+    }
+    assert!(accepted > 1_000, "{accepted}");
+}

@@ -1,0 +1,195 @@
+//! One program, compiled for each of the two libraries.
+
+use protobuf::Message as _;
+use raft::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType, Message};
+
+use super::checks::Checks;
+use super::disk::{Disk, Machine, sorted};
+use crate::decode;
+
+/// The settings that a run varies.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    pub pre_vote: bool,
+    pub check_quorum: bool,
+    pub max_size_per_msg: u64,
+    pub max_committed: u64,
+    /// Whether the program acknowledges writes by their number, instead of with `advance`.
+    pub by_number: bool,
+}
+
+pub enum Input {
+    Tick,
+    Message(Vec<u8>),
+    Propose { context: Vec<u8>, data: Vec<u8> },
+    ChangeOne(ConfChange),
+    Change(ConfChangeV2),
+    Read(u64),
+    Transfer(u64),
+    RequestSnapshot,
+    Unreachable(u64),
+    SnapshotSent { to: u64, has_arrived: bool },
+}
+
+pub trait Program {
+    fn input(&mut self, input: Input);
+    /// Handles a `Ready`, and returns the messages as bytes. One that `crashes` ends before the write.
+    fn work(&mut self, checks: &mut Checks, crashes: bool) -> Vec<Vec<u8>>;
+    /// Returns the term if the node leads.
+    fn leads(&self) -> Option<u64>;
+}
+
+macro_rules! program {
+    ($name:ident, $raft:ident) => {
+        pub struct $name {
+            node: $raft::RawNode<Disk>,
+            by_number: bool,
+        }
+
+        impl $name {
+            pub fn start(id: u64, disk: &Disk, timeout: usize, settings: Settings) -> Box<dyn Program> {
+                let config = $raft::Config {
+                    applied: disk.0.borrow().machine.index,
+                    election_tick: 10,
+                    heartbeat_tick: 1,
+                    // Neither library takes a seed.
+                    min_election_tick: timeout,
+                    max_election_tick: timeout + 1,
+                    pre_vote: settings.pre_vote,
+                    check_quorum: settings.check_quorum,
+                    max_size_per_msg: settings.max_size_per_msg,
+                    max_committed_size_per_ready: settings.max_committed,
+                    ..$raft::Config::new(id)
+                };
+                let logger = slog::Logger::root(slog::Discard, slog::o!());
+                let node = $raft::RawNode::new(&config, disk.clone(), &logger).unwrap();
+                Box::new($name { node, by_number: settings.by_number })
+            }
+
+            fn apply(&mut self, entries: Vec<Entry>, checks: &mut Checks) {
+                let disk = self.node.store().0.clone();
+                for entry in entries {
+                    let members = match entry.get_entry_type() {
+                        EntryType::EntryNormal => None,
+                        // All nodes decline these.
+                        _ if entry.get_context() == b"decline" => None,
+                        EntryType::EntryConfChange => {
+                            self.node.apply_conf_change(&decode::<ConfChange>(&entry.data).unwrap()).ok()
+                        }
+                        EntryType::EntryConfChangeV2 => {
+                            self.node.apply_conf_change(&decode::<ConfChangeV2>(&entry.data).unwrap()).ok()
+                        }
+                    };
+                    let machine = &mut disk.borrow_mut().machine;
+                    machine.apply(&entry);
+                    if let Some(members) = members {
+                        machine.members = sorted(&members);
+                    }
+                    checks.on_applied(machine, self.node.raft.term);
+                }
+            }
+        }
+
+        impl Program for $name {
+            fn input(&mut self, input: Input) {
+                use $raft::{Error, SnapshotStatus};
+                let node = &mut self.node;
+                let mut result = Ok(());
+                match input {
+                    Input::Tick => _ = node.tick(),
+                    Input::Message(bytes) => result = node.step(decode::<Message>(&bytes).unwrap()),
+                    Input::Propose { context, data } => result = node.propose(context, data),
+                    Input::ChangeOne(change) => {
+                        result = node.propose_conf_change(b"address".to_vec(), change)
+                    }
+                    Input::Change(change) => {
+                        result = node.propose_conf_change(change.context.to_vec(), change)
+                    }
+                    Input::Read(number) => node.read_index(number.to_be_bytes().to_vec()),
+                    Input::Transfer(to) => node.transfer_leader(to),
+                    Input::RequestSnapshot => result = node.request_snapshot(),
+                    Input::Unreachable(peer) => node.report_unreachable(peer),
+                    Input::SnapshotSent { to, has_arrived: true } => {
+                        node.report_snapshot(to, SnapshotStatus::Finish)
+                    }
+                    Input::SnapshotSent { to, .. } => node.report_snapshot(to, SnapshotStatus::Failure),
+                }
+                let usual = [Error::ProposalDropped, Error::StepPeerNotFound, Error::RequestSnapshotDropped];
+                if let Some(error) = result.err().filter(|error| !usual.contains(error)) {
+                    panic!("node {} refuses an input: {error}", node.raft.id);
+                }
+            }
+
+            fn work(&mut self, checks: &mut Checks, crashes: bool) -> Vec<Vec<u8>> {
+                let (id, disk, mut sent) = (self.node.raft.id, self.node.store().0.clone(), Vec::new());
+                let mut send = |messages: Vec<Message>, checks: &mut Checks| {
+                    messages.iter().for_each(|message| checks.on_sent(id, message, &disk.borrow()));
+                    sent.extend(messages.iter().map(|message| message.write_to_bytes().unwrap()));
+                };
+                if !self.node.has_ready() {
+                    return sent;
+                }
+                let mut ready = self.node.ready();
+                send(ready.take_messages(), checks);
+                if crashes {
+                    return sent;
+                }
+                for read in ready.take_read_states() {
+                    checks.on_read(u64::from_be_bytes(read.request_ctx.try_into().unwrap()), read.index);
+                }
+                {
+                    let disk = &mut *disk.borrow_mut();
+                    if !ready.snapshot().is_empty() {
+                        let state = Machine::restore(ready.snapshot());
+                        checks.on_restored(&state);
+                        (disk.base, disk.machine, disk.entries) = (state.clone(), state, Vec::new());
+                        disk.hard_state.commit = disk.base.index;
+                    }
+                    disk.append(ready.entries());
+                    checks.on_appended(ready.entries(), disk);
+                    if let Some(state) = ready.hs() {
+                        checks.on_hard_state(&disk.hard_state, state, ready.must_sync());
+                        disk.hard_state = state.clone();
+                    }
+                }
+                if let Some(term) = self.leads() {
+                    checks.on_leader(id, term, &disk.borrow());
+                }
+                send(ready.take_persisted_messages(), checks);
+                self.apply(ready.take_committed_entries(), checks);
+                // tikv's crate would panic in `advance`.
+                if self.leads().is_some() && !disk.borrow().machine.knows(id) {
+                    return sent;
+                }
+                if self.by_number {
+                    let number = ready.number();
+                    self.node.advance_append_async(ready);
+                    self.node.on_persist_ready(number);
+                } else {
+                    let mut light = self.node.advance(ready);
+                    if let Some(commit) = light.commit_index() {
+                        disk.borrow_mut().hard_state.commit = commit;
+                    }
+                    send(light.take_messages(), checks);
+                    self.apply(light.take_committed_entries(), checks);
+                }
+                self.node.advance_apply();
+                let disk = disk.borrow();
+                let (range, commit) = (disk.machine.index..=disk.last(), disk.hard_state.commit);
+                assert!(
+                    range.contains(&commit),
+                    "node {id} has stored the commit index {commit}, outside {range:?}"
+                );
+                assert_eq!(self.node.raft.raft_log.applied, disk.machine.index);
+                sent
+            }
+
+            fn leads(&self) -> Option<u64> {
+                (self.node.raft.state == $raft::StateRole::Leader).then_some(self.node.raft.term)
+            }
+        }
+    };
+}
+
+program!(Ours, raft);
+program!(Theirs, original);
