@@ -112,7 +112,14 @@ impl<T: Storage> Raft<T> {
         let log = core.storage_mut();
         (log.committed, log.applied, log.joins) = now;
         log.reason = if *state == StateRole::Leader { Reason::Leading } else { Reason::Following };
-        self.tracker.take();
+        self.forget_tracker();
+    }
+
+    #[inline]
+    fn forget_tracker(&mut self) {
+        if self.tracker.get_mut().is_some() {
+            self.tracker = OnceLock::new();
+        }
     }
 
     /// Advances the clock by one tick. Returns whether there is a [`Ready`](crate::Ready).

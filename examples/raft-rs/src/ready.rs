@@ -129,14 +129,17 @@ impl Ready {
         }
         if let Some(first) = next.entries.first() {
             self.entries.retain(|entry| entry.index < first.index.get());
-            self.entries.reserve_exact(next.entries.len());
             for batch in next.entries.batches() {
-                self.entries.extend(batch.iter().map(entry::from_core));
+                append(&mut self.entries, batch.iter().map(entry::from_core));
             }
+            next.entries = Default::default();
             self.must_sync = true;
         }
         if !next.committed_entries.is_empty() {
-            self.committed_entries.extend(take(&mut next.committed_entries).iter().map(entry::from_core));
+            append(
+                &mut self.committed_entries,
+                take(&mut next.committed_entries).iter().map(entry::from_core),
+            );
         }
         if !next.read_states.is_empty() {
             let read = |read: raft_core::ReadState| ReadState {
@@ -153,11 +156,16 @@ impl Ready {
 #[inline]
 fn translate(from: &mut Vec<raft_core::Message>, into: &mut Vec<Message>, node: &impl Sender) {
     if !from.is_empty() {
-        let start = into.len();
-        into.reserve_exact(from.len());
-        into.resize_with(start + from.len(), Message::default);
-        for (message, place) in from.drain(..).zip(into.iter_mut().skip(start)) {
-            message::from_core(message, place, node);
-        }
+        append(into, from.drain(..).map(|message| message::from_core(message, node)));
+    }
+}
+
+/// Extends a list, which is nearly always empty. Collecting is quicker then.
+#[inline]
+fn append<T>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+    if list.capacity() == 0 {
+        *list = items.collect();
+    } else {
+        list.extend(items);
     }
 }

@@ -156,9 +156,11 @@ pub(crate) trait Sender {
     fn last(&self) -> LogPosition;
 }
 
-/// Translates a message into `m`, which is empty.
+/// Translates a message of the core.
 #[inline]
-pub(crate) fn from_core(message: Message, m: &mut pb::Message, node: &impl Sender) {
+pub(crate) fn from_core(message: Message, node: &impl Sender) -> pb::Message {
+    let mut translated = pb::Message::default();
+    let m = &mut translated;
     (m.from, m.to, m.term) = (message.from.get(), message.to.get(), message.term.get());
     let kind = match message.body {
         Body::AppendEntries(AppendEntries { prev, entries, commit }) => {
@@ -208,6 +210,7 @@ pub(crate) fn from_core(message: Message, m: &mut pb::Message, node: &impl Sende
         }
     };
     m.set_msg_type(kind);
+    translated
 }
 
 #[inline]

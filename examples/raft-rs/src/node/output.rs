@@ -3,6 +3,7 @@
 //! The work of the core is collected in a *pending* `Ready`. That usually goes to the program at once. After a
 //! write, the part that needs no further write becomes the `LightReady`, and the rest stays pending.
 
+use std::cell::Cell;
 use std::mem::take;
 
 use bytes::Bytes;
@@ -15,6 +16,11 @@ use crate::log::Core;
 use crate::ready::{LightReady, Ready};
 use crate::status::StateRole;
 use crate::storage::Storage;
+
+thread_local! {
+    /// The buffers of the core's last `Ready`, which all nodes of a thread share.
+    static SPARE: Cell<Option<Box<raft_core::Ready>>> = const { Cell::new(None) };
+}
 
 /// The work that the program hasn't taken or finished.
 pub(super) struct Output {
@@ -58,7 +64,8 @@ impl<T: Storage> Raft<T> {
 
     /// Adds the core's work to `ready`.
     fn collect(&mut self, ready: &mut Ready) {
-        let mut next = self.fields.raft_log.core.ready();
+        let mut next = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
+        self.fields.raft_log.core.ready_into(&mut next);
         if let Some(state) = next.hard_state {
             ready.must_sync |= (state.term, state.vote) != self.output.promise;
             self.output.promise = (state.term, state.vote);
@@ -74,7 +81,8 @@ impl<T: Storage> Raft<T> {
         if self.output.held_until > 0 {
             ready.persisted_messages.append(&mut ready.messages);
         }
-        self.tracker.take();
+        _ = SPARE.try_with(|spare| spare.set(Some(next)));
+        self.forget_tracker();
     }
 
     /// Logs what programs have no way to receive.
