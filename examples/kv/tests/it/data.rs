@@ -139,7 +139,7 @@ fn mock(answer: &'static str) -> (SocketAddr, Receiver<String>) {
                 while let Some(first) = lines.next() {
                     // The rest of the head. A body has no line end, so it stays unread.
                     lines.by_ref().take_while(|line| !line.is_empty()).for_each(drop);
-                    let is_probe = first.starts_with("GET /health ");
+                    let is_probe = first.starts_with("GET /health");
                     let answer =
                         if is_probe { "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n" } else { answer };
                     // The client may have gone.
