@@ -310,6 +310,42 @@ mod tests {
         assert_eq!(to_json(create, &request.encode_to_vec()).unwrap(), json);
     }
 
+    /// Returns JSON with some of these fields, whose values often have another type.
+    fn random_json(fields: Fields, rng: &mut fastrand::Rng, depth: u32) -> Value {
+        let mut object = Map::new();
+        for field in fields {
+            let value = match (field.kind, rng.u8(0..24)) {
+                (Kind::Message(inner), 0..8) if depth > 0 => random_json(inner, rng, depth - 1),
+                (_, 0..2) => json!(rng.i64(..) >> rng.u8(0..64)),
+                (_, 2) => json!(f64::from_bits(rng.u64(..))),
+                (_, 3) => json!(rng.bool()),
+                (_, 4..7) => {
+                    let character = |_| rng.choice(b"019aZe+-_/=.\n").map(|byte| char::from(*byte));
+                    json!((0..field.name.len() % 9).filter_map(character).collect::<String>())
+                }
+                _ => continue,
+            };
+            object.insert(field.name.to_owned(), if rng.u8(0..3) == 0 { json!([value]) } else { value });
+        }
+        Value::Object(object)
+    }
+
+    #[test]
+    fn random_json_is_refused_or_becomes_a_valid_message() {
+        let (mut rng, mut accepted) = (fastrand::Rng::with_seed(1), 0);
+        for path in ["/v3/kv/txn", "/v3/kv/range", "/v3/watch", "/v3/lease/grant", "/v3/election/proclaim"] {
+            let [request, _] = fields(path);
+            for _ in 0..2_000 {
+                let json = random_json(request, &mut rng, 4);
+                if let Ok(bytes) = from_json(request, &json) {
+                    assert!(to_json(request, &bytes).is_ok(), "{json}");
+                    accepted += usize::from(!bytes.is_empty());
+                }
+            }
+        }
+        assert!(accepted > 300, "{accepted}");
+    }
+
     /// Checks that both functions return the same JSON, or both fail.
     fn assert_same_json(fields: Fields, message: &[u8]) {
         let mut out = b"start".to_vec();
