@@ -20,8 +20,8 @@ use output::Output;
 
 /// A node. It derefs to the fields of [`RaftCore`].
 pub struct Raft<T> {
-    /// The leader, or [`INVALID_ID`](crate::INVALID_ID). Assign that to make a follower forget its leader. The
-    /// next input takes any other assignment back, and logs an error.
+    /// The leader, or [`INVALID_ID`](crate::INVALID_ID). Assign that to make a follower forget its leader.
+    /// The next input takes any other assignment back, and logs an error.
     pub leader_id: u64,
     fields: RaftCore<T>,
     /// Built when a program asks for it.

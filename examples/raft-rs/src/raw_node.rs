@@ -41,8 +41,8 @@ impl<T: Storage> RawNode<T> {
     /// Starts a node from what its storage holds.
     ///
     /// # Errors
-    /// Returns [`Error::ConfigInvalid`], the error of the storage, or an [`Error::Io`] that says what is wrong
-    /// with the stored data.
+    /// Returns [`Error::ConfigInvalid`], the error of the storage, or an [`Error::Io`] that says what is
+    /// wrong with the stored data.
     pub fn new(config: &Config, store: T, logger: &Logger) -> Result<RawNode<T>> {
         Ok(RawNode { raft: Raft::start(config, store, logger)? })
     }
@@ -88,7 +88,8 @@ impl<T: Storage> RawNode<T> {
         self.raft.with(|core| core.propose(bytes)).map(drop).map_err(|why| self.raft.dropped(why))
     }
 
-    /// Proposes a membership change. If it isn't possible now, the leader logs why, and appends an empty entry.
+    /// Proposes a membership change. If it isn't possible now, the leader logs why, and appends an empty
+    /// entry.
     ///
     /// # Errors
     /// Returns [`Error::ProposalDropped`] if there is no leader that takes it, or if it can't be decoded.
@@ -139,7 +140,8 @@ impl<T: Storage> RawNode<T> {
     /// Asks the leader for a snapshot. Until it arrives, no entries are delivered to apply.
     ///
     /// # Errors
-    /// Returns [`Error::RequestSnapshotDropped`] unless this node follows a leader, and waits for no snapshot.
+    /// Returns [`Error::RequestSnapshotDropped`] unless this node follows a leader, and waits for no
+    /// snapshot.
     pub fn request_snapshot(&mut self) -> Result<()> {
         let core = self.raft.core();
         if core.leader().is_none() || core.basic_status().snapshot_wanted.is_some() {

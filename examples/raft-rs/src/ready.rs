@@ -17,7 +17,8 @@ pub struct ReadState {
     pub request_ctx: Vec<u8>,
 }
 
-/// What to send, store and apply. When that is done, pass it to [`advance`](crate::RawNode::advance).
+/// A batch of work to send, store and apply. When that is done, pass it to
+/// [`advance`](crate::RawNode::advance).
 #[derive(Debug, Default, PartialEq)]
 pub struct Ready {
     pub(crate) number: u64,

@@ -53,8 +53,8 @@ pub trait Storage {
     /// Returns the state from which the node starts.
     fn initial_state(&self) -> Result<RaftState>;
 
-    /// Returns the entries from `low` up to `high`, which is excluded. Stops before their encoded size exceeds
-    /// `max_size` bytes, but returns at least one.
+    /// Returns the entries from `low` up to `high`, which is excluded. Stops before their encoded size
+    /// exceeds `max_size` bytes, but returns at least one.
     fn entries(
         &self,
         low: u64,
@@ -72,7 +72,7 @@ pub trait Storage {
     /// Returns the index of the last entry.
     fn last_index(&self) -> Result<u64>;
 
-    /// Returns a snapshot for the node `to`. `request_index` is the lowest index that this node has asked for,
-    /// or zero.
+    /// Returns a snapshot for the node `to`. `request_index` is the lowest index that this node has asked
+    /// for, or zero.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot>;
 }

@@ -172,6 +172,10 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         14 => Box::new(|node| node.call(|node| node.ping())),
         15 => Box::new(|node| node.try_call(|node| node.request_snapshot())),
         16 => Box::new(|node| node.call(|node| node.cancel_snapshot_request())),
+        _ if peer.get() == 2 => {
+            Box::new(|node| node.call(|node| node.report_committed(node.last_position())))
+        }
+        _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.vouch_for_peers())),
         _ => Box::new(|node| node.call(|node| node.vouch_for_storage())),
     }
 }
@@ -284,6 +288,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
                 node.basic_status(),
             ),
             (node.why_not_leader(), node.why_not_committed(index), node.why_paused(peer)),
+            node.inspect().has_pending_conf_change(),
             (node.why_read_waits(&context), node.self_acks(index.get()).count(), node.membership()),
             (node.has_applied_in_term(), node.term_at(index), node.ticks_until_due(), node.late_messages()),
             (node.inspect().config(), node.storage().first_index().map(Index::prev).ok()),

@@ -26,8 +26,8 @@
 //! 6. Only to a pre-candidate. A voter refuses in its own term, which may be lower. The refusal doesn't count
 //!    as a vote, but the commit index in it is valid in any term.
 //! 7. A candidate or pre-candidate campaigns again with the next tick. The voter refused only because of the
-//!    term, and may be campaigning itself, in a configuration without this node. With equal timeouts, it would
-//!    always be a term ahead.
+//!    term, and may be campaigning itself, in a configuration without this node. With equal timeouts, it
+//!    would always be a term ahead.
 
 #[cfg(test)]
 mod tests;

@@ -37,7 +37,7 @@ pub(crate) fn kind_of(message: &pb::Message) -> Option<MessageType> {
     BY_NUMBER.get(message.msg_type as usize).copied()
 }
 
-/// What the translation of a message needs to know of the node that receives it.
+/// The node that receives a message.
 #[derive(Clone, Copy)]
 pub(crate) struct Receiver {
     pub(crate) id: NodeId,
@@ -146,7 +146,7 @@ pub(crate) fn read_context(m: &mut pb::Message) -> Result<Bytes> {
     }
 }
 
-/// What the translation of a message needs to know of the node that sends it.
+/// The node that sends a message.
 pub(crate) trait Sender {
     /// Returns its commit index.
     fn commit(&self) -> Index;

@@ -1,7 +1,7 @@
 //! The cycle of `Ready`, `LightReady` and acknowledgements, on top of the core's single kind of `Ready`.
 //!
-//! The work of the core is collected in a *pending* `Ready`. That usually goes to the program at once. After a
-//! write, the part that needs no further write becomes the `LightReady`, and the rest stays pending.
+//! The work of the core is collected in a *pending* `Ready`. That usually goes to the program at once. After
+//! a write, the part that needs no further write becomes the `LightReady`, and the rest stays pending.
 
 use std::cell::Cell;
 use std::mem::take;
@@ -27,8 +27,8 @@ pub(super) struct Output {
     pending: Option<Box<Ready>>,
     /// The term and the vote that were last collected.
     promise: (Term, Option<NodeId>),
-    /// If the core already counts on a vote: the number of the `Ready` until whose write no message may leave.
-    /// `u64::MAX` while that `Ready` is pending, and otherwise zero.
+    /// If the core already counts on a vote: the number of the `Ready` until whose write no message may
+    /// leave. `u64::MAX` while that `Ready` is pending, and otherwise zero.
     held_until: u64,
     /// The number of the last `Ready` that the program has taken.
     number: u64,

@@ -1,4 +1,4 @@
-//! What programs for tikv's crate rely on, although the core alone behaves differently.
+//! The habits of programs for tikv's crate, which the core alone doesn't allow.
 
 use std::collections::BTreeMap;
 

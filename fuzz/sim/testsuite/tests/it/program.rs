@@ -211,7 +211,10 @@ fn bytes_find_the_mistakes_of_an_event_loop() {
 #[test]
 fn later_bytes_leave_the_beginning_of_a_run_unchanged() {
     let fails = |data: &[u8]| fuzz(Some(Mistake::IgnoresTerms), data).err().map(|it| it.to_string());
-    let mut data = inputs(1_000).find(|data| fails(data).is_some()).unwrap();
+    // The run must fail before it has used all bytes.
+    let fails_early =
+        |data: &[u8]| fails(data).is_some_and(|it| Some(it) == fails(&data[..data.len() * 9 / 10]));
+    let mut data = inputs(1_000).find(|data| fails_early(data)).unwrap();
     let failure = fails(&data);
     assert_eq!(fails(&data[..2]), None, "the failure needs the faults that the bytes choose");
     data.extend(inputs(1).flatten());
