@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
+pub use crate::command::leases::INTERVAL;
 use crate::command::leases::Tick;
 use crate::machine::Machine;
-
-/// The interval of ticks. A lease ends at most two intervals after its time, plus the time for a commit.
-pub const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Makes the [`Tick`]s of one leadership. Time without a leader doesn't count, because clients can't renew
 /// their leases then. All moments are measured from the same one, such as the start of the process.

@@ -12,6 +12,9 @@ use raft_proto::Index;
 
 use super::{CommandError, RENEW, TICK, VERSION};
 
+/// The interval of ticks. A lease ends at most two intervals after its time, plus the time for a commit.
+pub const INTERVAL: Duration = Duration::from_millis(500);
+
 /// The version of commands that brought these. Encode none while
 /// [`Host::command_version`](raft_host::Host::command_version) is lower.
 pub const SINCE: u32 = 4;

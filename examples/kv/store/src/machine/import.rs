@@ -12,7 +12,7 @@ use super::staged::{MAX_REVISION, Staged};
 use super::store::{Record, Revised, size};
 use super::{Machine, Versioned};
 use crate::command::import::{Begin, Import, Item, Step, add_checksum};
-use crate::ticker::INTERVAL;
+use crate::command::leases::INTERVAL;
 
 /// The time without a step after which an import is discarded. All nodes must agree on this number.
 pub const MAX_IDLE: Duration = Duration::from_secs(120);
