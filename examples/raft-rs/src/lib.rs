@@ -61,6 +61,12 @@ pub const INVALID_ID: u64 = 0;
 /// The index that stands for no entry.
 pub const INVALID_INDEX: u64 = 0;
 
+/// The trait with `compute_size`, `merge_from_bytes` and `write_to_bytes`, by its names in tikv's later
+/// commits.
+pub mod protocompat {
+    pub use protobuf::{Message as PbMessage, Message as PbMessageExt};
+}
+
 /// The types that most programs need.
 pub mod prelude {
     pub use tikv_proto::prelude::*;
