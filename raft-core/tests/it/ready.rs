@@ -186,7 +186,9 @@ fn messages_and_entries_are_handed_out_once_and_in_order() {
         let (mut written, mut applied, mut beat_replies, mut acks) = (vec![], vec![], vec![], vec![]);
         let mut out = std::collections::VecDeque::new();
         let mut all = turns;
-        all.extend(std::iter::repeat_n([Turn::Take, Turn::Finish], 60).flatten());
+        // First all that are outstanding. Otherwise each batch would wait for that many further turns.
+        all.extend(std::iter::repeat_n(Turn::Finish, 80));
+        all.extend(std::iter::repeat_n([Turn::Take, Turn::Finish], 80).flatten());
         for turn in all {
             match turn {
                 Turn::Append => {
