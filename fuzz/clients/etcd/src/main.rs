@@ -142,6 +142,14 @@ async fn compare(options: &Options, steps: &[Step]) -> Outcome<Option<Difference
             }
             continue;
         }
+        if let Step::Compact(_) = step {
+            // Otherwise it is a matter of timing whether a watch still gets its events, and whether etcd
+            // still finds their previous values, which it looks up while it sends them.
+            let revision = etcd.revision().await?;
+            for watcher in watchers.iter_mut().flat_map(|(_, both)| both) {
+                watcher.catch_up(revision).await?;
+            }
+        }
         let (etcd, raft_kv) = (etcd.send(step).await, raft_kv.send(step).await);
         if etcd != raft_kv {
             return Ok(Some(Difference { at, etcd, raft_kv }));
@@ -166,7 +174,7 @@ async fn compare(options: &Options, steps: &[Step]) -> Outcome<Option<Difference
         let revision = clients[0].revision().await?;
         let etcd = in_etcd.events(revision, &lost).await?;
         let raft_kv = in_raft_kv.events(revision, &lost).await?;
-        // etcd begins with earlier revisions only after a moment, in which they can be compacted.
+        // etcd before 3.5.13 reports progress for a watch that is behind, so a compaction can overtake it.
         let too_late = was_possible && etcd.last().is_some_and(|last| last.starts_with("canceled"));
         if etcd != raft_kv && !too_late {
             let show = |events: Vec<String>| request.clone() + &events.join("\n  ");

@@ -1,11 +1,11 @@
 //! Watches, each on a stream of its own.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
 
 use raft_etcd::messages::{
     DeleteRangeRequest, Event, EventType, FilterType, PutRequest, RequestUnion, WatchCreateRequest,
-    WatchRequest, WatchResponse,
+    WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -21,12 +21,15 @@ use crate::steps::Step;
 
 /// The time limit for the next event.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The time after which a request for progress is repeated. etcd drops it while the watch is behind.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 pub(crate) struct Watcher {
     request: WatchCreateRequest,
     responses: Streaming<WatchResponse>,
-    /// Keeps the stream open.
-    _requests: mpsc::Sender<WatchRequest>,
+    /// The responses that [`Watcher::catch_up`] has read.
+    received: VecDeque<WatchResponse>,
+    requests: mpsc::Sender<WatchRequest>,
 }
 
 /// Returns the requests that cause the last event of a watch. Watches can leave out one kind of event.
@@ -50,11 +53,32 @@ impl Watcher {
         if !created.is_some_and(|response| response.created) {
             return Err("the first response to a watch doesn't say that it was created".into());
         }
-        Ok(Watcher { request, responses, _requests: requests })
+        Ok(Watcher { request, responses, received: VecDeque::new(), requests })
     }
 
     pub(crate) fn request(&self) -> &WatchCreateRequest {
         &self.request
+    }
+
+    /// Waits until the server has sent all events up to `revision`, its current one.
+    pub(crate) async fn catch_up(&mut self, revision: i64) -> Outcome {
+        if self.request.start_revision > revision {
+            return Ok(());
+        }
+        let start = Instant::now();
+        while start.elapsed() < PATIENCE {
+            let ask = RequestUnion::ProgressRequest(WatchProgressRequest {});
+            self.requests.send(WatchRequest { request_union: Some(ask) }).await?;
+            while let Ok(response) = timeout(ASK_AGAIN, self.responses.message()).await {
+                let response = response?.ok_or("the stream of a watch has ended")?;
+                if response.canceled || !response.events.is_empty() {
+                    self.received.push_back(response);
+                } else if response.header.is_some_and(|header| header.revision >= revision) {
+                    return Ok(());
+                }
+            }
+        }
+        Err(format!("{:?} doesn't reach the revision {revision}", self.request).into())
     }
 
     /// Waits for the end of a watch that starts at a compacted revision, and returns its responses.
@@ -71,7 +95,10 @@ impl Watcher {
         let last = if without_deletes { revision - 1 } else { revision };
         let mut events = Vec::new();
         loop {
-            let response = timeout(PATIENCE, self.responses.message()).await;
+            let response = match self.received.pop_front() {
+                Some(received) => Ok(Ok(Some(received))),
+                None => timeout(PATIENCE, self.responses.message()).await,
+            };
             let Ok(response) = response else {
                 events.push(format!("no event for {} s", PATIENCE.as_secs()));
                 return Ok(events);
