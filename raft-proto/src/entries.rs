@@ -3,15 +3,16 @@
 #[cfg(test)]
 mod tests;
 
+use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use core::ops::{Bound, Deref, RangeBounds};
+use core::ops::{Bound, Deref, Range, RangeBounds};
 
-use crate::Entry;
+use crate::{Entry, Payload};
 #[cfg(feature = "wire")]
-use crate::{Index, Payload, Term};
+use crate::{Index, Term};
 
 /// A batch of log entries with shared ownership. Neither [`clone`](Clone::clone) nor
 /// [`slice`](Entries::slice) copies entries. So the log, pending writes, the messages of a broadcast, and the
@@ -199,6 +200,43 @@ impl Entries {
         let count = self.iter().skip(first).take_while(fits).count();
         self.slice(first..first.saturating_add(count.max(1)))
     }
+
+    /// Converts each entry into a type of your own. If no other value shares the batch, `convert` gets the
+    /// entries themselves, so that it needn't clone their payloads. Otherwise it borrows them.
+    #[inline(always)]
+    pub fn map_into<T>(mut self, mut convert: impl FnMut(Cow<'_, Entry>) -> T) -> Vec<T> {
+        let range = self.range();
+        let unshared = self.batch.as_mut().filter(|batch| Arc::strong_count(batch) == 1);
+        let Some(entries) = unshared.and_then(|batch| Arc::get_mut(batch)?.get_mut(range)) else {
+            return self
+                .iter()
+                .map(
+                    #[inline(always)]
+                    |entry| convert(Cow::Borrowed(entry)),
+                )
+                .collect();
+        };
+        entries
+            .iter_mut()
+            .map(
+                #[inline(always)]
+                |entry| {
+                    convert(Cow::Owned(Entry {
+                        payload: core::mem::replace(&mut entry.payload, Payload::TermStart),
+                        ..*entry
+                    }))
+                },
+            )
+            .collect()
+    }
+
+    /// Returns the place of these entries in their batch.
+    #[inline(always)]
+    fn range(&self) -> Range<usize> {
+        let len = self.batch.as_ref().map_or(0, |batch| batch.len());
+        let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
+        before..len.saturating_sub(usize::try_from(self.part.after).unwrap_or(usize::MAX))
+    }
 }
 
 fn sum_of(entries: &[Entry], len: impl Fn(&Entry) -> u64) -> u64 {
@@ -210,9 +248,7 @@ impl Deref for Entries {
 
     fn deref(&self) -> &[Entry] {
         let Some(batch) = &self.batch else { return &[] };
-        let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
-        let end = batch.len().saturating_sub(usize::try_from(self.part.after).unwrap_or(usize::MAX));
-        batch.get(before..end).unwrap_or_default()
+        batch.get(self.range()).unwrap_or_default()
     }
 }
 

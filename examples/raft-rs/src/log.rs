@@ -122,7 +122,7 @@ impl<T: Storage> raft_core::Storage for LogState<T> {
         }
         let context = GetEntriesContext::empty(self.reason == Reason::Leading);
         let entries = self.store.entries(range.start.get(), range.end.get(), max_bytes, context);
-        Ok(entries.map_err(to_core)?.into_iter().map(|it| entry::to_core(it, self.joins)).collect())
+        Ok(entries.map_err(to_core)?.iter_mut().map(|it| entry::to_core(it, self.joins)).collect())
     }
 
     /// Doesn't pass on `at_least`. Some storages would give their old snapshot that index.

@@ -80,12 +80,27 @@ impl<T: Storage> Raft<T> {
     }
 
     /// Calls the core, and updates the fields.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn with<R>(&mut self, call: impl FnOnce(&mut Core<T>) -> R) -> R {
         self.check_leader();
         let result = call(&mut self.fields.raft_log.core);
         self.refresh();
         result
+    }
+
+    /// Like [`with`](Raft::with), for frequent calls. Returns the error in a box, because moving it is slow.
+    #[inline(always)]
+    fn try_with<E>(
+        &mut self,
+        call: impl FnOnce(&mut Core<T>) -> std::result::Result<(), E>,
+    ) -> Option<Box<E>> {
+        self.with(
+            #[inline(always)]
+            |core| match call(core) {
+                Ok(()) => None,
+                Err(e) => Some(Box::new(e)),
+            },
+        )
     }
 
     #[inline]
@@ -144,17 +159,22 @@ impl<T: Storage> Raft<T> {
     /// # Errors
     /// Returns [`Error::StepLocalMsg`], [`Error::StepPeerNotFound`], [`Error::ProposalDropped`], the error of
     /// the storage, or an [`Error::Io`] that says why the message is invalid. The message then has no effect.
+    #[inline(always)]
     pub fn step(&mut self, mut m: Message) -> Result<()> {
-        let kind = message::kind_of(&m).ok_or_else(|| Error::invalid("the message has an unknown type"))?;
+        self.step_borrowed(&mut m)
+    }
+
+    fn step_borrowed(&mut self, m: &mut Message) -> Result<()> {
+        let kind = message::kind_of(m).ok_or_else(|| Error::invalid("the message has an unknown type"))?;
         let is_own = m.from == 0 || m.from == self.id;
         match kind {
             MessageType::MsgPropose if is_own && !m.entries.iter().any(entry::is_change) => {
-                let commands = m.take_entries().into_iter().map(entry::bytes_of);
+                let commands = m.entries.iter_mut().map(entry::bytes_of);
                 let result = self.with(|core| core.propose_batch(commands));
                 return result.map(drop).map_err(|why| self.dropped(why));
             }
             MessageType::MsgReadIndex if is_own && m.log_term == 0 => {
-                self.read_index(message::read_context(&mut m)?);
+                self.read_index(message::read_context(m)?);
                 return Ok(());
             }
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
@@ -168,8 +188,9 @@ impl<T: Storage> Raft<T> {
         let core = self.core();
         let (joins, has_leases) = (self.raft_log.joins, core.config().lease_reads);
         let message =
-            message::to_core(kind, &mut m, Receiver { id: core.id(), term: core.term(), joins, has_leases })?;
-        self.with(|core| core.step(message)).map_err(|error| match error {
+            message::to_core(kind, m, Receiver { id: core.id(), term: core.term(), joins, has_leases })?;
+        let Some(error) = self.try_with(|core| core.step(message)) else { return Ok(()) };
+        Err(match *error {
             StepError::UnknownPeer(_) => Error::StepPeerNotFound,
             StepError::Proposal(why) => self.dropped(why),
             StepError::Storage(error) => errors::from_core(error),

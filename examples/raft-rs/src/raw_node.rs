@@ -84,7 +84,8 @@ impl<T: Storage> RawNode<T> {
     /// # Errors
     /// Returns [`Error::ProposalDropped`] if there is no leader that takes it.
     pub fn propose(&mut self, context: Vec<u8>, data: Vec<u8>) -> Result<()> {
-        let bytes = entry::bytes_of(Entry { context: context.into(), data: data.into(), ..Entry::default() });
+        let bytes =
+            entry::bytes_of(&mut Entry { context: context.into(), data: data.into(), ..Entry::default() });
         self.raft.with(|core| core.propose(bytes)).map(drop).map_err(|why| self.raft.dropped(why))
     }
 
@@ -196,7 +197,7 @@ impl<T: Storage> RawNode<T> {
     /// Acknowledges that a `Ready` is durable and applied, and returns the work that follows.
     #[inline]
     pub fn advance(&mut self, ready: Ready) -> LightReady {
-        drop(ready);
+        ready.0.finish();
         self.raft.on_all_persisted();
         self.raft.on_applied(self.raft.delivered(), false);
         self.raft.light_ready()
@@ -205,7 +206,7 @@ impl<T: Storage> RawNode<T> {
     /// Acknowledges that a `Ready` is durable, and returns the work that follows.
     #[inline]
     pub fn advance_append(&mut self, ready: Ready) -> LightReady {
-        drop(ready);
+        ready.0.finish();
         self.raft.on_all_persisted();
         self.raft.light_ready()
     }
@@ -214,7 +215,7 @@ impl<T: Storage> RawNode<T> {
     /// [`on_persist_ready`](RawNode::on_persist_ready).
     #[inline]
     pub fn advance_append_async(&mut self, ready: Ready) {
-        drop(ready);
+        ready.0.finish();
     }
 
     /// Acknowledges that the `Ready`s up to this [`number`](Ready::number) are durable.

@@ -1,5 +1,6 @@
 //! The work that a node returns to its program.
 
+use std::cell::Cell;
 use std::mem::take;
 
 use tikv_proto::eraftpb::{Entry, HardState, Message, Snapshot};
@@ -7,6 +8,14 @@ use tikv_proto::eraftpb::{Entry, HardState, Message, Snapshot};
 use crate::convert::message::{self, Sender};
 use crate::convert::{self, entry};
 use crate::status::{SoftState, StateRole};
+
+/// The number of items above which the memory of a list isn't kept.
+const KEEP_CAPACITY: usize = 256;
+
+thread_local! {
+    /// The memory for the next `Ready`, which all nodes of a thread share.
+    static FINISHED: Cell<Option<Box<Work>>> = const { Cell::new(None) };
+}
 
 /// A confirmed read. Serve it once the state machine has applied `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,13 +29,16 @@ pub struct ReadState {
 /// A batch of work to send, store and apply. When that is done, pass it to
 /// [`advance`](crate::RawNode::advance).
 #[derive(Debug, Default, PartialEq)]
-pub struct Ready {
+pub struct Ready(pub(crate) Box<Work>);
+
+/// The contents of a [`Ready`]. They stay in one place, because a `Ready` is often moved.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Work {
     pub(crate) number: u64,
     pub(crate) ss: Option<SoftState>,
     pub(crate) hs: Option<HardState>,
     pub(crate) read_states: Vec<ReadState>,
     pub(crate) entries: Vec<Entry>,
-    /// Boxed, because it is rare and a `Ready` is often moved.
     pub(crate) snapshot: Option<Box<Snapshot>>,
     pub(crate) must_sync: bool,
     pub(crate) messages: Vec<Message>,
@@ -44,17 +56,17 @@ pub struct LightReady {
 
 /// Defines the two methods that return a list and that take it.
 macro_rules! lists {
-    ($($what:literal $field:ident, $take:ident: $item:ty => $borrowed:ty;)+) => {$(
+    ($($what:literal $field:ident $(in $inner:tt)?, $take:ident: $item:ty => $borrowed:ty;)+) => {$(
         #[doc = concat!("Returns ", $what, ".")]
         #[inline]
         pub fn $field(&self) -> &$borrowed {
-            &self.$field
+            &self$(.$inner)?.$field
         }
 
         #[doc = concat!("Takes ", $what, ".")]
         #[inline]
         pub fn $take(&mut self) -> Vec<$item> {
-            take(&mut self.$field)
+            take(&mut self$(.$inner)?.$field)
         }
     )+};
 }
@@ -77,39 +89,71 @@ impl Ready {
     /// not always by one.
     #[inline]
     pub fn number(&self) -> u64 {
-        self.number
+        self.0.number
     }
 
     /// Returns the role and the leader if they have changed.
     #[inline]
     pub fn ss(&self) -> Option<&SoftState> {
-        self.ss.as_ref()
+        self.0.ss.as_ref()
     }
 
     /// Returns the hard state to store, if it has changed.
     #[inline]
     pub fn hs(&self) -> Option<&HardState> {
-        self.hs.as_ref()
+        self.0.hs.as_ref()
     }
 
     /// Returns the snapshot that replaces the log and the state machine, or an empty one.
     #[inline]
     pub fn snapshot(&self) -> &Snapshot {
-        self.snapshot.as_deref().unwrap_or_else(|| protobuf::Message::default_instance())
+        self.0.snapshot.as_deref().unwrap_or_else(|| protobuf::Message::default_instance())
     }
 
     /// Returns whether the write must reach the disk before it is acknowledged.
     #[inline]
     pub fn must_sync(&self) -> bool {
-        self.must_sync
+        self.0.must_sync
     }
 
     lists! {
-        "the confirmed reads" read_states, take_read_states: ReadState => Vec<ReadState>;
-        "the entries to store" entries, take_entries: Entry => Vec<Entry>;
-        "the entries to apply, which are stored already" committed_entries, take_committed_entries: Entry => Vec<Entry>;
-        "the messages to send at once" messages, take_messages: Message => [Message];
-        "the messages to send after the write" persisted_messages, take_persisted_messages: Message => [Message];
+        "the confirmed reads" read_states in 0, take_read_states: ReadState => Vec<ReadState>;
+        "the entries to store" entries in 0, take_entries: Entry => Vec<Entry>;
+        "the entries to apply, which are stored already" committed_entries in 0, take_committed_entries: Entry => Vec<Entry>;
+        "the messages to send at once" messages in 0, take_messages: Message => [Message];
+        "the messages to send after the write" persisted_messages in 0, take_persisted_messages: Message => [Message];
+    }
+}
+
+impl Work {
+    /// Returns no work, if possible in the memory of the last that was finished on this thread.
+    #[inline]
+    pub(crate) fn none() -> Box<Work> {
+        FINISHED.try_with(Cell::take).ok().flatten().unwrap_or_default()
+    }
+
+    /// Drops the work, and keeps its memory.
+    #[inline]
+    pub(crate) fn finish(mut self: Box<Work>) {
+        let Work {
+            number: _,
+            ss,
+            hs,
+            read_states,
+            entries,
+            snapshot,
+            must_sync,
+            messages,
+            persisted_messages,
+            committed_entries,
+        } = &mut *self;
+        (*ss, *hs, *snapshot, *must_sync) = (None, None, None, false);
+        clear(read_states);
+        clear(entries);
+        clear(messages);
+        clear(persisted_messages);
+        clear(committed_entries);
+        _ = FINISHED.try_with(|finished| finished.set(Some(self)));
     }
 
     /// Adds the work of the core's next `Ready`, and takes what it can from that.
@@ -129,7 +173,7 @@ impl Ready {
             self.must_sync = true;
         }
         if let Some(first) = next.entries.first() {
-            self.entries.retain(|entry| entry.index < first.index.get());
+            self.entries.truncate(self.entries.partition_point(|entry| entry.index < first.index.get()));
             for batch in next.entries.batches() {
                 append(&mut self.entries, batch.iter().map(entry::from_core));
             }
@@ -137,10 +181,12 @@ impl Ready {
             self.must_sync = true;
         }
         if !next.committed_entries.is_empty() {
-            append(
-                &mut self.committed_entries,
-                take(&mut next.committed_entries).iter().map(entry::from_core),
-            );
+            let mut entries = entry::all_from_core(take(&mut next.committed_entries));
+            if self.committed_entries.is_empty() {
+                self.committed_entries = entries;
+            } else {
+                self.committed_entries.append(&mut entries);
+            }
         }
         if !next.read_states.is_empty() {
             let read = |read: raft_core::ReadState| ReadState {
@@ -157,7 +203,12 @@ impl Ready {
 #[inline]
 fn translate(from: &mut Vec<raft_core::Message>, into: &mut Vec<Message>, node: &impl Sender) {
     if !from.is_empty() {
-        append(into, from.drain(..).map(|message| message::from_core(message, node)));
+        let before = into.len();
+        append(into, from.iter().map(|_| Message::default()));
+        for (message, empty) in from.iter_mut().zip(&mut into[before..]) {
+            message::from_core(message, empty, node);
+        }
+        from.clear();
     }
 }
 
@@ -168,5 +219,14 @@ fn append<T>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
         *list = items.collect();
     } else {
         list.extend(items);
+    }
+}
+
+#[inline(always)]
+fn clear<T>(list: &mut Vec<T>) {
+    if list.capacity() > KEEP_CAPACITY {
+        *list = Vec::new();
+    } else if !list.is_empty() {
+        list.clear();
     }
 }

@@ -5,7 +5,7 @@ pub const NO_LIMIT: u64 = u64::MAX;
 
 /// Drops the entries beyond an encoded size of `max` bytes, but keeps at least one.
 pub fn limit_size<T: protobuf::Message>(entries: &mut Vec<T>, max: Option<u64>) {
-    entries.truncate(fitting(entries.iter(), max));
+    entries.truncate(fitting(entries.iter().map(|entry| entry.compute_size().into()), max));
 }
 
 /// Returns the smallest number that is more than half of `total`.
@@ -13,16 +13,13 @@ pub fn majority(total: usize) -> usize {
     total / 2 + 1
 }
 
-/// Returns how many entries [`limit_size`] keeps.
-pub(crate) fn fitting<'a, T: protobuf::Message>(
-    entries: impl ExactSizeIterator<Item = &'a T>,
-    max: Option<u64>,
-) -> usize {
-    let Some(max) = max.filter(|max| *max != NO_LIMIT && entries.len() > 1) else { return entries.len() };
+/// Returns how many entries of these sizes [`limit_size`] keeps.
+pub(crate) fn fitting(sizes: impl ExactSizeIterator<Item = u64>, max: Option<u64>) -> usize {
+    let Some(max) = max.filter(|max| *max != NO_LIMIT && sizes.len() > 1) else { return sizes.len() };
     let mut total = 0;
-    let fits = |entry: &&T| {
-        total += u64::from(entry.compute_size());
+    let fits = |size: &u64| {
+        total += size;
         total <= max
     };
-    entries.take_while(fits).count().max(1)
+    sizes.take_while(fits).count().max(1)
 }

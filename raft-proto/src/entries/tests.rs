@@ -1,5 +1,7 @@
 #![allow(clippy::arithmetic_side_effects)]
 
+use std::borrow::Cow;
+use std::ops::Range;
 use std::vec;
 use std::vec::Vec;
 
@@ -94,4 +96,18 @@ fn sizes_that_are_too_large_to_store_are_recomputed() {
 fn a_message_stays_small() {
     assert!(size_of::<Entries>() <= 32, "{}", size_of::<Entries>());
     assert!(size_of::<crate::Message>() <= 88, "{}", size_of::<crate::Message>());
+}
+
+#[test]
+fn entries_are_moved_only_out_of_a_batch_that_nobody_shares() {
+    let plain = sized(&[1, 2, 3, 4]);
+    let convert = |entry: Cow<'_, Entry>| (matches!(entry, Cow::Owned(_)), entry.into_owned());
+    let expected = |range: Range<usize>, is_moved: bool| -> Vec<(bool, Entry)> {
+        plain.get(range).unwrap().iter().map(|entry| (is_moved, entry.clone())).collect()
+    };
+    let whole = Entries::from(plain.clone());
+    let part = whole.slice(1..3);
+    assert_eq!(whole.map_into(convert), expected(0..4, false));
+    assert_eq!(part.map_into(convert), expected(1..3, true));
+    assert_eq!(Entries::default().map_into(convert), []);
 }

@@ -8,6 +8,8 @@
 //! | request for a read index, and its response | `log_term` | the number of the request |
 //! | response to an append or a vote | `context` | that it is provisional |
 
+use std::mem::take;
+
 use bytes::Bytes;
 use raft_core::{
     AppendEntries, AppendEntriesReply, Body, Entries, Heartbeat, HeartbeatReply, Index, InstallSnapshot,
@@ -59,7 +61,7 @@ pub(crate) fn to_core(kind: MessageType, m: &mut pb::Message, node: Receiver) ->
             } else if !m.entries.iter().all(entry::has_known_type) {
                 return Err(Error::invalid("an entry has an unknown type"));
             } else {
-                m.take_entries().into_iter().map(|it| entry::to_core(it, node.joins)).collect()
+                m.entries.iter_mut().map(|it| entry::to_core(it, node.joins)).collect()
             };
             Body::AppendEntries(AppendEntries { prev: at, entries, commit: Index::new(m.commit) })
         }
@@ -90,7 +92,7 @@ pub(crate) fn to_core(kind: MessageType, m: &mut pb::Message, node: Receiver) ->
             if m.entries.iter().any(|it| entry::is_change(it) && entry::change_in(it).is_none()) {
                 return Err(Error::ProposalDropped);
             }
-            let proposed = |it| entry::to_core(pb::Entry { term: 0, index: 0, ..it }, false);
+            let proposed = |it| entry::to_core(&mut pb::Entry { term: 0, index: 0, ..it }, false);
             Body::Propose(Propose { entries: m.take_entries().into_iter().map(proposed).collect() })
         }
         MessageType::MsgTransferLeader => {
@@ -156,20 +158,18 @@ pub(crate) trait Sender {
     fn last(&self) -> LogPosition;
 }
 
-/// Translates a message of the core.
+/// Translates a message of the core into an empty one. These are too large to move.
 #[inline]
-pub(crate) fn from_core(message: Message, node: &impl Sender) -> pb::Message {
-    let mut translated = pb::Message::default();
-    let m = &mut translated;
+pub(crate) fn from_core(message: &mut Message, m: &mut pb::Message, node: &impl Sender) {
     (m.from, m.to, m.term) = (message.from.get(), message.to.get(), message.term.get());
-    let kind = match message.body {
+    let kind = match &mut message.body {
         Body::AppendEntries(AppendEntries { prev, entries, commit }) => {
             (m.log_term, m.index, m.commit) = (prev.term.get(), prev.index.get(), commit.get());
-            set_entries(m, &entries);
+            set_entries(m, entries);
             MessageType::MsgAppend
         }
         Body::AppendEntriesReply(reply) => {
-            set_append_reply(m, reply, node);
+            set_append_reply(m, *reply, node);
             MessageType::MsgAppendResponse
         }
         Body::Heartbeat(Heartbeat { commit, match_position: at, context }) => {
@@ -182,16 +182,16 @@ pub(crate) fn from_core(message: Message, node: &impl Sender) -> pb::Message {
             set_context(m, context);
             MessageType::MsgHeartbeatResponse
         }
-        Body::RequestVote(request) => set_vote_request(m, request, node, MessageType::MsgRequestVote),
-        Body::PreVote(request) => set_vote_request(m, request, node, MessageType::MsgRequestPreVote),
-        Body::RequestVoteReply(reply) => set_vote_reply(m, reply, MessageType::MsgRequestVoteResponse),
-        Body::PreVoteReply(reply) => set_vote_reply(m, reply, MessageType::MsgRequestPreVoteResponse),
+        Body::RequestVote(request) => set_vote_request(m, *request, node, MessageType::MsgRequestVote),
+        Body::PreVote(request) => set_vote_request(m, *request, node, MessageType::MsgRequestPreVote),
+        Body::RequestVoteReply(reply) => set_vote_reply(m, *reply, MessageType::MsgRequestVoteResponse),
+        Body::PreVoteReply(reply) => set_vote_reply(m, *reply, MessageType::MsgRequestPreVoteResponse),
         Body::InstallSnapshot(install) => {
-            m.set_snapshot(snapshot_from_core(install.snapshot));
+            m.set_snapshot(snapshot_from_core(take(&mut install.snapshot)));
             MessageType::MsgSnapshot
         }
         Body::Propose(Propose { entries }) => {
-            set_entries(m, &entries);
+            set_entries(m, entries);
             MessageType::MsgPropose
         }
         Body::TransferLeader(TransferLeader { transferee }) => {
@@ -200,30 +200,29 @@ pub(crate) fn from_core(message: Message, node: &impl Sender) -> pb::Message {
         }
         Body::TimeoutNow => MessageType::MsgTimeoutNow,
         Body::ReadIndex(ReadIndex { id, context, .. }) => {
-            set_read(m, id, context);
+            set_read(m, *id, take(context));
             MessageType::MsgReadIndex
         }
         Body::ReadIndexReply(ReadIndexReply { id, context, index }) => {
-            set_read(m, id, context);
+            set_read(m, *id, take(context));
             m.index = index.get();
             MessageType::MsgReadIndexResp
         }
     };
     m.set_msg_type(kind);
-    translated
 }
 
-#[inline]
-fn set_entries(m: &mut pb::Message, entries: &Entries) {
+#[inline(always)]
+fn set_entries(m: &mut pb::Message, entries: &mut Entries) {
     if !entries.is_empty() {
-        m.entries = entries.iter().map(entry::from_core).collect::<Vec<_>>().into();
+        m.entries = entry::all_from_core(take(entries)).into();
     }
 }
 
 #[inline]
-fn set_context(m: &mut pb::Message, context: Bytes) {
+fn set_context(m: &mut pb::Message, context: &mut Bytes) {
     if !context.is_empty() {
-        m.context = context.into();
+        m.context = take(context).into();
     }
 }
 

@@ -13,7 +13,7 @@ use slog::{error, warn};
 use super::Raft;
 use crate::convert::entry;
 use crate::log::Core;
-use crate::ready::{LightReady, Ready};
+use crate::ready::{LightReady, Ready, Work};
 use crate::status::StateRole;
 use crate::storage::Storage;
 
@@ -24,7 +24,7 @@ thread_local! {
 
 /// The work that the program hasn't taken or finished.
 pub(super) struct Output {
-    pending: Option<Box<Ready>>,
+    pending: Option<Box<Work>>,
     /// The term and the vote that were last collected.
     promise: (Term, Option<NodeId>),
     /// If the core already counts on a vote: the number of the `Ready` until whose write no message may
@@ -63,7 +63,7 @@ impl<T: Storage> Raft<T> {
     }
 
     /// Adds the core's work to `ready`.
-    fn collect(&mut self, ready: &mut Ready) {
+    fn collect(&mut self, ready: &mut Work) {
         let mut next = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
         self.fields.raft_log.core.ready_into(&mut next);
         if let Some(state) = next.hard_state {
@@ -98,8 +98,8 @@ impl<T: Storage> Raft<T> {
     }
 
     /// Adds the core's work to the pending `Ready`, and returns that.
-    fn collect_pending(&mut self) -> &Ready {
-        let mut pending = self.output.pending.take().unwrap_or_default();
+    fn collect_pending(&mut self) -> &Work {
+        let mut pending = self.output.pending.take().unwrap_or_else(Work::none);
         self.collect(&mut pending);
         self.output.pending.insert(pending)
     }
@@ -135,12 +135,9 @@ impl<T: Storage> Raft<T> {
     }
 
     pub(crate) fn ready(&mut self) -> Ready {
-        let mut ready = Ready::default();
-        if let Some(pending) = self.output.pending.take() {
-            ready = *pending;
-            if self.output.number == 0 {
-                self.skip_compacted(&mut ready);
-            }
+        let mut ready = self.output.pending.take().unwrap_or_else(Work::none);
+        if self.output.number == 0 && !ready.committed_entries.is_empty() {
+            self.skip_compacted(&mut ready);
         }
         self.collect(&mut ready);
         let output = &mut self.output;
@@ -150,12 +147,12 @@ impl<T: Storage> Raft<T> {
             (output.delivered, output.applied_early) = (snapshot.get_metadata().index, 0);
         }
         output.delivered = ready.committed_entries.last().map_or(output.delivered, |entry| entry.index);
-        ready
+        Ready(ready)
     }
 
     /// Drops the committed entries that the program has compacted away since the start.
     #[cold]
-    fn skip_compacted(&mut self, ready: &mut Ready) {
+    fn skip_compacted(&mut self, ready: &mut Work) {
         let first = self.store().first_index().unwrap_or(0);
         let gone = ready.committed_entries.partition_point(|entry| entry.index < first);
         for entry in ready.committed_entries.drain(..gone) {
@@ -178,7 +175,7 @@ impl<T: Storage> Raft<T> {
 
     #[inline]
     fn tell_persisted(&mut self, number: u64) {
-        if let Err(why) = self.with(|core| core.on_persisted(number)) {
+        if let Some(why) = self.try_with(|core| core.on_persisted(number)) {
             error!(self.logger, "a Ready isn't stored"; "node" => self.id, "why" => %why);
         }
     }
@@ -195,7 +192,7 @@ impl<T: Storage> Raft<T> {
         if self.output.pending.is_some() || !self.core().has_ready() {
             return LightReady::default();
         }
-        let (mut ready, mut light) = (Ready::default(), LightReady::default());
+        let (mut ready, mut light) = (Work::none(), LightReady::default());
         self.collect(&mut ready);
         let needs_write = ready.must_sync || !ready.persisted_messages.is_empty();
         if !needs_write {
@@ -211,7 +208,9 @@ impl<T: Storage> Raft<T> {
             || !ready.read_states.is_empty()
             || self.state == StateRole::PreCandidate
         {
-            self.output.pending = Some(Box::new(ready));
+            self.output.pending = Some(ready);
+        } else {
+            ready.finish();
         }
         light
     }
@@ -233,18 +232,23 @@ impl<T: Storage> Raft<T> {
         self.tell_applied(is_final);
     }
 
-    #[inline]
+    #[inline(always)]
     fn tell_applied(&mut self, is_final: bool) {
-        while self.output.applied > self.raft_log.applied {
-            let applied = Index::new(self.output.applied);
-            match self.with(|core| core.on_applied(applied)) {
-                Err(AckError::ConfChangeNotApplied { .. }) if is_final => {
-                    _ = self.with(|core| core.apply_conf_change(&entry::no_change(Bytes::new())));
-                }
-                // Otherwise it waits for a change, or for the write of a snapshot.
-                Ok(()) | Err(_) => return,
-            }
+        while self.output.applied > self.raft_log.applied && self.lacks_change() && is_final {
+            self.decline_change();
         }
+    }
+
+    /// Tells the core what is applied. Returns whether it refuses that because it waits for a membership
+    /// change. It may also wait for the write of a snapshot.
+    fn lacks_change(&mut self) -> bool {
+        let applied = Index::new(self.output.applied);
+        self.with(|core| matches!(core.on_applied(applied), Err(AckError::ConfChangeNotApplied { .. })))
+    }
+
+    #[cold]
+    fn decline_change(&mut self) {
+        _ = self.with(|core| core.apply_conf_change(&entry::no_change(Bytes::new())));
     }
 
     /// Applies a committed membership change.

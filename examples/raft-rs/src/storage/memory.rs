@@ -3,10 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use bytes::Bytes;
+use protobuf::Message as _;
 use tikv_proto::eraftpb::{ConfState, Entry, HardState, Snapshot};
 
 use super::{GetEntriesContext, RaftState, Storage};
-use crate::errors::{Error, Result, StorageError};
+use crate::convert::Field;
+use crate::convert::entry::has_only_data;
+use crate::errors::{Result, StorageError};
 use crate::util::fitting;
 
 /// A log in memory, for tests and examples. Its clones share it. Its snapshots have no data.
@@ -17,12 +21,57 @@ pub struct MemStorage(Arc<RwLock<MemStorageCore>>);
 #[derive(Default)]
 pub struct MemStorageCore {
     state: RaftState,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<Kept>,
     /// The index and the term of the entry before the first.
     before: (u64, u64),
     fails_next_snapshot: bool,
     is_fetching: bool,
     fetched_for: Option<GetEntriesContext>,
+}
+
+/// An entry without its index. A plain one takes less than half the memory of an [`Entry`].
+enum Kept {
+    Plain { term: u64, data: Bytes },
+    Other(Box<Entry>),
+}
+
+impl Kept {
+    #[inline(always)]
+    fn of(entry: &Entry) -> Kept {
+        if has_only_data(entry) {
+            Kept::Plain { term: entry.term, data: Clone::clone(&entry.data).into() }
+        } else {
+            Kept::Other(Box::new(entry.clone()))
+        }
+    }
+
+    #[inline(always)]
+    fn at(&self, index: u64) -> Entry {
+        match self {
+            Kept::Plain { term, data } => {
+                Entry { term: *term, index, data: Field::of(data), ..Entry::default() }
+            }
+            Kept::Other(entry) => Entry::clone(entry),
+        }
+    }
+
+    fn term(&self) -> u64 {
+        match self {
+            Kept::Plain { term, .. } => *term,
+            Kept::Other(entry) => entry.term,
+        }
+    }
+
+    /// Returns the encoded size, in bytes.
+    fn size(&self, index: u64) -> u64 {
+        let field = |number: u64| if number == 0 { 0 } else { 2 + u64::from(number.ilog2() / 7) };
+        match self {
+            Kept::Plain { term, data } => {
+                field(*term) + field(index) + field(data.len() as u64) + data.len() as u64
+            }
+            Kept::Other(entry) => entry.compute_size().into(),
+        }
+    }
 }
 
 impl MemStorage {
@@ -140,7 +189,7 @@ impl MemStorageCore {
     pub fn append(&mut self, entries: &[Entry]) -> Result<()> {
         if let Some(first) = entries.first() {
             self.entries.truncate(self.offset(first.index)?);
-            self.entries.extend(entries.iter().cloned());
+            self.entries.extend(entries.iter().map(Kept::of));
         }
         Ok(())
     }
@@ -166,16 +215,19 @@ impl MemStorageCore {
 
     /// Returns the position in `entries` of an index, which may be the one after the last.
     fn offset(&self, index: u64) -> Result<usize> {
-        let offset = index.checked_sub(self.before.0 + 1).ok_or(StorageError::Compacted)?;
-        let offset = usize::try_from(offset).ok().filter(|offset| *offset <= self.entries.len());
-        offset.ok_or(Error::Store(StorageError::Unavailable))
+        match index.checked_sub(self.before.0 + 1).map(usize::try_from) {
+            Some(Ok(offset)) if offset <= self.entries.len() => Ok(offset),
+            Some(_) => Err(StorageError::Unavailable.into()),
+            None => Err(StorageError::Compacted.into()),
+        }
     }
 
     fn term(&self, index: u64) -> Result<u64> {
         if index == self.before.0 {
             return Ok(self.before.1);
         }
-        Ok(self.entries.get(self.offset(index)?).ok_or(StorageError::Unavailable)?.term)
+        let entry = self.entries.get(self.offset(index)?);
+        entry.map(Kept::term).ok_or_else(|| StorageError::Unavailable.into())
     }
 }
 
@@ -197,9 +249,9 @@ impl Storage for MemStorage {
             log.fetched_for = Some(context);
             return Err(StorageError::LogTemporarilyUnavailable.into());
         }
-        let entries = log.entries.range(range);
-        let count = fitting(entries.clone(), max_size.into());
-        Ok(entries.take(count).cloned().collect())
+        let entries = log.entries.range(range).enumerate().map(|(at, entry)| (entry, low + at as u64));
+        let count = fitting(entries.clone().map(|(entry, index)| entry.size(index)), max_size.into());
+        Ok(entries.take(count).map(|(entry, index)| entry.at(index)).collect())
     }
 
     fn term(&self, idx: u64) -> Result<u64> {
