@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft::prelude::*;
 use raft::storage::MemStorage;
-use raft::{Error, StateRole};
+use raft::{Error, GetEntriesContext, ReadOnlyOption, ReadState, StateRole};
 
 use crate::decode;
 
@@ -229,6 +229,60 @@ fn a_follower_that_lost_its_log_gets_it_again() {
     let mut two = founder(2, &[1, 2, 3]);
     one.ping();
     assert_eq!(settle(&mut [&mut one, &mut two, &mut three])[&2], [b"x"]);
+}
+
+#[test]
+fn a_lease_confirms_reads_without_heartbeats_until_it_ends() {
+    let [mut one, mut two] = [1, 2].map(|id| {
+        let config =
+            Config { read_only_option: ReadOnlyOption::LeaseBased, check_quorum: true, ..Config::new(id) };
+        start(config, &MemStorage::new_with_conf_state((vec![1, 2], vec![])))
+    });
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two]);
+    // The first read obtains the lease.
+    one.read_index(vec![0]);
+    settle(&mut [&mut one, &mut two]);
+    let reads = |node: &mut Node| {
+        let mut ready = node.ready();
+        let found = (ready.take_read_states(), ready.take_messages());
+        node.advance(ready);
+        found
+    };
+    let confirmed = |context: u8| vec![ReadState { index: 1, request_ctx: vec![context] }];
+    one.read_index(vec![1]);
+    assert_eq!(reads(&mut one), (confirmed(1), vec![]));
+
+    two.read_index(vec![2]);
+    work(&mut two, true).0.into_iter().for_each(|request| one.step(request).unwrap());
+    let [response] = work(&mut one, true).0.try_into().unwrap();
+    two.step(response).unwrap();
+    assert_eq!(reads(&mut two).0, confirmed(2));
+
+    for _ in 0..Config::default().election_tick {
+        one.tick();
+    }
+    one.read_index(vec![3]);
+    assert_eq!(reads(&mut one).0, []);
+}
+
+#[test]
+fn the_log_in_memory_returns_entries_as_they_were_and_limits_their_encoded_size() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let entry = |index| {
+        let (data, context) =
+            (vec![7; rng.choice([0, 1, 127, 128, 20_000]).unwrap()], vec![8; rng.usize(0..2)]);
+        let term = rng.u64(..) >> rng.u32(0..64);
+        Entry { term, index, data: data.into(), context: context.into(), ..Entry::default() }
+    };
+    let (entries, storage) = ((1..=300).map(entry).collect::<Vec<_>>(), MemStorage::new());
+    storage.wl().append(&entries).unwrap();
+    for pair in entries.windows(2) {
+        let size: u64 = pair.iter().map(|it| u64::from(protobuf::Message::compute_size(it))).sum();
+        let read =
+            |limit| storage.entries(pair[0].index, 301, limit, GetEntriesContext::empty(false)).unwrap();
+        assert_eq!((&read(size)[..], &read(size - 1)[..]), (pair, &pair[..1]));
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 mod checks;
 mod disk;
 mod program;
+mod views;
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use tikv_proto::new_conf_change_single;
 use crate::decode;
 use checks::Checks;
 use disk::{Disk, Machine};
-use program::{Input, Ours, Program, Settings, Theirs};
+use program::{Input, Ours, Pace, Program, Settings, Theirs};
+use views::Views;
 
 const NODES: u64 = 6;
 /// The random steps between two replacements.
@@ -36,6 +38,7 @@ struct Cluster {
     /// One side of a partition.
     apart: BTreeSet<u64>,
     checks: Checks,
+    views: Views,
     /// The types of the messages that have passed between the libraries, and whether the sender was ours.
     crossed: BTreeSet<(i32, bool)>,
 }
@@ -48,7 +51,7 @@ impl Cluster {
             check_quorum: rng.bool(),
             max_size_per_msg: [0, 100, 1 << 20][rng.usize(0..3)],
             max_committed: [50, u64::MAX][rng.usize(0..2)],
-            by_number: rng.u8(0..3) == 0,
+            by_number: seed.is_multiple_of(2),
         };
         let first = Machine { index: 1, term: 1, hash: seed, members: (1..=3, []).into() };
         let nodes: Vec<Node> = (0..NODES).map(|_| Node::default()).collect();
@@ -58,7 +61,8 @@ impl Cluster {
             (disk.hard_state.term, disk.hard_state.commit) = (1, 1);
         }
         let (network, apart, crossed) = Default::default();
-        Cluster { rng, settings, nodes, network, apart, checks: Checks::new(&first), crossed }
+        let views = Views::new(nodes.iter().map(|node| node.disk.clone()).collect());
+        Cluster { rng, settings, nodes, network, apart, checks: Checks::new(&first), views, crossed }
     }
 
     fn node(&mut self, id: u64) -> &mut Node {
@@ -73,24 +77,29 @@ impl Cluster {
             disk.machine = disk.base.clone();
         }
         let start = if node.is_ours { Ours::start } else { Theirs::start };
-        node.running = Some(start(id, &node.disk, timeout, settings));
+        let view = node.running.insert(start(id, &node.disk, timeout, settings)).view();
+        self.views.on_start(view);
     }
 
     fn input(&mut self, id: u64, input: Input) {
-        if let Some(program) = &mut self.node(id).running {
+        if let Some(program) = &mut self.nodes[id as usize - 1].running {
             program.input(input);
+            self.views.on_event(program.view());
         }
     }
 
-    fn work(&mut self, id: u64, crashes: bool) {
+    fn work(&mut self, id: u64, pace: Pace) {
         let node = &mut self.nodes[id as usize - 1];
         let Some(program) = &mut node.running else { return };
-        let sent = program.work(&mut self.checks, crashes);
+        let sent = program.work(&mut self.checks, pace);
         self.network.extend(sent.into_iter().map(|bytes| (id, bytes)));
+        let view = program.view();
+        let leads = view.leads;
+        self.views.on_event(view);
         // Both libraries let a leader go on that is no longer a voter.
         let members = node.disk.0.borrow().machine.members.clone();
         let is_voter = members.voters.contains(&id) || members.voters_outgoing.contains(&id);
-        if crashes || program.leads().is_some() && !is_voter {
+        if pace == Pace::Crash || leads && !is_voter {
             node.running = None;
         }
     }
@@ -154,7 +163,8 @@ impl Cluster {
                 }
                 return;
             }
-            0..750 => return self.work(id, false),
+            0..600 => return self.work(id, Pace::Slow),
+            600..750 => return self.work(id, Pace::Quick),
             750..915 => Input::Tick,
             915..945 => {
                 let context = vec![id as u8; self.rng.usize(0..2)];
@@ -168,7 +178,7 @@ impl Cluster {
             966..968 => Input::Transfer(other),
             968..970 => Input::RequestSnapshot,
             970..976 => return self.node(id).disk.0.borrow_mut().compact(),
-            976..979 => return self.work(id, true),
+            976..979 => return self.work(id, Pace::Crash),
             979..980 => return self.apart = (1..=NODES).filter(|_| self.rng.bool()).collect(),
             980..983 => return self.apart.clear(),
             _ if self.node(id).running.is_none() => return self.start(id),
@@ -198,7 +208,7 @@ impl Cluster {
                 }
             }
             for _ in 0..3 {
-                (1..=NODES).for_each(|id| self.work(id, false));
+                (1..=NODES).for_each(|id| self.work(id, Pace::Quick));
                 std::mem::take(&mut self.network)
                     .into_iter()
                     .for_each(|message| self.deliver(message, false));
@@ -232,7 +242,7 @@ fn number(variable: &str, default: u64) -> u64 {
 /// `RAFT_SEED` is the first seed, and `RAFT_SEEDS` their number.
 #[test]
 fn nodes_are_replaced_one_by_one_and_back_again() {
-    let (mut crossed, mut reads, mut restored, mut joint) = (BTreeSet::new(), 0, 0, 0);
+    let (mut crossed, mut reads, mut restored, mut joint, mut overlapping) = (BTreeSet::new(), 0, 0, 0, 0);
     let first = number("RAFT_SEED", 1);
     for seed in first..first + number("RAFT_SEEDS", 40) {
         println!("seed {seed}");
@@ -252,7 +262,9 @@ fn nodes_are_replaced_one_by_one_and_back_again() {
         crossed.append(&mut cluster.crossed);
         reads += cluster.checks.confirmed_reads;
         restored += cluster.checks.restored;
+        overlapping += cluster.checks.overlapping_writes;
     }
     assert_eq!(crossed.len(), 2 * 14, "every type of message has passed in both directions");
     assert!(reads > 0 && restored > 0 && joint > 0, "{reads} reads, {restored} snapshots, {joint} joint");
+    assert!(overlapping > 0, "no node has had two writes in flight");
 }

@@ -1,4 +1,4 @@
-//! The invariants of the simulator in `fuzz/sim`, as far as they show outside a node.
+//! The invariants of the simulator in `fuzz/sim` that concern messages, writes and applied entries.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ pub struct Checks {
     reads: Vec<u64>,
     pub confirmed_reads: usize,
     pub restored: usize,
+    pub overlapping_writes: usize,
 }
 
 impl Checks {

@@ -1,10 +1,13 @@
 //! One program, compiled for each of the two libraries.
 
+use std::collections::VecDeque;
+
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType, Message};
+use raft::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType, HardState, Message, Snapshot};
 
 use super::checks::Checks;
-use super::disk::{Disk, Machine, sorted};
+use super::disk::{Disk, Machine, Stored, sorted};
+use super::views::View;
 use crate::decode;
 
 /// The settings that a run varies.
@@ -14,8 +17,37 @@ pub struct Settings {
     pub check_quorum: bool,
     pub max_size_per_msg: u64,
     pub max_committed: u64,
-    /// Whether the program acknowledges writes by their number, instead of with `advance`.
+    /// Whether the program acknowledges writes by their number, instead of with `advance`. On our nodes, such
+    /// writes take a while. tikv's crate must be able to read them at once.
     pub by_number: bool,
+}
+
+/// The part of a `Ready` that waits for the disk.
+struct Write {
+    number: u64,
+    snapshot: Snapshot,
+    entries: Vec<Entry>,
+    hard_state: Option<HardState>,
+    must_sync: bool,
+    messages: Vec<Message>,
+    committed: Vec<Entry>,
+}
+
+impl Write {
+    fn store(&self, disk: &mut Stored, checks: &mut Checks) {
+        if !self.snapshot.is_empty() {
+            let state = Machine::restore(&self.snapshot);
+            checks.on_restored(&state);
+            (disk.base, disk.machine, disk.entries) = (state.clone(), state, Vec::new());
+            disk.hard_state.commit = disk.base.index;
+        }
+        disk.append(&self.entries);
+        checks.on_appended(&self.entries, disk);
+        if let Some(state) = &self.hard_state {
+            checks.on_hard_state(&disk.hard_state, state, self.must_sync);
+            disk.hard_state = state.clone();
+        }
+    }
 }
 
 pub enum Input {
@@ -31,19 +63,29 @@ pub enum Input {
     SnapshotSent { to: u64, has_arrived: bool },
 }
 
+/// How far the disk gets during one turn.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Pace {
+    /// The program ends before any write.
+    Crash,
+    /// Writes that may take a while go on.
+    Slow,
+    Quick,
+}
+
 pub trait Program {
     fn input(&mut self, input: Input);
-    /// Handles a `Ready`, and returns the messages as bytes. One that `crashes` ends before the write.
-    fn work(&mut self, checks: &mut Checks, crashes: bool) -> Vec<Vec<u8>>;
-    /// Returns the term if the node leads.
-    fn leads(&self) -> Option<u64>;
+    /// Handles a `Ready`, and returns the messages as bytes.
+    fn work(&mut self, checks: &mut Checks, pace: Pace) -> Vec<Vec<u8>>;
+    fn view(&self) -> View;
 }
 
 macro_rules! program {
-    ($name:ident, $raft:ident) => {
+    ($name:ident, $raft:ident, is_ours: $is_ours:literal) => {
         pub struct $name {
             node: $raft::RawNode<Disk>,
             by_number: bool,
+            writes: VecDeque<Write>,
         }
 
         impl $name {
@@ -63,7 +105,7 @@ macro_rules! program {
                 };
                 let logger = slog::Logger::root(slog::Discard, slog::o!());
                 let node = $raft::RawNode::new(&config, disk.clone(), &logger).unwrap();
-                Box::new($name { node, by_number: settings.by_number })
+                Box::new($name { node, by_number: settings.by_number, writes: VecDeque::new() })
             }
 
             fn apply(&mut self, entries: Vec<Entry>, checks: &mut Checks) {
@@ -120,58 +162,64 @@ macro_rules! program {
                 }
             }
 
-            fn work(&mut self, checks: &mut Checks, crashes: bool) -> Vec<Vec<u8>> {
+            fn work(&mut self, checks: &mut Checks, pace: Pace) -> Vec<Vec<u8>> {
                 let (id, disk, mut sent) = (self.node.raft.id, self.node.store().0.clone(), Vec::new());
                 let mut send = |messages: Vec<Message>, checks: &mut Checks| {
                     messages.iter().for_each(|message| checks.on_sent(id, message, &disk.borrow()));
                     sent.extend(messages.iter().map(|message| message.write_to_bytes().unwrap()));
                 };
-                if !self.node.has_ready() {
-                    return sent;
-                }
-                let mut ready = self.node.ready();
-                send(ready.take_messages(), checks);
-                if crashes {
-                    return sent;
-                }
-                for read in ready.take_read_states() {
-                    checks.on_read(u64::from_be_bytes(read.request_ctx.try_into().unwrap()), read.index);
-                }
-                {
-                    let disk = &mut *disk.borrow_mut();
-                    if !ready.snapshot().is_empty() {
-                        let state = Machine::restore(ready.snapshot());
-                        checks.on_restored(&state);
-                        (disk.base, disk.machine, disk.entries) = (state.clone(), state, Vec::new());
-                        disk.hard_state.commit = disk.base.index;
+                let mut unfinished = None;
+                if self.node.has_ready() {
+                    let mut ready = self.node.ready();
+                    send(ready.take_messages(), checks);
+                    for read in ready.take_read_states() {
+                        checks.on_read(u64::from_be_bytes(read.request_ctx.try_into().unwrap()), read.index);
                     }
-                    disk.append(ready.entries());
-                    checks.on_appended(ready.entries(), disk);
-                    if let Some(state) = ready.hs() {
-                        checks.on_hard_state(&disk.hard_state, state, ready.must_sync());
-                        disk.hard_state = state.clone();
+                    self.writes.push_back(Write {
+                        number: ready.number(),
+                        snapshot: ready.snapshot().clone(),
+                        entries: ready.entries().clone(),
+                        hard_state: ready.hs().cloned(),
+                        must_sync: ready.must_sync(),
+                        messages: ready.take_persisted_messages(),
+                        committed: ready.take_committed_entries(),
+                    });
+                    if self.by_number && $is_ours {
+                        self.node.advance_append_async(ready);
+                    } else {
+                        unfinished = Some(ready);
                     }
                 }
-                if let Some(term) = self.leads() {
-                    checks.on_leader(id, term, &disk.borrow());
-                }
-                send(ready.take_persisted_messages(), checks);
-                self.apply(ready.take_committed_entries(), checks);
-                // tikv's crate would panic in `advance`.
-                if self.leads().is_some() && !disk.borrow().machine.knows(id) {
+                checks.overlapping_writes += usize::from(self.writes.len() > 1);
+                if pace == Pace::Crash || pace == Pace::Slow && unfinished.is_none() {
                     return sent;
                 }
-                if self.by_number {
-                    let number = ready.number();
-                    self.node.advance_append_async(ready);
-                    self.node.on_persist_ready(number);
-                } else {
-                    let mut light = self.node.advance(ready);
-                    if let Some(commit) = light.commit_index() {
-                        disk.borrow_mut().hard_state.commit = commit;
+                let Some(number) = self.writes.back().map(|write| write.number) else { return sent };
+                while let Some(write) = self.writes.pop_front() {
+                    write.store(&mut disk.borrow_mut(), checks);
+                    send(write.messages, checks);
+                    self.apply(write.committed, checks);
+                }
+                if self.node.raft.state == $raft::StateRole::Leader {
+                    checks.on_leader(id, self.node.raft.term, &disk.borrow());
+                    // tikv's crate would panic in `advance`.
+                    if !$is_ours && !disk.borrow().machine.knows(id) {
+                        return sent;
                     }
-                    send(light.take_messages(), checks);
-                    self.apply(light.take_committed_entries(), checks);
+                }
+                match unfinished {
+                    Some(ready) if !self.by_number => {
+                        let mut light = self.node.advance(ready);
+                        if let Some(commit) = light.commit_index() {
+                            disk.borrow_mut().hard_state.commit = commit;
+                        }
+                        send(light.take_messages(), checks);
+                        self.apply(light.take_committed_entries(), checks);
+                    }
+                    unfinished => {
+                        unfinished.into_iter().for_each(|ready| self.node.advance_append_async(ready));
+                        self.node.on_persist_ready(number);
+                    }
                 }
                 self.node.advance_apply();
                 let disk = disk.borrow();
@@ -184,12 +232,24 @@ macro_rules! program {
                 sent
             }
 
-            fn leads(&self) -> Option<u64> {
-                (self.node.raft.state == $raft::StateRole::Leader).then_some(self.node.raft.term)
+            fn view(&self) -> View {
+                let (raft, log) = (&self.node.raft, &self.node.raft.raft_log);
+                let leads = raft.state == $raft::StateRole::Leader;
+                View {
+                    id: raft.id,
+                    term: raft.term,
+                    vote: raft.hard_state().vote,
+                    leads,
+                    last: (log.last_term(), log.last_index()),
+                    commit: (log.term(log.committed).unwrap(), log.committed),
+                    applied: log.applied,
+                    members: raft.prs().conf().to_conf_state(),
+                    matched: raft.prs().iter().filter(|_| leads).map(|(id, it)| (*id, it.matched)).collect(),
+                }
             }
         }
     };
 }
 
-program!(Ours, raft);
-program!(Theirs, original);
+program!(Ours, raft, is_ours: true);
+program!(Theirs, original, is_ours: false);
