@@ -78,7 +78,7 @@ fn find(members: &Members, id: u64) -> Result<NodeId, Error> {
     found.ok_or_else(|| refusal(Code::NotFound, "member not found"))
 }
 
-/// Has the leader carry out a task. `refused` is the error if it refuses. etcd's texts leave no room for the
+/// Runs a task on the leader. `refused` is the error if it refuses. etcd's texts leave no room for the
 /// reason, so that goes to the log.
 async fn administer<T, F: Future<Output = Result<T, AdminError>>>(
     api: &Api,

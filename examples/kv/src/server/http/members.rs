@@ -156,7 +156,7 @@ fn described(happened: String, applied: Option<&Changed>) -> Map<String, Value> 
 /// The result of an attempt, with the response for the client.
 type Tried = Attempt<Result<Response, Error>>;
 
-/// Has the leader carry out a task, and tries again until the outcome is known or the deadline has come.
+/// Runs a task on the leader, and tries again until the outcome is known or the deadline has come.
 async fn administer(api: &Api, head: &Head, body: Bytes, task: Task) -> Result<Response, Failure> {
     info!(api.service.settings.log, "administration requested"; "task" => format!("{task:?}"));
     let here = || async {
