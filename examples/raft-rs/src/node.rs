@@ -1,6 +1,7 @@
 //! The node as programs reach it through the field `raft`: its state, and its inputs.
 
 mod output;
+mod request;
 
 use std::ops::Deref;
 use std::sync::OnceLock;
@@ -17,6 +18,7 @@ use crate::log::{Core, LogState, RaftLog, Reason};
 use crate::status::{ProgressTracker, SoftState, StateRole};
 use crate::storage::Storage;
 use output::Output;
+use request::Request;
 
 /// A node. It derefs to the fields of [`RaftCore`].
 pub struct Raft<T> {
@@ -27,6 +29,7 @@ pub struct Raft<T> {
     /// Built when a program asks for it.
     tracker: OnceLock<Box<ProgressTracker>>,
     timeouts: Option<Timeouts>,
+    request: Request,
     output: Output,
 }
 
@@ -67,8 +70,14 @@ impl<T: Storage> Raft<T> {
         core.vouch_for_peers();
         let (output, raft_log, logger) = (Output::new(&core), RaftLog { core }, logger.clone());
         let fields = RaftCore { id: config.id, term: 0, state: StateRole::Follower, raft_log, logger };
-        let mut raft =
-            Raft { leader_id: 0, fields, tracker: OnceLock::new(), timeouts: config.own_timeouts(), output };
+        let mut raft = Raft {
+            leader_id: 0,
+            fields,
+            tracker: OnceLock::new(),
+            timeouts: config.own_timeouts(),
+            request: Request::Ended,
+            output,
+        };
         raft.refresh();
         raft.collect_unapplied();
         Ok(raft)
@@ -141,10 +150,14 @@ impl<T: Storage> Raft<T> {
     #[inline]
     pub fn tick(&mut self) -> bool {
         self.check_leader();
-        let core = &mut self.fields.raft_log.core;
         if let Some(timeouts) = &mut self.timeouts {
+            let core = &mut self.fields.raft_log.core;
             core.set_election_timeout(timeouts.instead_of(core.basic_status().election_timeout));
         }
+        if self.request != Request::Ended {
+            self.review_request();
+        }
+        let core = &mut self.fields.raft_log.core;
         core.tick();
         // Nothing that the fields show changes without a `Ready`.
         if core.has_ready() {
@@ -183,6 +196,7 @@ impl<T: Storage> Raft<T> {
             MessageType::MsgAppendResponse if m.request_snapshot > 0 => {
                 self.fields.raft_log.core.storage_mut().reason = Reason::Request(m.request_snapshot);
             }
+            MessageType::MsgTimeoutNow => self.suspend_request(),
             _ => {}
         }
         let core = self.core();
@@ -213,6 +227,7 @@ impl<T: Storage> Raft<T> {
     }
 
     pub(crate) fn campaign(&mut self) -> Result<()> {
+        self.suspend_request();
         match self.with(Core::campaign) {
             Ok(()) => self.lead_if_alone(),
             Err(CampaignError::AlreadyLeader) => {}

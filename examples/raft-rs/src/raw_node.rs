@@ -138,17 +138,14 @@ impl<T: Storage> RawNode<T> {
         }
     }
 
-    /// Asks the leader for a snapshot. Until it arrives, no entries are delivered to apply.
+    /// Asks the leader for a snapshot. Until it arrives, no entries are delivered to apply, except while the
+    /// node campaigns. If it wins, the request is dropped.
     ///
     /// # Errors
     /// Returns [`Error::RequestSnapshotDropped`] unless this node follows a leader, and waits for no
     /// snapshot.
     pub fn request_snapshot(&mut self) -> Result<()> {
-        let core = self.raft.core();
-        if core.leader().is_none() || core.basic_status().snapshot_wanted.is_some() {
-            return Err(Error::RequestSnapshotDropped);
-        }
-        self.raft.with(|core| core.request_snapshot()).map_err(|_| Error::RequestSnapshotDropped)
+        self.raft.request_snapshot()
     }
 
     /// Lets a leader send heartbeats now.

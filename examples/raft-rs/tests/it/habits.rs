@@ -231,6 +231,58 @@ fn a_follower_that_lost_its_log_gets_it_again() {
     assert_eq!(settle(&mut [&mut one, &mut two, &mut three])[&2], [b"x"]);
 }
 
+/// Qdrant's operators ask all followers to recover, and then the leader fails.
+#[test]
+fn followers_that_wait_for_snapshots_elect_a_leader() {
+    let ways: [fn(&mut Node); 3] = [
+        |node| assert!((0..40).any(|_| node.tick())),
+        |node| node.campaign().unwrap(),
+        |node| {
+            let mut order = Message { from: 1, to: 2, term: 1, ..Message::default() };
+            order.set_msg_type(MessageType::MsgTimeoutNow);
+            node.step(order).unwrap();
+        },
+    ];
+    for way in ways {
+        let [mut one, mut two, mut three] = [1, 2, 3].map(|id| founder(id, &[1, 2, 3]));
+        one.campaign().unwrap();
+        settle(&mut [&mut one, &mut two, &mut three]);
+        for node in [&mut two, &mut three] {
+            node.request_snapshot().unwrap();
+            work(node, true);
+        }
+        way(&mut two);
+        // The next snapshot would answer the other follower.
+        two.store().wl().trigger_snap_unavailable();
+        for _ in 0..2 {
+            work(&mut two, true).0.into_iter().filter(|it| it.to == 3).for_each(|it| three.step(it).unwrap());
+            work(&mut three, true).0.into_iter().for_each(|it| two.step(it).unwrap());
+        }
+        assert_eq!((two.raft.state, two.raft.raft_log.committed), (StateRole::Leader, 2));
+        assert!(
+            work(&mut two, true).1.iter().any(|entry| entry.index == 2),
+            "the new leader applies entries"
+        );
+    }
+}
+
+#[test]
+fn a_request_for_a_snapshot_outlasts_a_lost_campaign() {
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|id| {
+        start(Config { pre_vote: true, ..Config::new(id) }, &MemStorage::new_with_conf_state((1..=3, [])))
+    });
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    two.request_snapshot().unwrap();
+    (0..40).for_each(|_| _ = two.tick());
+    work(&mut two, true);
+    assert_eq!(two.raft.state, StateRole::PreCandidate);
+    one.ping();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    two.tick();
+    assert!(work(&mut two, true).0.iter().any(|message| message.request_snapshot > 0));
+}
+
 #[test]
 fn a_lease_confirms_reads_without_heartbeats_until_it_ends() {
     let [mut one, mut two] = [1, 2].map(|id| {

@@ -187,17 +187,25 @@ impl Cluster {
         self.input(id, input);
     }
 
+    fn highest_term(&self) -> u64 {
+        self.nodes.iter().map(|node| node.disk.0.borrow().hard_state.term).max().unwrap()
+    }
+
     /// Ends all faults. The members must commit a write and all apply it.
     fn recover(&mut self) {
         self.apart.clear();
-        let mut target = None;
-        for round in 0..3_000 {
+        let (mut target, mut term) = (None, self.highest_term());
+        for round in 0..12_000 {
+            // A node keeps its election timeout until it restarts, so elections can fail for ever. That is the
+            // only reason to restart one of ours.
+            let (restarts, highest) = (round % 200 == 199, self.highest_term());
+            let duels = restarts && std::mem::replace(&mut term, highest) < highest;
             for id in 1..=NODES {
                 // Nodes that were removed could disturb every leader. But they may be needed for an election.
                 let is_wanted = self.checks.newest().knows(id) || round % 400 >= 300;
                 if !is_wanted {
                     self.node(id).running = None;
-                } else if self.node(id).running.is_none() || round % 500 == 499 {
+                } else if self.node(id).running.is_none() || restarts && (duels || !self.node(id).is_ours) {
                     self.start(id);
                 }
                 if self.rng.u8(0..8) > 0 {
