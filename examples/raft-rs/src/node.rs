@@ -196,6 +196,9 @@ impl<T: Storage> Raft<T> {
             MessageType::MsgAppendResponse if m.request_snapshot > 0 => {
                 self.fields.raft_log.core.storage_mut().reason = Reason::Request(m.request_snapshot);
             }
+            // A removed node can learn of its removal from the entries for its successor at the same address.
+            // An append holds for any follower of its sender, unlike a heartbeat or a vote.
+            MessageType::MsgAppend if m.from == self.leader_id && m.term == self.term => m.to = self.id,
             MessageType::MsgTimeoutNow => self.suspend_request(),
             _ => {}
         }

@@ -205,7 +205,7 @@ fn translate(from: &mut Vec<raft_core::Message>, into: &mut Vec<Message>, node: 
     if !from.is_empty() {
         let before = into.len();
         append(into, from.iter().map(|_| Message::default()));
-        for (message, empty) in from.iter_mut().zip(&mut into[before..]) {
+        for (message, empty) in from.iter_mut().zip(into.iter_mut().skip(before)) {
             message::from_core(message, empty, node);
         }
         from.clear();

@@ -283,6 +283,30 @@ fn a_request_for_a_snapshot_outlasts_a_lost_campaign() {
     assert!(work(&mut two, true).0.iter().any(|message| message.request_snapshot > 0));
 }
 
+/// Qdrant forgets the address of a removed peer at once, and may give it to a new one.
+#[test]
+fn a_removed_node_learns_that_from_the_append_for_its_successor() {
+    let [mut one, mut two, mut three] = [1, 2, 3].map(|id| founder(id, &[1, 2, 3]));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two, &mut three]);
+    one.propose_conf_change(vec![], change(ConfChangeType::RemoveNode, 3)).unwrap();
+    for message in work(&mut one, true).0 {
+        [&mut two, &mut three][message.to as usize - 2].step(message).unwrap();
+    }
+    settle(&mut [&mut one, &mut two]);
+    one.propose_conf_change(vec![], change(ConfChangeType::AddLearnerNode, 4)).unwrap();
+    work(&mut one, true).0.into_iter().for_each(|message| two.step(message).unwrap());
+    work(&mut two, true).0.into_iter().for_each(|message| one.step(message).unwrap());
+    let append = work(&mut one, true).0.into_iter().find(|message| message.to == 4).unwrap();
+
+    let mut heartbeat = Message { from: 1, to: 4, term: 1, commit: 2, ..Message::default() };
+    heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+    assert!(three.step(heartbeat).is_err() && three.step(Message { term: 2, ..append.clone() }).is_err());
+    three.step(append).unwrap();
+    work(&mut three, true);
+    assert!(!three.raft.promotable());
+}
+
 #[test]
 fn a_lease_confirms_reads_without_heartbeats_until_it_ends() {
     let [mut one, mut two] = [1, 2].map(|id| {
