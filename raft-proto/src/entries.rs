@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use core::ops::{Bound, Deref, Range, RangeBounds};
+use core::ops::{Bound, Deref, RangeBounds};
 
 use crate::{Entry, Payload};
 #[cfg(feature = "wire")]
@@ -205,7 +205,8 @@ impl Entries {
     /// entries themselves, so that it needn't clone their payloads. Otherwise it borrows them.
     #[inline(always)]
     pub fn map_into<T>(mut self, mut convert: impl FnMut(Cow<'_, Entry>) -> T) -> Vec<T> {
-        let range = self.range();
+        let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
+        let range = before..before.saturating_add(self.len());
         let unshared = self.batch.as_mut().filter(|batch| Arc::strong_count(batch) == 1);
         let Some(entries) = unshared.and_then(|batch| Arc::get_mut(batch)?.get_mut(range)) else {
             return self
@@ -229,14 +230,6 @@ impl Entries {
             )
             .collect()
     }
-
-    /// Returns the place of these entries in their batch.
-    #[inline(always)]
-    fn range(&self) -> Range<usize> {
-        let len = self.batch.as_ref().map_or(0, |batch| batch.len());
-        let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
-        before..len.saturating_sub(usize::try_from(self.part.after).unwrap_or(usize::MAX))
-    }
 }
 
 fn sum_of(entries: &[Entry], len: impl Fn(&Entry) -> u64) -> u64 {
@@ -248,7 +241,9 @@ impl Deref for Entries {
 
     fn deref(&self) -> &[Entry] {
         let Some(batch) = &self.batch else { return &[] };
-        batch.get(self.range()).unwrap_or_default()
+        let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
+        let end = batch.len().saturating_sub(usize::try_from(self.part.after).unwrap_or(usize::MAX));
+        batch.get(before..end).unwrap_or_default()
     }
 }
 
