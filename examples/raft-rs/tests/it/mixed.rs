@@ -196,8 +196,8 @@ impl Cluster {
         self.apart.clear();
         let (mut target, mut term) = (None, self.highest_term());
         for round in 0..12_000 {
-            // A node keeps its election timeout until it restarts, so elections can fail for ever. That is the
-            // only reason to restart one of ours.
+            // A node keeps its election timeout until it restarts, so elections can fail forever. That is
+            // the only reason to restart one of ours.
             let (restarts, highest) = (round % 200 == 199, self.highest_term());
             let duels = restarts && std::mem::replace(&mut term, highest) < highest;
             for id in 1..=NODES {
