@@ -194,6 +194,11 @@ impl<T: Storage> Raft<T> {
                 self.with(|core| core.report_committed(convert::position(m.commit_term, m.commit)));
             }
             MessageType::MsgAppendResponse if m.request_snapshot > 0 => {
+                // The request is outdated, or will be repeated. A follower of tikv's crate would take the
+                // snapshot for the response to its next one, and drop entries that it has acknowledged.
+                if self.prs().get(m.from).is_some_and(|peer| m.index < peer.matched) {
+                    return Ok(());
+                }
                 self.fields.raft_log.core.storage_mut().reason = Reason::Request(m.request_snapshot);
             }
             // A removed node can learn of its removal from the entries for its successor at the same address.

@@ -267,6 +267,22 @@ fn followers_that_wait_for_snapshots_elect_a_leader() {
 }
 
 #[test]
+fn a_leader_ignores_a_request_for_a_snapshot_from_before_the_last_acknowledgement() {
+    let (mut one, mut two) = (founder(1, &[1, 2]), founder(2, &[1, 2]));
+    one.campaign().unwrap();
+    settle(&mut [&mut one, &mut two]);
+    one.propose(vec![], vec![7]).unwrap();
+    settle(&mut [&mut one, &mut two]);
+    for (index, is_answered) in [(1, false), (2, true)] {
+        let mut request = Message { from: 2, to: 1, term: 1, index, reject: true, ..Message::default() };
+        request.set_msg_type(MessageType::MsgAppendResponse);
+        one.step(Message { request_snapshot: index, ..request }).unwrap();
+        let sent = work(&mut one, true).0;
+        assert_eq!(sent.iter().any(|it| it.get_msg_type() == MessageType::MsgSnapshot), is_answered);
+    }
+}
+
+#[test]
 fn a_request_for_a_snapshot_outlasts_a_lost_campaign() {
     let [mut one, mut two, mut three] = [1, 2, 3].map(|id| {
         start(Config { pre_vote: true, ..Config::new(id) }, &MemStorage::new_with_conf_state((1..=3, [])))

@@ -3,7 +3,10 @@
 use std::collections::VecDeque;
 
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType, HardState, Message, Snapshot};
+use raft::eraftpb::{
+    ConfChange, ConfChangeType, ConfChangeV2, Entry, EntryType, HardState, Message, MessageType, Snapshot,
+};
+use tikv_proto::ConfChangeI as _;
 
 use super::checks::Checks;
 use super::disk::{Disk, Machine, Stored, sorted};
@@ -50,6 +53,18 @@ impl Write {
     }
 }
 
+/// Returns whether all nodes decline a membership change. They keep two voters, because a single one of
+/// tikv's crate sends entries to its learners before its term is durable.
+fn is_declined(entry: &Entry, machine: &Machine) -> bool {
+    let change = match entry.get_entry_type() {
+        EntryType::EntryConfChange => decode::<ConfChange>(&entry.data).unwrap().into_v2(),
+        _ => decode::<ConfChangeV2>(&entry.data).unwrap(),
+    };
+    let leaving =
+        change.changes.iter().filter(|step| step.get_change_type() != ConfChangeType::AddNode).count();
+    entry.get_context() == b"decline" || leaving > 0 && machine.members.voters.len() < leaving + 2
+}
+
 pub enum Input {
     Tick,
     Message(Vec<u8>),
@@ -86,6 +101,8 @@ macro_rules! program {
             node: $raft::RawNode<Disk>,
             by_number: bool,
             writes: VecDeque<Write>,
+            /// The last index at the last request for a snapshot.
+            requested: u64,
         }
 
         impl $name {
@@ -105,7 +122,7 @@ macro_rules! program {
                 };
                 let logger = slog::Logger::root(slog::Discard, slog::o!());
                 let node = $raft::RawNode::new(&config, disk.clone(), &logger).unwrap();
-                Box::new($name { node, by_number: settings.by_number, writes: VecDeque::new() })
+                Box::new($name { node, by_number: settings.by_number, writes: VecDeque::new(), requested: 0 })
             }
 
             fn apply(&mut self, entries: Vec<Entry>, checks: &mut Checks) {
@@ -113,8 +130,7 @@ macro_rules! program {
                 for entry in entries {
                     let members = match entry.get_entry_type() {
                         EntryType::EntryNormal => None,
-                        // All nodes decline these.
-                        _ if entry.get_context() == b"decline" => None,
+                        _ if is_declined(&entry, &disk.borrow().machine) => None,
                         EntryType::EntryConfChange => {
                             self.node.apply_conf_change(&decode::<ConfChange>(&entry.data).unwrap()).ok()
                         }
@@ -139,7 +155,16 @@ macro_rules! program {
                 let mut result = Ok(());
                 match input {
                     Input::Tick => _ = node.tick(),
-                    Input::Message(bytes) => result = node.step(decode::<Message>(&bytes).unwrap()),
+                    Input::Message(bytes) => {
+                        let message = decode::<Message>(&bytes).unwrap();
+                        // tikv's crate takes any snapshot for the one that it has requested, even if it
+                        // then loses entries that it has acknowledged.
+                        let is_outdated = message.get_msg_type() == MessageType::MsgSnapshot
+                            && message.get_snapshot().get_metadata().index < self.requested;
+                        if $is_ours || !is_outdated {
+                            result = node.step(message);
+                        }
+                    }
                     Input::Propose { context, data } => result = node.propose(context, data),
                     Input::ChangeOne(change) => {
                         result = node.propose_conf_change(b"address".to_vec(), change)
@@ -149,7 +174,12 @@ macro_rules! program {
                     }
                     Input::Read(number) => node.read_index(number.to_be_bytes().to_vec()),
                     Input::Transfer(to) => node.transfer_leader(to),
-                    Input::RequestSnapshot => result = node.request_snapshot(),
+                    Input::RequestSnapshot => {
+                        result = node.request_snapshot();
+                        if result.is_ok() {
+                            self.requested = node.raft.raft_log.last_index();
+                        }
+                    }
                     Input::Unreachable(peer) => node.report_unreachable(peer),
                     Input::SnapshotSent { to, has_arrived: true } => {
                         node.report_snapshot(to, SnapshotStatus::Finish)
