@@ -77,7 +77,7 @@ pub struct Config {
     ///
     /// Default 10. Must be greater than `heartbeat_ticks`, and at most 1,000,000. Lower values replace a
     /// failed leader faster. Raise it if nodes start elections while the leader is alive, for example because
-    /// of slow disks.
+    /// of slow disks. Before you lower it, see [`lease_reads`](Config::lease_reads).
     pub election_ticks: u32,
 
     /// The time between two heartbeats of a leader, in ticks.
@@ -99,7 +99,8 @@ pub struct Config {
     pub pre_vote: bool,
 
     /// Whether a leader steps down if it hasn't heard from a quorum for `election_ticks` (thesis §6.2).
-    /// Followers also ignore elections while their leader is active (thesis §4.2.3).
+    /// Followers also ignore elections while their leader is active (thesis §4.2.3). A leader that makes no
+    /// progress [gives way](crate::guide::network#gray-failures) too.
     ///
     /// Default true. Without it, a leader that is cut off continues to accept proposals that can't be
     /// committed.
@@ -124,9 +125,9 @@ pub struct Config {
     /// not to elect another leader for an election timeout. So an election may take longer. A restarted node
     /// doesn't vote for one election timeout.
     ///
-    /// All nodes of the cluster must have the same setting, because a node without it makes no promises and
-    /// the leader can't tell. To enable it, restart every node with the setting, then send the first lease
-    /// read. To disable it, wait for one election timeout after the last lease read, then restart the nodes.
+    /// Each follower says how long it promises, so this setting and `election_ticks` may differ between
+    /// nodes. But a promise isn't stored. **Before you restart a node without this setting, or with a shorter
+    /// election timeout, leave it stopped for its old election timeout.**
     pub lease_reads: bool,
 
     /// The safety margin of a lease, in ticks: the leader's lease ends this much earlier than the followers'
@@ -199,12 +200,15 @@ pub struct Config {
     /// Whether a leader checks at every tick that a quorum is active, and so steps down after one election
     /// timeout. Otherwise it checks once per election timeout, and can take two. Only with `check_quorum`.
     ///
+    /// This also enables the rules for leaders, campaigns and transfers under
+    /// [gray failures](crate::guide::network#gray-failures).
+    ///
     /// Default true; etcd's behaviour is false.
     pub check_quorum_each_tick: bool,
 
     /// Whether everything that was appended and committed since the last [`Ready`](crate::Ready) is sent in
     /// one message per follower, up to `max_message_bytes`. Reads share a round of heartbeats in the same
-    /// way.
+    /// way. They send nothing to learners, and repeat no appends or snapshots. A repeated probe is small.
     ///
     /// Default true; etcd's behaviour is false, with a message for each proposal, read and new commit index.
     pub batch_messages: bool,

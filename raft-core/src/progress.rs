@@ -21,6 +21,8 @@ mod tests;
 
 use raft_proto::Index;
 
+use crate::report::SnapshotStatus;
+
 pub(crate) use inflights::Inflights;
 pub(crate) use table::ProgressTable;
 
@@ -65,6 +67,30 @@ pub(crate) struct Progress {
     promises: Promises,
     /// Whether the window was lowered below the number of messages in flight, and is still exceeded.
     draining: bool,
+    /// Whether the match index has grown since the last quorum check.
+    pub(crate) has_advanced: bool,
+    /// Whether the peer's last answer since that check says that it is writing or catching up.
+    pub(crate) is_busy: bool,
+    /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
+    pub(crate) has_retried: bool,
+    /// How the transfer of a requested snapshot ended, while earlier requests may still be in flight.
+    /// `snapshot_since` then counts from that end.
+    snapshot_end: Option<SnapshotStatus>,
+    pub(crate) log_reads: LogReads,
+}
+
+/// Whether the leader can read the entries that a peer needs. A failure ages with each quorum check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum LogReads {
+    Succeed,
+    /// They began to fail after the last check.
+    Fail,
+    /// They began to fail before it.
+    StillFail,
+    /// They began to fail more than an election timeout ago.
+    Broken,
+    /// Like `Broken`, and the caller was told since the last check.
+    Reported,
 }
 
 /// How a peer's acceptance of entries and its heartbeat replies count.
@@ -104,6 +130,11 @@ impl Progress {
             max_bytes: window.bytes,
             promises: Promises::Unknown,
             draining: false,
+            has_advanced: false,
+            is_busy: false,
+            has_retried: false,
+            snapshot_end: None,
+            log_reads: LogReads::Succeed,
         }
     }
 
@@ -172,6 +203,16 @@ impl Progress {
         self.last_active = now;
     }
 
+    /// Starts the election timeout until the next quorum check.
+    pub(crate) fn begin_period(&mut self) {
+        (self.has_advanced, self.is_busy) = (false, false);
+        self.log_reads = match self.log_reads {
+            LogReads::Succeed => LogReads::Succeed,
+            LogReads::Fail => LogReads::StillFail,
+            LogReads::StillFail | LogReads::Broken | LogReads::Reported => LogReads::Broken,
+        };
+    }
+
     pub(crate) fn last_active(&self) -> u64 {
         self.last_active
     }
@@ -235,6 +276,7 @@ impl Progress {
     pub(crate) fn become_snapshot(&mut self, index: Index, now: u64) {
         self.enter(ProgressState::Snapshot { pending: index }, self.match_index.max(index).next());
         self.sent_commit = index;
+        self.log_reads = LogReads::Succeed;
         self.on_snapshot_sent(now);
     }
 
@@ -253,6 +295,17 @@ impl Progress {
     /// entries as before.
     pub(crate) fn on_snapshot_sent(&mut self, now: u64) {
         self.snapshot_since = now.saturating_add(1);
+        self.snapshot_end = None;
+    }
+
+    /// Notes the end of a requested snapshot's transfer. The snapshot counts as in flight a little longer.
+    pub(crate) fn hold_snapshot_requests(&mut self, now: u64, end: SnapshotStatus) {
+        self.on_snapshot_sent(now);
+        self.snapshot_end = Some(end);
+    }
+
+    pub(crate) fn snapshot_end(&self) -> Option<SnapshotStatus> {
+        self.snapshot_end
     }
 
     /// Notes that the transfer of a snapshot has ended.
@@ -283,6 +336,7 @@ impl Progress {
         let advanced = index > self.match_index;
         if advanced {
             self.match_index = index;
+            self.has_advanced = true;
             self.paused = false;
         }
         self.next_index = self.next_index.max(index.next());
@@ -368,6 +422,7 @@ impl Progress {
     /// Notes that an append was sent, with `count` entries up to `last`, `bytes` of payload and this commit
     /// index.
     pub(crate) fn on_sent(&mut self, count: usize, last: Index, bytes: u64, commit: Index) {
+        self.log_reads = LogReads::Succeed;
         let window = self.window();
         match &mut self.state {
             ProgressState::Replicate(inflights) => {

@@ -135,6 +135,9 @@ impl<S: Storage> Raft<S> {
         if campaign {
             info!(self.common.trace, "election timeout", "ticks" => self.common.clock.election_elapsed(),
                 "term" => self.common.term());
+            if self.common.durable_term < self.common.term() {
+                self.common.back_off();
+            }
             // The caller may have set a timeout shorter than any random one, so the leader may still be
             // active.
             let silent = !self.common.clock.within_election_ticks();
@@ -438,6 +441,10 @@ impl<S: Storage> Raft<S> {
                     Timer::Restart => common.clock.restart(&mut common.rng),
                     Timer::End => common.clock.end_election_timeout(),
                     Timer::Keep => {}
+                    Timer::Yield => {
+                        let ticks = common.clock.election_ticks().saturating_mul(common.backoff_factor());
+                        common.clock.postpone_election(ticks);
+                    }
                 }
                 Role::Follower(Follower::of(leader))
             }
@@ -450,6 +457,7 @@ impl<S: Storage> Raft<S> {
                 common.election.enter(common.term().next());
                 common.election.vote_for(common.id());
                 common.clock.restart(&mut common.rng);
+                common.await_election();
                 Role::Candidate(Candidate::campaign(common, Ballot::Vote, common.term(), by_transfer))
             }
             Next::Lead => {

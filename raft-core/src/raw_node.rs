@@ -176,6 +176,9 @@ impl<S: Storage> RawNode<S> {
     /// [`Config::election_ticks`]. [`Ready::transfers`] reports how it ended. To cancel a transfer, pass the
     /// leader's own id.
     ///
+    /// If `to` hasn't responded for an election timeout, the leader accepts proposals until it responds. That
+    /// needs [`Config::check_quorum_each_tick`].
+    ///
     /// A follower forwards the request to the leader, and doesn't report the outcome.
     ///
     /// # Errors
@@ -211,6 +214,13 @@ impl<S: Storage> RawNode<S> {
     /// no effect on other nodes.
     pub fn ping(&mut self) {
         self.raft_mut().ping();
+    }
+
+    /// Switches the rules against [gray failures](crate::guide::network#gray-failures) off until a restart,
+    /// as [`Config::like_etcd`] does, but changes no setting. For layers that imitate another library.
+    #[doc(hidden)]
+    pub fn ignore_gray_failures(&mut self) {
+        self.raft.common.election.ignores_gray_failures = true;
     }
 
     /// Replaces the current random election timeout, in ticks. The next timeout is random again. Useful in

@@ -39,7 +39,7 @@ pub struct Ready {
     /// leader asks the storage again when the peer responds next.
     pub snapshot_needed: Option<Index>,
     /// The reason why committed entries couldn't be read from the storage. They are read again at the next
-    /// tick.
+    /// tick. On a leader, [`StorageError::Unreadable`] reports entries that a peer needs.
     pub storage_error: Option<StorageError>,
 
     // -- to send at once
@@ -230,6 +230,9 @@ impl ReadyState {
             hand_over(&mut events.transfers, &mut ready.transfers);
             ready.data_loss = events.data_loss.take();
             ready.snapshot_needed = events.snapshot_needed.take();
+            if let Some(description) = events.unreadable.take() {
+                ready.storage_error.get_or_insert(StorageError::Unreadable(description));
+            }
             if !events.has_buffers() {
                 outbox.events = None;
             }

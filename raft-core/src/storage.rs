@@ -158,6 +158,9 @@ pub enum StorageError {
     Inconsistent(Inconsistency),
     /// Any other error, such as an IO error or a wrong checksum.
     Other(Box<dyn core::error::Error + Send + Sync>),
+    /// A leader has failed for an election timeout to read entries that a peer needs, and sends a snapshot
+    /// instead. The core reports this in [`Ready::storage_error`](crate::Ready::storage_error).
+    Unreadable(Box<str>),
 }
 
 impl StorageError {
@@ -246,6 +249,7 @@ impl fmt::Display for StorageError {
             StorageError::Inconsistent(how) => {
                 write!(f, "the storage returned invalid data: {how}")
             }
+            StorageError::Unreadable(description) => f.write_str(description),
             StorageError::Other(error) => write!(f, "the storage failed: {error}"),
         }
     }
@@ -259,6 +263,7 @@ impl core::error::Error for StorageError {
             | StorageError::Unavailable
             | StorageError::Fetching
             | StorageError::SnapshotTemporarilyUnavailable
+            | StorageError::Unreadable(_)
             | StorageError::Inconsistent(_) => None,
         }
     }

@@ -68,6 +68,7 @@ impl<T: Storage> Raft<T> {
         // Programs don't store whether a node is catching up, so they get the guarantees of plain Raft.
         core.vouch_for_storage();
         core.vouch_for_peers();
+        core.ignore_gray_failures();
         let (output, raft_log, logger) = (Output::new(&core), RaftLog { core }, logger.clone());
         let fields = RaftCore { id: config.id, term: 0, state: StateRole::Follower, raft_log, logger };
         let mut raft = Raft {

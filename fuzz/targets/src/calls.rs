@@ -175,6 +175,7 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         _ if peer.get() == 2 => {
             Box::new(|node| node.call(|node| node.report_committed(node.last_position())))
         }
+        _ if peer.get() == 4 => Box::new(|node| node.call(|node| node.ignore_gray_failures())),
         _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.vouch_for_peers())),
         _ => Box::new(|node| node.call(|node| node.vouch_for_storage())),
     }

@@ -59,11 +59,12 @@
 //! - **Forwarded reads can time out**, after two election timeouts. They are dropped with a reason when the
 //!   leader changes.
 //! - **Leases are promises.** A lease starts when the leader sends a round of heartbeats that a quorum then
-//!   answers. The leader asks for promises only while clients use lease reads. All nodes of a cluster must
-//!   agree on [`lease_reads`].
+//!   answers. The leader asks for promises only while clients use lease reads. Only followers with
+//!   [`lease_reads`] promise.
 //! - **Messages are batched.** Everything appended or committed between two [`Ready`]s is one message to each
 //!   follower, and reads share a round of heartbeats. [`batch_messages = false`] gives you etcd's behaviour.
-//! - **A leader steps down within one election timeout** of losing its quorum.
+//! - **A leader steps down within one election timeout** of losing its quorum, and gives way if it makes
+//!   [no progress](super::network#gray-failures).
 //!   [`check_quorum_each_tick = false`] gives you etcd's behaviour.
 //! - **Nothing panics.** Where etcd panics, you get an error, and nothing has changed. A committed membership
 //!   change that is invalid has no effect on any node, and [`apply_conf_change`] returns the reason.

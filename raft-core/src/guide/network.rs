@@ -110,7 +110,7 @@
 //! that [lost its disk](super::membership#a-lost-disk) is safe only under three more premises:
 //!
 //! - **It starts again after twice the election timeout.** Until then, a candidate could count its forgotten
-//!   vote.
+//!   vote. While campaigns [back off](#gray-failures), that takes up to 16 times as long.
 //! - **Clocks keep running.** After a pause of your process, for example because its machine was suspended,
 //!   call [`tick`](crate::RawNode::tick) for each missed tick before you pass on messages.
 //! - **The transport drops the messages from and to its earlier process.** Let each process choose a random
@@ -142,10 +142,30 @@
 //! [`why_not_leader`] and [`status`] show what a node is waiting for. If [`late_messages`] keeps growing on
 //! one node, that node calls `tick` too often, or messages need longer than an election timeout.
 //!
+//! # Gray failures
+//!
+//! A node can answer heartbeats and still be of no use. The core handles these cases by default. With
+//! [`Config::like_etcd`](crate::Config::like_etcd), it handles only the last.
+//!
+//! | situation | reaction |
+//! |---|---|
+//! | The leader can't commit, confirm a read or write its own log: a disk hangs, large packets are lost, or a voter that it needs is empty. | It steps down after four to five election timeouts, and lets the others campaign first. |
+//! | Every quorum needs the leader itself, or a voter that is writing, catching up or receiving a snapshot. | The leader stays, because another one would have to wait too. So slow disks on all nodes cause no election. |
+//! | Votes take longer than an election timeout. | Each such campaign doubles the wait for the next one's result, up to 16 times, until an entry is committed. |
+//! | The target of a transfer hasn't responded for an election timeout. | The leader accepts proposals until the target responds. |
+//! | A follower is slow to answer a probe. | The leader repeats it once per heartbeat interval, with at most 1 KiB of entries, however many reads there are. |
+//! | The leader can't read entries that a follower needs. | [`why_paused`] says so. After one to two election timeouts, the leader reports [`Unreadable`] and sends a snapshot instead. |
+//!
+//! A leader can't tell a dead voter from one that only it can't reach, nor a lost append from one that takes
+//! several election timeouts. So it may step down in vain. If it is elected again, it waits longer. It tries a
+//! snapshot about three times before it gives way, so report failed transfers. It never gives way because of a
+//! missing [commit group](crate::RawNode::set_commit_groups) or a slow state machine.
+//!
 //! [`AckBeyondLog`]: crate::StepError::AckBeyondLog
 //! [`ConflictsWithCommitted`]: crate::StepError::ConflictsWithCommitted
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
+//! [`Unreadable`]: crate::StorageError::Unreadable
 //! [`context`]: crate::ConfChangeV2::context
 //! [`late_messages`]: crate::Inspect::late_messages
 //! [`max_message_bytes`]: crate::Config::max_message_bytes
@@ -156,3 +176,4 @@
 //! [`step`]: crate::RawNode::step
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
+//! [`why_paused`]: crate::Inspect::why_paused

@@ -73,14 +73,20 @@
 //! A leader with a lease knows that no other node can be elected for now, so it answers at once. To use
 //! leases:
 //!
-//! 1. Set [`lease_reads`] on **all** nodes, and restart them, before the first such read. A node without the
-//!    setting promises nothing, and the leader can't tell.
+//! 1. Set [`lease_reads`] on all nodes. Each follower then promises not to vote for its own `election_ticks`,
+//!    and a lease lasts only as long as a quorum has promised.
 //! 2. Set [`lease_drift_ticks`] to the difference that you expect between clocks: a tenth of `election_ticks`
 //!    allows for 10 %.
 //! 3. Call `tick` by a clock that never goes back, and that also runs while the machine sleeps: on Linux
 //!    `CLOCK_BOOTTIME`, not `CLOCK_MONOTONIC`, which [`Instant`] reads. After a pause, make up for all missed
 //!    ticks before you serve a read.
 //! 4. Read with [`ReadMode::Lease`]. If there is no lease, the read takes a round trip, as with `Quorum`.
+//!
+//! **Can I change the settings node by node?** Yes, with one precaution. A restarted node doesn't remember its
+//! promise, and waits for as long as its new settings say. So if you shorten its election timeout or switch
+//! `lease_reads` off, leave it stopped for its old election timeout. Ticks must have the same length on all
+//! nodes. Finish an upgrade from commit 59cd4ac8 or earlier first: such a leader assumes its own settings on
+//! all nodes, and such a follower counts for no lease of a newer leader.
 //!
 //! Use leases only if you can rely on your clocks. When a virtual machine is paused, moved or restored from a
 //! saved state, all of its clocks can stop. Its node can then serve an old value when it continues.

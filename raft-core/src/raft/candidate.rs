@@ -144,6 +144,7 @@ impl Candidate {
         if ballot != self.ballot {
             if ballot == Ballot::Vote {
                 common.on_late_message(from);
+                common.back_off();
             }
             return Next::Stay;
         }

@@ -1,5 +1,6 @@
 //! The state that all roles share, and [`Next`], the transition that a handler requests.
 
+mod backoff;
 mod diagnostics;
 mod election_state;
 mod standing;
@@ -25,6 +26,7 @@ use crate::report::{DataLoss, DroppedRead, Standing};
 use crate::storage::{Storage, StorageError};
 use crate::trace::{Trace, debug, trace};
 
+use backoff::Backoff;
 pub(crate) use diagnostics::{Diagnostics, NoSnapshot};
 pub(crate) use election_state::ElectionState;
 
@@ -33,6 +35,10 @@ pub(crate) const MAX_PENDING_READS: usize = 65_536;
 
 /// Marks the number of a round of heartbeats on which no lease depends.
 pub(crate) const WITHOUT_PROMISE: u64 = 1 << 63;
+
+/// The context of a heartbeat that asks whether the follower is writing or catching up. If so, the reply has
+/// one more byte. It is shorter than the number of a round, and asks for no promise.
+pub(crate) const BUSY_QUERY: &[u8] = b"\xffBUSY";
 
 /// The state of a node that doesn't depend on its role.
 #[derive(Clone, Debug)]
@@ -44,6 +50,8 @@ pub(crate) struct Common<S> {
     pub(crate) outbox: Outbox,
     pub(crate) clock: Clock,
     pub(crate) rng: Rng,
+    /// `None` until a timeout proves too short.
+    pub(crate) backoff: Option<Box<Backoff>>,
     /// The tick until which a leader's lease may rely on this node's promise not to vote. The promise
     /// outlives its term and, as far as the node can know, a restart. Always zero if leases are off.
     pub(crate) lease_promise_until: u64,
@@ -103,6 +111,8 @@ pub(crate) enum Timer {
     /// refused vote requests restarted it too, a candidate that can't win would keep the others from
     /// campaigning.
     Keep,
+    /// It restarts late, so that the others campaign first. The node has given way as a leader.
+    Yield,
 }
 
 /// Hashes the state for [`RawNode::hash_state`](crate::RawNode::hash_state).
@@ -116,6 +126,7 @@ impl<S> Hash for Common<S> {
             outbox,
             clock,
             rng: _,
+            backoff,
             lease_promise_until,
             durable_term,
             next_read,
@@ -124,7 +135,7 @@ impl<S> Hash for Common<S> {
             diagnostics: _,
             trace: _,
         } = self;
-        (election, log, membership, outbox, clock).hash(state);
+        (election, log, membership, outbox, clock, backoff).hash(state);
         (lease_promise_until, durable_term, next_read, groups, lost).hash(state);
     }
 }
@@ -134,6 +145,19 @@ impl<S> Hash for Common<S> {
 #[cold]
 fn provisional(context: &[u8]) -> Bytes {
     context.iter().copied().chain([0]).collect()
+}
+
+/// Returns the context of a round on which a lease depends: its number, and the ticks of the promise. The
+/// leader sends zero ticks, so a node that merely repeats the context promises nothing.
+pub(crate) fn lease_context(round: [u8; 8], ticks: u32) -> Bytes {
+    [round.as_slice(), &ticks.to_be_bytes()].concat().into()
+}
+
+#[inline(never)]
+fn fill_in_promise(context: &mut Bytes, ticks: u32) {
+    if let Some((round, [0, 0, 0, 0])) = context.split_first_chunk() {
+        *context = lease_context(*round, ticks);
+    }
 }
 
 impl<S: Storage> Common<S> {
@@ -166,13 +190,26 @@ impl<S: Storage> Common<S> {
         }
     }
 
+    /// Returns whether leadership depends on progress, and not only on replies as in etcd.
+    pub(crate) fn judges_progress(&self) -> bool {
+        self.config.check_quorum_each_tick && !self.election.ignores_gray_failures
+    }
+
+    /// Returns whether a leader leaves out the repetitions that etcd sends.
+    pub(crate) fn saves_messages(&self) -> bool {
+        self.config.batch_messages && !self.election.ignores_gray_failures
+    }
+
     /// Handles the context of a heartbeat, which may be the number of a round. If the leader's lease relies
-    /// on this round, promises not to vote for another node for one election timeout.
-    pub(crate) fn promise_vote(&mut self, context: &[u8]) {
+    /// on this round, promises not to vote for another node for one election timeout, and fills in that
+    /// duration if the context has room for it.
+    #[inline]
+    pub(crate) fn promise_vote(&mut self, context: &mut Bytes) {
         // The number is big-endian, so the first byte has the mark.
         let is_asked = context.first().is_some_and(|byte| *byte < 0x80);
         if is_asked && self.config.lease_reads {
             self.lease_promise_until = self.clock.now().saturating_add(u64::from(self.config.election_ticks));
+            fill_in_promise(context, self.config.election_ticks);
         }
     }
 
@@ -221,7 +258,8 @@ impl<S: Storage> Common<S> {
     /// term. It then waits until the term is durable, so that a crash can't make the node forget the promise.
     #[inline]
     pub(crate) fn answer_heartbeat(&mut self, to: NodeId, mut context: Bytes) {
-        if self.standing() != Standing::Full && !context.is_empty() {
+        let is_busy = || context == BUSY_QUERY && self.log.writes_in_flight() > 0;
+        if !context.is_empty() && (self.standing() != Standing::Full || is_busy()) {
             context = provisional(&context);
         }
         let message = Message {

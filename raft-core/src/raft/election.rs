@@ -68,6 +68,9 @@ pub(crate) fn on_request<S: Storage>(
         info!(common.trace, "vote granted", "to" => from, "term" => term);
         common.clock.restart_election();
         common.election.vote_for(from);
+        if leader.is_none() {
+            common.await_election();
+        }
     }
 }
 

@@ -57,6 +57,8 @@ impl Follower {
             // A term has one leader (§5.2). So this is either the first contact with it, or the caller made
             // the node forget it in the meantime.
             self.leader = Some(leader);
+            // The election timer may have been postponed.
+            common.clock.wake();
             common.election.mark_changed();
             info!(common.trace, "leader found", "leader" => leader, "term" => common.term());
         }
@@ -124,7 +126,7 @@ impl Follower {
         if index.is_zero() || !term.is_zero() || common.standing() == Standing::Full {
             common.log.commit_to(commit);
         }
-        common.promise_vote(&heartbeat.context);
+        common.promise_vote(&mut heartbeat.context);
         common.answer_heartbeat(from, core::mem::take(&mut heartbeat.context));
         common.ask_for_snapshot(from);
         self.catch_up.proceed(common, from);

@@ -4,6 +4,7 @@ mod catch_up;
 mod read_index;
 mod reconfigure;
 mod replication;
+mod stall;
 mod transfer;
 
 use alloc::boxed::Box;
@@ -27,6 +28,7 @@ pub(crate) use read_index::{Origin, Read};
 use catch_up::CatchUps;
 use read_index::Reads;
 use replication::ReadCache;
+use stall::Stall;
 
 /// A leader: accepts proposals, replicates the log and confirms reads.
 #[derive(Clone, Debug, Hash)]
@@ -42,6 +44,7 @@ pub(crate) struct Leader {
     catch_ups: Option<Box<CatchUps>>,
     /// The quorum needn't be checked before this tick, because one was active recently.
     quorum_until: u64,
+    stall: Stall,
     /// The tick at which the next heartbeats are due.
     heartbeat_at: u64,
     /// No membership change may be appended until this index is applied.
@@ -55,6 +58,8 @@ pub(crate) struct Leader {
     unsent: bool,
     /// Whether a round of heartbeats is sent with the next `Ready`.
     heartbeat_due: bool,
+    /// Whether only reads need that round.
+    only_for_reads: bool,
 }
 
 /// Returns the limits on appends in flight to a peer.
@@ -112,6 +117,8 @@ impl Leader {
             gave_up_lease: false,
             unsent: false,
             heartbeat_due: false,
+            only_for_reads: false,
+            stall: Stall::default(),
         };
         let entry = Entry { payload: Payload::TermStart, term: common.term(), index: leader.term_start };
         common.log.append(common.log.last(), core::iter::once(entry).collect::<Entries>());
@@ -156,7 +163,9 @@ impl Leader {
         if !common.membership.contains(common.id()) {
             return Err(ProposeError::NotInConfiguration);
         }
-        if let Some(to) = self.transferee {
+        if let Some(to) = self.transferee
+            && self.may_take_over(common, to)
+        {
             return Err(ProposeError::Transferring { to });
         }
         let first = common.log.last().index.next();
@@ -231,6 +240,13 @@ impl Leader {
             return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
         }
         if period_over {
+            if self.must_give_way(common) {
+                info!(common.trace, "no progress: giving way", "term" => common.term(),
+                    "commit" => common.log.committed(), "durable" => common.log.durable());
+                common.back_off();
+                return Next::Follow { term: common.term(), leader: None, timer: Timer::Yield };
+            }
+            self.progress.iter_mut().for_each(|(_, peer)| peer.begin_period());
             if check_quorum {
                 let me = common.id();
                 self.progress.iter_mut().for_each(|(id, peer)| peer.recently_active = id == me);
@@ -242,6 +258,9 @@ impl Leader {
             self.queue_heartbeats(common);
             // A joint configuration may have waited for a quorum to answer.
             self.leave_joint_if_due(common);
+            if self.is_stalled() {
+                self.query_voters(common);
+            }
         }
         Next::Stay
     }
@@ -310,10 +329,19 @@ impl Leader {
 
     /// Sends heartbeats: now, or with the next `Ready`, which they make due.
     pub(crate) fn queue_heartbeats<S: Storage>(&mut self, common: &mut Common<S>) {
+        self.only_for_reads = false;
         if common.config.batch_messages && (self.heartbeat_due || self.progress.has_others(common.id())) {
             self.heartbeat_due = true;
         } else {
             self.broadcast_heartbeat(common);
+        }
+    }
+
+    /// Sends the heartbeats that confirm reads. Learners need none of them.
+    fn queue_read_round<S: Storage>(&mut self, common: &mut Common<S>) {
+        if !(self.heartbeat_due && common.config.batch_messages) {
+            self.queue_heartbeats(common);
+            self.only_for_reads = common.saves_messages();
         }
     }
 

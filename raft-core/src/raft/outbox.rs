@@ -30,6 +30,8 @@ pub(crate) struct Events {
     pub(crate) transfers: Vec<TransferOutcome>,
     pub(crate) data_loss: Option<DataLoss>,
     pub(crate) snapshot_needed: Option<Index>,
+    /// A description of the entries that a peer needs and that can't be read.
+    pub(crate) unreadable: Option<Box<str>>,
 }
 
 impl Events {
@@ -44,6 +46,7 @@ impl Events {
             && self.transfers.is_empty()
             && self.data_loss.is_none()
             && self.snapshot_needed.is_none()
+            && self.unreadable.is_none()
     }
 }
 

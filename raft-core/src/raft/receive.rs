@@ -157,6 +157,9 @@ impl<S: Storage> Raft<S> {
             && candidate.is_late(self.common.term(), message)
         {
             self.common.on_late_message(message.from);
+            if matches!(message.body, Body::RequestVoteReply(_)) {
+                self.common.back_off();
+            }
         }
         let next = match term_gate::judge(&self.view(message.from), message) {
             Verdict::Deliver => Next::Stay,
@@ -247,6 +250,9 @@ impl<S: Storage> Raft<S> {
                 election::on_request(common, leader, Ballot::PreVote, from, term, *request);
             }
             (Prepared::Plain(Body::RequestVoteReply(reply)), Role::Candidate(candidate)) => {
+                if candidate.ballot() == Ballot::Vote && common.is_in_extra_time() {
+                    common.on_late_message(from);
+                }
                 let next = candidate.on_reply(common, Ballot::Vote, from, term, *reply);
                 self.become_next(next);
             }

@@ -60,6 +60,7 @@ impl<S: Storage> Raft<S> {
             outbox: Outbox::default(),
             clock,
             rng,
+            backoff: None,
             diagnostics: Diagnostics::default(),
             trace,
             config,

@@ -129,7 +129,8 @@ impl<'a, S: Storage> Inspect<'a, S> {
     }
 
     /// Returns how many messages arrived only after the election timeout that waited for them: votes for a
-    /// campaign that had timed out, and messages of a leader that this node had given up.
+    /// campaign that had timed out or went on only by backing off, and messages of a leader that this node
+    /// had given up.
     ///
     /// A few are normal after a network failure. If the number keeps growing, this node's clock ticks too
     /// fast, or the network or the disk needs longer than an election timeout. Such a node can raise the term

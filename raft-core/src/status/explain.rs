@@ -9,7 +9,7 @@ use core::fmt;
 use raft_proto::{Index, NodeId};
 
 use crate::error::CampaignError;
-use crate::progress::{Progress, ProgressState};
+use crate::progress::{LogReads, Progress, ProgressState};
 use crate::raft::candidate::Vote;
 use crate::raft::common::NoSnapshot;
 use crate::raft::election::{self, Ballot};
@@ -143,6 +143,12 @@ pub enum WhyPaused {
         /// The rule that the snapshot breaks.
         reason: Inconsistency,
     },
+    /// The storage fails to read the entries that the peer needs. If that lasts, the leader reports
+    /// [`StorageError::Unreadable`](crate::StorageError::Unreadable) and sends a snapshot instead.
+    EntriesUnreadable {
+        /// The first index that the peer needs.
+        next: Index,
+    },
 }
 
 /// The reason why a read isn't confirmed yet.
@@ -206,10 +212,8 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
             (Some(leader), _) => WhyNotLeader::Follows { leader },
             (None, Err(reason)) => WhyNotLeader::CannotCampaign { reason },
             (None, Ok(())) => {
-                let clock = &common.clock;
-                WhyNotLeader::WillCampaign {
-                    ticks: clock.election_timeout().saturating_sub(clock.election_elapsed()),
-                }
+                let ticks = common.clock.election_at().saturating_sub(common.clock.now());
+                WhyNotLeader::WillCampaign { ticks: u32::try_from(ticks).unwrap_or(u32::MAX) }
             }
         }),
     }
@@ -247,6 +251,9 @@ pub(crate) fn why_not_committed<S: Storage>(raft: &Raft<S>, index: Index) -> Opt
 pub(crate) fn why_paused<S: Storage>(raft: &Raft<S>, peer: NodeId) -> Option<WhyPaused> {
     let Some(leader) = raft.leader() else { return Some(WhyPaused::NotLeader) };
     let Some(progress) = leader.progress.get(peer) else { return Some(WhyPaused::UnknownPeer) };
+    if progress.log_reads != LogReads::Succeed {
+        return Some(WhyPaused::EntriesUnreadable { next: progress.next_index() });
+    }
     if let Some(problem) = raft.common.unsent_snapshot(peer) {
         return Some(match problem {
             NoSnapshot::Missing { at_least } => WhyPaused::SnapshotNeeded { at_least },
@@ -375,6 +382,12 @@ impl fmt::Display for WhyPaused {
                 write!(
                     f,
                     "the storage has no snapshot up to index {at_least} or later: create one when `Ready::snapshot_needed` asks for it"
+                )
+            }
+            WhyPaused::EntriesUnreadable { next } => {
+                write!(
+                    f,
+                    "the storage can't read the entries from index {next} on, so the peer needs a snapshot"
                 )
             }
             WhyPaused::SnapshotRefused { reason } => {

@@ -352,6 +352,7 @@ fn a_request_to_catch_up_waits_for_the_end_of_a_transfer() {
     cluster.node_mut(1).transfer_leader(id(2)).unwrap();
     cluster.pump(1);
     let order = cluster.take_if(is_timeout_now).remove(0);
+    cluster.lose_if(is_timeout_now);
     cluster.wipe(3, MemoryStorage::joining());
     lead(&mut cluster);
     assert!(cluster.sent.iter().any(is_request));

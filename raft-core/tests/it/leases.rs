@@ -392,3 +392,27 @@ fn a_lease_does_not_outlive_a_membership_change() {
     cluster.change_and_settle(1, change(&[(AddVoter, 5)]));
     assert!(!serves(&mut cluster, 1));
 }
+
+#[test]
+fn a_lease_lasts_only_as_long_as_a_quorum_has_promised() {
+    for (timeouts, ticks) in [([20, 10, 10], 8), ([20, 10, 15], 13), ([10, 20, 20], 8)] {
+        let mut cluster = with_lease(|config| {
+            leases(config);
+            config.election_ticks = timeouts[config.id.get() as usize - 1];
+        });
+        cluster.isolate(1);
+        cluster.ticks(1, ticks - 1);
+        assert!(serves(&mut cluster, 1), "{timeouts:?}");
+        cluster.tick(1);
+        assert!(!serves(&mut cluster, 1), "{timeouts:?}");
+    }
+}
+
+/// Such nodes repeat the context of a heartbeat, as those of other libraries do.
+#[test]
+fn followers_without_leases_confirm_reads_but_give_no_lease() {
+    let mut cluster = with_lease(|config| config.lease_reads = config.id == id(1));
+    assert!(!serves(&mut cluster, 1));
+    cluster.settle();
+    assert_eq!(answered(&mut cluster, 1), 1);
+}

@@ -29,6 +29,7 @@ mod etcd_faults;
 mod explain;
 mod forgotten_steps;
 mod founders;
+mod gray_failures;
 mod guards;
 mod hash_state;
 mod heartbeats;

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use raft_core::{
     CampaignError, Config, Entries, Entry, HardState, Inconsistency, Index, InitialState, MemoryStorage,
-    Message, NodeId, Payload, RawNode, Snapshot, Status, StepError, Storage, StorageError, Term,
+    Message, NodeId, Payload, RawNode, Snapshot, Status, StepError, Storage, StorageError, Term, WhyPaused,
 };
 
 use crate::cluster::{disk_with, figure_2};
@@ -375,4 +375,39 @@ fn the_search_for_membership_changes_reads_the_log_in_pages() {
     node.campaign().unwrap();
     let max_bytes = node.storage().max_bytes.get();
     assert!((1..=1 << 20).contains(&max_bytes), "{max_bytes}");
+}
+
+/// Node 2 needs entry 2, and only the leader's entries can't be read.
+#[test]
+fn entries_that_stay_unreadable_are_reported_and_replaced_by_a_snapshot() {
+    let mut disk = disk_with(&[1], &[1, 1, 1], 3);
+    disk.set_conf_state(conf_state(&[1], &[2]));
+    disk.set_snapshot(snapshot(at(1, 1), conf_state(&[1], &[2])));
+    let mut node = RawNode::new(Config::new(id(1), 0), FlakyStorage::new(disk, Fault::Gap)).unwrap();
+    let run = |node: &mut RawNode<FlakyStorage>, ticks| {
+        let (mut errors, mut needed, mut snapshots) = (0, None, 0);
+        for _ in 0..ticks {
+            node.tick();
+            while node.has_ready() {
+                let ready = node.ready();
+                errors += usize::from(matches!(ready.storage_error, Some(StorageError::Unreadable(_))));
+                needed = needed.or(ready.snapshot_needed);
+                snapshots += ready.messages.iter().filter(|message| is_snapshot(message)).count();
+                node.storage_mut().disk.persist(&ready).unwrap();
+                node.advance(ready).unwrap();
+            }
+            node.step(message(2, 1, 2, heartbeat_reply())).unwrap();
+        }
+        (errors, needed, snapshots)
+    };
+    node.campaign().unwrap();
+    run(&mut node, 1);
+    node.storage().plan.set(Some((0, 1)));
+    node.step(message(2, 1, 2, rejected(3, at(1, 1)))).unwrap();
+    assert_eq!(node.why_paused(id(2)), Some(WhyPaused::EntriesUnreadable { next: index(2) }));
+    assert_eq!(run(&mut node, 15), (0, None, 0), "the failure may pass");
+    assert_eq!(run(&mut node, 20), (2, Some(index(2)), 0), "one report per election timeout");
+    node.storage_mut().disk.set_snapshot(snapshot(at(2, 4), conf_state(&[1], &[2])));
+    assert_eq!(run(&mut node, 2).2, 1);
+    assert_eq!(node.why_paused(id(2)), Some(WhyPaused::SnapshotOnItsWay { pending: index(4) }));
 }

@@ -57,7 +57,8 @@ pub struct Options {
     pub join: bool,
     /// The length of a tick. Default 100 ms.
     pub tick: Duration,
-    /// The shortest election timeout, in ticks. Default 10.
+    /// The shortest election timeout, in ticks. Default 10. If clients use lease reads, leave a node stopped
+    /// for its old timeout before you start it with a shorter one.
     pub election_ticks: u32,
     /// The time between two heartbeats, in ticks. Default 1.
     pub heartbeat_ticks: u32,

@@ -29,14 +29,24 @@ pub(crate) struct ElectionState {
     pub(super) provenance: Provenance,
     /// Whether the caller has vouched that no other node ever forgets anything.
     pub(crate) trusts_peers: bool,
+    /// Whether the caller has switched the rules against gray failures off.
+    pub(crate) ignores_gray_failures: bool,
     changed: bool,
 }
 
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState { term, vote, standing, provenance, trusts_peers, changed: _ } = self;
-        (term, vote, standing, provenance, trusts_peers).hash(state);
+        let ElectionState {
+            term,
+            vote,
+            standing,
+            provenance,
+            trusts_peers,
+            ignores_gray_failures,
+            changed: _,
+        } = self;
+        (term, vote, standing, provenance, trusts_peers, ignores_gray_failures).hash(state);
     }
 }
 
@@ -49,6 +59,7 @@ impl ElectionState {
             standing,
             provenance: Provenance::Unknown,
             trusts_peers: false,
+            ignores_gray_failures: false,
             changed: false,
         }
     }

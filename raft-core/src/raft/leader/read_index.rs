@@ -16,12 +16,14 @@
 //! heartbeats have a round number. Rounds that only quorum reads need are marked, and followers promise
 //! nothing for them, so these reads never delay an election.
 //!
+//! Each reply says for how many ticks its sender promises, because the settings of the nodes may differ.
+//!
 //! The lease starts when the round was *sent*. It ends early by
 //! [`Config::lease_drift_ticks`](crate::Config::lease_drift_ticks), and by one more tick because both nodes
 //! count whole ticks.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -30,7 +32,7 @@ use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
 use super::Leader;
 use crate::progress::Progress;
 use crate::raft::catch_up::Request;
-use crate::raft::common::{Common, MAX_PENDING_READS, WITHOUT_PROMISE};
+use crate::raft::common::{Common, MAX_PENDING_READS, WITHOUT_PROMISE, lease_context};
 use crate::report::{ReadError, ReadMode, ReadState};
 use crate::storage::Storage;
 use crate::trace::debug;
@@ -68,10 +70,12 @@ pub(super) struct Reads {
 /// The state that a leader needs for its lease.
 #[derive(Clone, Debug, Default, Hash)]
 struct Lease {
-    /// The rounds that can still start a lease: the last round of each tick, with that tick.
+    /// The rounds that can still start a lease: the first round of each tick, with that tick.
     sent: VecDeque<(u64, u64)>,
-    /// The tick at which the last round was sent that a quorum answered.
-    started_at: Option<u64>,
+    /// The tick until which each peer has promised, counted from when the round was sent.
+    promises: BTreeMap<NodeId, u64>,
+    /// The tick until which a quorum has promised.
+    promised_until: u64,
     /// The tick until which the lease is maintained.
     wanted_until: u64,
 }
@@ -86,6 +90,16 @@ struct PendingRead {
 impl Reads {
     pub(super) fn len(&self) -> usize {
         self.early.len().saturating_add(self.pending.len())
+    }
+
+    /// Returns whether any read of this term has needed heartbeats.
+    pub(super) fn had_rounds(&self) -> bool {
+        self.round > 0
+    }
+
+    /// Returns the round for which the oldest read waits.
+    pub(super) fn oldest_round(&self) -> Option<u64> {
+        self.pending.front().map(|pending| pending.round)
     }
 
     pub(super) fn shrink_to_fit(&mut self) {
@@ -191,7 +205,7 @@ impl Leader {
             }
         }
         if self.reads.pending.len() > waiting {
-            self.queue_heartbeats(common);
+            self.queue_read_round(common);
         }
     }
 
@@ -215,25 +229,17 @@ impl Leader {
             return None;
         }
         reads.round = reads.round.saturating_add(1);
-        let mut number = reads.round;
-        if let Some(Lease { sent, .. }) = lease.map(AsMut::as_mut) {
-            if sent.back().is_some_and(|(_, tick)| *tick == now) {
-                sent.pop_back();
-            }
+        let Some(Lease { sent, .. }) = lease.map(AsMut::as_mut) else {
+            return Some(Bytes::copy_from_slice(&(reads.round | WITHOUT_PROMISE).to_be_bytes()));
+        };
+        if sent.back().is_none_or(|(_, tick)| *tick < now) {
             sent.push_back((reads.round, now));
-            // Rounds older than a lease can't start one.
-            let oldest = now.saturating_sub(u64::from(common.clock.election_ticks()));
-            while sent.front().is_some_and(|(_, tick)| *tick < oldest) {
-                sent.pop_front();
-            }
-        } else {
-            number |= WITHOUT_PROMISE;
-            // A reply to this round doesn't prove that the follower received an earlier one.
-            if let Some(lease) = &mut reads.lease {
-                lease.sent.clear();
-            }
         }
-        Some(Bytes::copy_from_slice(&number.to_be_bytes()))
+        // Rounds older than a lease can't start one.
+        while sent.front().is_some_and(|(_, tick)| *tick < common.clock.one_timeout_ago()) {
+            sent.pop_front();
+        }
+        Some(lease_context(reads.round.to_be_bytes(), 0))
     }
 
     /// Handles the context of a heartbeat reply. A round that this leader never sent proves nothing.
@@ -243,15 +249,24 @@ impl Leader {
         from: NodeId,
         context: &[u8],
     ) {
-        // A node without full standing appends a byte.
-        let (round, mark) = context.split_at_checked(size_of::<u64>()).unwrap_or_default();
+        let (round, rest) = context.split_at_checked(size_of::<u64>()).unwrap_or_default();
         let Ok(number) = round.try_into().map(u64::from_be_bytes) else { return };
         let round = number & !WITHOUT_PROMISE;
         if round > self.reads.round {
             return;
         }
         let Some(peer) = self.progress.get_mut(from) else { return };
+        // A node without full standing appends a byte.
+        let (ticks, mark) = rest.split_first_chunk().unwrap_or((&[0; 4], rest));
         peer.on_round(round, !mark.is_empty());
+        if let Some(lease) = &mut self.reads.lease
+            && let Some((_, sent_at)) = lease.sent.iter().rfind(|(first, _)| *first <= round)
+            && mark.is_empty()
+        {
+            let ticks = u32::from_be_bytes(*ticks).min(common.clock.election_ticks());
+            let until = lease.promises.entry(from).or_default();
+            *until = sent_at.saturating_add(u64::from(ticks)).max(*until);
+        }
         self.release_confirmed(common);
     }
 
@@ -270,19 +285,18 @@ impl Leader {
             }
             answer(common, pending.read, pending.index);
         }
-        let Some(Lease { sent, started_at, .. }) = reads.lease.as_deref_mut() else { return };
-        while let Some((_, tick)) = sent.front().copied().filter(|(round, _)| *round <= quorum) {
-            sent.pop_front();
-            *started_at = Some(tick);
-        }
+        let Some(Lease { promises, promised_until, .. }) = reads.lease.as_deref_mut() else { return };
+        let own = common.clock.now().saturating_add(u64::from(common.clock.election_ticks()));
+        let promised =
+            |id, _: &Progress| if id == me { own } else { promises.get(&id).copied().unwrap_or(0) };
+        *promised_until = progress.answered_round(common.membership.voters(), promised).unwrap_or(0);
     }
 
     /// Ends the lease, because the nodes that gave their promise may not be a quorum of the new
     /// configuration. The next round asks all members.
     pub(super) fn end_lease(&mut self) {
         if let Some(lease) = &mut self.reads.lease {
-            lease.started_at = None;
-            lease.sent.clear();
+            **lease = Lease { wanted_until: lease.wanted_until, ..Lease::default() };
         }
     }
 
@@ -291,12 +305,9 @@ impl Leader {
         if self.gave_up_lease || self.transferee.is_some() || !common.config.lease_reads {
             return false;
         }
-        let Some(started_at) = self.reads.lease.as_ref().and_then(|lease| lease.started_at) else {
-            return false;
-        };
-        let elapsed = common.clock.now().saturating_sub(started_at);
         let margin = u64::from(common.config.lease_drift_ticks).saturating_add(1);
-        elapsed.saturating_add(margin) < u64::from(common.clock.election_ticks())
+        let until = self.reads.lease.as_ref().map_or(0, |lease| lease.promised_until);
+        common.clock.now().saturating_add(margin) < until
     }
 }
 

@@ -91,6 +91,7 @@ impl Leader {
     pub(crate) fn on_membership<S: Storage>(&mut self, common: &mut Common<S>, renewed: &[NodeId]) -> Next {
         self.rebuild_progress(common, renewed);
         self.end_lease();
+        self.only_for_reads = false;
         let removed = !common.membership.is_voter(common.id()) && common.config.step_down_on_removal;
         // A leader that steps down sends the commit index with its last heartbeats. If no other member is
         // left, no `Ready` would become due for them, so the round must end now.

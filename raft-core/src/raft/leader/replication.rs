@@ -9,11 +9,14 @@ use super::Leader;
 use crate::config::Config;
 use crate::error::StepError;
 use crate::membership::Configuration;
-use crate::progress::{Progress, ProgressState, Promises, Window};
-use crate::raft::common::{Common, NoSnapshot};
+use crate::progress::{LogReads, Progress, ProgressState, Promises, Window};
+use crate::raft::common::{BUSY_QUERY, Common, NoSnapshot};
 use crate::report::SnapshotStatus;
 use crate::storage::{Inconsistency, Storage, StorageError};
 use crate::trace::{debug, info};
+
+/// The limit on the entries of a repeated probe, in bytes.
+const SMALL_PROBE_BYTES: u64 = 1024;
 
 /// Whether an append without entries may be sent, for the commit index or to find out where the logs agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +51,7 @@ impl ReadCache {
 pub(super) enum Sent {
     Yes,
     No,
-    /// The next entries for the peer are compacted away.
+    /// The next entries for the peer are compacted away, or can't be read.
     NeedsSnapshot,
 }
 
@@ -105,10 +108,7 @@ pub(super) fn send_log<S: Storage>(
     let (term, entries) = match read {
         Ok(read) => read,
         Err(error) if error.is_gone() => return Sent::NeedsSnapshot,
-        Err(error) => {
-            common.storage_failed(&error);
-            return Sent::No;
-        }
+        Err(error) => return on_read_failed(common, to, peer, &error),
     };
     if entries.is_empty() && empty == Empty::NotAllowed {
         return Sent::No;
@@ -121,6 +121,72 @@ pub(super) fn send_log<S: Storage>(
     Sent::Yes
 }
 
+/// Handles a failed read of the entries that a peer needs. If the failure lasts for an election timeout, tells
+/// the caller, and replaces the entries by a snapshot if one can cover them.
+#[cold]
+fn on_read_failed<S: Storage>(
+    common: &mut Common<S>,
+    to: NodeId,
+    peer: &mut Progress,
+    error: &StorageError,
+) -> Sent {
+    common.storage_failed(error);
+    let next = peer.next_index();
+    peer.log_reads = match peer.log_reads {
+        _ if matches!(error, StorageError::Fetching) || common.election.ignores_gray_failures => {
+            return Sent::No;
+        }
+        LogReads::Succeed => LogReads::Fail,
+        LogReads::Broken => {
+            let description = alloc::format!("node {to} needs the entries from index {next} on, but {error}");
+            common.outbox.events().unreadable = Some(description.into());
+            LogReads::Reported
+        }
+        same @ (LogReads::Fail | LogReads::StillFail | LogReads::Reported) => same,
+    };
+    if peer.log_reads == LogReads::Reported && next <= common.log.applied() {
+        Sent::NeedsSnapshot
+    } else {
+        Sent::No
+    }
+}
+
+/// Repeats an append that may have been lost. An unanswered probe is repeated with few entries or none,
+/// because the first one may still be in flight.
+#[inline(never)]
+fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
+    if common.saves_messages()
+        && peer.is_probe()
+        && peer.is_paused()
+        && let Ok(probe) = small_probe(common, peer.next_index())
+    {
+        return common.send(to, Body::AppendEntries(probe));
+    }
+    peer.resume();
+    send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
+}
+
+/// Returns a small append that finds out whether the logs agree before `next`.
+fn small_probe<S: Storage>(common: &mut Common<S>, next: Index) -> Result<AppendEntries, StorageError> {
+    let prev = LogPosition::new(common.log.term(next.prev())?, next.prev());
+    let mut entries = common.log.batch_from(next, SMALL_PROBE_BYTES.min(common.config.max_message_bytes))?;
+    // The first entry is always sent: an acceptance of index zero would say that the peer has lost its log.
+    if entries.payload_len() > SMALL_PROBE_BYTES && !prev.index.is_zero() {
+        entries = Entries::default();
+    }
+    Ok(AppendEntries { prev, entries, commit: common.log.committed() })
+}
+
+/// Returns the number of ticks after which a peer may be sent another snapshot.
+fn snapshot_interval(config: &Config, peer: &Progress) -> u32 {
+    match peer.snapshot_end() {
+        None => config.snapshot_retry_ticks,
+        // The peer repeated its request until the snapshot arrived.
+        Some(SnapshotStatus::Finished) => config.election_ticks,
+        Some(SnapshotStatus::Failed) => 0,
+    }
+}
+
 /// Sends a peer a snapshot (§7) if the peer was recently active. For an unreachable one, the work would be
 /// wasted.
 fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) -> bool {
@@ -128,7 +194,8 @@ fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Prog
         debug!(common.trace, "no snapshot for an inactive peer", "to" => to);
         return false;
     }
-    let snapshot = match read_snapshot(common, to, Index::ZERO) {
+    let at_least = if peer.log_reads == LogReads::Reported { peer.next_index() } else { Index::ZERO };
+    let snapshot = match read_snapshot(common, to, at_least) {
         Ok(snapshot) => snapshot,
         Err(error) => {
             common.storage_failed(&error);
@@ -330,7 +397,7 @@ impl Leader {
     }
 
     /// Handles a heartbeat reply. The peer is active, so it is sent the entries that it lacks, if necessary
-    /// again.
+    /// again. Reads cause any number of replies, which lead to one such retry per heartbeat interval.
     #[inline(always)]
     pub(crate) fn on_heartbeat_reply<S: Storage>(
         &mut self,
@@ -341,14 +408,25 @@ impl Leader {
         let Some(peer) = self.progress.get_mut(from) else { return };
         let now = common.clock.now();
         peer.mark_active(now);
-        if peer.is_snapshot_overdue(now, common.config.snapshot_retry_ticks) {
+        if peer.awaits_snapshot() && peer.is_snapshot_overdue(now, snapshot_interval(&common.config, peer)) {
             on_snapshot_ended(common, from, peer, SnapshotStatus::Failed);
         }
-        peer.resume();
+        if !context.is_empty() {
+            if let Some(mark) = context.strip_prefix(BUSY_QUERY) {
+                peer.is_busy = !mark.is_empty();
+                return;
+            }
+            if peer.has_retried && common.saves_messages() {
+                return self.on_round_answered(common, from, context);
+            }
+        }
+        peer.has_retried = true;
         // A peer that has caught up says so only once, and that message may be lost.
         let must_accept = peer.is_probe() || peer.promises() == Promises::Provisional;
         if must_accept || peer.match_index() < common.log.last().index {
-            send_append(common, from, peer, Empty::Allowed, &mut ReadCache::default());
+            retry_append(common, from, peer);
+        } else if self.transferee.is_some() && common.judges_progress() {
+            self.continue_transfer(common, from);
         }
         if !context.is_empty() {
             self.on_round_answered(common, from, context);
@@ -435,14 +513,15 @@ impl Leader {
         self.send_to_all(common);
     }
 
-    /// Sends heartbeats to all peers. Each contains the commit index, as far as the peer's log is known to
-    /// agree.
+    /// Sends heartbeats to all peers, or to the voters if only reads need them. Each contains the commit
+    /// index, as far as the peer's log is known to agree.
     pub(crate) fn broadcast_heartbeat<S: Storage>(&mut self, common: &mut Common<S>) {
         let context = self.begin_round(common);
         let me = common.id();
         let commit = common.log.committed();
         for (id, peer) in self.progress.iter_mut() {
-            if id != me {
+            if id != me && (!self.only_for_reads || common.membership.is_voter(id)) {
+                peer.has_retried &= self.only_for_reads;
                 let index = peer.match_index();
                 let match_position = LogPosition::new(common.log.term(index).unwrap_or_default(), index);
                 let commit = commit.min(index);
@@ -478,6 +557,12 @@ impl Leader {
         status: SnapshotStatus,
     ) {
         if let Some(progress) = self.progress.get_mut(peer) {
+            // The peer repeats its request with each heartbeat, which a tick or a read causes.
+            let is_repeated = progress.is_snapshot_overdue(common.clock.now(), 0) || self.reads.had_rounds();
+            let is_requested = progress.awaits_snapshot() && !progress.is_snapshot();
+            if common.saves_messages() && is_requested && is_repeated {
+                return progress.hold_snapshot_requests(common.clock.now(), status);
+            }
             on_snapshot_ended(common, peer, progress, status);
         }
     }

@@ -3,6 +3,9 @@
 //! The leader stops accepting proposals, brings the target's log up to date and sends it a `TimeoutNow`. The
 //! target campaigns at once, and its vote requests override every lease. The `TimeoutNow` may arrive late. So
 //! after sending it, the leader serves no more lease reads in this term.
+//!
+//! The target ignores the `TimeoutNow` while it has a membership change to apply, so the leader repeats it
+//! after each heartbeat.
 
 use core::cmp::Reverse;
 
@@ -23,13 +26,19 @@ impl Leader {
         self.transferee
     }
 
+    /// Returns whether the target of a transfer is worth stopping the proposals for: it isn't known to have
+    /// been unresponsive for an election timeout.
+    pub(super) fn may_take_over<S: Storage>(&self, common: &Common<S>, to: NodeId) -> bool {
+        !common.judges_progress() || self.is_active(common, to)
+    }
+
     /// Transfers leadership to a voter.
     pub(crate) fn transfer<S: Storage>(
         &mut self,
         common: &mut Common<S>,
         to: NodeId,
     ) -> Result<(), TransferError> {
-        let is_ready = self.is_ready_to_lead(common, to);
+        let is_ready = self.may_take_over(common, to) && self.is_ready_to_lead(common, to);
         let Some(peer) = self.progress.get_mut(to) else { return Err(TransferError::UnknownNode(to)) };
         if common.membership.is_learner(to) {
             return Err(TransferError::NotAVoter(to));

@@ -1,0 +1,113 @@
+//! A leader that makes no progress gives way if the other voters might do better.
+//!
+//! Heartbeat replies prove little: their sender may be catching up, its disk may hang, or appends may not
+//! reach it. Meanwhile the heartbeats keep it from electing another leader. So once per election timeout,
+//! the leader checks whether it still waits for the same thing. If so, it starts to ask the voters whether
+//! they are *busy*: writing or catching up.
+//!
+//! Another leader would have to wait for a busy voter too. Each further timeout therefore counts against the
+//! leader only if the remaining voters are a quorum without it. Unresponsive voters are among these, because
+//! they may be partitioned from the leader alone.
+
+use bytes::Bytes;
+use raft_proto::{Heartbeat, Index, LogPosition};
+
+use super::Leader;
+use crate::progress::{Progress, Promises};
+use crate::raft::common::{BUSY_QUERY, Common};
+use crate::storage::Storage;
+
+/// The number of election timeouts that must count against a leader until it gives way.
+const MAX_STRIKES: u32 = 3;
+
+/// The oldest thing that a leader waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Awaited {
+    /// Its own write of an entry that a quorum has.
+    Disk,
+    /// A quorum for an entry.
+    Entry,
+    /// A quorum for a round of reads.
+    Round,
+}
+
+/// The result of the leader's last check of its progress.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Stall {
+    awaited: Option<Awaited>,
+    /// The index of the entry, or the number of the round.
+    number: u64,
+    /// Whether the check before had the same result.
+    is_repeated: bool,
+    strikes: u32,
+}
+
+impl Leader {
+    /// Checks the progress of the last election timeout. Returns whether this leader must give way.
+    pub(super) fn must_give_way<S: Storage>(&mut self, common: &Common<S>) -> bool {
+        let (awaited, number) = self.awaited(common).map_or((None, 0), |(what, at)| (Some(what), at));
+        if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
+            self.stall = Stall { awaited, number, ..Stall::default() };
+            return false;
+        }
+        if self.stall.is_repeated && self.could_others_lead(common) {
+            self.stall.strikes = self.stall.strikes.saturating_add(1);
+        }
+        self.stall.is_repeated = true;
+        self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
+    }
+
+    fn awaited<S: Storage>(&self, common: &Common<S>) -> Option<(Awaited, u64)> {
+        if !(common.config.check_quorum && common.judges_progress()) {
+            return None;
+        }
+        let (durable, last) = (common.log.durable(), common.log.last().index);
+        let mut held = common.log.committed();
+        // The caller has chosen to wait for a commit group, and ends that wait on this leader.
+        if common.groups.is_some() {
+            held = held.max(self.progress.committed_index(common.membership.voters()).unwrap_or_default());
+        }
+        if durable < held {
+            Some((Awaited::Disk, durable.next().get()))
+        } else if held < last {
+            Some((Awaited::Entry, held.next().max(self.term_start).get()))
+        } else {
+            self.reads.oldest_round().map(|round| (Awaited::Round, round))
+        }
+    }
+
+    /// Returns whether a quorum without this node might make progress.
+    fn could_others_lead<S: Storage>(&self, common: &Common<S>) -> bool {
+        let (now, timeout) = (common.clock.now(), common.clock.election_ticks());
+        let is_occupied = |peer: &Progress| {
+            let is_slow = peer.is_busy && (!peer.has_advanced || peer.promises() == Promises::Provisional);
+            let is_behind = peer.has_advanced && peer.match_index().get() < self.stall.number;
+            // The first timeout of each transfer counts, because this leader's snapshots may all get lost.
+            let restores =
+                peer.is_snapshot() && peer.recently_active && peer.is_snapshot_overdue(now, timeout);
+            is_slow || restores || (is_behind && self.stall.awaited == Some(Awaited::Entry))
+        };
+        let is_free = |id| id != common.id() && !self.progress.get(id).is_some_and(is_occupied);
+        common.membership.voters().is_quorum(is_free)
+    }
+
+    /// Returns whether this leader has waited for the same thing for a whole election timeout.
+    #[inline]
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stall.is_repeated
+    }
+
+    /// Asks the other voters whether they are busy.
+    #[cold]
+    pub(super) fn query_voters<S: Storage>(&self, common: &mut Common<S>) {
+        for (id, _) in self.progress.iter() {
+            if id != common.id() && common.membership.is_voter(id) {
+                common.send_heartbeat(id, || Heartbeat {
+                    commit: Index::ZERO,
+                    match_position: LogPosition::ZERO,
+                    context: Bytes::from_static(BUSY_QUERY),
+                });
+            }
+        }
+    }
+}

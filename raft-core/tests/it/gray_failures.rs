@@ -1,0 +1,354 @@
+//! Nodes that respond and yet make no progress, and clusters that are merely slow.
+
+use raft_core::{Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus};
+
+use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::helpers::*;
+
+fn elected(voters: u64, configure: impl Fn(&mut Config)) -> Cluster {
+    let mut cluster = Cluster::with(voters, |config| {
+        asynchronous(config);
+        configure(config);
+    });
+    cluster.elect(1);
+    cluster
+}
+
+/// Node 1 leads five voters, and reaches only nodes 2 and 3.
+fn with_cut_links() -> Cluster {
+    let mut cluster = elected(5, |_| {});
+    cluster.cut_link(1, 4);
+    cluster.cut_link(1, 5);
+    cluster
+}
+
+fn lose_appends(cluster: &mut Cluster) {
+    cluster.lose_if(|message| message.from == id(1) && is_append(message));
+    cluster.propose(1, "stuck").unwrap();
+}
+
+/// Returns for how many ticks node 1 still leads, up to 200.
+fn ticks_in_office(cluster: &mut Cluster) -> usize {
+    let leads = |_: &u32| {
+        cluster.round();
+        cluster.role(1) == RoleKind::Leader
+    };
+    (0..200).take_while(leads).count()
+}
+
+#[track_caller]
+fn assert_replaced(cluster: &mut Cluster) {
+    assert!(ticks_in_office(cluster) < 60);
+    let leader = cluster.elect_among_others(1);
+    cluster.propose(leader, "new").unwrap();
+    cluster.rounds(2);
+    assert_eq!(cluster.applied(leader).last().unwrap(), "new");
+}
+
+/// Runs the cluster while each sync of these nodes takes `sync` ticks. A sync covers the writes before it.
+fn run_slowly(
+    cluster: &mut Cluster,
+    nodes: &[u64],
+    sync: u32,
+    mut goes_on: impl FnMut(&mut Cluster, u32) -> bool,
+) {
+    nodes.iter().for_each(|n| cluster.set_disk(*n, Disk::Held));
+    let mut syncs = vec![(0, 0); nodes.len()];
+    let mut now = 0;
+    while goes_on(cluster, now) {
+        cluster.round();
+        for (n, (writes, since)) in nodes.iter().zip(&mut syncs) {
+            if *writes == 0 || now >= *since + sync {
+                (0..*writes).for_each(|_| assert!(cluster.persist_one(*n)));
+                (*writes, *since) = (cluster.held_writes(*n), now);
+            }
+        }
+        now += 1;
+    }
+}
+
+#[test]
+fn a_leader_whose_quorum_includes_an_empty_node_gives_way() {
+    let mut cluster = with_cut_links();
+    cluster.wipe(2, MemoryStorage::joining());
+    cluster.propose(1, "stuck").unwrap();
+    assert_replaced(&mut cluster);
+}
+
+#[test]
+fn a_leader_that_cannot_confirm_a_read_gives_way() {
+    let mut cluster = with_cut_links();
+    cluster.wipe(2, MemoryStorage::joining());
+    cluster.lose_if(|message| message.to == id(2) && is_append(message));
+    cluster.read(1, "stuck", ReadMode::Quorum).unwrap();
+    assert_replaced(&mut cluster);
+}
+
+#[test]
+fn a_leader_whose_quorum_includes_a_hung_disk_gives_way() {
+    let mut cluster = with_cut_links();
+    cluster.set_disk(2, Disk::Held);
+    cluster.propose(1, "stuck").unwrap();
+    assert_replaced(&mut cluster);
+}
+
+#[test]
+fn a_leader_whose_appends_are_lost_gives_way() {
+    let mut cluster = elected(3, |_| {});
+    lose_appends(&mut cluster);
+    assert_replaced(&mut cluster);
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_gives_way_although_its_followers_always_write() {
+    let mut cluster = elected(3, |_| {});
+    cluster.set_disk(1, Disk::Held);
+    run_slowly(&mut cluster, &[2, 3], 2, |cluster, now| now < 60 && cluster.propose(1, "x").is_ok());
+    assert_eq!(cluster.role(1), RoleKind::Follower);
+}
+
+/// Node 1 has the longest log and the shortest timeout, so it would win every election.
+#[test]
+fn a_leader_that_gave_way_lets_the_others_campaign_first() {
+    let mut cluster = elected(3, |config| config.election_ticks = if config.id == id(1) { 10 } else { 14 });
+    lose_appends(&mut cluster);
+    assert!(ticks_in_office(&mut cluster) < 60);
+    cluster.sent.clear();
+    cluster.ticks(1, 28);
+    assert_eq!(cluster.sent, []);
+    cluster.ticks(1, 12);
+    assert!(cluster.sent.iter().any(is_pre_vote), "it may be the only node that can win");
+}
+
+#[test]
+fn a_leader_that_is_elected_again_waits_longer_until_it_has_committed() {
+    let mut cluster = elected(3, |_| {});
+    cluster.crash(3);
+    lose_appends(&mut cluster);
+    for timeouts in [5, 8, 14] {
+        assert_eq!(ticks_in_office(&mut cluster).div_ceil(10), timeouts);
+        cluster.elect_among(&[1]);
+    }
+    cluster.heal();
+    cluster.rounds(10);
+    lose_appends(&mut cluster);
+    assert_eq!(ticks_in_office(&mut cluster).div_ceil(10), 5);
+}
+
+#[test]
+fn a_slow_cluster_keeps_its_leader() {
+    for slow in [&[1, 2, 3][..], &[2, 3]] {
+        let mut cluster = elected(3, |_| {});
+        run_slowly(&mut cluster, slow, 80, |cluster, now| now < 250 && cluster.propose(1, "x").is_ok());
+        assert_eq!((cluster.leader(), cluster.term(1)), (Some(1), 1));
+        assert!(cluster.applied(1).len() > 80);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_every_quorum_needs_it() {
+    for voters in [1, 2] {
+        let mut cluster = elected(voters, |_| {});
+        cluster.set_disk(1, Disk::Held);
+        lose_appends(&mut cluster);
+        assert_eq!(ticks_in_office(&mut cluster), 200);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_every_other_quorum_needs_a_node_that_catches_up() {
+    let mut cluster = elected(3, |_| {});
+    cluster.crash(3);
+    cluster.wipe(2, MemoryStorage::joining());
+    for _ in 0..100 {
+        cluster.propose(1, "x").unwrap();
+        cluster.round();
+    }
+}
+
+/// Node 3 is down, and node 2 lacks 30 entries.
+fn with_lagging_follower(configure: impl Fn(&mut Config)) -> Cluster {
+    let mut cluster = elected(3, configure);
+    cluster.isolate(2);
+    (0..30).for_each(|_| _ = cluster.propose(1, "x").unwrap());
+    cluster.settle();
+    cluster.crash(3);
+    cluster.propose(1, "waits").unwrap();
+    cluster.heal();
+    cluster
+}
+
+#[test]
+fn a_leader_stays_while_a_follower_that_it_needs_receives_a_long_log() {
+    let mut cluster =
+        with_lagging_follower(|config| (config.max_message_bytes, config.max_inflight_messages) = (0, 1));
+    run_slowly(&mut cluster, &[2], 4, |_, now| now < 300);
+    assert_eq!((cluster.term(1), cluster.applied(1).len()), (1, 31));
+}
+
+#[test]
+fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
+    for (retry, stays) in [(1_000, true), (30, false)] {
+        let mut cluster = with_lagging_follower(|config| config.snapshot_retry_ticks = retry);
+        cluster.compact(1);
+        cluster.lose_if(is_snapshot);
+        assert_eq!(ticks_in_office(&mut cluster) == 200, stays);
+    }
+}
+
+#[test]
+fn a_leader_waits_for_a_commit_group() {
+    let mut cluster = elected(3, |_| {});
+    cluster.node_mut(1).set_commit_groups(Some([(id(1), 1), (id(2), 1), (id(3), 2)].into()));
+    cluster.crash(3);
+    cluster.propose(1, "waits").unwrap();
+    assert_eq!((ticks_in_office(&mut cluster), cluster.commit(1)), (200, 1));
+}
+
+#[test]
+fn replies_are_enough_for_a_leader_that_imitates_another_library() {
+    let like_etcd = elected(3, |config| *config = Config::like_etcd(config.id, 0));
+    let unchecked = elected(3, |config| config.check_quorum = false);
+    let mut ignoring = elected(3, |_| {});
+    ignoring.node_mut(1).ignore_gray_failures();
+    for mut cluster in [like_etcd, unchecked, ignoring] {
+        lose_appends(&mut cluster);
+        assert_eq!(ticks_in_office(&mut cluster), 200);
+    }
+}
+
+// -- elections
+
+#[test]
+fn a_leader_is_elected_although_a_sync_takes_longer_than_an_election_timeout() {
+    for (pre_vote, sync) in [(true, 10), (true, 25), (false, 10), (false, 25)] {
+        let mut cluster = elected(3, |config| config.pre_vote = pre_vote);
+        cluster.crash(1);
+        run_slowly(&mut cluster, &[2, 3], sync, |cluster, now| now < 2_000 && cluster.commit(2) == 1);
+        assert!(cluster.commit(2) > 1, "pre_vote = {pre_vote}, syncs of {sync} ticks");
+    }
+}
+
+/// Only node 1 can win, and its own disk is fast.
+#[test]
+fn a_candidate_waits_longer_after_a_late_vote() {
+    for pre_vote in [true, false] {
+        let mut cluster = Cluster::with_logs(&[&[1, 1], &[1]], |config| {
+            config.pre_vote = pre_vote;
+            config.election_ticks = if config.id == id(1) { 10 } else { 10_000 };
+        });
+        run_slowly(&mut cluster, &[2], 25, |cluster, now| now < 1_000 && cluster.leader().is_none());
+        assert_eq!(cluster.leader(), Some(1), "pre_vote = {pre_vote}");
+    }
+}
+
+#[test]
+fn a_voter_waits_longer_after_its_vote_took_an_election_timeout_to_write() {
+    let mut cluster = Cluster::with(3, asynchronous);
+    cluster.set_disk(2, Disk::Held);
+    for (t, campaigns) in [(1, true), (2, false)] {
+        cluster.step(message(1, 2, t, request_vote(at(0, 0)))).unwrap();
+        cluster.ticks(2, 19);
+        assert_eq!(cluster.role(2) == RoleKind::PreCandidate, campaigns);
+    }
+    cluster.step(message(1, 2, 2, heartbeat(0))).unwrap();
+    cluster.ticks(2, 19);
+    assert_eq!(cluster.role(2), RoleKind::PreCandidate, "a lost leader is noticed as soon as ever");
+}
+
+// -- transfers
+
+#[test]
+fn a_transfer_stops_no_writes_until_an_unresponsive_target_responds() {
+    let mut cluster = elected(3, |_| {});
+    cluster.crash(3);
+    cluster.rounds(11);
+    cluster.node_mut(1).transfer_leader(id(3)).unwrap();
+    cluster.propose(1, "x").unwrap();
+    cluster.rounds(2);
+    assert_eq!(cluster.applied(1), ["x"]);
+    assert!(!cluster.sent.iter().any(is_timeout_now));
+    cluster.restart(3);
+    cluster.rounds(2);
+    assert_eq!(cluster.leader(), Some(3));
+}
+
+#[test]
+fn a_transfer_succeeds_once_its_target_has_applied_a_membership_change() {
+    let mut cluster = Cluster::of(&[1, 2, 3], &[4], |_| {});
+    cluster.elect(1);
+    cluster.propose_change(1, raft_core::ConfChangeV2::add_voter(id(4)));
+    cluster.deliver_if(is_append);
+    cluster.set_disk(3, Disk::Held);
+    cluster.settle();
+    cluster.node_mut(1).transfer_leader(id(3)).unwrap();
+    cluster.settle();
+    cluster.set_disk(3, Disk::Immediate);
+    cluster.persist_all(3);
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(1));
+    cluster.round();
+    assert_eq!(cluster.leader(), Some(3));
+}
+
+// -- the cost of reads
+
+fn read_often(cluster: &mut Cluster) {
+    for _ in 0..10 {
+        cluster.read_checked(1, ReadMode::Quorum).unwrap();
+        cluster.settle();
+    }
+}
+
+fn sent_to(cluster: &Cluster, to: u64, is: impl Fn(&Message) -> bool) -> usize {
+    cluster.sent.iter().filter(|message| message.to == id(to) && is(message)).count()
+}
+
+#[test]
+fn a_large_probe_is_repeated_without_its_entries_and_once_per_heartbeat_interval() {
+    let mut cluster = elected(3, |_| {});
+    cluster.set_disk(3, Disk::Held);
+    cluster.node_mut(1).report_unreachable(id(3));
+    cluster.sent.clear();
+    cluster.node_mut(1).propose(vec![0; 10_000].into()).unwrap();
+    cluster.settle();
+    for _ in 0..3 {
+        // The heartbeats of the tick confirm a read too.
+        cluster.node_mut(1).read_index("r".into(), ReadMode::Quorum).unwrap();
+        cluster.round();
+        read_often(&mut cluster);
+    }
+    assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (1, 4));
+    cluster.persist_all(3);
+    cluster.settle();
+    assert_eq!(cluster.peer(1, 3).state, PeerState::Replicate);
+}
+
+#[test]
+fn requests_that_crossed_a_snapshot_do_not_bring_another() {
+    for (end, ticks) in [(SnapshotStatus::Finished, 11), (SnapshotStatus::Failed, 1)] {
+        let mut cluster = elected(3, |_| {});
+        cluster.compact(1);
+        cluster.lose_if(is_snapshot);
+        cluster.node_mut(3).request_snapshot().unwrap();
+        read_often(&mut cluster);
+        cluster.node_mut(1).report_snapshot(id(3), end);
+        cluster.rounds(ticks - 1);
+        read_often(&mut cluster);
+        assert_eq!(sent_to(&cluster, 3, is_snapshot), 1);
+        cluster.round();
+        assert_eq!(sent_to(&cluster, 3, is_snapshot), 2);
+    }
+}
+
+#[test]
+fn a_read_sends_nothing_to_learners() {
+    let mut cluster = Cluster::of(&[1, 2, 3], &[4], |_| {});
+    cluster.elect(1);
+    cluster.sent.clear();
+    read_often(&mut cluster);
+    assert_eq!((cluster.slot(1).reads.len(), sent_to(&cluster, 4, |_| true)), (10, 0));
+    cluster.node_mut(1).tick();
+    read_often(&mut cluster);
+    assert_eq!(sent_to(&cluster, 4, is_heartbeat), 1, "a read doesn't displace the heartbeat of a tick");
+}
