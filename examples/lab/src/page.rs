@@ -46,6 +46,8 @@ mod tests {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("page");
         let names = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name());
         let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
+        // Editors and file managers leave other files here.
+        names.retain(|name| [".css", ".html", ".js", ".svg"].iter().any(|end| name.ends_with(end)));
         names.sort();
         let mut embedded: Vec<_> = FILES.iter().map(|(name, _)| *name).chain(["index.html"]).collect();
         embedded.sort();

@@ -42,6 +42,7 @@ fn no_variation_of_the_corpus_breaks_a_guarantee() {
 #[test]
 fn the_library_knows_every_target_of_cargo_fuzz() {
     let files = fs::read_dir(package().join("../fuzz_targets")).unwrap().map(|file| file.unwrap().path());
+    let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
     let names: BTreeSet<String> =
         files.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect();
     assert_eq!(names, TARGETS.iter().map(|(name, _)| (*name).to_owned()).collect());

@@ -101,6 +101,7 @@ fn sentences(text: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "`.ci/run prose` runs it"]
 fn prose_avoids_phrases_that_have_to_be_read_twice() {
     let phrases: Vec<_> = PHRASES.iter().map(|(bad, good)| (Regex::new(bad).unwrap(), good)).collect();
     let literal = Regex::new(r#""(?:[^"\\]|\\.)* (?:[^"\\]|\\.)*""#).unwrap();
@@ -150,6 +151,7 @@ fn prose_avoids_phrases_that_have_to_be_read_twice() {
 }
 
 #[test]
+#[ignore = "`.ci/run prose` runs it"]
 fn comments_and_prose_are_no_wider_than_the_code() {
     let mut wide = Vec::new();
     for (name, text) in texts() {

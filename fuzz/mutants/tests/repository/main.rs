@@ -10,10 +10,10 @@ mod targets;
 use std::path::Path;
 use std::process::Command;
 
-/// Returns the text files that git knows, with their contents.
+/// Returns the text files that git tracks, with their contents.
 fn texts() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
+    let list = ["ls-files", "-z"];
     let listed = Command::new("git").args(list).current_dir(&root).output().expect("git is needed");
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
     let names = String::from_utf8(listed.stdout).unwrap();

@@ -18,6 +18,7 @@ fn faults(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
+#[ignore = "`.ci/run prose` runs it"]
 fn every_cited_fault_is_described_and_every_described_fault_is_cited() {
     let texts = texts();
     let (catalogue, others): (Vec<_>, Vec<_>) = texts.iter().partition(|(name, _)| name == BUGS);
@@ -39,6 +40,7 @@ fn every_cited_fault_is_described_and_every_described_fault_is_cited() {
 
 /// A clone must be self-contained, so no file may refer to one outside the repository.
 #[test]
+#[ignore = "`.ci/run prose` runs it"]
 fn no_file_refers_to_one_outside_the_repository() {
     let this_file = "fuzz/mutants/tests/repository/references.rs";
     for (name, text) in texts().iter().filter(|(name, _)| name != this_file) {
