@@ -1,4 +1,4 @@
-//! Uses the public items of commit e958010 that no program of that commit uses: see `.ci/earlier-programs`.
+//! Uses the public items of commit e958010 that no program of that commit uses: see `.ci/released-programs`.
 //! Together they cover the whole public interface of that commit, with which this program compiles, too.
 
 use bytes::Bytes;
