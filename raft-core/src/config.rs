@@ -6,6 +6,9 @@ use raft_proto::{Index, NodeId};
 
 /// The settings of a node. [`Config::new`] returns the defaults, which suit most clusters.
 ///
+/// Pass it to [`RawNode::builder`](crate::RawNode::builder). This struct gets no new fields: further settings
+/// are methods of [`NodeBuilder`](crate::NodeBuilder).
+///
 /// ```
 /// use raft_core::{Config, Index, NodeId};
 ///

@@ -37,7 +37,7 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let id = NodeId::new(1).ok_or("node ids start at 1")?;
 //! let seed = 42; // use a random number instead
-//! let mut node = RawNode::new(Config::new(id, seed), MemoryStorage::new_cluster([id]))?;
+//! let mut node = RawNode::builder(Config::new(id, seed)).start(MemoryStorage::new_cluster([id]))?;
 //! let mut applied = Vec::new();
 //!
 //! node.campaign()?; // or call tick() until the node campaigns
@@ -117,7 +117,7 @@
 //!
 //! * `wire`: the protobuf encoding of messages, as `raft_core::proto::wire`.
 //! * `tracing`: structured logs as events with the target `raft_core`.
-//! * `slog`: structured logs to the logger that you pass to `RawNode::with_logger`.
+//! * `slog`: structured logs to the logger that you pass to `NodeBuilder::logger`.
 //! * `serde`: serialization of [`Status`].
 //! * `testing`: methods of [`RawNode`] for tests and tools, such as `check_invariants`.
 //!
@@ -159,7 +159,7 @@ pub use error::{
 pub use membership::{ConfStateError, Configuration};
 #[cfg(any(test, feature = "testing"))]
 pub use raft::invariants::Violation;
-pub use raw_node::{Inspect, RawNode};
+pub use raw_node::{Inspect, NodeBuilder, RawNode};
 pub use ready::Ready;
 pub use report::{
     ConfChangeError, ConfChangeProposal, ConfChangeRefusal, Counters, DataLoss, DroppedRead, Proposal,

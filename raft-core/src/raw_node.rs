@@ -1,6 +1,7 @@
 //! The caller's interface. Its methods check the arguments, pass the call on to [`Raft`] and keep track of
 //! whether a `Ready` is due.
 
+mod builder;
 mod inspect;
 mod requests;
 #[cfg(any(test, feature = "testing"))]
@@ -21,8 +22,8 @@ use crate::ready::{Ready, ReadyState};
 use crate::report::{ConfChangeError, RoleKind, SnapshotStatus};
 use crate::status::Status;
 use crate::storage::Storage;
-use crate::trace::Trace;
 
+pub use builder::NodeBuilder;
 pub use inspect::Inspect;
 
 /// A node of a Raft cluster: the entry point of this crate.
@@ -33,7 +34,7 @@ pub use inspect::Inspect;
 ///
 /// | method | purpose |
 /// |---|---|
-/// | [`new`](RawNode::new) | start a node from its storage |
+/// | [`builder`](RawNode::builder) | set a node up, and start it from its storage |
 /// | [`tick`](RawNode::tick) | pass the time |
 /// | [`step`](RawNode::step) | deliver a message from another node |
 /// | [`propose`](RawNode::propose) | replicate a command |
@@ -53,29 +54,26 @@ pub struct RawNode<S> {
 
 /// # Starting a node
 impl<S: Storage> RawNode<S> {
-    /// Starts a node from what its storage holds. The node begins as a follower.
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] that names the invalid setting, or the part of the storage that can't be
-    /// used.
-    pub fn new(config: Config, storage: S) -> Result<RawNode<S>, StartError> {
-        let trace = Trace::new(config.id);
-        RawNode::start(config, storage, trace)
+    /// Begins to set up a node with these settings. Finish with [`start`](NodeBuilder::start).
+    pub fn builder(config: Config) -> NodeBuilder<S> {
+        NodeBuilder::new(config)
     }
 
-    /// Starts a node that also logs to `logger`. See [`new`](RawNode::new). Requires the feature `slog`.
+    /// Starts a node. This is short for `RawNode::builder(config).start(storage)`.
     ///
     /// # Errors
-    /// Returns the same errors as [`new`](RawNode::new).
+    /// Returns the errors of [`NodeBuilder::start`].
+    pub fn new(config: Config, storage: S) -> Result<RawNode<S>, StartError> {
+        RawNode::builder(config).start(storage)
+    }
+
+    /// Starts a node with a [logger](NodeBuilder::logger). Requires the feature `slog`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`NodeBuilder::start`].
     #[cfg(feature = "slog")]
     pub fn with_logger(config: Config, storage: S, logger: &slog::Logger) -> Result<RawNode<S>, StartError> {
-        let trace = Trace::to(logger, config.id);
-        RawNode::start(config, storage, trace)
-    }
-
-    fn start(config: Config, storage: S, trace: Trace) -> Result<RawNode<S>, StartError> {
-        let raft = Raft::new(config, storage, trace)?;
-        Ok(RawNode { ready_state: ReadyState::at_start(&raft), raft })
+        RawNode::builder(config).logger(logger).start(storage)
     }
 
     /// Checks whether anything is due. Calls after which a node may come to rest end with this, so that
@@ -214,13 +212,6 @@ impl<S: Storage> RawNode<S> {
     /// no effect on other nodes.
     pub fn ping(&mut self) {
         self.raft_mut().ping();
-    }
-
-    /// Switches the rules against [gray failures](crate::guide::network#gray-failures) off until a restart,
-    /// as [`Config::like_etcd`] does, but changes no setting. For layers that imitate another library.
-    #[doc(hidden)]
-    pub fn ignore_gray_failures(&mut self) {
-        self.raft.common.election.ignores_gray_failures = true;
     }
 
     /// Replaces the current random election timeout, in ticks. The next timeout is random again. Useful in

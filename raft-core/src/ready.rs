@@ -16,6 +16,9 @@ use crate::storage::{MemoryStorage, Storage, StorageError};
 ///
 /// The fields are in the order in which you process them. The [crate documentation](crate#the-loop) describes
 /// each step. When you are done, pass the `Ready` to [`advance`](crate::RawNode::advance).
+///
+/// A loop that handles these fields stays complete in compatible versions. They report further facts through
+/// [`Inspect`](crate::Inspect).
 #[derive(Debug, Default)]
 #[must_use = "dropping a Ready loses its messages and entries"]
 pub struct Ready {

@@ -74,6 +74,8 @@ pub struct BasicStatus {
 /// Creating it copies the configuration and, on a leader, the progress of each member. If that is too
 /// expensive, call [`basic_status`](crate::Inspect::basic_status), [`conf_state`](crate::Inspect::conf_state)
 /// or [`progress`](crate::Inspect::progress) instead.
+///
+/// This struct and its parts get no new fields: [`Inspect`](crate::Inspect) reports all further facts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Status {

@@ -153,7 +153,7 @@ impl Server {
         let file = LogFile::open(&directory.join(format!("node-{id}.log")), &mut storage)?;
         let config =
             Config { async_writes: true, ..Config::new(id, RandomState::new().build_hasher().finish()) };
-        let node = RawNode::new(config, storage)?;
+        let node = RawNode::builder(config).start(storage)?;
         let (jobs, queue) = mpsc::sync_channel(QUEUE);
         let name = format!("writer {id}");
         let writer =

@@ -93,7 +93,8 @@ impl Server {
             Err(_) => (0, LogPosition::ZERO),
         };
         let seed = RandomState::new().build_hasher().finish();
-        let node = RawNode::new(Config { applied: applied.index, ..Config::new(id, seed) }, storage)?;
+        let config = Config { applied: applied.index, ..Config::new(id, seed) };
+        let node = RawNode::builder(config).start(storage)?;
         let (lines, writes, reads) = Default::default();
         Ok(Server { node, log, peers, count, applied, lines, writes, reads })
     }

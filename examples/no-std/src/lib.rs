@@ -30,7 +30,7 @@ pub extern "C" fn run(seed: u32) -> u32 {
 
 fn replicate(seed: u64) -> Result<u32, Box<dyn Error>> {
     let ids = || (1..=3).filter_map(NodeId::new);
-    let start = |id| RawNode::new(Config::new(id, seed), MemoryStorage::new_cluster(ids()));
+    let start = |id| RawNode::builder(Config::new(id, seed)).start(MemoryStorage::new_cluster(ids()));
     let mut nodes = ids().map(start).collect::<Result<Vec<_>, _>>()?;
     let (mut packets, mut is_proposed, mut applied) = (Vec::<(NodeId, Bytes)>::new(), false, 0);
     for _ in 0..100 {

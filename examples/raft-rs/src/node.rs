@@ -61,14 +61,13 @@ impl<T: Storage> Raft<T> {
         // Whether it joins is known only afterwards. For a node that doesn't, that has no effect.
         let applied = settings.applied.get();
         let log = LogState { store, committed: 0, applied, reason: Reason::Start, joins: true };
-        let mut core = Core::with_logger(settings, log, logger).map_err(|error| match error {
+        // Programs don't store whether a node is catching up, so they get the guarantees of plain Raft.
+        let builder =
+            Core::builder(settings).vouch_for_storage(true).vouch_for_peers(true).ignore_gray_failures(true);
+        let core = builder.logger(logger).start(log).map_err(|error| match error {
             StartError::Storage(error) => errors::from_core(error),
             other => Error::invalid(other),
         })?;
-        // Programs don't store whether a node is catching up, so they get the guarantees of plain Raft.
-        core.vouch_for_storage();
-        core.vouch_for_peers();
-        core.ignore_gray_failures();
         let (output, raft_log, logger) = (Output::new(&core), RaftLog { core }, logger.clone());
         let fields = RaftCore { id: config.id, term: 0, state: StateRole::Follower, raft_log, logger };
         let mut raft = Raft {

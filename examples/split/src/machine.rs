@@ -174,7 +174,7 @@ impl Machine {
             Err(_) => Default::default(),
         };
         let config = Config { applied: applied.index, ..Config::new(self.id, self.seed ^ group) };
-        let node = RawNode::new(config, storage)?;
+        let node = RawNode::builder(config).start(storage)?;
         self.replicas.insert(group, Replica { node, state, applied, requests: BTreeMap::new() });
         Ok(())
     }

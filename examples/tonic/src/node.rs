@@ -30,7 +30,7 @@ impl Node {
         peers: BTreeMap<NodeId, Sender<Message>>,
     ) -> Result<Node, Box<dyn Error + Send + Sync>> {
         let storage = MemoryStorage::new_cluster(voters.iter().copied());
-        Ok(Node { raft: RawNode::new(Config::new(id, 0), storage)?, peers, applied: Vec::new() })
+        Ok(Node { raft: RawNode::builder(Config::new(id, 0)).start(storage)?, peers, applied: Vec::new() })
     }
 
     /// Drives the node until the task is stopped. Reports once, when the node has applied all commands.

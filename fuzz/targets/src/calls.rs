@@ -29,7 +29,14 @@ pub fn any_calls(data: &[u8]) {
     let mut dice = Dice::new(data);
     let disk = any_disk(&mut dice);
     let config = any_config(&mut dice);
-    let Ok(raw) = RawNode::new(config, disk) else { return };
+    let mut builder = RawNode::builder(config);
+    // The length decides, so that the bytes of the corpus keep their meaning when a setting is added.
+    let [a, b, c] = [3, 5, 7].map(|n| data.len().is_multiple_of(n));
+    builder = builder.vouch_for_storage(a).vouch_for_peers(b).ignore_gray_failures(b);
+    if c {
+        builder = builder.commit_groups((1..=3).filter_map(NodeId::new).zip([1, 1, 2]));
+    }
+    let Ok(raw) = builder.start(disk) else { return };
     let mut node = Watched::new(raw, Default::default());
     while !dice.is_spent() {
         any_call(&mut dice, Near::of(node.node()), node.node().id())(&mut node);
@@ -175,7 +182,6 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         _ if peer.get() == 2 => {
             Box::new(|node| node.call(|node| node.report_committed(node.last_position())))
         }
-        _ if peer.get() == 4 => Box::new(|node| node.call(|node| node.ignore_gray_failures())),
         _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.vouch_for_peers())),
         _ => Box::new(|node| node.call(|node| node.vouch_for_storage())),
     }

@@ -44,7 +44,7 @@
 //! for seed in 0..1_000 {
 //!     // Use random seeds: groups with the same seed would hold their elections at the same moment.
 //!     let config = Config { async_writes: true, ..Config::new(id, seed) };
-//!     groups.push(RawNode::new(config, MemoryStorage::new_cluster([id]))?);
+//!     groups.push(RawNode::builder(config).start(MemoryStorage::new_cluster([id]))?);
 //! }
 //! let mut ready = Ready::default();
 //! while groups.iter().any(|node| node.applied_index().is_zero()) {

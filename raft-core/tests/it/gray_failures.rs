@@ -209,8 +209,10 @@ fn a_leader_waits_for_a_commit_group() {
 fn replies_are_enough_for_a_leader_that_imitates_another_library() {
     let like_etcd = elected(3, |config| *config = Config::like_etcd(config.id, 0));
     let unchecked = elected(3, |config| config.check_quorum = false);
-    let mut ignoring = elected(3, |_| {});
-    ignoring.node_mut(1).ignore_gray_failures();
+    let mut ignoring = Cluster::new(3);
+    let builder = raft_core::RawNode::builder(Config::new(id(1), 0)).ignore_gray_failures(true);
+    *ignoring.node_mut(1) = builder.vouch_for_storage(true).start(ignoring.disk(1).clone()).unwrap();
+    ignoring.elect(1);
     for mut cluster in [like_etcd, unchecked, ignoring] {
         lose_appends(&mut cluster);
         assert_eq!(ticks_in_office(&mut cluster), 200);

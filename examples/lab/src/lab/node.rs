@@ -104,10 +104,8 @@ impl Node {
         self.incarnation = self.incarnation.saturating_add(1);
         let seed = self.config.seed.wrapping_mul(1_000).wrapping_add(self.incarnation);
         let config = Config { seed, applied: self.machine.applied.index, ..self.config.clone() };
-        let mut raw = RawNode::new(config, disk).map_err(|error| error.to_string())?;
-        if self.intact {
-            raw.vouch_for_storage();
-        }
+        let builder = RawNode::builder(config).vouch_for_storage(self.intact);
+        let raw = builder.start(disk).map_err(|error| error.to_string())?;
         (self.raw, self.paused, self.wiped) = (Some(raw), false, false);
         Ok(())
     }
@@ -135,7 +133,7 @@ impl Node {
     /// Lets the core read the disk, to show what is left after a crash.
     fn look_at_disk(&mut self) {
         let applied = self.disk.first_index().unwrap_or_default().prev();
-        let left = RawNode::new(Config { applied, ..self.config.clone() }, self.disk.clone());
+        let left = RawNode::builder(Config { applied, ..self.config.clone() }).start(self.disk.clone());
         self.left = left.map_or_else(|_| Status::default(), |raw| Status::of(&raw));
     }
 

@@ -15,7 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Runs until a read is answered, then returns the commands applied so far.
 fn run() -> Result<Vec<String>, Box<dyn Error>> {
     let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    let mut node = RawNode::new(Config::new(id, 0), MemoryStorage::new_cluster([id]))?;
+    let mut node = RawNode::builder(Config::new(id, 0)).start(MemoryStorage::new_cluster([id]))?;
     let mut commands = ["set x = 1", "set y = 2", "set x = 3"].into_iter();
     let mut applied = Vec::new();
     let mut reads = Vec::new();

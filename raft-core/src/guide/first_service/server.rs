@@ -21,7 +21,7 @@ impl Server {
         };
         let seed = RandomState::new().build_hasher().finish();
         let config = Config { applied: applied.index, ..Config::new(id, seed) };
-        Ok(Server { node: RawNode::new(config, storage)?, count, applied })
+        Ok(Server { node: RawNode::builder(config).start(storage)?, count, applied })
     }
 
     /// Does all work that is due, and returns the messages to send.

@@ -1,0 +1,110 @@
+//! Setting a node up.
+
+use alloc::collections::BTreeMap;
+use core::marker::PhantomData;
+
+use raft_proto::NodeId;
+
+use super::RawNode;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::raft::Raft;
+use crate::ready::ReadyState;
+use crate::storage::Storage;
+use crate::trace::Trace;
+
+/// Sets up a node with a storage of type `S`. [`RawNode::builder`] returns it.
+///
+/// It has a method for each setting that isn't a field of [`Config`]. None of them is stored, so set them at
+/// each start.
+///
+/// ```
+/// use raft_core::{Config, MemoryStorage, NodeId, RawNode};
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let random_number = 42;
+/// let (a, b, c) = (NodeId::try_from(1)?, NodeId::try_from(2)?, NodeId::try_from(3)?);
+/// let node = RawNode::builder(Config::new(a, random_number))
+///     .commit_groups([(a, 1), (b, 1), (c, 2)])
+///     .start(MemoryStorage::new_cluster([a, b, c]))?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "call `start` to get the node"]
+pub struct NodeBuilder<S> {
+    config: Config,
+    trace: Trace,
+    vouch_for_storage: bool,
+    vouch_for_peers: bool,
+    ignore_gray_failures: bool,
+    commit_groups: Option<BTreeMap<NodeId, u64>>,
+    /// Lets the compiler infer the `S` in `RawNode::builder` from the argument of `start`.
+    storage: PhantomData<fn(S)>,
+}
+
+impl<S: Storage> NodeBuilder<S> {
+    pub(super) fn new(config: Config) -> NodeBuilder<S> {
+        NodeBuilder {
+            trace: Trace::new(config.id),
+            vouch_for_storage: false,
+            vouch_for_peers: false,
+            ignore_gray_failures: false,
+            commit_groups: None,
+            storage: PhantomData,
+            config,
+        }
+    }
+
+    /// Sends the node's logs to `logger`. Requires the feature `slog`.
+    #[cfg(feature = "slog")]
+    pub fn logger(self, logger: &slog::Logger) -> Self {
+        NodeBuilder { trace: Trace::to(logger, self.config.id), ..self }
+    }
+
+    /// Sets whether the node starts with [full standing](crate::Standing::Full), even if its storage is
+    /// empty. Default false.
+    ///
+    /// **Set it only if the storage has lost nothing.** [`RawNode::vouch_for_storage`] explains the risk, and
+    /// does the same for a running node.
+    pub fn vouch_for_storage(self, vouch: bool) -> Self {
+        NodeBuilder { vouch_for_storage: vouch, ..self }
+    }
+
+    /// Sets whether the node assumes that all others vouch for their storage at each start, as in plain Raft.
+    /// Default false. See [`RawNode::vouch_for_peers`].
+    pub fn vouch_for_peers(self, vouch: bool) -> Self {
+        NodeBuilder { vouch_for_peers: vouch, ..self }
+    }
+
+    /// Sets whether the rules against [gray failures](crate::guide::network#gray-failures) are off, as with
+    /// [`Config::like_etcd`]. Default false. For layers that imitate another library.
+    pub fn ignore_gray_failures(self, ignore: bool) -> Self {
+        NodeBuilder { ignore_gray_failures: ignore, ..self }
+    }
+
+    /// Assigns nodes to groups, such as zones, so that an entry is committed only when two groups hold it. By
+    /// default there are none. [`RawNode::set_commit_groups`] has the rules, and changes the groups later.
+    pub fn commit_groups(self, groups: impl IntoIterator<Item = (NodeId, u64)>) -> Self {
+        NodeBuilder { commit_groups: Some(groups.into_iter().collect()), ..self }
+    }
+
+    /// Starts the node from what its storage holds. The node begins as a follower.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that names the invalid setting, or the part of the storage that can't be
+    /// used.
+    pub fn start(self, storage: S) -> Result<RawNode<S>, StartError> {
+        let raft = Raft::new(self.config, storage, self.trace)?;
+        let mut node = RawNode { ready_state: ReadyState::at_start(&raft), raft };
+        if self.vouch_for_storage {
+            node.vouch_for_storage();
+        }
+        if self.vouch_for_peers {
+            node.vouch_for_peers();
+        }
+        node.set_commit_groups(self.commit_groups);
+        node.raft.common.election.ignores_gray_failures = self.ignore_gray_failures;
+        Ok(node)
+    }
+}
