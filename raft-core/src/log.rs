@@ -452,7 +452,12 @@ impl<S: Storage> RaftLog<S> {
     /// depend on it.
     pub(crate) fn on_write_handed_out(&mut self, number: u64, term: Term, snapshot: bool, self_acks: u32) {
         let covers = if self.has_unstable() { self.last().index } else { Index::ZERO };
-        self.in_flight.push(Write { number, term, covers, snapshot, self_acks });
+        self.in_flight.push(Write { number, term, covers, snapshot, self_acks, commit: false });
+    }
+
+    /// Records that the write which was just handed out syncs the commit index of a membership change.
+    pub(crate) fn on_commit_handed_out(&mut self, number: u64) {
+        self.in_flight.mark_commit(number);
     }
 
     /// Removes the oldest write in flight, if its number is at most `number`. The caller then passes it to
@@ -474,6 +479,9 @@ impl<S: Storage> RaftLog<S> {
             self.applied = index;
             self.apply_window.on_applied(index);
         }
+        if write.commit {
+            self.apply_window.on_commit_synced();
+        }
     }
 
     /// Returns which of the node's replies to itself depend on this write.
@@ -488,6 +496,11 @@ impl<S: Storage> RaftLog<S> {
 
     // -- applying
 
+    /// Makes membership changes wait until their commit index is durable. Only for a log that was just opened.
+    pub(crate) fn sync_changes(&mut self) {
+        self.apply_window.sync_changes((self.committed > self.applied).then_some(self.committed));
+    }
+
     /// Returns the range of committed entries that may be handed out to apply now.
     pub(crate) fn to_apply(&self) -> Range<Index> {
         let waits_for_snapshot = self.tail.snapshot().is_some() || !self.snapshot_request.is_zero();
@@ -500,11 +513,12 @@ impl<S: Storage> RaftLog<S> {
         self.delivered.next()..end.next()
     }
 
-    /// Hands out a batch of committed entries to apply, if there are any.
-    pub(crate) fn hand_out_committed(&mut self, into: &mut Entries) -> Result<(), StorageError> {
+    /// Hands out a batch of committed entries to apply, if there are any. Returns whether the commit index
+    /// must be synced now, because of a membership change.
+    pub(crate) fn hand_out_committed(&mut self, into: &mut Entries) -> Result<bool, StorageError> {
         let range = self.to_apply();
         if range.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let end = range.end;
         *into = match self.take_committed(range, self.apply_window.allowance()) {
@@ -514,12 +528,15 @@ impl<S: Storage> RaftLog<S> {
                 return Err(error);
             }
         };
+        let must_sync = into.has_conf_change() && self.apply_window.require_sync(into, self.committed);
         if let Some(last) = into.last().map(|entry| entry.index) {
-            self.apply_window.hand_out(into, last, last.next() == end);
+            // A change that waits for its commit index needn't also wait until this batch is applied.
+            let complete = last.next() == end || (must_sync && self.apply_window.is_paused());
+            self.apply_window.hand_out(into, last, complete);
             self.delivered = last;
             self.tail.forget(last, self.max_kept_bytes);
         }
-        Ok(())
+        Ok(must_sync)
     }
 
     /// Returns entries to apply. Nearly always they are the first batch in memory, which was kept only for

@@ -55,6 +55,7 @@ pub struct Ready {
     /// Entries to append. They overwrite any existing entries from the first index onwards.
     pub entries: EntryBatches,
     /// The term, the vote, the commit index, and whether the node is catching up, if any of them changed.
+    /// They are repeated if a membership change needs an earlier commit index to be synced.
     pub hard_state: Option<HardState>,
     /// Whether the write must reach the disk (fsync) before you acknowledge it.
     ///
@@ -62,6 +63,8 @@ pub struct Ready {
     /// once. But keep the order: once a later write is durable, this one must be too. Otherwise a node could
     /// restart with a new membership change in its log, without knowing that the previous one is committed.
     /// Its configuration would then be two steps old.
+    ///
+    /// It is true for a commit index that a membership change [relies on](crate::NodeBuilder::sync_changes).
     pub must_sync: bool,
 
     // -- to send after the write
@@ -216,12 +219,12 @@ impl ReadyState {
                 ready.snapshot = Some(snapshot.clone());
             }
         }
-        if common.log.committed() > common.log.delivered()
-            && let Err(error) = common.log.hand_out_committed(&mut ready.committed_entries)
-        {
-            common.storage_failed(&error);
-            ready.storage_error = Some(error);
-        }
+        let commits_change = common.log.committed() > common.log.delivered()
+            && common.log.hand_out_committed(&mut ready.committed_entries).unwrap_or_else(|error| {
+                common.storage_failed(&error);
+                ready.storage_error = Some(error);
+                false
+            });
         ready.must_sync = promised || first_commit || !ready.entries.is_empty() || ready.snapshot.is_some();
 
         let outbox = &mut common.outbox;
@@ -242,6 +245,11 @@ impl ReadyState {
         }
         if ready.needs_acknowledgement() {
             common.on_write_handed_out(self.number, ready.snapshot.is_some());
+        }
+        if commits_change {
+            // An earlier `Ready` may have had this commit index, and the caller may have skipped that write.
+            (ready.hard_state, ready.must_sync) = (Some(self.hard_state), true);
+            common.log.on_commit_handed_out(self.number);
         }
     }
 

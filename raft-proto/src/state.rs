@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use crate::{Index, NodeId, Term};
 
-/// The persistent state of figure 2 (§5), and the commit index. Safety doesn't depend on a persistent commit
-/// index; it only saves work after a restart.
+/// The persistent state of figure 2 (§5), and the commit index. Store all of it: the commit index tells a
+/// restarted node which membership changes are in force, and that its cluster isn't new.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HardState {

@@ -64,7 +64,8 @@ impl<T: Storage> Raft<T> {
         // Programs don't store whether a node is catching up, so they get the guarantees of plain Raft.
         let builder =
             Core::builder(settings).vouch_for_storage(true).vouch_for_peers(true).ignore_gray_failures(true);
-        let core = builder.logger(logger).start(log).map_err(|error| match error {
+        // They expect a membership change as soon as it is committed, and store its result themselves.
+        let core = builder.sync_changes(false).logger(logger).start(log).map_err(|error| match error {
             StartError::Storage(error) => errors::from_core(error),
             other => Error::invalid(other),
         })?;

@@ -477,7 +477,8 @@ pub(super) fn parse_changes(input: &str) -> Result<Vec<ConfChangeSingle>, Comman
 /// Vouches for its storage, because no script replaces a disk. etcd always assumes that the storage is
 /// complete.
 fn start(config: Config, store: Store) -> Result<RawNode<Store>, CommandError> {
-    let mut raw = RawNode::new(config, store).map_err(|error| error.to_string())?;
+    let mut raw =
+        RawNode::builder(config).sync_changes(false).start(store).map_err(|error| error.to_string())?;
     raw.vouch_for_storage();
     Ok(raw)
 }

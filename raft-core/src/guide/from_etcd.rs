@@ -49,6 +49,8 @@
 //! - **A candidate may send heartbeats**, to have its votes confirmed before it leads. That takes one round
 //!   trip, and protects against lost disks. [`vouch_for_storage`] turns it off.
 //! - **A snapshot must be durable before you call [`on_persisted`]**, so [`must_sync`] is true for it.
+//! - **The commit index of a membership change is synced before the change is applied**, except with
+//!   `Config::like_etcd`: see [`sync_changes`](crate::NodeBuilder::sync_changes).
 //! - **A new cluster needs all its voters for its first election**, because a node with an empty log may have
 //!   lost its disk. [`vouch_for_storage`] gives you etcd's assumption that the node forgot nothing.
 //! - **[`Config::new(id, seed)`] needs a new random seed at each start.** With the same seed, a late reply to

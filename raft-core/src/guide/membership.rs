@@ -60,7 +60,10 @@
 //! 1. If it leads, call [`transfer_leader`] first. Otherwise the cluster has no leader for an election
 //!    timeout.
 //! 2. Propose [`ConfChangeV2::remove`], and wait until the remaining voters have applied it. Until then they
-//!    may still need the removed node.
+//!    may still need the removed node, even if the leader has applied it. A crash doesn't undo a change on a
+//!    node that has applied it (see [`sync_changes`](crate::NodeBuilder::sync_changes)). To decide on the
+//!    leader alone, propose any entry after the change is applied there, and wait until it is committed: a
+//!    majority of the remaining voters has then stored the commit index of the change.
 //! 3. Stop the process and delete its data.
 //!
 //! A removed node may never learn that it was removed, because the others no longer talk to it. It does no

@@ -26,6 +26,9 @@
 //! become durable with a later one. Removing old entries needs no sync, but a removed *end* of the log must
 //! never come back: it is part of the same write as the entries that replace it.
 //!
+//! **Can I leave out the commit index?** No. It tells a restarted node which membership changes are in force.
+//! So `must_sync` is also set for the commit index of a change, before you apply that change.
+//!
 //! **What if a write or a sync fails?** Stop the node, and start it again from what is on disk. Don't repeat
 //! a failed `fsync`: the operating system may have dropped the data, and report success the second time.
 //!

@@ -1,4 +1,7 @@
 //! The limit on committed entries that were handed out to apply and aren't acknowledged yet.
+//!
+//! A membership change is applied only once a commit index that covers it is durable. Otherwise a node could
+//! restart with the earlier voters, and wait forever for one that is gone.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -16,8 +19,23 @@ struct Page {
     payload: u64,
 }
 
+/// The state for membership changes. It exists only until everything that it names is applied.
 #[derive(Clone, Debug, Default, Hash)]
-struct Changes(Vec<Index>);
+struct Changes {
+    /// The changes that were handed out and that the caller hasn't applied yet, in order.
+    unapplied: Vec<Index>,
+    /// A commit index that is durable, or that a `Ready` has asked to sync.
+    synced: Index,
+}
+
+/// Whether the commit index is synced before a membership change is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum CommitSync {
+    Off,
+    On,
+    /// The next entry is a change, and waits for the write of its commit index.
+    Awaited,
+}
 
 /// The batches being applied, and the limit on their total encoded length.
 #[derive(Clone, Debug, Hash)]
@@ -25,8 +43,8 @@ pub(crate) struct ApplyWindow {
     limit: u64,
     pages: VecDeque<Page>,
     outstanding: u64,
-    /// The membership changes in these batches that the caller hasn't applied yet, in order.
     changes: Option<Box<Changes>>,
+    commit_sync: CommitSync,
     /// With asynchronous writes, the number of entries that may be handed out before they are durable.
     max_apply_ahead: u32,
     async_writes: bool,
@@ -42,6 +60,7 @@ impl ApplyWindow {
             pages: VecDeque::new(),
             outstanding: 0,
             changes: None,
+            commit_sync: CommitSync::Off,
             max_apply_ahead: config.max_apply_ahead,
             async_writes: config.async_writes,
             paused: false,
@@ -66,7 +85,7 @@ impl ApplyWindow {
 
     /// Returns whether nothing may be handed out until the caller acknowledges something.
     pub(crate) fn is_paused(&self) -> bool {
-        self.paused
+        self.paused || self.commit_sync == CommitSync::Awaited
     }
 
     /// Returns how many encoded bytes the next batch may have. A single entry may always exceed this.
@@ -84,15 +103,41 @@ impl ApplyWindow {
         self.pages.push_back(page);
         if entries.has_conf_change() {
             let changes = entries.iter().filter(|entry| entry.payload.is_conf_change());
-            self.changes.get_or_insert_default().0.extend(changes.map(|change| change.index));
+            self.changes.get_or_insert_default().unapplied.extend(changes.map(|change| change.index));
         }
         self.outstanding = self.outstanding.saturating_add(page.encoded);
         self.paused = self.outstanding >= self.limit || !complete;
     }
 
+    /// Makes membership changes wait for their commit index. `stored` is the durable one, if it isn't applied.
+    pub(crate) fn sync_changes(&mut self, stored: Option<Index>) {
+        self.commit_sync = CommitSync::On;
+        self.changes = stored.map(|synced| Box::new(Changes { synced, unapplied: Vec::new() }));
+    }
+
+    /// Returns whether the commit index must be synced for a change in this batch. With asynchronous writes
+    /// the caller doesn't wait for that, so the batch then ends before the change.
+    #[cold]
+    pub(crate) fn require_sync(&mut self, batch: &mut Entries, committed: Index) -> bool {
+        let synced = self.changes.as_ref().map_or(Index::ZERO, |changes| changes.synced);
+        let change = batch.iter().position(|entry| entry.index > synced && entry.payload.is_conf_change());
+        let Some(change) = change.filter(|_| self.commit_sync != CommitSync::Off) else { return false };
+        self.changes.get_or_insert_default().synced = committed;
+        if self.async_writes {
+            *batch = batch.slice(..change);
+            self.commit_sync = CommitSync::Awaited;
+        }
+        true
+    }
+
+    /// Notes that the commit index of the last [`require_sync`](ApplyWindow::require_sync) is durable.
+    pub(crate) fn on_commit_synced(&mut self) {
+        self.commit_sync = CommitSync::On;
+    }
+
     /// Returns the first membership change that was handed out and that the caller hasn't applied.
     pub(crate) fn next_change(&self) -> Option<Index> {
-        self.changes.as_ref()?.0.first().copied()
+        self.changes.as_ref()?.unapplied.first().copied()
     }
 
     /// Notes that the caller applies the next membership change. Returns whether there was one.
@@ -105,8 +150,8 @@ impl ApplyWindow {
     #[inline]
     fn forget_changes(&mut self, up_to: Index) {
         if let Some(changes) = &mut self.changes {
-            changes.0.retain(|index| *index > up_to);
-            self.changes.take_if(|changes| changes.0.is_empty());
+            changes.unapplied.retain(|index| *index > up_to);
+            self.changes.take_if(|changes| changes.unapplied.is_empty() && changes.synced <= up_to);
         }
     }
 

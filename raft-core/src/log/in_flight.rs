@@ -22,7 +22,7 @@ use core::hash::{Hash, Hasher};
 use raft_proto::{Index, Term};
 
 /// A write that was handed out.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Write {
     /// The number of its `Ready`.
     pub(crate) number: u64,
@@ -34,13 +34,15 @@ pub(crate) struct Write {
     pub(crate) self_acks: u32,
     /// Whether the write contains the snapshot that isn't durable yet.
     pub(crate) snapshot: bool,
+    /// Whether the write syncs the commit index of a membership change.
+    pub(crate) commit: bool,
 }
 
 /// Leaves out the number. Writes are acknowledged in order, and only the order matters.
 impl Hash for Write {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Write { number: _, term, covers, self_acks, snapshot } = self;
-        (term, covers, self_acks, snapshot).hash(state);
+        let Write { number: _, term, covers, self_acks, snapshot, commit } = self;
+        (term, covers, self_acks, snapshot, commit).hash(state);
     }
 }
 
@@ -62,6 +64,15 @@ impl InFlight {
             self.writes.reserve_exact(1);
         }
         self.writes.push_back(write);
+    }
+
+    /// Notes that the latest write syncs the commit index of a change. Adds the write if it was omitted.
+    #[cold]
+    pub(crate) fn mark_commit(&mut self, number: u64) {
+        match self.writes.back_mut().filter(|write| write.number == number) {
+            Some(write) => write.commit = true,
+            None => self.push(Write { number, commit: true, ..Write::default() }),
+        }
     }
 
     /// Removes the oldest write and returns it, if its number is at most `number`.

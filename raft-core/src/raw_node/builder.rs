@@ -37,6 +37,7 @@ pub struct NodeBuilder<S> {
     trace: Trace,
     vouch_for_storage: bool,
     vouch_for_peers: bool,
+    sync_changes: bool,
     ignore_gray_failures: bool,
     commit_groups: Option<BTreeMap<NodeId, u64>>,
     /// Lets the compiler infer the `S` in `RawNode::builder` from the argument of `start`.
@@ -50,6 +51,9 @@ impl<S: Storage> NodeBuilder<S> {
             vouch_for_storage: false,
             vouch_for_peers: false,
             ignore_gray_failures: false,
+            sync_changes: config.check_quorum_each_tick
+                || config.batch_messages
+                || config.step_down_on_removal,
             commit_groups: None,
             storage: PhantomData,
             config,
@@ -89,6 +93,17 @@ impl<S: Storage> NodeBuilder<S> {
         NodeBuilder { commit_groups: Some(groups.into_iter().collect()), ..self }
     }
 
+    /// Sets whether the commit index of a membership change is synced before the change is applied, so that
+    /// a crash can't undo it on this node. With [`Config::async_writes`], the change is delivered once that
+    /// write is acknowledged.
+    ///
+    /// Default true, unless all three settings that [`Config::like_etcd`] turns off are off. Without it, sync
+    /// the commit index or the new configuration yourself. Otherwise a node can restart with the earlier
+    /// voters, and wait forever for one that was removed.
+    pub fn sync_changes(self, sync: bool) -> Self {
+        NodeBuilder { sync_changes: sync, ..self }
+    }
+
     /// Starts the node from what its storage holds. The node begins as a follower.
     ///
     /// # Errors
@@ -102,6 +117,9 @@ impl<S: Storage> NodeBuilder<S> {
         }
         if self.vouch_for_peers {
             node.vouch_for_peers();
+        }
+        if self.sync_changes {
+            node.raft.common.log.sync_changes();
         }
         node.set_commit_groups(self.commit_groups);
         node.raft.common.election.ignores_gray_failures = self.ignore_gray_failures;

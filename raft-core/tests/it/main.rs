@@ -41,6 +41,7 @@ mod leases;
 mod lost_data;
 
 mod membership;
+mod membership_and_crashes;
 mod membership_and_elections;
 mod newcomers;
 mod options;

@@ -568,6 +568,7 @@ fn a_change_applied_during_a_snapshot_updates_the_previous_configuration() {
     let ready = node.ready();
     node.storage_mut().persist(&ready).unwrap();
     node.on_persisted(ready.number).unwrap();
+    assert!(crate::node::persist(&mut node).must_sync, "the commit index of the removal");
     let handed_out = node.ready().committed_entries;
     let removal = handed_out.last().unwrap().payload.as_conf_change().unwrap();
     assert_eq!(node.apply_conf_change(&removal), Ok(conf_state(&[1, 2, 3, 4], &[])));

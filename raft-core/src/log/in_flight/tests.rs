@@ -7,7 +7,7 @@ use raft_proto::{Index, Term};
 use super::{InFlight, Write};
 
 fn write(number: u64, self_acks: u32) -> Write {
-    Write { number, term: Term::new(1), covers: Index::new(7), self_acks, snapshot: false }
+    Write { number, term: Term::new(1), covers: Index::new(7), self_acks, ..Write::default() }
 }
 
 fn ledger(writes: &[Write]) -> InFlight {
