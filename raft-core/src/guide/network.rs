@@ -157,9 +157,10 @@
 //! | The leader can't read entries that a follower needs. | [`why_paused`] says so. After one to two election timeouts, the leader reports [`Unreadable`] and sends a snapshot instead. |
 //!
 //! A leader can't tell a dead voter from one that only it can't reach, nor a lost append from one that takes
-//! several election timeouts. So it may step down in vain. If it is elected again, it waits longer. It tries a
-//! snapshot about three times before it gives way, so report failed transfers. It never gives way because of a
-//! missing [commit group](crate::RawNode::set_commit_groups) or a slow state machine.
+//! several election timeouts. So it may step down although no other node can lead. If it is elected again, it
+//! waits longer. It tries a snapshot about three times before it gives way, so report failed transfers. It
+//! never gives way because of a missing [commit group](crate::RawNode::set_commit_groups) or a slow state
+//! machine.
 //!
 //! [`AckBeyondLog`]: crate::StepError::AckBeyondLog
 //! [`ConflictsWithCommitted`]: crate::StepError::ConflictsWithCommitted

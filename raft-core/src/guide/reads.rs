@@ -82,11 +82,11 @@
 //!    ticks before you serve a read.
 //! 4. Read with [`ReadMode::Lease`]. If there is no lease, the read takes a round trip, as with `Quorum`.
 //!
-//! **Can I change the settings node by node?** Yes, with one precaution. A restarted node doesn't remember its
-//! promise, and waits for as long as its new settings say. So if you shorten its election timeout or switch
-//! `lease_reads` off, leave it stopped for its old election timeout. Ticks must have the same length on all
-//! nodes. Finish an upgrade from commit 59cd4ac8 or earlier first: such a leader assumes its own settings on
-//! all nodes, and such a follower counts for no lease of a newer leader.
+//! **Can I change the settings node by node?** Yes, with one precaution. A restarted node doesn't remember
+//! its promise, and waits for as long as its new settings say. So if you shorten its election timeout or
+//! switch `lease_reads` off, leave it stopped for its old election timeout. Ticks must have the same length
+//! on all nodes. Finish an upgrade from commit 59cd4ac8 or earlier first: such a leader assumes its own
+//! settings on all nodes, and such a follower counts for no lease of a newer leader.
 //!
 //! Use leases only if you can rely on your clocks. When a virtual machine is paused, moved or restored from a
 //! saved state, all of its clocks can stop. Its node can then serve an old value when it continues.

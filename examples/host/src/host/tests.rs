@@ -312,8 +312,8 @@ fn a_lease_ends_while_the_machine_sleeps() {
     };
     let mut first = read(&mut leader);
     assert!(first.try_recv().is_err(), "there is no lease yet");
-    // The first round of heartbeats has the number 1.
-    let context = Bytes::copy_from_slice(&1_u64.to_be_bytes());
+    // The first round of heartbeats has the number 1, and the follower promises for 10 ticks.
+    let context = Bytes::from([&1_u64.to_be_bytes()[..], &10_u32.to_be_bytes()].concat());
     leader.receive(2, Body::HeartbeatReply(HeartbeatReply { context }));
     assert_eq!(first.try_recv(), Ok(Ok(())));
     assert_eq!(read(&mut leader).try_recv(), Ok(Ok(())), "the lease confirms it at once");

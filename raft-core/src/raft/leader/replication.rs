@@ -121,8 +121,8 @@ pub(super) fn send_log<S: Storage>(
     Sent::Yes
 }
 
-/// Handles a failed read of the entries that a peer needs. If the failure lasts for an election timeout, tells
-/// the caller, and replaces the entries by a snapshot if one can cover them.
+/// Handles a failed read of the entries that a peer needs. If the failure lasts for an election timeout,
+/// tells the caller, and replaces the entries by a snapshot if one can cover them.
 #[cold]
 fn on_read_failed<S: Storage>(
     common: &mut Common<S>,
