@@ -44,7 +44,7 @@ impl Counters {
     async fn start(options: Options, groups: u64) -> Result<Counters, Box<dyn Error>> {
         let (id, voters): (_, Vec<NodeId>) =
             (options.id, options.members.keys().filter_map(|id| NodeId::new(*id)).collect());
-        let first = Host::start(options, Counter::default()).await?;
+        let first = Host::builder(options).start(Counter::default()).await?;
         let (mut all, memory_before) = (vec![first.clone()], memory()?);
         // At the same time, because each waits for its turn on the node's thread.
         let start = |group| {
@@ -69,13 +69,13 @@ impl Counters {
                 Ok(counter.read(Consistency::Linearizable, |counter| counter.0).await?.to_string())
             }
             ["status", group] => {
-                let status = self.get(group)?.status().await.ok_or("the node is busy")?;
+                let status = self.get(group)?.inspect().await.ok_or("the node is busy")?.status;
                 Ok(serde_json::to_string(&status)?)
             }
             ["awake"] => {
                 let mut awake = 0;
                 for counter in &self.all[1..] {
-                    awake += u64::from(!counter.status().await.ok_or("the node is busy")?.asleep);
+                    awake += u64::from(!counter.inspect().await.ok_or("the node is busy")?.status.asleep);
                 }
                 Ok(awake.to_string())
             }

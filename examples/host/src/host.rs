@@ -32,6 +32,7 @@ mod monitoring;
 mod faults;
 
 mod assemble;
+mod builder;
 mod disk_thread;
 mod error;
 mod event_loop;
@@ -51,11 +52,13 @@ mod starter;
 mod tests;
 mod ticks;
 
+pub use builder::HostBuilder;
 pub use calls::Calls;
 pub use error::StartError;
 pub use events::{Event, Events};
 pub use handle::Host;
 pub use joining::CatchUp;
+pub use monitoring::Inspection;
 pub use options::Options;
 pub use reads::Consistency;
 pub use request::Call;

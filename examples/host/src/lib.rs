@@ -43,7 +43,7 @@
 //!     let mut nodes = Vec::new();
 //!     for (id, addr) in members {
 //!         let options = Options::new(id, format!("data/{id}")).listen(addr).new_cluster(members);
-//!         nodes.push(Host::start(options, Counter::default()).await?.with_forwarding());
+//!         nodes.push(Host::builder(options).forwarding(true).start(Counter::default()).await?);
 //!     }
 //!     nodes[0].ready().await?;
 //!
@@ -63,7 +63,7 @@
 //! |---|---|
 //! | keep the state in memory | [`StateMachine`] |
 //! | keep it in a database or in files | [`DurableMachine`] |
-//! | accept writes and membership changes on any node | [`Host::with_forwarding`] |
+//! | accept writes and membership changes on any node | [`HostBuilder::forwarding`] |
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
 //! | follow changes | [`Host::events`] |
@@ -72,7 +72,7 @@
 //! | connect nodes through a network | [`Options::tls`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | divide the data among many logs | [`Host::group`] |
-//! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::status`], [`Host::metrics`] |
+//! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | rescue the data after most disks are lost | [`Survivor`] |
 //! | use your own threads and network | [`driver`], and [`disk`] for the data directory |
 //!
@@ -122,7 +122,9 @@ pub use fatal::Fatal;
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use group::GroupId;
-pub use host::{Call, Calls, CatchUp, Consistency, Event, Events, Host, Options, StartError};
+pub use host::{
+    Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Inspection, Options, StartError,
+};
 pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };

@@ -265,15 +265,13 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
         parts;
     let log = node.log.clone();
     let raft_addr = node.advertise.clone().unwrap_or_default();
-    let started = Host::start_with(node, disk, raft_listener, Replica::default());
+    // etcd's clients don't repeat writes that fail during an election.
+    let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
+    let started = builder.disk(disk).listener(raft_listener).start(Replica::default()).await;
     let node = started.map_err(|error| match error {
         StartError::Options(_) => Exit::usage(error),
         _ => Exit::failed(error),
     })?;
-    if options.etcd_addr.is_some() {
-        // etcd's clients don't repeat writes that fail during an election.
-        node.replace_lost_leaders().await;
-    }
     spawn(obey(node.clone(), lines));
     let (drain, stopping) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));

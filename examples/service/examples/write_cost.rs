@@ -65,7 +65,7 @@ fn node(id: u64, dir: &str, addrs: &[String]) -> Result<()> {
     let members: Vec<(u64, &String)> = (1..).zip(addrs).collect();
     let options = Options::new(id, dir).listen(&addrs[id as usize - 1]).new_cluster(members);
     let runtime = Runtime::new()?;
-    let node = runtime.block_on(Host::start(options, Counter(0)))?.with_forwarding();
+    let node = runtime.block_on(Host::builder(options).forwarding(true).start(Counter(0)))?;
     runtime.block_on(node.ready())?;
     for line in io::stdin().lines() {
         let number = match line?.split(' ').collect::<Vec<_>>()[..] {

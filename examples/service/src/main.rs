@@ -42,7 +42,7 @@ async fn answer(node: &Host<Counter>, line: &str) -> Result<String, Box<dyn Erro
     match line.split(' ').collect::<Vec<_>>()[..] {
         ["+1"] => Ok(node.write("+1").await?.to_string()),
         ["get"] => Ok(node.read(Consistency::Linearizable, |counter| counter.0).await?.to_string()),
-        ["status"] => Ok(format!("{:?}", node.status().await.ok_or("the node is busy")?)),
+        ["status"] => Ok(format!("{:?}", node.inspect().await.ok_or("the node is busy")?.status)),
         ["add", id, addr] => Ok(format!("voters: {:?}", node.add_voter(id.parse()?, addr).await?.now.voters)),
         ["remove", id] => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),
         _ => Err("type +1, get, status, add ID ADDRESS or remove ID".into()),
@@ -66,7 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
     let runtime = Runtime::new()?;
-    let node = runtime.block_on(Host::start(options, Counter::default()))?.with_forwarding();
+    let node = runtime.block_on(Host::builder(options).forwarding(true).start(Counter::default()))?;
     for line in stdin().lines() {
         match runtime.block_on(answer(&node, &line?)) {
             Ok(answer) => println!("{answer}"),

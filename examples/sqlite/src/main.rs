@@ -65,7 +65,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let (runtime, database) = (Runtime::new()?, Database::open(directory)?);
     let location = database.location.clone();
-    let node = runtime.block_on(Host::start(options, OnDisk::new(database)))?.with_forwarding();
+    let node = runtime.block_on(Host::builder(options).forwarding(true).start(OnDisk::new(database)))?;
     let watched = node.clone();
     runtime.spawn(async move {
         if let Err(error) = watched.ended().await {

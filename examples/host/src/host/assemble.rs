@@ -8,6 +8,7 @@ use raft_proto::{ConfState, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
+use super::builder::Settings;
 use super::disk_thread::DiskThread;
 use super::error::StartError;
 use super::event_loop::{EventLoop, Queues};
@@ -46,6 +47,7 @@ pub(super) struct Assembled<M: Machine> {
 /// Creates the state of both threads, with the first group.
 pub(super) fn assemble<M: Machine>(
     options: &Options,
+    settings: Settings,
     disk: Disk,
     listener: TcpListener,
     machine: M,
@@ -53,7 +55,8 @@ pub(super) fn assemble<M: Machine>(
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
     snapshots.quarantine().check().map_err(StartError::Disk)?;
-    let starter = Starter { options: options.clone(), node, directory, reader, snapshots: snapshots.clone() };
+    let starter =
+        Starter { options: options.clone(), settings, node, directory, reader, snapshots: snapshots.clone() };
     // Its configuration was set when the directory was created.
     let mut first = starter.start(GroupId::FIRST, ConfState::default(), machine)?;
 

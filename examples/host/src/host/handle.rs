@@ -38,7 +38,8 @@ const RETRY: Duration = Duration::from_millis(20);
 /// # let data_dir = tempfile::tempdir()?;
 /// use raft_host::{Consistency, Host, Options};
 ///
-/// let node = Host::start(Options::new(1, data_dir.path()), Counter::default()).await?.with_forwarding();
+/// let options = Options::new(1, data_dir.path());
+/// let node = Host::builder(options).forwarding(true).start(Counter::default()).await?;
 /// assert_eq!(node.write("+1").await?, 1);
 /// assert_eq!(node.read(Consistency::Linearizable, |counter| counter.0).await?, 1);
 /// node.stop().await?;
@@ -52,6 +53,8 @@ pub struct Host<M: Machine> {
     pub(super) group: Arc<SharedGroup<M>>,
     /// Whether a follower sends requests to its leader.
     pub(super) forwards: bool,
+    /// Stops the node when its last clone is dropped.
+    pub(super) stop_guard: Option<Arc<oneshot::Sender<()>>>,
 }
 
 /// The parts of a node that all its groups use.
@@ -70,7 +73,12 @@ pub(super) struct Node<M: Machine> {
 
 impl<M: Machine> Clone for Host<M> {
     fn clone(&self) -> Host<M> {
-        Host { node: self.node.clone(), group: self.group.clone(), forwards: self.forwards }
+        Host {
+            node: self.node.clone(),
+            group: self.group.clone(),
+            forwards: self.forwards,
+            stop_guard: self.stop_guard.clone(),
+        }
     }
 }
 

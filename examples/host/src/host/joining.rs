@@ -75,7 +75,7 @@ impl Furthest {
 
 /// # Adding a node
 ///
-/// Only the leader does this, unless you use [`with_forwarding`](Host::with_forwarding).
+/// Only the leader does this, unless you enable [forwarding](crate::HostBuilder::forwarding).
 impl<M: Machine> Host<M> {
     /// Adds a node that was started with [`Options::join`](crate::Options::join), and waits until it is a
     /// voter. `addr` is the address at which the others reach it.

@@ -16,9 +16,37 @@ use crate::transport::PeerLink;
 /// Timeout for [`Host::status`].
 const STATUS: Duration = Duration::from_secs(1);
 
+/// The state of a node and one of its groups, from [`Host::inspect`]. Later versions add fields.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Inspection {
+    /// The group's role, log and members.
+    pub status: Status,
+    /// The connections to the other nodes: see [`Host::links`].
+    pub links: Vec<PeerLink>,
+    /// The identity of the cluster: see [`Host::cluster_uid`].
+    pub cluster_uid: Option<Uid>,
+    /// The version of commands that all members know: see [`Host::command_version`].
+    pub command_version: u32,
+    /// The age of a disk write that takes too long: see [`Host::stalled_write`].
+    pub stalled_write: Option<Duration>,
+}
+
 /// # Monitoring
 impl<M: Machine> Host<M> {
-    /// Returns the node's status, or `None` if it doesn't respond within a second.
+    /// Returns the state of the node and of this group, or `None` if the node doesn't respond within a
+    /// second.
+    pub async fn inspect(&self) -> Option<Inspection> {
+        Some(Inspection {
+            status: self.status().await?,
+            links: self.links(),
+            cluster_uid: self.cluster_uid(),
+            command_version: self.command_version(),
+            stalled_write: self.stalled_write(),
+        })
+    }
+
+    /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
     pub async fn status(&self) -> Option<Status> {
         let asked = self.query(|driver| driver.status(driver.raft().storage().log.last_write()));
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)

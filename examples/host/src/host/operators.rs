@@ -17,7 +17,7 @@ use crate::transport::hello::NotGreeted;
 
 /// # Changing the members and the leader
 ///
-/// Only the leader does this, unless you use [`with_forwarding`](Host::with_forwarding).
+/// Only the leader does this, unless you enable [forwarding](crate::HostBuilder::forwarding).
 impl<M: Machine> Host<M> {
     /// Adds a member, or changes its role or address, and waits until that is done. Returns the last change,
     /// or the last applied index if there was nothing to change.
@@ -177,12 +177,8 @@ impl<M: Machine> Host<M> {
         self.admin(self.deadline(), |driver, answer| drop(answer.send(driver.campaign()))).await
     }
 
-    /// Elects another leader within a few ticks after the leader's process has ended, instead of after an
-    /// election timeout. Call this on all nodes.
-    ///
-    /// This needs [`Options::pre_vote`](crate::Options::pre_vote). After a lease read, the followers still
-    /// keep their leader for an election timeout. A working leader is also replaced if its connections to a
-    /// majority break together, and aren't back after a tick or two.
+    /// Enables [`HostBuilder::replace_lost_leaders`](crate::HostBuilder::replace_lost_leaders) for this group
+    /// of a running node.
     pub async fn replace_lost_leaders(&self) {
         // Fails if the node has stopped.
         let _ = self.node.inputs.send(self.request(Request::with(HostedDriver::replace_lost_leaders))).await;

@@ -20,7 +20,8 @@ use crate::transport::Tls;
 /// reports how each transfer ended, so this only covers a lost report.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(600);
 
-/// The settings of a node. [`new`](Options::new) has defaults for all but the addresses.
+/// The basic settings of a node. [`new`](Options::new) has defaults for all but the addresses.
+/// [`HostBuilder`](crate::HostBuilder) has the other settings.
 ///
 /// ```
 /// use raft_host::Options;

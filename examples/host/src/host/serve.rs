@@ -24,8 +24,8 @@ pub(super) async fn calls<M: Machine>(
 ) {
     let slots = Arc::new(Semaphore::new(AT_ONCE));
     while let Some((group, ReceivedCall { from, id, request })) = calls.recv().await {
-        let (host, slot) =
-            (Host { node: node.clone(), group, forwards: false }, slots.clone().acquire_owned().await);
+        let host = Host { node: node.clone(), group, forwards: false, stop_guard: None };
+        let slot = slots.clone().acquire_owned().await;
         node.transport.spawn(async move {
             let reply = remote::encode_reply(carry_out(&host, from, request).await);
             let reply = Request::with(move |driver| driver.reply(from, id, reply));

@@ -7,10 +7,11 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::spawn_blocking;
 
 use super::assemble::{Assembled, assemble};
+use super::builder::{HostBuilder, Settings};
 use super::error::{StartError, caught};
 use super::handle::{Host, Node};
 use super::input::Input;
@@ -23,29 +24,49 @@ use crate::machine::Machine;
 /// directory.
 const TRANSFERS: Duration = Duration::from_secs(5);
 
-/// # Starting
-impl<M: Machine> Host<M> {
-    /// Starts a node. `machine` is the state before the first command. If the data directory has a snapshot,
-    /// the state is restored from there instead. A [machine on disk](crate::DurableMachine) continues from
-    /// its own files.
+impl<M: Machine> HostBuilder<M> {
+    /// Starts the node. `machine` is the state before the first command. If the data directory has a
+    /// snapshot, the state is restored from there instead. A [machine on disk](crate::DurableMachine)
+    /// continues from its own files.
     ///
     /// Call this within a tokio runtime that has IO and time enabled. The node has threads of its own, and
-    /// runs until [`stop`](Host::stop), even if all handles are dropped.
+    /// runs until [`stop`](Host::stop), even if all handles are dropped, unless you set
+    /// [`stop_on_drop`](HostBuilder::stop_on_drop).
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do.
+    pub async fn start(self, machine: M) -> Result<Host<M>, StartError> {
+        let HostBuilder { options, settings, disk, listener, .. } = self;
+        let disk = disk.map_or_else(|| options.open_disk(), Ok)?;
+        if let Some(listener) = listener {
+            return Host::spawn(options, settings, disk, listener, machine);
+        }
+        let failed = |error| StartError::Listen(options.listen.clone(), error);
+        let listener = TcpListener::bind(&options.listen).await.map_err(failed)?;
+        let copy = SockRef::from(&listener).try_clone().map_err(failed)?;
+        let host = Host::spawn(options, settings, disk, listener, machine)?;
+        host.node.transport.free_at_stop(copy);
+        Ok(host)
+    }
+}
+
+/// # Starting
+impl<M: Machine> Host<M> {
+    /// Returns a builder, which takes further settings and starts the node.
+    pub fn builder(options: Options) -> HostBuilder<M> {
+        HostBuilder::new(options)
+    }
+
+    /// Starts a node. Shorthand for [`HostBuilder::start`] without further settings.
     ///
     /// # Errors
     /// Returns a [`StartError`] that says what to do.
     pub async fn start(options: Options, machine: M) -> Result<Host<M>, StartError> {
-        let disk = options.open_disk()?;
-        let failed = |error| StartError::Listen(options.listen.clone(), error);
-        let listener = TcpListener::bind(&options.listen).await.map_err(failed)?;
-        let copy = SockRef::from(&listener).try_clone().map_err(failed)?;
-        let host = Host::start_with(options, disk, listener, machine)?;
-        host.node.transport.free_at_stop(copy);
-        Ok(host)
+        Host::builder(options).start(machine).await
     }
 
-    /// Starts a node with an open data directory and a bound listener. Copies of the listener that you keep
-    /// still work after the node has stopped.
+    /// Starts a node. Shorthand for a builder with a [`disk`](HostBuilder::disk) and a
+    /// [`listener`](HostBuilder::listener).
     ///
     /// # Errors
     /// Returns a [`StartError`] that says what to do.
@@ -55,12 +76,22 @@ impl<M: Machine> Host<M> {
         listener: TcpListener,
         machine: M,
     ) -> Result<Host<M>, StartError> {
+        Host::spawn(options, Settings::default(), disk, listener, machine)
+    }
+
+    fn spawn(
+        options: Options,
+        settings: Settings,
+        disk: Disk,
+        listener: TcpListener,
+        machine: M,
+    ) -> Result<Host<M>, StartError> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
         let assembled = {
             let _entered = runtime.enter();
             let listener = listener.into_std().and_then(TcpListener::from_std);
             let listener = listener.map_err(|error| StartError::Listen(options.listen.clone(), error));
-            listener.and_then(|listener| assemble(&options, disk, listener, machine))
+            listener.and_then(|listener| assemble(&options, settings.clone(), disk, listener, machine))
         };
         let Assembled { event_loop, disk_thread, queues, starter, first, calls } = match assembled {
             Ok(assembled) => assembled,
@@ -83,6 +114,15 @@ impl<M: Machine> Host<M> {
             stranger: Default::default(),
         });
         transport.spawn(serve::calls(node.clone(), calls));
+        let stop_guard = settings.stop_on_drop.then(|| {
+            let ((guard, dropped), inputs) = (oneshot::channel(), node.inputs.clone());
+            transport.spawn(async move {
+                let _ = dropped.await;
+                // Sending fails only if the node has stopped already.
+                let _ = inputs.send(Input::Stop).await;
+            });
+            Arc::new(guard)
+        });
         let thread = |name: &str| thread::Builder::new().name(name.to_owned());
         let inbox = event_loop.inbox.clone();
         let run = move || {
@@ -110,17 +150,11 @@ impl<M: Machine> Host<M> {
             end.send_replace(Some(result));
         };
         thread("raft").spawn(run).map_err(StartError::Thread)?;
-        Ok(Host { node, group: first, forwards: false })
+        Ok(Host { node, group: first, forwards: settings.forwarding, stop_guard })
     }
 
-    /// Returns a handle whose writes and membership changes work on any node.
-    ///
-    /// A follower sends them to the leader through the nodes' own connections. It answers a write once it has
-    /// applied the command itself, so a read on the same node shows the write. Clones and
-    /// [groups](Host::group) of the handle forward, too.
-    ///
-    /// If the leader runs a version of this crate without forwarding, a write fails with
-    /// [`ProposeError::NotLeader`](crate::ProposeError::NotLeader).
+    /// Enables [`HostBuilder::forwarding`] for this handle, its clones and the [groups](Host::group) that it
+    /// starts. Use this if other handles to the node must not forward.
     #[must_use]
     pub fn with_forwarding(self) -> Host<M> {
         Host { forwards: true, ..self }

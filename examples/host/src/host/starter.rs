@@ -8,6 +8,7 @@ use raft_core::Config;
 use raft_proto::{ConfState, NodeId, SnapshotMetadata};
 use slog::o;
 
+use super::builder::Settings;
 use super::error::StartError;
 use super::group::Group;
 use super::options::Options;
@@ -23,6 +24,7 @@ use crate::machine::Machine;
 #[derive(Debug)]
 pub(super) struct Starter {
     pub(super) options: Options,
+    pub(super) settings: Settings,
     pub(super) node: NodeId,
     pub(super) directory: Uid,
     /// The log and the snapshots of the first group.
@@ -61,6 +63,9 @@ impl Starter {
             Driver::beside(&applier, options, reader, metadata, book).map_err(StartError::Core)?;
         if self.options.vouch {
             driver.vouch_for_storage();
+        }
+        if self.settings.replace_lost_leaders {
+            driver.replace_lost_leaders();
         }
         Ok(Group::new(id, driver, applier))
     }

@@ -102,7 +102,7 @@ impl Leader {
         let options = Options { pre_vote, vouch: true, ..options };
         let Assembled { event_loop, disk_thread, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            assemble(&options, options.open_disk().unwrap(), listener, Nothing).unwrap()
+            assemble(&options, Default::default(), options.open_disk().unwrap(), listener, Nothing).unwrap()
         });
         Leader { event_loop, disk_thread, queues, _runtime: runtime, _dir: dir }
     }
@@ -181,7 +181,8 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
-    let node = assemble(&options, options.open_disk().unwrap(), listener, Nothing).unwrap();
+    let node =
+        assemble(&options, Default::default(), options.open_disk().unwrap(), listener, Nothing).unwrap();
     let transport = &node.event_loop.transport;
     transport.free_at_stop(copy);
     transport.stop();

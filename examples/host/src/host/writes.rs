@@ -64,8 +64,9 @@ impl<M: Machine> Host<M> {
     ///
     /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
     /// the leader's state machine. If another node leads, this fails at once with
-    /// [`ProposeError::NotLeader`], unless the handle [forwards](Host::with_forwarding). Such a handle also
-    /// retries a write that has certainly had no effect, until [`Options::timeout`](crate::Options::timeout).
+    /// [`ProposeError::NotLeader`], unless the handle [forwards](crate::HostBuilder::forwarding).
+    /// Such a handle also retries a write that has certainly had no effect, until
+    /// [`Options::timeout`](crate::Options::timeout).
     ///
     /// # Errors
     /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do

@@ -87,7 +87,7 @@ use super::record::Record;
 /// # let dir = dir.path();
 /// for count in [1, 2] {
 ///     let counter = OnDisk::new(Counter(dir.join("count.json")));
-///     let node = Host::start(Options::new(1, dir.join("raft")), counter).await?;
+///     let node = Host::builder(Options::new(1, dir.join("raft"))).start(counter).await?;
 ///     assert_eq!(node.write("+1").await?, count);
 ///     node.stop().await?;
 /// }

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_host::driver::Members;
-use raft_host::{AddressBook, AdminError, Changed};
+use raft_host::{AddressBook, AdminError, Changed, Inspection};
 use raft_kv::attempts::{Attempt, Attempts};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 use serde::{Deserialize, Serialize};
@@ -67,10 +67,9 @@ struct Member {
 
 /// Handles `GET /members`.
 pub(super) async fn list(State(api): Shared) -> Result<Response, Failure> {
-    let Some(node) = api.service.node.status().await else {
+    let Some(Inspection { status: node, links, .. }) = api.service.node.inspect().await else {
         return Err(Failure::unavailable("the node does not answer"));
     };
-    let links = api.service.node.links();
     let conf = &node.conf_state;
     let mut members: Vec<Member> = Vec::new();
     for (role, nodes) in

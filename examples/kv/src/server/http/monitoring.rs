@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use raft_core::ReadMode;
-use raft_host::PeerLink;
+use raft_host::{Inspection, PeerLink};
 use raft_proto::NodeId;
 use serde::Serialize;
 
@@ -40,7 +40,7 @@ struct Peer {
 }
 
 pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
-    let Some(node) = api.service.node.status().await else {
+    let Some(Inspection { status: node, links, .. }) = api.service.node.inspect().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
     let leader = node.leader.and_then(NodeId::new);
@@ -51,17 +51,17 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
         keys,
         sessions,
         leader_http_addr: leader.and_then(|leader| api.service.node.service_addr(leader)),
-        peers: api.service.node.links().into_iter().map(peer).collect(),
+        peers: links.into_iter().map(peer).collect(),
     };
     Ok(json(StatusCode::OK, &status))
 }
 
 pub(super) async fn health(State(api): Shared, uri: Uri) -> Result<Response, Failure> {
     // A healthy node also has a responsive event loop.
-    let Some(node) = api.service.node.status().await else {
+    let Some(Inspection { status: node, stalled_write, .. }) = api.service.node.inspect().await else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
-    if let Some(trouble) = trouble(&node, api.service.node.stalled_write()) {
+    if let Some(trouble) = trouble(&node, stalled_write) {
         return Err(Failure::unavailable(trouble));
     }
     let mut body = serde_json::json!({ "status": "ok", "role": node.role, "leader": node.leader });
