@@ -37,7 +37,7 @@ struct Counters {
     id: u64,
     all: Vec<Host<Counter>>,
     /// The memory that the node used before it had any groups but the first, in bytes.
-    memory_before: u64,
+    memory_before: Option<u64>,
 }
 
 impl Counters {
@@ -45,7 +45,7 @@ impl Counters {
         let (id, voters): (_, Vec<NodeId>) =
             (options.id, options.members.keys().filter_map(|id| NodeId::new(*id)).collect());
         let first = Host::builder(options).start(Counter::default()).await?;
-        let (mut all, memory_before) = (vec![first.clone()], memory()?);
+        let (mut all, memory_before) = (vec![first.clone()], memory());
         // At the same time, because each waits for its turn on the node's thread.
         let start = |group| {
             let (first, voters) = (first.clone(), voters.clone());
@@ -79,9 +79,12 @@ impl Counters {
                 }
                 Ok(awake.to_string())
             }
-            ["memory"] => Ok((memory()?.saturating_sub(self.memory_before)
-                / (self.all.len() as u64 - 1).max(1))
-            .to_string()),
+            ["memory"] => {
+                let Some((now, before)) = memory().zip(self.memory_before) else {
+                    return Ok("unknown".to_owned());
+                };
+                Ok((now.saturating_sub(before) / (self.all.len() as u64 - 1).max(1)).to_string())
+            }
             ["cpu"] => {
                 let time = clock_gettime(ClockId::ProcessCPUTime);
                 Ok((time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).to_string())
@@ -124,11 +127,11 @@ impl Counters {
     }
 }
 
-/// Returns the resident memory of this process in bytes.
-fn memory() -> Result<u64, Box<dyn Error>> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("the memory is unknown")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
+/// Returns the resident memory of this process in bytes. Only Linux reports it.
+fn memory() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
 }
 
 /// Runs a node until its standard input ends. The variable `TICK_MS` sets the length of its ticks.

@@ -14,7 +14,7 @@ use rusqlite::Connection;
 const CLIENTS: usize = 16;
 
 fn start() -> Cluster {
-    Cluster::start(tempfile::tempdir().unwrap(), 1 << 20, Duration::from_secs(60))
+    Cluster::start(tempfile::tempdir().unwrap(), None, Duration::from_secs(60))
 }
 
 /// Returns a write that would add a second row if it were applied twice. The rowids record the order.

@@ -1,7 +1,24 @@
-//! The size of the slow tests with random inputs.
+//! The limits of the tests: how many random cases they try, and how many files they may open.
 
 /// Returns a third of a number of cases or seeds, or all of them if `RAFT_ALL_CASES` is set, as in CI and for
 /// mutants.
 pub fn of(all: u64) -> u64 {
     if std::env::var_os("RAFT_ALL_CASES").is_some() { all } else { all / 3 }
+}
+
+/// Raises the soft limit on open files, which needs no privileges.
+///
+/// The tests of a binary share one limit, so with a cluster on each core they exceed macOS's default of 256.
+#[cfg(unix)]
+pub fn raise_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    /// The highest limit that every version of macOS accepts.
+    const FILES: u64 = 10_240;
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(FILES).min(FILES);
+    if limit.current.is_some_and(|current| current < wanted) {
+        // If the system refuses, the current limit may still be enough.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit });
+    }
 }

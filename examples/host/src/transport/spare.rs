@@ -5,19 +5,23 @@
 
 use std::fs::File;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::disk::needs_open_files;
 
 /// The number of spare files: enough to replace the connections of four peers at once.
 const FILES: usize = 16;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Spare(Mutex<Vec<File>>);
 
 impl Spare {
-    pub(super) fn new() -> Spare {
-        let spare = Spare(Mutex::default());
+    /// Returns the spare files of this process. Its nodes share them, as they share its limit.
+    pub(super) fn shared() -> Arc<Spare> {
+        static SHARED: Mutex<Weak<Spare>> = Mutex::new(Weak::new());
+        let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let spare = shared.upgrade().unwrap_or_default();
+        *shared = Arc::downgrade(&spare);
         spare.fill();
         spare
     }

@@ -70,7 +70,7 @@ impl Transport {
             events,
             store,
             inbox: Inbox::default(),
-            spare: Spare::new(),
+            spare: Spare::shared(),
             links: Default::default(),
             recorder: Default::default(),
             round_trips: Default::default(),

@@ -36,7 +36,7 @@ pub(crate) struct Transport {
     pub(super) events: mpsc::Sender<PeerEvent>,
     pub(super) store: SnapshotStore,
     pub(super) inbox: Inbox,
-    pub(super) spare: Spare,
+    pub(super) spare: Arc<Spare>,
     pub(super) links: Links,
     pub(super) recorder: Recorder,
     pub(crate) round_trips: RoundTrips,

@@ -29,6 +29,7 @@ pub(crate) fn program() -> Command {
 /// A program that is or starts the one under test. It doesn't see the clusters that the user of this machine
 /// runs.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    cases::raise_file_limit();
     let mut program = Command::new(program);
     program.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
     // The tests start hundreds of small processes. Each would spend much of its time on clearing huge pages.
@@ -72,6 +73,7 @@ pub(crate) fn random() -> u64 {
 /// keeps other programs from taking the port while its server restarts.
 pub(crate) fn free_addr() -> SocketAddr {
     static RETURNED: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
+    cases::raise_file_limit();
     let mut attempt = 0;
     wait_for("a free port", || {
         attempt += 1;
@@ -213,7 +215,7 @@ impl Node {
         let disk = self.dir.parent().unwrap().display();
         let mount = format!("mount -t tmpfs -o size={mib}m none {disk}");
         self.run_before(
-            "unshare --mount sh",
+            "unshare --map-root-user --mount sh",
             &format!("{mount} && head -c 16777216 /dev/zero > {disk}/filler"),
         );
     }
@@ -344,10 +346,10 @@ fn all_threads_are_stopped(pid: u32) -> bool {
 
 /// Returns whether this process may mount disks. Otherwise says that a test is skipped.
 pub(crate) fn can_mount() -> bool {
-    let mount = ["--mount", "sh", "-c", "mount -t tmpfs none /tmp"];
+    let mount = ["--map-root-user", "--mount", "sh", "-c", "mount -t tmpfs none /tmp"];
     let can = Command::new("unshare").args(mount).stderr(Stdio::null()).status().is_ok_and(|it| it.success());
     if !can {
-        eprintln!("SKIPPED: only root can mount a small disk, on Linux");
+        eprintln!("SKIPPED: mounting a small disk needs Linux's user namespaces");
     }
     can
 }

@@ -32,9 +32,12 @@ fn peak_memory(cluster: &Cluster) -> Option<u64> {
 }
 
 /// Fills three nodes with `size_mb` of rows, measures them, and returns a report. The nodes may use
-/// `memory_mb` each, and writes are counted for `duration`.
+/// `memory_mb` each on Linux, and writes are counted for `duration`.
 pub(crate) fn run(directory: TempDir, memory_mb: u64, size_mb: u64, duration: Duration) -> String {
-    let mut cluster = Cluster::start(directory, memory_mb * MB / 1024, Duration::from_secs(60 + size_mb));
+    // macOS refuses such a limit.
+    let memory_kib = cfg!(target_os = "linux").then_some(memory_mb * MB / 1024);
+    let limit = memory_kib.map_or("no limit".to_owned(), |_| format!("a limit of {memory_mb} MB"));
+    let mut cluster = Cluster::start(directory, memory_kib, Duration::from_secs(60 + size_mb));
     cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, version, body)");
     let fill = |_, serial| {
         format!(
@@ -96,7 +99,7 @@ pub(crate) fn run(directory: TempDir, memory_mb: u64, size_mb: u64, duration: Du
     let (database, total, log) = (database / MB, total / MB, log / MB);
     [
         format!("database of {database} MB, filled in {filled:.1?}"),
-        format!("  peak resident memory   {memory}, with a limit of {memory_mb} MB on heap and stacks"),
+        format!("  peak resident memory   {memory}, with {limit} on heap and stacks"),
         format!("  writes per second      {rate:.0}, from {CLIENTS} clients"),
         format!("  restart, until open    {:.0?} (from {:.0?} to {:.0?})", opened[2], opened[0], opened[4]),
         format!(

@@ -52,7 +52,7 @@ pub(crate) struct Cluster {
     addrs: BTreeMap<u64, String>,
     directory: TempDir,
     /// The limit on each process's data segment, which includes the heap and the stacks of threads.
-    memory_kib: u64,
+    memory_kib: Option<u64>,
     /// The longest time to wait for anything.
     patience: Duration,
     clients: Vec<Client>,
@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts nodes 1 to 3, and waits until the cluster can lose one.
-    pub(crate) fn start(directory: TempDir, memory_kib: u64, patience: Duration) -> Cluster {
+    pub(crate) fn start(directory: TempDir, memory_kib: Option<u64>, patience: Duration) -> Cluster {
         let (nodes, clients, responses) = (BTreeMap::new(), Vec::new(), mpsc::channel());
         let addrs = addresses::free(4).into_iter().collect();
         let mut cluster =
@@ -79,8 +79,9 @@ impl Cluster {
     /// Starts a node, and waits until it has opened its files. Node 4 joins the others.
     pub(crate) fn start_node(&mut self, id: u64) {
         let members = self.addrs.range(..=id.max(3)).map(|(id, addr)| format!("{id}={addr}"));
+        let limit = self.memory_kib.map(|kib| format!("ulimit -d {kib} && ")).unwrap_or_default();
         let mut process = Command::new("sh")
-            .args(["-c", r#"ulimit -d "$0" && exec "$@""#, &self.memory_kib.to_string()])
+            .args(["-c", &format!(r#"{limit}exec "$0" "$@""#)])
             .args([env!("CARGO_BIN_EXE_raft-example-sqlite"), &id.to_string()])
             .args((id == 4).then_some("--join"))
             .arg(self.directory(id))

@@ -26,7 +26,7 @@ impl Machines<'_> {
     async fn start(&self, ids: &[u64], disk: &str) -> Vec<Host<Count>> {
         let mut nodes = Vec::new();
         for id in ids {
-            nodes.push(Host::start(self.options(*id, disk), Count::default()).await.unwrap());
+            nodes.push(crate::start(self.options(*id, disk), Count::default()).await.unwrap());
         }
         nodes
     }
@@ -124,7 +124,7 @@ async fn a_node_with_writes_that_the_majority_lacks_stops_until_its_disk_is_repl
     assert!(reason.contains("has diverged from its cluster"), "{reason}");
     drop(ahead);
 
-    let refused = Host::start(machines.options(3, "first"), Count::default()).await.unwrap_err();
+    let refused = crate::start(machines.options(3, "first"), Count::default()).await.unwrap_err();
     assert!(
         matches!(&refused, StartError::Disk(error) if error.to_string().contains("has diverged")),
         "{refused}"

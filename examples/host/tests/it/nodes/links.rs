@@ -179,7 +179,7 @@ impl Cluster {
             timeout: Duration::from_secs(2),
             ..options
         };
-        Host::start(options, Count::default()).await.unwrap()
+        crate::start(options, Count::default()).await.unwrap()
     }
 
     /// Writes until a write succeeds on one of the nodes.

@@ -84,7 +84,7 @@ impl Nodes {
         for number in numbers {
             let options = self.options(*number).new_cluster(members());
             let options = if numbers.len() > 1 { steady(options) } else { options };
-            nodes.push(Host::start(options, Count::default()).await.unwrap());
+            nodes.push(crate::start(options, Count::default()).await.unwrap());
         }
         if numbers.len() > 1 {
             elect(&nodes).await;
@@ -94,7 +94,7 @@ impl Nodes {
 
     /// Starts a node that joins the cluster of node 1.
     async fn join(&self, number: u64) -> Host<Count> {
-        Host::start(self.options(number).join([(1, self.addr(1))]), Count::default()).await.unwrap()
+        crate::start(self.options(number).join([(1, self.addr(1))]), Count::default()).await.unwrap()
     }
 }
 
@@ -163,11 +163,11 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
 async fn a_new_cluster_must_name_the_node_itself() {
     let cluster = Nodes::new(2);
     let others = || cluster.options(1).new_cluster([(2, cluster.addr(2))]);
-    let refused = Host::start(others(), Count::default()).await.unwrap_err();
+    let refused = crate::start(others(), Count::default()).await.unwrap_err();
     assert!(matches!(refused, StartError::Options(_)), "{refused}");
     // Later, only the addresses matter.
     cluster.found(&[1]).await[0].stop().await.unwrap();
-    Host::start(others(), Count::default()).await.unwrap().stop().await.unwrap();
+    crate::start(others(), Count::default()).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]

@@ -83,7 +83,7 @@ impl Site {
     }
 
     async fn start<M: Kind>(&self, number: usize) -> Result<Host<M>, StartError> {
-        Ok(Host::start(self.options(number), M::at(&self.places[number - 1])).await?.with_forwarding())
+        crate::builder(self.options(number)).forwarding(true).start(M::at(&self.places[number - 1])).await
     }
 
     /// Starts the founders, and returns once the first of them leads and has recorded their identities.

@@ -105,7 +105,7 @@ fn options(dir: &Path, id: u64, members: &[(u64, String)], tls: TlsFiles) -> Opt
 }
 
 async fn start(dir: &Path, id: u64, members: &[(u64, String)], tls: TlsFiles) -> Host<Count> {
-    Host::start(options(dir, id, members, tls), Count::default()).await.unwrap()
+    crate::start(options(dir, id, members, tls), Count::default()).await.unwrap()
 }
 
 /// Waits until a node can't connect to node `id` for this reason.
@@ -128,7 +128,7 @@ async fn nodes_with_certificates_of_the_same_authority_form_a_cluster() {
     for id in 1..=3 {
         let tls = authority.files(dir.path(), &format!("node-{id}.raft"));
         let options = steady(options(dir.path(), id, &members, tls));
-        nodes.push(Host::start(options, Count::default()).await.unwrap());
+        nodes.push(crate::start(options, Count::default()).await.unwrap());
     }
     elect(&nodes).await;
     assert_eq!(nodes[0].write("+1").await, Ok(1));
@@ -177,7 +177,7 @@ async fn certificates_are_replaced_while_a_node_runs() {
 async fn a_stopped_node_can_start_again_in_the_same_process() {
     let (dir, addr) = (tempfile::tempdir().unwrap(), addresses::free(1).remove(0).1);
     for count in 1..=3 {
-        let node = Host::start(Options::new(1, dir.path()).listen(&addr), Count::default()).await.unwrap();
+        let node = crate::start(Options::new(1, dir.path()).listen(&addr), Count::default()).await.unwrap();
         node.leader_other_than(None).await;
         assert_eq!(node.write("+1").await, Ok(count));
         let large = node.write(vec![0; raft_host::MAX_COMMAND + 1]).await;
@@ -205,7 +205,7 @@ async fn a_child_process_does_not_keep_the_port_of_a_stopped_node() {
     let (dir, addr) = (tempfile::tempdir().unwrap(), addresses::free(1).remove(0).1);
     let options = || Options::new(1, dir.path()).listen(&addr);
     for _ in 0..5 {
-        let node = Host::start(options(), Count::default()).await.unwrap();
+        let node = crate::start(options(), Count::default()).await.unwrap();
         // The search through these directories delays the start.
         let path = "/x:".repeat(20_000);
         let child = std::thread::spawn(|| std::process::Command::new("missing").env("PATH", path).status());
@@ -222,24 +222,24 @@ async fn plain_text_must_be_asked_for_outside_this_machine() {
     let dir = tempfile::tempdir().unwrap();
     let members = [(1, "node-1.example:7101")];
     let options = || Options::new(1, dir.path()).listen("0.0.0.0:0").new_cluster(members);
-    let refused = Host::start(options(), Count::default()).await.unwrap_err();
+    let refused = crate::start(options(), Count::default()).await.unwrap_err();
     assert!(
         matches!(refused, StartError::Options(_)) && refused.to_string().contains("plain text"),
         "{refused}"
     );
     let trusted = Options { plain_text: true, ..options() };
-    Host::start(trusted, Count::default()).await.unwrap().stop().await.unwrap();
+    crate::start(trusted, Count::default()).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_new_cluster_must_name_the_node_itself() {
     let dir = tempfile::tempdir().unwrap();
     let others = || Options::new(1, dir.path()).new_cluster([(2, "127.0.0.1:1")]);
-    let refused = Host::start(others(), Count::default()).await.unwrap_err();
+    let refused = crate::start(others(), Count::default()).await.unwrap_err();
     assert!(matches!(refused, StartError::Options(_)), "{refused}");
     // Later, only the addresses matter.
-    let own = Host::start(Options::new(1, dir.path()), Count::default()).await.unwrap();
+    let own = crate::start(Options::new(1, dir.path()), Count::default()).await.unwrap();
     own.stop().await.unwrap();
     drop(own);
-    Host::start(others(), Count::default()).await.unwrap().stop().await.unwrap();
+    crate::start(others(), Count::default()).await.unwrap().stop().await.unwrap();
 }

@@ -60,9 +60,9 @@ impl Program {
         let start = Instant::now();
         loop {
             let started = if is_new {
-                Host::start(options.clone(), Sum(0)).await.map(Program::New)
+                crate::start(options.clone(), Sum(0)).await.map(Program::New)
             } else {
-                Host::start(options.clone(), Sum(0)).await.map(Program::Old)
+                crate::start(options.clone(), Sum(0)).await.map(Program::Old)
             };
             match started {
                 Ok(node) => return node,

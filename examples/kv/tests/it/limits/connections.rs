@@ -7,7 +7,6 @@ use std::sync::Arc;
 use raft_etcd::Code;
 use raft_etcd::messages::{RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse};
 use raft_host::files::{read_certificates, read_private_key};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::grpc::encode;
@@ -34,8 +33,6 @@ fn watch(addr: SocketAddr) -> Option<TcpStream> {
 
 #[test]
 fn the_limit_follows_the_open_files_and_leaves_room_for_probes() {
-    let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     let mut servers = Capped::start(1, 60);
     let (etcd, limit) = (servers.etcd[0], servers.metric("raft_kv_connections_limit"));
     assert_eq!(limit, 1344);

@@ -24,7 +24,7 @@ impl Nodes {
         let members = numbers.iter().map(|number| (*number, self.addr(*number)));
         // A node that catches up needs ticks to repeat its requests.
         let options = Options { tick, vouch: true, ..self.options(number).new_cluster(members) };
-        Host::start(options, Count::default()).await.unwrap()
+        crate::start(options, Count::default()).await.unwrap()
     }
 
     /// Begins a cluster that has applied three writes, and has no identity. Its first node leads.
@@ -156,7 +156,7 @@ async fn a_founder_that_missed_the_identity_follows_a_later_member() {
 
     let tick = cluster.options(1).tick;
     let joining = cluster.options(4).join(cluster.addrs[..3].to_vec());
-    let mut nodes = vec![Host::start(joining, Count::default()).await.unwrap()];
+    let mut nodes = vec![crate::start(joining, Count::default()).await.unwrap()];
     for number in [1, 2] {
         nodes.push(cluster.founder(number, &[1, 2, 3], tick).await);
     }

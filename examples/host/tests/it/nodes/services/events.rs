@@ -88,7 +88,7 @@ async fn a_cluster_of_three_is_ready_only_once_all_have_caught_up() {
     nodes[0].set_link_faults([((id(1), id(3)), LinkFault::Cut)].into());
     let written = nodes[0].write_by(deadline(), 1, "+1".into()).await.unwrap();
     let options = Options { join: true, ..site.options(3) };
-    nodes.push(Host::start(options, InMemory::at(&site.places[2])).await.unwrap());
+    nodes.push(crate::start(options, InMemory::at(&site.places[2])).await.unwrap());
     until("the connections", async || nodes[0].links().iter().all(|link| link.connected)).await;
     {
         let mut ready = pin!(nodes[1].ready());

@@ -107,13 +107,13 @@ async fn a_new_node_is_awaited_while_it_receives_and_installs_a_stream() {
     // Each of the two steps takes longer than this.
     let timeout = Duration::from_secs(2);
     let options = Options { timeout, ..starts::steady(site.options(1)) };
-    let leader = Host::start(options, Durable::at(&site.places[0])).await.unwrap();
+    let leader = crate::start(options, Durable::at(&site.places[0])).await.unwrap();
     starts::elect(std::slice::from_ref(&leader)).await;
     let mut writes = 0;
     while status(&leader).await.first < 10 {
         writes = leader.write_by(deadline(), 1, "+1".into()).await.unwrap().output;
     }
-    let new = Host::start(starts::steady(site.options(2)), Durable::at(&site.places[1]))
+    let new = crate::start(starts::steady(site.options(2)), Durable::at(&site.places[1]))
         .await
         .unwrap()
         .with_forwarding();

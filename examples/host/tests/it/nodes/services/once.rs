@@ -48,7 +48,7 @@ async fn across_leaders_snapshots_and_restarts_on_disk() {
 #[tokio::test]
 async fn a_machine_without_a_codec_is_told_what_it_lacks() {
     let site = Site::new(1);
-    let node = Host::start(site.options(1), starts::Count::default()).await.unwrap();
+    let node = crate::start(site.options(1), starts::Count::default()).await.unwrap();
     let refusal = node.write_once(RequestId { client: 1, serial: 1 }, "+1").await.unwrap_err();
     assert!(refusal.to_string().contains("OUTPUT_CODEC"), "{refusal}");
     stop([node]).await;
