@@ -9,7 +9,7 @@ mod tests;
 pub use joint::JointQuorum;
 pub use majority::MajorityQuorum;
 pub(crate) use majority::median;
-pub(crate) use promises::InForce;
+pub(crate) use promises::Electorate;
 
 /// The result of an election so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

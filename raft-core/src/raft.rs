@@ -31,7 +31,7 @@ use raft_proto::{ConfChangeV2, ConfState, Entry, Index, LogPosition, Message, No
 
 use self::candidate::{Candidate, Vote};
 use self::common::{Common, Next, Timer};
-use self::election::Ballot;
+use self::election::{Ballot, Office};
 use self::follower::Follower;
 use self::leader::{Appended, Leader, Origin, Read};
 use crate::error::{
@@ -461,12 +461,16 @@ impl<S: Storage> Raft<S> {
                 Role::Candidate(Candidate::campaign(common, Ballot::Vote, common.term(), by_transfer))
             }
             Next::Lead => {
+                let Office::Lead(pending) = election::take_office(&mut self.common) else {
+                    let term = self.common.term();
+                    return self.change_role(Next::Follow { term, leader: None, timer: Timer::End });
+                };
                 self.common.clock.restart(&mut self.common.rng);
                 let provisional = |id| match &self.role {
                     Role::Candidate(candidate) => candidate.vote_of(id) == Some(Vote::Provisional),
                     Role::Follower(_) | Role::Leader(_) => false,
                 };
-                Role::Leader(Box::new(Leader::new(&mut self.common, provisional)))
+                Role::Leader(Box::new(Leader::new(&mut self.common, pending, provisional)))
             }
         };
         self.common.clock.wake();

@@ -43,9 +43,10 @@ export function standing(frame, faults = []) {
     const present = all.filter((id) => runs(id) && talk(center, id));
     const remember = present.filter((id) => !hasForgotten(id));
     const spares = (nodes, needed) => groups.map((group) => group.filter((id) => nodes.includes(id)).length - needed(group));
-    // Those that remember their votes must be part of each majority. In a new cluster it is also enough that
-    // all voters agree.
-    const byMemory = Math.min(...spares(present, majority), Math.max(...spares(remember, (group) => group.length - majority(group) + 1)));
+    // Those that remember their votes must be a majority: of the old voters during a change, or one of two
+    // voters. In a new cluster it is also enough that all voters agree.
+    const memories = (group) => (groups.length === 1 && group.length === 2 ? 1 : majority(group));
+    const byMemory = Math.min(...spares(present, majority), spares(remember, memories).at(-1));
     const spare = isNew ? Math.max(byMemory, present.length - all.length) : byMemory;
     if (spare > best.spare) best = { present, spare };
   }

@@ -32,11 +32,11 @@ impl<S: Storage> RaftLog<S> {
     pub(crate) fn for_each_conf_change(
         &self,
         range: Range<Index>,
-        mut visit: impl FnMut(&ConfChangeV2),
+        mut visit: impl FnMut(Index, ConfChangeV2),
     ) -> Result<(), StorageError> {
         let visit = |entry: &Entry| {
             if let Some(change) = entry.payload.as_conf_change() {
-                visit(&change);
+                visit(entry.index, change);
             }
             false
         };
@@ -44,26 +44,15 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Returns the last membership change among the last `count` applied entries, as far as the log still has
-    /// them. Searches backwards, in steps that double.
+    /// them.
     pub(crate) fn last_applied_change(
         &self,
         count: u64,
     ) -> Result<Option<(Index, ConfChangeV2)>, StorageError> {
-        let back = |from: Index, by: u64| Index::new(from.get().saturating_sub(by));
-        let (mut end, mut step) = (self.applied.next(), 64_u64);
-        let first = self.first_index()?.max(back(end, count));
+        let end = self.applied.next();
+        let first = self.first_index()?.max(Index::new(end.get().saturating_sub(count)));
         let mut last = None;
-        while last.is_none() && first < end {
-            let start = first.max(back(end, step));
-            let visit = |entry: &Entry| {
-                if let Some(change) = entry.payload.as_conf_change() {
-                    last = Some((entry.index, change));
-                }
-                false
-            };
-            self.find(start..end, visit)?;
-            (end, step) = (start, step.saturating_mul(2));
-        }
+        self.for_each_conf_change(first..end, |index, change| last = Some((index, change)))?;
         Ok(last)
     }
 

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2, NodeId};
 
 use super::{Configuration, Learners};
-use crate::quorum::{JointQuorum, MajorityQuorum};
+use crate::quorum::MajorityQuorum;
 use crate::report::ConfChangeError;
 
 /// How a change leads from one configuration to the next.
@@ -136,30 +136,6 @@ impl Configuration {
             }
         }
         renewed
-    }
-
-    /// Returns the voters before the last change that led to this configuration, if that can be known.
-    /// Without an effect, a change leaves the voters as they are, which the result then needn't show.
-    pub(crate) fn voters_before(&self, last: Option<&ConfChangeV2>) -> Option<JointQuorum> {
-        let JointQuorum { incoming, outgoing } = &self.voters;
-        if self.voters.is_joint() {
-            return Some(JointQuorum { incoming: outgoing.clone(), ..JointQuorum::default() });
-        }
-        let last = last?;
-        let changed = match (passage(last), last.changes.as_slice()) {
-            (Passage::Simple, [ConfChangeSingle { kind, node: Some(id) }])
-                if *kind != ConfChangeKind::Update =>
-            {
-                *id
-            }
-            // A quorum of the joint configuration contains one of the present voters.
-            (Passage::Simple | Passage::EnterJoint { .. } | Passage::LeaveJoint, _) => {
-                return Some(self.voters.clone());
-            }
-        };
-        let others = incoming.voters().iter().copied().filter(|id| *id != changed);
-        let removed = Some(changed).filter(|id| !incoming.contains(*id));
-        Some(JointQuorum { incoming: MajorityQuorum::new(others.chain(removed)), ..JointQuorum::default() })
     }
 
     /// Returns whether the configuration is joint and the leader leaves it automatically (auto-leave).

@@ -7,16 +7,23 @@ use core::ops::Deref;
 use raft_proto::{ConfChangeV2, ConfState, Index, NodeId};
 
 use super::Configuration;
-use crate::quorum::{InForce, JointQuorum};
+use crate::quorum::{Electorate, JointQuorum, MajorityQuorum};
 use crate::report::ConfChangeError;
+
+/// A change of the voters that is in the log, but isn't applied yet.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct PendingChange {
+    pub(crate) index: Index,
+    /// The voters after the change.
+    pub(crate) voters: JointQuorum,
+}
 
 /// The configurations of a node over time. It derefs to the one that the node uses.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct History {
     present: Configuration,
-    /// The voters before the last change. `None` until they are looked up in the log, which is rarely needed.
-    /// Empty if the log no longer has that change.
-    former: Option<Box<JointQuorum>>,
+    /// The voters before the last change, if the node has applied it since its start.
+    previous: Option<Box<MajorityQuorum>>,
     /// The configuration at the applied index, while a received snapshot with a later one isn't durable yet.
     /// Until then the caller may still apply entries that were delivered before the snapshot arrived.
     applied: Option<Box<Configuration>>,
@@ -37,17 +44,7 @@ impl Deref for History {
 impl History {
     /// Starts with the stored configuration, which is that of the index `applied`.
     pub(crate) fn new(present: Configuration, applied: Index) -> History {
-        History { present, former: None, applied: None, changed_at: applied }
-    }
-
-    /// Returns whether the log may hold the last change, from which the former voters follow.
-    pub(crate) fn is_unread(&self) -> bool {
-        self.former.is_none()
-    }
-
-    /// Derives the former voters from the last applied change, or notes that the log no longer has it.
-    pub(crate) fn on_last_change(&mut self, last: Option<&ConfChangeV2>) {
-        self.former = Some(Box::new(self.present.voters_before(last).unwrap_or_default()));
+        History { present, previous: None, applied: None, changed_at: applied }
     }
 
     pub(crate) fn changed_at(&self) -> Index {
@@ -69,7 +66,7 @@ impl History {
         let next = self.present.apply(change)?;
         let renewed = self.present.renewed_by(change);
         let before = core::mem::replace(&mut self.present, next);
-        self.former = Some(Box::new(before.voters));
+        self.previous = Some(Box::new(before.voters.incoming));
         self.changed_at = self.changed_at.max(index);
         Ok((self.present.to_conf_state(), Some(renewed)))
     }
@@ -79,7 +76,7 @@ impl History {
         let before = core::mem::replace(&mut self.present, snapshot);
         self.applied.get_or_insert_with(|| Box::new(before));
         self.changed_at = index;
-        self.on_last_change(None);
+        self.previous = None;
     }
 
     /// Returns whether the node uses a configuration from a snapshot that wasn't durable yet.
@@ -93,11 +90,11 @@ impl History {
         self.applied = None;
     }
 
-    /// Returns the voters of all configurations that may be in force. `later` are the configurations after
-    /// each change that isn't applied yet.
-    pub(crate) fn in_force<'a>(&'a self, later: &'a [Configuration]) -> InForce<'a> {
-        let later = later.iter().map(Configuration::voters).collect();
-        let former = self.former.as_deref().filter(|former| !former.incoming.is_empty());
-        InForce { present: &self.present.voters, former, later }
+    /// Returns the voters that count if the log holds this unapplied change.
+    pub(crate) fn electorate<'a>(&'a self, pending: Option<&'a PendingChange>) -> Electorate<'a> {
+        let present = &self.present.voters;
+        let previous = if present.is_joint() { Some(&present.outgoing) } else { self.previous.as_deref() };
+        let previous = previous.filter(|voters| !voters.is_empty());
+        Electorate { previous, present, next: pending.map(|change| &change.voters) }
     }
 }

@@ -32,6 +32,11 @@ impl JointQuorum {
         !self.is_joint() && self.incoming.voters() == [id]
     }
 
+    /// Returns whether there are exactly two voters, and the configuration isn't joint.
+    pub(crate) fn is_pair(&self) -> bool {
+        !self.is_joint() && self.incoming.voters().len() == 2
+    }
+
     /// Returns the voters of both halves, without duplicates and in ascending order.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         let mut incoming = self.incoming.voters().iter().copied().peekable();

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use raft_proto::{Index, NodeId};
 
-use super::{InForce, JointQuorum, MajorityQuorum, VoteResult};
+use super::{Electorate, JointQuorum, MajorityQuorum, VoteResult};
 
 fn id(n: u64) -> NodeId {
     NodeId::new(n).unwrap()
@@ -295,45 +295,15 @@ fn neighbours() -> Vec<[JointQuorum; 2]> {
     pairs
 }
 
-/// Both lemmas of `promises`: those that agree with full standing meet every quorum, before and after each
-/// change.
+/// The proof assumes this of every configuration and its successor.
 #[test]
-fn voters_with_full_standing_meet_every_quorum_that_may_decide() {
-    for [old, new] in neighbours() {
-        let sets = || 0..1 << 5;
-        let quorums: Vec<u64> = [&old, &new]
+fn the_quorums_of_neighbouring_configurations_meet() {
+    for pair in neighbours() {
+        let quorums: Vec<u64> = pair
             .iter()
-            .flat_map(|voters| sets().filter(|set| voters.is_quorum(|id| meet(*set, bit(id)))))
+            .flat_map(|voters| (0..1 << 5).filter(|set| voters.is_quorum(|id| meet(*set, bit(id)))))
             .collect();
-        let slow = InForce { present: &old, former: Some(&old), later: Vec::from([&new]) };
-        let fast = InForce { present: &new, former: Some(&old), later: Vec::new() };
-        for in_force in [slow, fast] {
-            let voters = in_force.present.voters().fold(0, |set, id| set | bit(id));
-            for agree in sets().filter(|agree| agree & !voters == 0) {
-                for full in sets().filter(|full| full & !agree == 0) {
-                    let decided = in_force.decides(|id| meet(agree, bit(id)), |id| meet(full, bit(id)));
-                    let is_safe = quorums.iter().all(|quorum| meet(full, *quorum));
-                    let has_quorum = in_force.present.is_quorum(|id| meet(agree, bit(id)));
-                    // The former voters may be gone.
-                    let is_exempt = in_force.later.is_empty() && agree == voters;
-                    assert!(
-                        decided == (is_safe && has_quorum) || is_exempt,
-                        "{old:?} {new:?}: {agree:b} agree, {full:b} with full standing"
-                    );
-                }
-            }
-        }
-    }
-}
-
-/// Node 3 was removed, and node 2 lost its disk. Node 3 may be gone for good.
-#[test]
-fn if_all_voters_agree_the_former_ones_are_not_needed() {
-    let (former, present) = (joint(&[1, 2, 3], &[]), joint(&[1, 2], &[]));
-    for former in [None, Some(&former)] {
-        let in_force = InForce { present: &present, former, later: Vec::new() };
-        assert!(in_force.decides(|_| true, |id| id.get() == 1));
-        assert!(!in_force.decides(|_| true, |_| false), "no voter could refuse");
+        assert!(quorums.iter().all(|a| quorums.iter().all(|b| meet(*a, *b))), "{pair:?}");
     }
 }
 
@@ -347,9 +317,11 @@ fn voters_decide_as_in_the_table() {
         let columns: Vec<_> = line.split_whitespace().collect();
         let [voters, outgoing, agree, lost, age, decide] = columns[..] else { panic!("{line}") };
         let present = joint(&nodes(voters), &nodes(outgoing));
-        let in_force = InForce { present: &present, former: Some(&present), later: Vec::new() };
+        let previous = present.is_joint().then_some(&present.outgoing);
+        let electorate = Electorate { previous, present: &present, next: None };
+        let wins = |leader| electorate.supports(leader, |id| has(agree, id) && !has(lost, id));
         let founds = age == "new" && present.voters().all(|id| has(agree, id));
-        let decided = founds || in_force.decides(|id| has(agree, id), |id| !has(lost, id));
+        let decided = founds || present.is_quorum(|id| has(agree, id)) && present.voters().any(wins);
         assert_eq!(decided, decide == "yes", "{line}");
     }
 }

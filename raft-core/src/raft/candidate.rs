@@ -13,6 +13,7 @@ use super::outbox;
 use super::roll_call::RollCall;
 use super::self_acks::SelfReply;
 use crate::quorum::VoteResult;
+use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::info;
 
@@ -23,6 +24,16 @@ pub(crate) enum Vote {
     /// It doesn't replace that of a voter with full standing.
     Provisional,
     Refused,
+}
+
+/// The result of an election so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tally {
+    Elected,
+    /// All voters agree, and the cluster may be new.
+    MayFound,
+    Pending,
+    Lost,
 }
 
 /// A candidate or pre-candidate. Votes exist only here, so every election starts without any.
@@ -83,25 +94,20 @@ impl Candidate {
         self.roll_call.as_ref().is_some_and(|roll_call| roll_call.waits_for(id))
     }
 
-    /// Counts the votes by the rule of [`promises`](crate::quorum::InForce). Provisional votes can only lead
-    /// to a roll call.
-    fn result<S: Storage>(&self, common: &mut Common<S>) -> VoteResult {
+    /// Counts the votes. Those of all voters may be enough to found a cluster, which the roll call decides.
+    fn count_votes<S: Storage>(&self, common: &mut Common<S>) -> Tally {
         let voters = common.membership.voters();
-        let full = voters.vote_result(|id| self.vote_of(id).map(|vote| vote == Vote::Granted));
-        if full == VoteResult::Won || self.votes.iter().all(|(_, vote)| *vote != Vote::Provisional) {
-            return full;
+        match voters.vote_result(|id| self.vote_of(id).map(|vote| vote != Vote::Refused)) {
+            VoteResult::Won => {}
+            VoteResult::Lost => return Tally::Lost,
+            VoteResult::Pending => return Tally::Pending,
         }
-        let all_replied = voters.voters().all(|id| self.vote_of(id).is_some());
-        let granted = |id| self.vote_of(id).is_some_and(|vote| vote != Vote::Refused);
-        let last = common.log.last().index;
-        let may_found = common.is_founder() && voters.voters().all(granted);
-        if may_found || common.decides(last, granted, |id| self.vote_of(id) == Some(Vote::Granted)) {
-            VoteResult::Won
-        } else if all_replied {
-            VoteResult::Lost
-        } else {
-            VoteResult::Pending
+        if common.is_supported(|id| self.vote_of(id) == Some(Vote::Granted)) {
+            return Tally::Elected;
         }
+        let agrees = |id| self.vote_of(id).is_some_and(|vote| vote != Vote::Refused);
+        let may_found = common.is_founder() && common.membership.voters().voters().all(agrees);
+        if may_found { Tally::MayFound } else { Tally::Pending }
     }
 
     /// Handles a tick. Returns whether to campaign again, because no quorum has replied in time (§5.2).
@@ -160,27 +166,27 @@ impl Candidate {
         let vote = match reply {
             VoteReply::Refused { .. } => Vote::Refused,
             // Without full standing, this node's vote for itself is provisional too.
-            VoteReply::Granted if from != common.id() || common.votes_fully(common.log.last()) => {
-                Vote::Granted
-            }
+            VoteReply::Granted if from != common.id() || common.standing() == Standing::Full => Vote::Granted,
             VoteReply::Granted | VoteReply::Provisional => Vote::Provisional,
         };
         if self.vote_of(from).is_none() {
             self.votes.push((from, vote));
         }
-        let result = self.result(common);
+        let tally = self.count_votes(common);
         info!(common.trace, "vote received", "from" => from, "granted" => vote != Vote::Refused,
             "pre_vote" => ballot == Ballot::PreVote, "term" => common.term(),
             "have" => self.votes.iter().filter(|(_, vote)| *vote != Vote::Refused).count(),
             "needed" => common.membership.voters().incoming.size());
         // A membership change may have been learned or applied since this campaign began.
-        let won = result == VoteResult::Won;
+        let won = matches!(tally, Tally::Elected | Tally::MayFound);
         match ballot {
             Ballot::PreVote if won && election::may_campaign(common).is_ok() => {
                 Next::Campaign { by_transfer: false }
             }
-            Ballot::Vote if won && common.membership.is_voter(common.id()) => self.on_enough_votes(common),
-            Ballot::PreVote | Ballot::Vote if result == VoteResult::Pending => Next::Stay,
+            Ballot::Vote if won && common.membership.is_voter(common.id()) => {
+                self.on_enough_votes(common, tally)
+            }
+            Ballot::PreVote | Ballot::Vote if tally == Tally::Pending => Next::Stay,
             Ballot::PreVote | Ballot::Vote => {
                 Next::Follow { term: common.term(), leader: None, timer: Timer::Restart }
             }
@@ -196,9 +202,8 @@ impl Candidate {
     }
 
     /// Leads, or holds a roll call first.
-    fn on_enough_votes<S: Storage>(&mut self, common: &mut Common<S>) -> Next {
-        let is_full = |id| self.vote_of(id) == Some(Vote::Granted);
-        if !common.may_have_lost_a_disk() && common.membership.voters().is_quorum(is_full) {
+    fn on_enough_votes<S: Storage>(&mut self, common: &mut Common<S>, tally: Tally) -> Next {
+        if tally == Tally::Elected && !common.may_have_lost_a_disk() {
             return Next::Lead;
         }
         // Late votes can arrive before this node's own is durable.
@@ -231,18 +236,18 @@ impl Candidate {
 /// Returns whether this node is still a voter when everything that is committed is applied. Ignores changes
 /// that can't be read.
 fn keeps_vote<S: Storage>(common: &mut Common<S>) -> bool {
-    let later = common.later_configurations(common.log.committed()).unwrap_or_else(|error| {
+    let pending = common.pending_change(common.log.committed()).unwrap_or_else(|error| {
         common.storage_failed(&error);
-        Vec::new()
+        None
     });
-    later.last().unwrap_or(&common.membership).is_voter(common.id())
+    pending.as_ref().map_or(common.membership.voters(), |change| &change.voters).contains(common.id())
 }
 
 /// Tells a voter that has refused how far the log is committed, if the voter may not know of the last
 /// membership change. It may be a promoted learner with the longest log, which is the only node that can win.
 fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, term: Term, known: LogPosition) {
     if known.index < common.membership.changed_at() {
-        let context = Note::Commit(common.last_committed()).encode();
+        let context = Note::Commit(common.last_committed(), common.term()).encode();
         // In the voter's own term, so that a node that knows no notes ignores it.
         common.send_in_term(to, term, Body::HeartbeatReply(HeartbeatReply { context }));
     }

@@ -1,15 +1,14 @@
 //! How a follower that may have forgotten promises gets full standing again.
 //!
-//! It sends the leader a request with a random number. The leader appends an entry, and answers with its
-//! index once the other voters have secured it (see `leader/catch_up`). The follower has full standing when
-//! it holds that entry. [`promises`](crate::quorum::InForce) proves that this is enough.
+//! It sends the leader a request with a random number. The leader appends a fence, and answers with its index
+//! once it is committed (see `leader/catch_up`). The follower has full standing when it holds that entry.
+//! [`promises`](crate::quorum::Electorate) explains why this is enough.
 //!
 //! The request has the form of one for a read index. So a leader that doesn't know this rule answers too,
 //! with its commit index.
 
 use alloc::boxed::Box;
 
-use bytes::Bytes;
 use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
 
 use super::common::Common;
@@ -24,18 +23,16 @@ pub(crate) struct CatchUp(Option<Box<Pending>>);
 #[derive(Clone, Debug, Hash)]
 struct Pending {
     id: u64,
-    /// The tick at which the request was last sent, and the index that it reported.
-    asked: Option<(u64, Index)>,
+    /// The tick at which the request was last sent.
+    asked: Option<u64>,
     /// The leader's answer.
     index: Option<Index>,
 }
 
-/// A follower's report in a request to catch up. The context of the request is its number, the index and
-/// the flag, as three big-endian words.
+/// A request to catch up. Its context is its number as a big-endian word, and a byte for the flag. Any bytes
+/// between them are ignored.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Request {
-    /// The index up to which the follower holds the leader's log. `None` if it doesn't report it.
-    pub(crate) holds: Option<Index>,
     /// Whether the follower knows the members but no committed entry, or doesn't report that.
     pub(crate) is_founder: bool,
 }
@@ -44,8 +41,7 @@ impl Request {
     /// Returns the request if this is one: its context begins with its number, which no caller knows.
     pub(crate) fn of(read: &ReadIndex) -> Option<Request> {
         let rest = read.context.strip_prefix(&read.id.to_be_bytes()).filter(|_| read.id != 0)?;
-        let mut words = rest.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-        Some(Request { holds: words.next().map(Index::new), is_founder: words.next() != Some(0) })
+        Some(Request { is_founder: rest.last() != Some(&0) })
     }
 }
 
@@ -58,7 +54,7 @@ impl CatchUp {
         }
     }
 
-    /// Sends the request until the answer arrives: once a tick, and whenever the log has grown.
+    /// Sends the request once a tick until the answer arrives, then waits for the fence.
     #[cold]
     fn ask_or_finish<S: Storage>(&mut self, common: &mut Common<S>, leader: NodeId) {
         // An empty log proves nothing. And a node that doesn't know the members yet can't campaign, so the
@@ -67,12 +63,11 @@ impl CatchUp {
         if last.index.is_zero() || common.membership.is_empty() {
             return;
         }
-        let holds = if last.term == common.term() { last.index } else { Index::ZERO };
-        let now = Some((common.clock.now(), holds));
+        let now = Some(common.clock.now());
         let new = || Box::new(Pending { id: common.next_read_id(), asked: None, index: None });
         let request = self.0.get_or_insert_with(new);
         match request.index {
-            Some(index) if common.log.committed() >= index || holds >= index => {
+            Some(index) if last.term == common.term() && last.index >= index => {
                 self.0 = None;
                 common.regain_full_standing();
                 // Tell the leader, which can count on this node from now on.
@@ -81,8 +76,7 @@ impl CatchUp {
             None if request.asked != now => {
                 request.asked = now;
                 let id = request.id;
-                let words = [id, holds.get(), u64::from(common.is_founder())];
-                let context = Bytes::copy_from_slice(words.map(u64::to_be_bytes).as_flattened());
+                let context = id.to_be_bytes().into_iter().chain([u8::from(common.is_founder())]).collect();
                 common.forward(common.id(), leader, Body::ReadIndex(ReadIndex { id, context, lease: false }));
             }
             Some(_) | None => {}

@@ -1,9 +1,12 @@
 //! The rules for campaigning and voting (§5.2, §5.4.1; pre-vote: thesis §9.6).
 
+use alloc::boxed::Box;
+
 use raft_proto::{Body, LogPosition, NodeId, RequestVote, Term, VoteReply};
 
 use super::common::{Common, Next};
 use crate::error::CampaignError;
+use crate::membership::PendingChange;
 use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::{debug, info};
@@ -85,15 +88,40 @@ pub(crate) fn on_timeout_now<S: Storage>(common: &mut Common<S>) -> Next {
     }
 }
 
+/// The next step of a candidate that has won.
+pub(crate) enum Office {
+    /// It leads, with this change in its log.
+    Lead(Option<Box<PendingChange>>),
+    CampaignAgain,
+}
+
+/// Decides whether a candidate that has won leads.
+///
+/// With a change to a [pair](crate::quorum::Electorate) in its log, the only voter needs the vote of a node
+/// that isn't a member yet. But its own disk is a quorum for that change, so it commits the change first.
+pub(crate) fn take_office<S: Storage>(common: &mut Common<S>) -> Office {
+    match common.binding_change() {
+        Ok(Some(change)) if change.voters.is_pair() && common.membership.voters().is_only(common.id()) => {
+            common.log.commit_to(change.index);
+            Office::CampaignAgain
+        }
+        Ok(pending) => Office::Lead(pending),
+        Err(error) => {
+            common.storage_failed(&error);
+            Office::CampaignAgain
+        }
+    }
+}
+
 /// Returns whether this node may vote for a log that ends at `last` (§5.4.1).
 ///
 /// Without full standing, the vote is provisional. It counts only beside votes with full standing, and those
 /// voters compare their logs. This node's own log proves nothing, and must not block the only node that may
-/// campaign. But only a founder doesn't know that the cluster has a log.
+/// campaign. But a node that knows a committed entry doesn't help to found another cluster.
 pub(crate) fn accepts_log<S: Storage>(common: &Common<S>, last: LogPosition) -> bool {
     match common.standing() {
         Standing::Full => common.log.is_up_to_date(last),
-        Standing::Blank | Standing::CatchingUp => common.is_founder() || !last.index.is_zero(),
+        Standing::Blank | Standing::CatchingUp => common.log.committed().is_zero() || !last.index.is_zero(),
     }
 }
 

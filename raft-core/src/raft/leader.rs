@@ -18,6 +18,7 @@ use super::outbox;
 use super::self_acks::SelfReply;
 use crate::config::Config;
 use crate::error::ProposeError;
+use crate::membership::PendingChange;
 use crate::progress::{Progress, ProgressTable, Window};
 use crate::report::{ConfChangeRefusal, TransferEnd};
 use crate::storage::Storage;
@@ -49,6 +50,8 @@ pub(crate) struct Leader {
     heartbeat_at: u64,
     /// No membership change may be appended until this index is applied.
     pending_conf_index: Index,
+    /// The last change of the voters that this leader has inherited unapplied, or has appended.
+    voter_change: Option<Box<PendingChange>>,
     /// The target of the leadership transfer in progress.
     transferee: Option<NodeId>,
     /// Whether a node was told to campaign in this term. Its campaign overrides the followers' promises, so
@@ -90,6 +93,7 @@ impl Leader {
     /// starts the term, because counting replicas commits only entries of the current term (§5.4.2, §8).
     pub(crate) fn new<S: Storage>(
         common: &mut Common<S>,
+        voter_change: Option<Box<PendingChange>>,
         voted_provisionally: impl Fn(NodeId) -> bool,
     ) -> Leader {
         let last = common.log.last().index;
@@ -113,6 +117,7 @@ impl Leader {
             quorum_until: common.clock.now().saturating_add(u64::from(common.clock.election_ticks())),
             heartbeat_at: next_heartbeat(common),
             pending_conf_index: last,
+            voter_change,
             transferee: None,
             gave_up_lease: false,
             unsent: false,
@@ -191,7 +196,9 @@ impl Leader {
             debug!(common.trace, "proposal refused", "uncommitted" => self.uncommitted, "bytes" => bytes);
             return Err(ProposeError::OverUncommittedLimit { limit });
         }
-        self.pending_conf_index = gate;
+        if gate != self.pending_conf_index {
+            self.on_change_admitted(common, entries, gate);
+        }
         self.uncommitted = self.uncommitted.saturating_add(bytes);
         self.append(common, entries);
         self.on_appended(common);

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 0 | all bits set, which is no round of heartbeats and asks for no lease |
 //! | 1 | the text `RAFTNOT`, then the kind in the upper half of a byte and its flags in the lower half |
-//! | 2, 3 | the incarnations of the candidate and of the voter, or zero |
+//! | 2, 3 | the incarnations of the candidate and of the voter, or zero; with a commit, the term and zero |
 //! | 4, 5 | the term and the index of a log position, or zero |
 
 use bytes::Bytes;
@@ -26,8 +26,8 @@ pub(crate) enum Note {
     Call(Call),
     /// The voter does so.
     Confirmation(Confirmation),
-    /// The last entry that a candidate knows to be committed.
-    Commit(LogPosition),
+    /// The last entry that a candidate knows to be committed, and the candidate's term.
+    Commit(LogPosition, Term),
 }
 
 /// A request in a [roll call](super::roll_call).
@@ -39,7 +39,7 @@ pub(crate) struct Call {
     pub(crate) last: LogPosition,
     /// In the second round, the incarnation of the voter that replied in the first.
     pub(crate) voter: Option<u64>,
-    /// Whether all voters replied in the first round, and none of them knows of a cluster with a history.
+    /// Whether all voters replied in the first round, and the cluster is new.
     pub(crate) founds: bool,
 }
 
@@ -81,7 +81,7 @@ impl Note {
                 is_full: context.len() == LEN,
                 is_founder: true,
             }),
-            note @ (Note::Confirmation(_) | Note::Commit(_)) => note,
+            note @ (Note::Confirmation(_) | Note::Commit(..)) => note,
         })
     }
 
@@ -104,7 +104,7 @@ impl Note {
                 is_full: two,
                 is_founder: three,
             })),
-            COMMIT => Some(Note::Commit(position)),
+            COMMIT => Some(Note::Commit(position, Term::new(candidate))),
             _ => None,
         }
     }
@@ -117,7 +117,7 @@ impl Note {
             Note::Confirmation(Confirmation { candidate, voter, is_second, is_full, is_founder }) => {
                 (CONFIRMATION, [is_second, is_full, is_founder], candidate, voter, LogPosition::ZERO)
             }
-            Note::Commit(position) => (COMMIT, [false; 3], 0, 0, position),
+            Note::Commit(position, term) => (COMMIT, [false; 3], term.get(), 0, position),
         };
         let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;
         let words = [u64::MAX, kind, candidate, voter, position.term.get(), position.index.get()];

@@ -8,7 +8,7 @@ use raft_proto::{
     Term,
 };
 
-use super::common::Next;
+use super::common::{Next, Timer};
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
 use super::note::Note;
@@ -80,7 +80,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles a heartbeat or its reply that may carry a [`Note`]. Notes don't pass the gate: their senders
-    /// don't lead, and they change no term.
+    /// don't lead.
     #[cold]
     fn step_note(&mut self, message: &mut Message) -> Result<(), StepError> {
         let note = if let Body::Heartbeat(heartbeat) = &message.body {
@@ -93,7 +93,7 @@ impl<S: Storage> Raft<S> {
         let Some(note) = note else { return self.step_rare(message) };
         match term_gate::validate(self.common.id(), &self.common.membership, message) {
             // The sender may have become a member by the change that it reports.
-            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(_)) => {}
+            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(..)) => {}
             Err(error) => return self.refuse(message, error),
             Ok(()) => {}
         }
@@ -106,9 +106,17 @@ impl<S: Storage> Raft<S> {
             (Note::Confirmation(reply), Role::Candidate(candidate)) if message.term == common.term() => {
                 next = candidate.on_confirmation(common, message.from, reply);
             }
-            (Note::Commit(commit), Role::Candidate(candidate)) => next = candidate.on_commit(common, commit),
-            (Note::Commit(commit), Role::Follower(_)) => _ = election::learn_commit(common, commit),
-            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(_), _) => common.count_dropped(),
+            // A configuration must not be used in a term before the one in which it was committed.
+            (Note::Commit(commit, term), Role::Candidate(_) | Role::Follower(_)) if term > common.term() => {
+                if term <= Term::LIMIT && election::learn_commit(common, commit) {
+                    next = Next::Follow { term, leader: None, timer: Timer::Keep };
+                }
+            }
+            (Note::Commit(commit, _), Role::Candidate(candidate)) => {
+                next = candidate.on_commit(common, commit)
+            }
+            (Note::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
+            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..), _) => common.count_dropped(),
         }
         self.become_next(next);
         Ok(())

@@ -1,24 +1,20 @@
 //! The roll call: a candidate that has enough votes asks its voters to confirm them before it leads.
 //!
-//! A vote doesn't say which campaign it answers, or which incarnation of the voter gave it. Usually that
-//! doesn't matter, and there is no roll call. It matters in two cases, which
-//! [`promises`](crate::quorum::InForce) explains:
+//! A vote doesn't say which campaign it answers. If the candidate may have lost a disk, the vote may be for an
+//! earlier campaign in the same term. A confirmation names the candidate's incarnation.
 //!
-//! * The candidate may have lost a disk, so a vote may be for an earlier campaign in the same term. One round
-//!   shows that the votes hold for this one.
-//! * The candidate needs provisional votes. A second round, in which the same incarnations must reply, shows
-//!   that all its voters had given their votes at one moment.
-//!
-//! In a new cluster, the second round also gives the founders full standing. So all of them have it before
-//! the first entry exists.
+//! A new cluster has a second round, which gives the founders full standing before the first entry exists. A
+//! founder has forgotten nothing, unless a former member was started as one by mistake. To guard against
+//! that, all voters must reply in both rounds, in the same incarnations.
 
 use alloc::vec::Vec;
 
-use raft_proto::{Body, Heartbeat, HeartbeatReply, LogPosition, Message, NodeId, Term};
+use raft_proto::{Body, Heartbeat, HeartbeatReply, Message, NodeId, Term};
 
 use super::common::Common;
 use super::election;
 use super::note::{Call, Confirmation, Note};
+use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::info;
 
@@ -27,27 +23,18 @@ use crate::trace::info;
 pub(crate) struct RollCall {
     /// The other nodes that have granted their votes.
     voters: Vec<(NodeId, Stage)>,
-    round: Round,
+    /// Whether this is the second round.
+    founds: bool,
     /// The tick at which unanswered calls are repeated.
     repeat_at: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-enum Round {
-    #[default]
-    First,
-    Second,
-    /// The second round of a new cluster.
-    Founding,
-}
-
-/// How far a voter has got, with its reply in the first round.
+/// How far a voter has got in the present round.
 #[derive(Clone, Copy, Debug, Hash)]
 enum Stage {
-    Called,
+    /// In the second round, with the incarnation that replied in the first.
+    Called(Option<u64>),
     Confirmed(Confirmation),
-    CalledAgain(Confirmation),
-    Reconfirmed(Confirmation),
 }
 
 impl RollCall {
@@ -55,12 +42,11 @@ impl RollCall {
     pub(crate) fn new<S: Storage>(common: &mut Common<S>) -> RollCall {
         info!(common.trace, "roll call", "term" => common.term());
         let mut roll_call = RollCall::default();
-        roll_call.begin_round(common, Round::First);
+        roll_call.begin_round(common);
         roll_call
     }
 
-    fn begin_round<S: Storage>(&mut self, common: &mut Common<S>, round: Round) {
-        self.round = round;
+    fn begin_round<S: Storage>(&mut self, common: &mut Common<S>) {
         common.clock.restart_election();
         common.clock.wake();
         self.repeat(common);
@@ -69,8 +55,8 @@ impl RollCall {
     /// Calls a voter that has granted its vote, unless it was called before.
     pub(crate) fn include<S: Storage>(&mut self, common: &mut Common<S>, voter: NodeId) {
         if voter != common.id() && self.stage(voter).is_none() {
-            self.voters.push((voter, Stage::Called));
-            self.call(common, voter, Stage::Called);
+            self.voters.push((voter, Stage::Called(None)));
+            call(common, voter, None);
         }
     }
 
@@ -83,21 +69,11 @@ impl RollCall {
     #[cold]
     pub(crate) fn repeat<S: Storage>(&mut self, common: &mut Common<S>) {
         self.repeat_at = common.clock.now().saturating_add(u64::from(common.config.heartbeat_ticks));
-        for (voter, stage) in &self.voters {
-            self.call(common, *voter, *stage);
+        for (to, stage) in &self.voters {
+            if let Stage::Called(voter) = stage {
+                call(common, *to, *voter);
+            }
         }
-    }
-
-    fn call<S: Storage>(&self, common: &mut Common<S>, to: NodeId, stage: Stage) {
-        let voter = match stage {
-            Stage::Called => None,
-            Stage::CalledAgain(first) => Some(first.voter),
-            Stage::Confirmed(_) | Stage::Reconfirmed(_) => return,
-        };
-        let founds = voter.is_some() && self.round == Round::Founding;
-        let call = Call { candidate: common.incarnation(), last: common.log.last(), voter, founds };
-        let context = Note::Call(call).encode();
-        common.send(to, Body::Heartbeat(Heartbeat { context, ..Heartbeat::default() }));
     }
 
     /// Records a voter's reply, unless it belongs to another roll call or round.
@@ -108,94 +84,89 @@ impl RollCall {
         reply: Confirmation,
     ) {
         let Some((_, stage)) = self.voters.iter_mut().find(|(voter, _)| *voter == from) else { return };
-        match *stage {
-            _ if reply.candidate != common.incarnation() => {}
-            Stage::Called if !reply.is_second => *stage = Stage::Confirmed(reply),
-            Stage::CalledAgain(first) if reply.is_second => *stage = Stage::Reconfirmed(first),
-            Stage::Called | Stage::Confirmed(_) | Stage::CalledAgain(_) | Stage::Reconfirmed(_) => {}
+        if reply.candidate == common.incarnation() && reply.is_second == self.founds {
+            *stage = Stage::Confirmed(reply);
         }
     }
 
-    /// Returns whether the candidate has won. Starts the second round if the first isn't enough.
+    /// Returns whether the candidate has won. Starts the second round if the cluster is new.
     #[cold]
     pub(crate) fn proceed<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        let (me, own) = (common.id(), confirmation(common, common.incarnation(), common.log.last(), false));
-        let reply = |id| if id == me { Some(own) } else { self.confirmation_of(id) };
+        let me = common.id();
+        let own = confirmation(common, 0, common.standing() == Standing::Full, self.founds);
+        let reply = |id| match self.stage(id) {
+            Some(Stage::Confirmed(reply)) => Some(reply),
+            Some(Stage::Called(_)) | None => (id == me).then_some(own),
+        };
+        let agrees = |id| reply(id).is_some();
         let is_full = |id| reply(id).is_some_and(|reply| reply.is_full);
-        if common.membership.voters().is_quorum(is_full) {
+        let remembers = |id| reply(id).is_some_and(|reply| reply.is_full || reply.is_founder);
+        let voters = common.membership.voters();
+        let is_new = own.is_founder && voters.voters().all(agrees) && voters.is_quorum(remembers);
+        if self.founds {
+            return is_new && common.is_supported(remembers);
+        }
+        if voters.is_quorum(agrees) && common.is_supported(is_full) {
             return true;
         }
-        let last = common.log.last().index;
-        if self.round == Round::First {
-            let founds = |id| reply(id).is_some_and(|reply| reply.is_founder || reply.is_full);
-            let round = if own.is_founder && common.membership.voters().voters().all(founds) {
-                common.found_cluster();
-                Round::Founding
-            } else if common.decides(last, |id| reply(id).is_some(), is_full) {
-                Round::Second
-            } else {
-                return false;
-            };
-            for (_, stage) in &mut self.voters {
-                if let Stage::Confirmed(first) = *stage {
-                    *stage = Stage::CalledAgain(first);
-                }
+        if !is_new {
+            return false;
+        }
+        common.found_cluster();
+        for (_, stage) in &mut self.voters {
+            if let Stage::Confirmed(first) = *stage {
+                *stage = Stage::Called(Some(first.voter));
             }
-            self.begin_round(common, round);
         }
-        let stays = |id| id == me || matches!(self.stage(id), Some(Stage::Reconfirmed(_)));
-        if self.round == Round::Founding {
-            return common.membership.voters().voters().all(stays);
-        }
-        let is_full = |id| {
-            if id == me { own.is_full } else { self.confirmation_of(id).is_some_and(|reply| reply.is_full) }
-        };
-        common.decides(last, stays, is_full)
+        self.founds = true;
+        self.begin_round(common);
+        self.proceed(common)
     }
 
     /// Returns whether a call to this voter waits for its reply.
     pub(crate) fn waits_for(&self, voter: NodeId) -> bool {
-        matches!(self.stage(voter), Some(Stage::Called | Stage::CalledAgain(_)))
+        matches!(self.stage(voter), Some(Stage::Called(_)))
     }
 
     fn stage(&self, id: NodeId) -> Option<Stage> {
         self.voters.iter().find(|(voter, _)| *voter == id).map(|(_, stage)| *stage)
     }
+}
 
-    /// Returns a voter's reply in the first round.
-    fn confirmation_of(&self, id: NodeId) -> Option<Confirmation> {
-        match self.stage(id)? {
-            Stage::Called => None,
-            Stage::Confirmed(reply) | Stage::CalledAgain(reply) | Stage::Reconfirmed(reply) => Some(reply),
-        }
-    }
+/// Asks a node to confirm its vote. In the second round, `voter` is the incarnation that must reply.
+fn call<S: Storage>(common: &mut Common<S>, to: NodeId, voter: Option<u64>) {
+    let call =
+        Call { candidate: common.incarnation(), last: common.log.last(), voter, founds: voter.is_some() };
+    let context = Note::Call(call).encode();
+    common.send(to, Body::Heartbeat(Heartbeat { context, ..Heartbeat::default() }));
 }
 
 /// Answers a call if this node has voted for the candidate in this term, and would do so again.
 pub(crate) fn on_call<S: Storage>(common: &mut Common<S>, from: NodeId, term: Term, call: Call) {
     let has_voted = term == common.term() && common.vote() == Some(from);
     let is_meant = call.voter.is_none_or(|voter| voter == common.incarnation());
-    if !(has_voted && is_meant && election::accepts_log(common, call.last)) {
+    if !(has_voted && is_meant) {
         return common.count_dropped();
     }
     if call.founds && call.voter.is_some() && common.is_founder() {
         common.found_cluster();
     }
+    if !election::accepts_log(common, call.last) {
+        return common.count_dropped();
+    }
     common.clock.restart_election();
-    let reply = confirmation(common, call.candidate, call.last, call.voter.is_some());
+    let reply = confirmation(common, call.candidate, common.votes_fully(call.last), call.voter.is_some());
     let body = Body::HeartbeatReply(HeartbeatReply { context: Note::Confirmation(reply).encode() });
     // A late vote can cause a call before the present one is durable.
     common.outbox.held.push(Message { from: common.id(), to: from, term, body });
 }
 
-/// Returns this node's confirmation of a vote for a log that ends at `last`.
 fn confirmation<S: Storage>(
     common: &Common<S>,
     candidate: u64,
-    last: LogPosition,
+    is_full: bool,
     is_second: bool,
 ) -> Confirmation {
-    let is_full = common.votes_fully(last);
     Confirmation {
         candidate,
         voter: common.incarnation(),

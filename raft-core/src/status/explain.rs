@@ -56,6 +56,14 @@ pub enum WhyNotLeader {
         /// The number of writes that aren't acknowledged.
         writes_in_flight: usize,
     },
+    /// All voters agree, but too many of them are new or lost data, and a change of the voters is in progress.
+    /// Other nodes may have finished the change and committed writes that this node lacks.
+    ChangeInDoubt {
+        /// The index of the change.
+        index: Index,
+        /// Voters that are new or lost data.
+        provisional: Vec<NodeId>,
+    },
 }
 
 /// The reason why an index isn't committed on a node.
@@ -200,10 +208,18 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
                 let vote = |id| candidate.vote_of(id).filter(|_| !candidate.waits_for_confirmation(id));
                 common.membership.voters().voters().filter(|id| vote(*id) == wanted).collect()
             };
+            let provisional = by_vote(Some(Vote::Provisional));
+            let all_agree = by_vote(None).is_empty() && by_vote(Some(Vote::Refused)).is_empty();
+            if all_agree
+                && !provisional.is_empty()
+                && let Ok(Some(change)) = common.binding_change()
+            {
+                return Some(WhyNotLeader::ChangeInDoubt { index: change.index, provisional });
+            }
             Some(WhyNotLeader::Campaigns {
                 pre_vote: candidate.ballot() == Ballot::PreVote,
                 granted: by_vote(Some(Vote::Granted)),
-                provisional: by_vote(Some(Vote::Provisional)),
+                provisional,
                 refused: by_vote(Some(Vote::Refused)),
                 silent: by_vote(None),
             })
@@ -233,6 +249,12 @@ pub(crate) fn why_not_committed<S: Storage>(raft: &Raft<S>, index: Index) -> Opt
     };
     let voters = raft.common.membership.voters();
     let has = |id: &NodeId| leader.progress.counted_match(*id) >= index;
+    if leader.limit_to_pair(&raft.common, index) < index
+        && let Some(change) = leader.change_before(&raft.common, index)
+    {
+        let (have, lack) = change.voters.voters().partition(has);
+        return Some(WhyNotCommitted::NotOnQuorum { have, lack });
+    }
     if leader.quorum_index(&raft.common).is_none_or(|held| held >= index) {
         return Some(WhyNotCommitted::OfEarlierTerm { first_of_term: leader.term_start() });
     }
@@ -324,6 +346,12 @@ impl fmt::Display for WhyNotLeader {
                 }
                 write!(f, "refused by {}, no answer from {}", Ids(refused), Ids(silent))
             }
+            WhyNotLeader::ChangeInDoubt { index, provisional } => write!(
+                f,
+                "{} lost data during the membership change at index {index}, so this node may lack committed \
+                 writes: start all old and new voters, or recover from the most recent survivor",
+                Ids(provisional)
+            ),
             WhyNotLeader::OwnVoteNotDurable { writes_in_flight } => write!(
                 f,
                 "this node's own vote isn't durable yet: {writes_in_flight} writes wait to be acknowledged with \

@@ -66,6 +66,25 @@ fn founders_that_restart_before_the_first_entry_catch_up() {
     assert_eq!(cluster.applied(3), ["x"]);
 }
 
+#[test]
+fn the_other_founders_go_on_if_the_first_leader_loses_its_disk_before_it_sends_an_entry() {
+    for (voters, restarts) in [(2, false), (3, false), (3, true)] {
+        let mut cluster = founding(voters);
+        deliver_until_elected(&mut cluster);
+        cluster.take_all();
+        cluster.wipe(1, MemoryStorage::joining());
+        if restarts {
+            cluster.restart_as_new_cluster();
+        }
+        let leader = cluster.elect_among_others(1);
+        if voters > 2 {
+            cluster.propose(leader, "x").unwrap();
+            cluster.rounds(2);
+            assert_eq!(cluster.applied(leader), ["x"]);
+        }
+    }
+}
+
 /// The old messages include the call that gave it full standing.
 #[test]
 fn the_messages_of_the_first_election_give_a_wiped_founder_no_standing() {

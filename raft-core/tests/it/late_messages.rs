@@ -1,9 +1,9 @@
 //! Nodes that lose their disks and start again at once, while messages from before the loss are still in
-//! flight, and while the clocks of candidates stand still. The proof is in `src/quorum/promises.rs`.
+//! flight, and while the clocks of candidates stand still. The rule is in `src/quorum/promises.rs`.
 
 use raft_core::{
-    Body, CampaignError, ConfChangeKind, Config, HeartbeatReply, MemoryStorage, Message, ReadIndex, ReadMode,
-    RoleKind, Standing, VoteReply,
+    Body, CampaignError, Config, HeartbeatReply, MemoryStorage, Message, ReadIndex, ReadMode, RoleKind,
+    Standing, VoteReply,
 };
 
 use crate::cluster::{Cluster, figure_2};
@@ -166,58 +166,25 @@ fn a_vote_for_an_earlier_incarnation_of_the_candidate_elects_no_leader() {
     }
 }
 
-/// Returns four voters that know who the voters were before the last change, so that three can decide.
-fn four_that_know_their_past() -> Cluster {
-    let mut cluster = led(4, figure_2);
-    cluster.change_and_settle(1, change(&[(ConfChangeKind::Update, 1)]));
-    cluster.compact(1);
-    cluster
-}
-
-/// Node 4 has the vote of node 3, which then catches up with nodes 1 and 2. Node 2 loses its disk only after
-/// that, and votes provisionally. So only one node at a time lacks full standing.
+/// Node 4 has the vote of node 3, which then loses its disk. Half of the voters hold its fence, and the other
+/// half could elect node 4 with a provisional vote if that counted.
 #[test]
-fn a_forgotten_vote_and_a_provisional_one_elect_no_leader() {
-    let mut cluster = four_that_know_their_past();
+fn half_of_four_voters_neither_commit_a_fence_nor_elect_a_leader() {
+    let mut cluster = led(4, figure_2);
     let requests = campaign(&mut cluster, 4);
     let vote = vote_of(&mut cluster, 3, &requests);
     cluster.deliver(vote);
     cluster.isolate(4);
-    wipe_and_catch_up(&mut cluster, 3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!(cluster.applied(1), ["x"]);
+    cluster.wipe(3, MemoryStorage::joining());
+    lead(&mut cluster);
+    assert_eq!((cluster.status(3).standing, cluster.last(3)), (Standing::CatchingUp, cluster.last(1)));
 
     cluster.wipe(2, MemoryStorage::joining());
     cluster.heal();
     let vote = vote_of(&mut cluster, 2, &requests);
     cluster.deliver(vote);
     cluster.settle();
-    assert_eq!(cluster.role(4), RoleKind::Candidate, "it lacks a committed write");
-}
-
-/// As before, but the vote that node 3 forgets is one that it has confirmed.
-#[test]
-fn a_forgotten_confirmation_and_a_provisional_one_elect_no_leader() {
-    let mut cluster = four_that_know_their_past();
-    // A late vote of node 2 starts the roll call. Then node 2 loses that disk too, and catches up.
-    cluster.wipe(2, MemoryStorage::joining());
-    let requests = campaign(&mut cluster, 4);
-    let late = vote_of(&mut cluster, 2, &requests);
-    cluster.isolate(4);
-    wipe_and_catch_up(&mut cluster, 2);
-    cluster.heal();
-    // Node 3 would refuse now, so the test replies in its place, for a time before the entry of node 2.
-    cluster.deliver(message(3, 4, 2, granted()));
-    cluster.deliver(late);
-    let calls = cluster.take_if(is_roll_call);
-    cluster.deliver(echo(calls.iter().find(|call| call.to == id(3)).unwrap(), &[]));
-
-    cluster.wipe(2, MemoryStorage::joining());
-    vote_of(&mut cluster, 2, &requests);
-    cluster.tick(4);
-    cluster.settle();
-    assert_eq!(cluster.role(4), RoleKind::Candidate, "node 3 must answer after node 2");
+    assert_eq!(cluster.role(4), RoleKind::Candidate);
 }
 
 /// Returns the reply of a node that knows no roll calls: it repeats the context, and may add to it.
@@ -233,21 +200,21 @@ fn echo(call: &Message, suffix: &[u8]) -> Message {
 }
 
 #[test]
-fn a_voter_that_restarts_between_the_rounds_does_not_count() {
-    let mut cluster = led(2, figure_2);
-    cluster.crash(1);
-    cluster.restart(1);
-    cluster.wipe(2, MemoryStorage::joining());
+fn a_founder_that_restarts_between_the_rounds_does_not_count() {
+    let mut cluster = Cluster::plain(2);
+    cluster.restart_as_new_cluster();
     let requests = campaign(&mut cluster, 1);
     let vote = vote_of(&mut cluster, 2, &requests);
     cluster.deliver(vote);
     cluster.deliver_if(is_roll_call);
-    cluster.deliver_if(is_heartbeat_reply);
-    cluster.wipe(2, MemoryStorage::joining());
+    let first = cluster.take_if(is_heartbeat_reply).remove(0);
+    cluster.deliver(first.clone());
+    cluster.deliver(first);
+    cluster.wipe(2, founder(&[1, 2]));
     vote_of(&mut cluster, 2, &requests);
     cluster.settle();
     assert_eq!(cluster.role(1), RoleKind::Candidate);
-    cluster.elect_among(&[1]);
+    cluster.elect_among(&[1, 2]);
 }
 
 /// Returns three voters that have restarted, so that none knows whether it ever lost a disk.

@@ -45,6 +45,7 @@ mod membership_and_crashes;
 mod membership_and_elections;
 mod newcomers;
 mod options;
+mod pairs;
 mod pipeline;
 mod proposals;
 mod reads;

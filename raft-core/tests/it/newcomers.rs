@@ -393,6 +393,7 @@ fn a_leader_learns_that_a_node_has_caught_up_although_the_message_was_lost() {
 #[test]
 fn a_joining_node_does_not_help_to_found_a_new_cluster() {
     let mut cluster = Cluster::from_disks([(1, founder(&[1, 2])), (2, MemoryStorage::joining())], |_| {});
+    cluster.restart_as_new_cluster();
     cluster.rounds(100);
     assert_eq!(cluster.leader(), None);
 }
@@ -484,8 +485,7 @@ fn a_joint_configuration_is_not_left_for_a_voter_that_has_not_answered() {
     assert_eq!(cluster.conf_state(2), conf_state(&[2], &[1, 3]));
 }
 
-/// The other two aren't a majority of four, but each majority of four includes one of them. So they can tell
-/// the fourth node what it must hold.
+/// The other two aren't a majority of four, but of the previous three voters.
 #[test]
 fn a_new_voter_catches_up_although_one_of_three_is_down() {
     let disks = (1..=3).map(|n| (n, founder(&[1, 2, 3]))).chain([(4, MemoryStorage::joining())]);

@@ -64,8 +64,10 @@ fn a_provisional_vote_completes_only_a_quorum_of_both_halves() {
     }
     cluster.crash(1);
     cluster.restart(1);
-    cluster.rounds(100);
-    assert_eq!([1, 3].map(|n| cluster.role(n)), [RoleKind::Candidate; 2]);
+    for _ in 0..100 {
+        cluster.round();
+        assert_eq!(cluster.leader(), None);
+    }
 }
 
 /// Node 1 doesn't know yet that node 3 was added. Node 2 has lost its disk, so it would consent to anything.
@@ -306,28 +308,6 @@ fn leadership_is_not_transferred_if_the_voters_could_not_elect_another_leader() 
     assert_eq!(cluster.leader(), Some(1));
 }
 
-/// An empty fourth voter was added to three. All nodes restart, and one of the old voters stays away. Two old
-/// voters are half of the four, and the majority of the three that were there before.
-#[test]
-fn restarted_voters_know_the_ones_before_the_last_change() {
-    let disks = (1..=3).map(|n| (n, founder(&[1, 2, 3]))).chain([(4, MemoryStorage::joining())]);
-    let mut cluster = Cluster::from_disks(disks, |_| {});
-    cluster.elect(1);
-    cluster.rounds(3);
-    cluster.isolate(4);
-    cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, 4)]));
-    cluster.rounds(3);
-    let applied = cluster.status(1).applied;
-    (1..=4).for_each(|n| cluster.crash(n));
-    cluster.heal();
-    for n in [1, 2] {
-        cluster.start(n, |config| config.applied = applied);
-        assert_eq!(cluster.conf_state(n), conf_state(&[1, 2, 3, 4], &[]));
-    }
-    cluster.restart(4);
-    cluster.elect_among(&[1, 2]);
-}
-
 /// An empty node replaces one of three voters in a joint step. Until it has caught up, the old voters can
 /// still replace a lost leader.
 #[test]
@@ -348,30 +328,28 @@ fn a_leader_lost_before_a_new_voter_caught_up_is_replaced() {
     assert_eq!(cluster.conf_state(2), conf_state(&[1, 2, 4], &[]));
 }
 
-/// As before, but the change is far back in the log, or no longer in it. Then only all voters can elect.
+/// An empty fourth voter was added to three. All nodes restart, and one of the old voters stays away. The
+/// other two know that they are a majority of the previous voters only if they apply the change again.
 #[test]
-fn former_voters_are_looked_up_in_the_whole_log_or_unknown() {
+fn the_previous_voters_elect_a_leader_if_they_are_known() {
     for compacts in [false, true] {
         let disks = (1..=3).map(|n| (n, founder(&[1, 2, 3]))).chain([(4, MemoryStorage::joining())]);
         let mut cluster = Cluster::from_disks(disks, |_| {});
         cluster.elect(1);
         cluster.isolate(4);
         cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, 4)]));
-        (0..300).for_each(|_| _ = cluster.propose(1, "x").unwrap());
+        cluster.propose(1, "x").unwrap();
         cluster.rounds(2);
-        cluster.propose(1, "makes the commit index durable").unwrap();
-        cluster.settle();
-        let applied = cluster.status(1).applied;
         if compacts {
             (1..=3).for_each(|n| cluster.compact(n));
         }
         (1..=4).for_each(|n| cluster.crash(n));
         cluster.heal();
-        [1, 2].into_iter().for_each(|n| cluster.start(n, |config| config.applied = applied));
+        [1, 2].into_iter().for_each(|n| cluster.restart(n));
         cluster.restart(4);
         cluster.rounds(60);
         assert_eq!(cluster.leader().is_none(), compacts);
-        cluster.start(3, |config| config.applied = applied);
+        cluster.restart(3);
         cluster.elect_among(&[1, 2, 3]);
     }
 }

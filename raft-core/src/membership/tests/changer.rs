@@ -37,22 +37,6 @@ fn after(state: &ConfState, change: &ConfChangeV2) -> Result<ConfState, ConfChan
     configuration(state).apply(change).map(|next| next.to_conf_state())
 }
 
-#[test]
-fn the_voters_before_a_change_follow_from_it() {
-    let old = configuration(&conf_state(&[1, 2, 3], &[4], &[], &[], false));
-    for step in [(AddVoter, 4), (AddVoter, 5), (Remove, 3), (AddLearner, 3), (Update, 1)] {
-        let change = auto(&[step]);
-        let next = old.apply(&change).unwrap();
-        assert_eq!(next.voters_before(Some(&change)).as_ref(), Some(old.voters()), "{step:?}");
-    }
-    let joint = old.apply(&auto(&[(AddVoter, 4), (Remove, 3)])).unwrap();
-    assert_eq!(joint.voters_before(None).as_ref(), Some(old.voters()), "they are the outgoing half");
-    let left = joint.leave_joint().unwrap();
-    // Each joint quorum includes one of the present voters.
-    assert_eq!(left.voters_before(Some(&auto(&[]))).as_ref(), Some(left.voters()));
-    assert_eq!(left.voters_before(None), None);
-}
-
 // -- the model
 
 /// The lists that contain a node.

@@ -1,7 +1,7 @@
 //! The standing of a node: whether it remembers every promise that it ever made.
 //!
 //! ```text
-//!                 a leader contacts it                  it holds the entry that a leader has secured for it
+//!                 a leader contacts it                            it holds its committed fence
 //!      Blank  ─────────────────────────▶  CatchingUp  ────────────────────────────────────────────▶  Full
 //!        │                                     ▲                                                      │
 //!        │                                     └──────────────────────────────────────────────────────┘
@@ -10,20 +10,20 @@
 //!                         all voters found a new cluster with it; or its caller vouches for it
 //! ```
 //!
-//! [`InForce`](crate::quorum::InForce) has the rule for the votes of a node without full standing. Besides:
+//! [`Electorate`](crate::quorum::Electorate) has the rule for a node without full standing:
 //!
 //! * Its acceptances of entries commit nothing, and its heartbeat replies confirm no read. It may have
 //!   promised a later leader to reject them, and it can't defend them in the next election.
 //! * It doesn't campaign while it is catching up, because its configuration may be outdated. A blank node may
 //!   campaign, because it needs the votes of all voters.
 
-use alloc::vec::Vec;
+use alloc::boxed::Box;
 
 use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId};
 
 use super::Common;
 use super::election_state::Provenance;
-use crate::membership::{Configuration, History};
+use crate::membership::PendingChange;
 use crate::raft::rng::Rng;
 use crate::report::{DataLoss, Standing};
 use crate::storage::{Storage, StorageError};
@@ -113,58 +113,48 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Returns whether the voters that agree decide for all, although `is_full` isn't true for all of them.
-    /// The log may hold membership changes up to `until` that are in force elsewhere.
-    #[cold]
-    pub(crate) fn decides(
-        &mut self,
-        until: Index,
-        agrees: impl Fn(NodeId) -> bool,
-        is_full: impl Fn(NodeId) -> bool,
-    ) -> bool {
-        self.try_decide(until, &agrees, &is_full).unwrap_or_else(|error| {
-            self.storage_failed(&error);
-            false
-        })
+    /// Returns whether these votes with full standing are enough for a candidate to which a quorum agrees.
+    pub(crate) fn is_supported(&mut self, counts: impl Fn(NodeId) -> bool) -> bool {
+        // The only voter can't ask the next one. See `election::take_office`.
+        if self.membership.voters().is_only(self.id()) {
+            return counts(self.id());
+        }
+        match self.binding_change() {
+            Ok(pending) => self.membership.electorate(pending.as_deref()).supports(self.id(), counts),
+            Err(error) => {
+                self.storage_failed(&error);
+                false
+            }
+        }
     }
 
-    /// Reads the log only as far as the result depends on it.
-    fn try_decide(
-        &mut self,
-        until: Index,
-        agrees: &dyn Fn(NodeId) -> bool,
-        is_full: &dyn Fn(NodeId) -> bool,
-    ) -> Result<bool, StorageError> {
-        if !self.membership.voters().is_quorum(agrees) {
-            return Ok(false);
+    /// Returns the unapplied change of the voters in the log, unless it doesn't matter because no node ever
+    /// loses its disk.
+    #[inline]
+    pub(crate) fn binding_change(&self) -> Result<Option<Box<PendingChange>>, StorageError> {
+        let last = self.log.last().index;
+        if self.election.trusts_peers || last == self.log.applied() {
+            Ok(None)
+        } else {
+            self.pending_change(last)
         }
-        let later = self.later_configurations(until)?;
-        let decides = |history: &History| history.in_force(&later).decides(agrees, is_full);
-        if !decides(&self.membership)
-            && self.membership.is_unread()
-            && self.membership.voters().is_blocking(|id| agrees(id) && is_full(id))
-        {
-            let last = self.log.last_applied_change(u64::MAX)?;
-            self.membership.on_last_change(last.as_ref().map(|(_, change)| change));
-        }
-        Ok(decides(&self.membership))
     }
 
-    /// Returns the configuration after each membership change in the log, up to `until`, that isn't applied
-    /// yet.
-    pub(crate) fn later_configurations(&self, until: Index) -> Result<Vec<Configuration>, StorageError> {
-        let mut later: Vec<Configuration> = Vec::new();
-        let range = self.log.applied().next()..until.next();
-        self.log.for_each_conf_change(range, |change| {
+    /// Returns the unapplied change of the voters in the log up to `until`. A candidate has at most one.
+    pub(crate) fn pending_change(&self, until: Index) -> Result<Option<Box<PendingChange>>, StorageError> {
+        let mut pending = None;
+        self.log.for_each_conf_change(self.log.applied().next()..until.next(), |index, change| {
             // An invalid change has no effect.
-            if let Ok(next) = later.last().unwrap_or(&self.membership).apply(change) {
-                later.push(next);
+            if let Ok(next) = self.membership.apply(&change)
+                && next.voters() != self.membership.voters()
+            {
+                pending = Some(Box::new(PendingChange { index, voters: next.voters().clone() }));
             }
         })?;
-        Ok(later)
+        Ok(pending)
     }
 
-    /// Gives the node full standing: it holds the entry that its leader has secured for it.
+    /// Gives the node full standing, because it holds its committed fence.
     pub(crate) fn regain_full_standing(&mut self) {
         self.lost = None;
         if self.config.lease_reads {

@@ -2,8 +2,7 @@
 //!
 //! The number of a request stands for one incarnation of the follower. For each new number the leader appends
 //! a *fence*, an empty entry, which therefore is younger than everything that the follower has forgotten. The
-//! leader answers once the fence is *secured*: committed, or held by voters that
-//! [decide](crate::quorum::InForce).
+//! leader answers once the fence is [committed](crate::quorum::Electorate).
 
 use alloc::vec::Vec;
 
@@ -20,8 +19,6 @@ use crate::trace::info;
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct CatchUps {
     requests: Vec<Asked>,
-    /// The last fence that was secured before it was committed.
-    secured: Index,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -29,7 +26,6 @@ struct Asked {
     from: NodeId,
     id: u64,
     fence: Index,
-    /// The latest report of this incarnation.
     request: Request,
     /// The context that the answer repeats. `None` once the answer is sent.
     context: Option<Bytes>,
@@ -48,9 +44,6 @@ impl Leader {
         let ReadIndex { id, context, .. } = read;
         let mut requests = self.catch_ups.iter_mut().flat_map(|all| &mut all.requests);
         if let Some(asked) = requests.find(|asked| (asked.from, asked.id) == (from, id)) {
-            if request.holds >= asked.request.holds {
-                asked.request = request;
-            }
             asked.context = Some(context);
             return self.answer_catch_ups(common);
         }
@@ -70,7 +63,7 @@ impl Leader {
         requests.push(Asked { from, id, fence, request, context: Some(context) });
     }
 
-    /// Answers the requests whose fences are secured.
+    /// Answers the requests whose fences are committed.
     #[inline]
     pub(super) fn continue_catch_ups<S: Storage>(&mut self, common: &mut Common<S>) {
         if self.catch_ups.is_some() {
@@ -80,38 +73,27 @@ impl Leader {
 
     #[cold]
     fn answer_catch_ups<S: Storage>(&mut self, common: &mut Common<S>) {
-        let secured = self.newly_secured(common);
-        let Some(all) = &mut self.catch_ups else { return };
-        all.secured = secured.unwrap_or(all.secured);
-        let secured = all.secured.max(common.log.committed());
-        for Asked { from, id, fence, context, .. } in &mut all.requests {
-            if let Some(context) = context.take_if(|_| *fence <= secured) {
-                common.send(*from, Body::ReadIndexReply(ReadIndexReply { id: *id, context, index: *fence }));
+        let Some(mut all) = self.catch_ups.take() else { return };
+        for asked in all.requests.iter_mut().filter(|asked| asked.context.is_some()) {
+            if self.may_answer(common, asked) {
+                let context = asked.context.take().unwrap_or_default();
+                let reply = ReadIndexReply { id: asked.id, context, index: asked.fence };
+                common.send(asked.from, Body::ReadIndexReply(reply));
             }
         }
+        self.catch_ups = Some(all);
     }
 
-    /// Returns the last fence if it isn't committed, but the voters that hold it decide. It is younger than
-    /// all requests, so the followers that report it have held it without losing a disk in between.
-    fn newly_secured<S: Storage>(&self, common: &mut Common<S>) -> Option<Index> {
-        let CatchUps { requests, secured } = self.catch_ups.as_deref()?;
-        let fence = requests.last()?.fence;
-        if fence <= common.log.committed().max(*secured) {
-            return None;
-        }
-        let is_full = |id| self.progress.counted_match(id) >= fence;
-        let accepted = |id| self.progress.get(id).map(|peer| peer.match_index());
-        let report = |id| {
-            let request = requests.iter().find(|asked| asked.from == id)?.request;
-            (request.holds.or(accepted(id)) >= Some(fence)).then_some(request)
-        };
-        let holds = |id| is_full(id) || report(id).is_some();
-        // Founders that restart before they have an entry lose their standing, and may be the majority.
-        let founds = |id| is_full(id) || report(id).is_some_and(|request| request.is_founder);
-        let is_founded = common.is_founder() && common.membership.voters().voters().all(founds);
-        // Only this leader could commit the later entries of its term, so no other node acts by the changes
-        // among them.
-        let until = common.log.committed().max(self.term_start);
-        (is_founded || common.decides(until, holds, is_full)).then_some(fence)
+    /// Returns whether the follower has full standing as soon as it holds its fence.
+    fn may_answer<S: Storage>(&self, common: &Common<S>, asked: &Asked) -> bool {
+        let Asked { from, fence, request, .. } = *asked;
+        let electorate = common.membership.electorate(self.change_before(common, fence));
+        let counts = |id| self.progress.counted_match(id) >= fence;
+        // Founders that restart before they have an entry lose their standing, and may be the majority. They
+        // have forgotten nothing, unless a former member was started as a founder. So all voters must agree.
+        let holds = |id| self.progress.get(id).is_some_and(|peer| peer.match_index() >= fence);
+        fence <= common.log.committed()
+            || common.membership.is_voter(from) && electorate.supports(common.id(), counts)
+            || request.is_founder && common.is_founder() && electorate.present.voters().all(holds)
     }
 }

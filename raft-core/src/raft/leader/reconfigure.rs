@@ -5,13 +5,14 @@
 //! (`pending_conf_index`). That implies that it has committed an entry of its own term before it proposes a
 //! change. Without this rule, two leaders could make changes whose quorums don't overlap.
 
+use alloc::boxed::Box;
+
 use raft_proto::{ConfChangeV2, Entry, Index, NodeId, Payload};
 
 use super::Leader;
 use super::replication::{self, Empty, ReadCache};
-use crate::membership::Configuration;
+use crate::membership::{Configuration, PendingChange};
 use crate::progress::{Progress, ProgressTable, Promises};
-use crate::quorum::InForce;
 use crate::raft::common::{Common, Next, Timer};
 use crate::report::{ConfChangeError, ConfChangeRefusal, TransferEnd};
 use crate::storage::Storage;
@@ -76,8 +77,7 @@ fn check_caught_up<S: Storage>(
     }
     let can_commit = voters.is_quorum(|id| leader.is_active(common, id) && progress.is_full(id));
     let stays = |id| next.contains(id) && progress.is_full(id);
-    let later = alloc::vec![next];
-    let can_elect = InForce { present: voters, former: None, later }.decides(|_| true, stays);
+    let can_elect = next.is_quorum(stays) || voters.is_quorum(stays);
     if can_commit && can_elect { Ok(()) } else { Err(ConfChangeRefusal::VotersCatchingUp) }
 }
 
@@ -85,6 +85,44 @@ impl Leader {
     /// Returns whether an earlier membership change may be unapplied.
     pub(crate) fn has_pending_conf_change<S: Storage>(&self, common: &Common<S>) -> bool {
         self.pending_conf_index > common.log.applied()
+    }
+
+    /// Records that the last membership change among these proposals is appended at `index`.
+    #[cold]
+    pub(super) fn on_change_admitted<S: Storage>(
+        &mut self,
+        common: &Common<S>,
+        entries: &[Entry],
+        index: Index,
+    ) {
+        self.pending_conf_index = index;
+        let change = entries.iter().rev().find_map(|entry| entry.payload.as_conf_change());
+        if let Some(Ok(next)) = change.map(|change| common.membership.apply(&change))
+            && next.voters() != common.membership.voters()
+            && !common.election.trusts_peers
+        {
+            self.voter_change = Some(Box::new(PendingChange { index, voters: next.voters().clone() }));
+        }
+    }
+
+    /// Returns the unapplied change of the voters before `index`, if there is one.
+    pub(crate) fn change_before<S: Storage>(
+        &self,
+        common: &Common<S>,
+        index: Index,
+    ) -> Option<&PendingChange> {
+        let applied = common.log.applied().max(common.membership.changed_at());
+        self.voter_change.as_deref().filter(|change| applied < change.index && change.index < index)
+    }
+
+    /// Returns how much of the log up to `index` may be committed. The entries after a change to a
+    /// [pair](crate::quorum::Electorate) need both its voters, even before the change is applied.
+    #[inline(never)]
+    pub(crate) fn limit_to_pair<S: Storage>(&self, common: &Common<S>, index: Index) -> Index {
+        let Some(change) = self.change_before(common, index).filter(|change| change.voters.is_pair()) else {
+            return index;
+        };
+        index.min(change.index.max(self.progress.committed_index(&change.voters).unwrap_or_default()))
     }
 
     /// Handles an applied membership change. `renewed` are the nodes that were removed and added again.

@@ -436,7 +436,11 @@ impl Leader {
     /// Commits the entries that a quorum has, if the last of them is of this term (§5.4.2). Returns whether
     /// the commit index has advanced.
     pub(super) fn maybe_commit<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        self.quorum_index(common).is_some_and(|index| index >= self.term_start && common.log.commit_to(index))
+        let Some(mut index) = self.quorum_index(common) else { return false };
+        if self.voter_change.is_some() {
+            index = self.limit_to_pair(common, index);
+        }
+        index >= self.term_start && common.log.commit_to(index)
     }
 
     /// Returns the highest index up to which enough voters have the log.

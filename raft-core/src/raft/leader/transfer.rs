@@ -74,7 +74,8 @@ impl Leader {
     fn is_ready_to_lead<S: Storage>(&self, common: &mut Common<S>, id: NodeId) -> bool {
         let last = common.log.last().index;
         let is_full = |id| self.progress.get(id).is_some_and(|peer| peer.promises() != Promises::Provisional);
-        self.progress.counted_match(id) == last && common.decides(last, |_| true, is_full)
+        self.progress.counted_match(id) == last
+            && common.membership.electorate(self.change_before(common, last.next())).supports(id, is_full)
     }
 
     /// Returns the voter that needs the least to take over: among those that were active within an election

@@ -1,0 +1,121 @@
+//! Two voters go on after one of them has lost its disk. That is safe because the configurations before and
+//! after a pair are out of use: see `src/quorum/promises.rs`.
+
+use raft_core::ConfChangeKind::{AddVoter, Remove};
+use raft_core::{Body, MemoryStorage, RoleKind, Standing, WhyNotCommitted, WhyNotLeader};
+
+use crate::cluster::{Cluster, Disk, figure_2};
+use crate::helpers::*;
+
+/// Node 1 leads, and has a snapshot from which an empty node learns the members.
+fn led(voters: &[u64], learners: &[u64]) -> Cluster {
+    let mut cluster = Cluster::of(voters, learners, figure_2);
+    cluster.elect(1);
+    cluster.rounds(1);
+    cluster.compact(1);
+    cluster
+}
+
+#[test]
+fn a_pair_survives_a_lost_disk_without_knowing_its_past() {
+    let mut cluster = led(&[1, 2, 3], &[]);
+    cluster.change_and_settle(1, change(&[(Remove, 3)]));
+    cluster.compact(2);
+    cluster.restart_as_new_cluster();
+    cluster.crash(3);
+    cluster.wipe(1, MemoryStorage::joining());
+    cluster.elect(2);
+    cluster.propose(2, "x").unwrap();
+    cluster.rounds(5);
+    assert_eq!(cluster.applied(1), ["x"]);
+}
+
+/// Otherwise node 2 would go on without "x" if node 1 lost its disk.
+#[test]
+fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {
+    for (voters, step) in [(&[1, 2, 3][..], (Remove, 3)), (&[1], (AddVoter, 2))] {
+        let mut cluster = led(voters, &[]);
+        cluster.lose_if(|message| message.to == id(2));
+        propose_change(cluster.node_mut(1), change(&[step]));
+        cluster.node_mut(1).propose("x".into()).unwrap();
+        let waits = WhyNotCommitted::NotOnQuorum { have: Vec::new(), lack: ids(&[1, 2]) };
+        assert_eq!(cluster.node(1).why_not_committed(index(3)), Some(waits));
+        cluster.pump(1);
+        cluster.settle();
+        assert_eq!((cluster.conf_state(1), cluster.commit(1)), (conf_state(&[1, 2], &[]), 2));
+    }
+}
+
+/// Node 1 may have applied the change, and could then win the same term once node 2 has lost its disk.
+#[test]
+fn a_change_to_a_pair_binds_the_next_leader() {
+    let mut cluster = led(&[1, 2, 3], &[]);
+    cluster.propose_change(1, change(&[(Remove, 3)]));
+    cluster.settle_without(is_append_reply);
+    cluster.node_mut(2).campaign().unwrap();
+    cluster.settle_without(|message| message.to == id(1));
+    assert_eq!(cluster.role(2), RoleKind::Candidate);
+
+    cluster.lose_if(|message| is_append(message) && message.to == id(1));
+    cluster.elect(2);
+    assert_eq!((cluster.last(3), cluster.commit(2)), (3, 1));
+}
+
+/// Node 2 may know that it was promoted, and could then win the same term once node 1 has lost its disk.
+#[test]
+fn the_only_voter_commits_a_change_to_a_pair_before_it_leads_again() {
+    let mut cluster = led(&[1], &[2]);
+    cluster.isolate(2);
+    cluster.set_disk(1, Disk::Held);
+    cluster.propose_change(1, change(&[(AddVoter, 2)]));
+    cluster.persist_one(1);
+    cluster.crash(1);
+    cluster.set_disk(1, Disk::Immediate);
+    cluster.restart(1);
+    assert_eq!((cluster.last(1), cluster.commit(1)), (2, 1));
+    cluster.rounds(50);
+    assert_eq!((cluster.conf_state(1), cluster.last(1)), (conf_state(&[1, 2], &[]), 2));
+    cluster.heal();
+    cluster.elect_among(&[1]);
+}
+
+#[test]
+fn the_exception_ends_with_the_next_change_in_the_log() {
+    let mut cluster = led(&[1, 2], &[3]);
+    cluster.propose_change(1, change(&[(AddVoter, 3)]));
+    cluster.take_all();
+    cluster.wipe(2, MemoryStorage::joining());
+    cluster.rounds(8);
+    assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 3));
+
+    cluster.crash(1);
+    cluster.restart(1);
+    cluster.node_mut(1).campaign().unwrap();
+    cluster.settle();
+    let why = cluster.node(1).why_not_leader().unwrap();
+    assert!(matches!(why, WhyNotLeader::ChangeInDoubt { .. }), "{why}");
+    assert!(why.to_string().starts_with("[2] lost data during the membership change at index 2"), "{why}");
+}
+
+/// Node 2 could go on without that fence.
+#[test]
+fn a_learner_of_a_pair_needs_a_fence_that_both_voters_hold() {
+    let mut cluster = led(&[1, 2], &[3]);
+    cluster.crash(2);
+    cluster.wipe(3, MemoryStorage::joining());
+    cluster.rounds(8);
+    assert_eq!((cluster.status(3).standing, cluster.last(3)), (Standing::CatchingUp, 2));
+}
+
+#[test]
+fn the_fence_of_a_pair_is_durable_on_the_leader() {
+    let mut cluster = led(&[1, 2], &[]);
+    cluster.set_disk(1, Disk::Held);
+    cluster.wipe(2, MemoryStorage::joining());
+    cluster.rounds(8);
+    assert!(cluster.sent.iter().any(|message| matches!(message.body, Body::ReadIndex(_))));
+    assert_eq!(cluster.status(2).standing, Standing::CatchingUp);
+    cluster.persist_all(1);
+    cluster.settle();
+    assert_eq!(cluster.status(2).standing, Standing::Full);
+}
