@@ -47,6 +47,7 @@ mod newcomers;
 mod options;
 mod pairs;
 mod pipeline;
+mod proof_conditions;
 mod proposals;
 mod reads;
 mod ready;
