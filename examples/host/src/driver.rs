@@ -13,6 +13,7 @@
 //! that does it on plain threads.
 
 mod admin;
+mod barrier;
 mod catch_up;
 mod delivery;
 mod disk_health;
@@ -174,7 +175,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (id, seed) = (config.id, config.seed);
         // Committed entries are applied without waiting for the disk, so they must be durable before.
         let config = Config { applied: index, async_writes: true, ..config };
-        let raft = RawNode::builder(config).logger(&log).start(storage)?;
+        let raft = RawNode::builder(config).logger(&log).sync_changes(true).start(storage)?;
         let snapshots = if M::IS_ON_DISK {
             Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
         } else {

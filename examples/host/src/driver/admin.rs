@@ -39,7 +39,7 @@ pub struct Transfer {
     pub answer: oneshot::Sender<Result<(), AdminError>>,
 }
 
-/// A membership change that was applied.
+/// A membership change that is done: no crash can undo it, and the voters need no node that has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The index of its entry.
@@ -219,6 +219,15 @@ impl Admin {
         }
     }
 
+    /// Handles that this node no longer leads when it applies a change of the voters, and so can't tell
+    /// whether enough of them have stored it.
+    pub(super) fn unconfirmed(&mut self, entry: LogPosition) {
+        let change = self.changes.remove(&(entry.index, entry.term));
+        for answer in change.into_iter().chain(self.members.drain(..).map(|request| request.answer)) {
+            let _ = answer.send(Err(AdminError::Unknown(UNCONFIRMED)));
+        }
+    }
+
     /// Handles that a snapshot up to this index replaced the state machine.
     pub(super) fn covered(&mut self, index: Index) {
         let after = self.changes.split_off(&(index.next(), Term::ZERO));
@@ -236,6 +245,8 @@ impl Admin {
     }
 }
 
+const UNCONFIRMED: &str = "the leader changed before the voters confirmed the change; keep all nodes running \
+    until the next leader lists the new members";
 const COVERED: &str = "a snapshot from the leader replaced the log at the change's index";
 
 fn refused(reason: ConfChangeRefusal) -> AdminError {

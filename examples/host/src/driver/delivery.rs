@@ -108,7 +108,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (before, mut commands) = (self.delivery.handed, Vec::new());
         while let Some(next) = self.delivery.committed.front()
             && (matches!(next.payload, Payload::Normal(_))
-                || self.delivery.applied == self.delivery.handed.index)
+                || (self.delivery.applied == self.delivery.handed.index && !self.waits_for_barrier()))
             && let Some(entry) = self.delivery.committed.pop_front()
         {
             let position = entry.position();
@@ -156,6 +156,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Applies an entry without a command.
     fn apply_own(&mut self, entry: &Entry) -> Result<(), Fatal> {
+        if !self.is_confirmed(entry) {
+            self.admin.unconfirmed(entry.position());
+        }
         let changed = admin::change_of(entry).map(|change| {
             let changed = self.raft.apply_conf_change(&change);
             if let Ok(now) = &changed {

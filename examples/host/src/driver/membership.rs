@@ -77,7 +77,7 @@ pub(super) struct Unfinished {
     delayed: Option<(u64, String)>,
     /// The index that a learner must have before it becomes a voter.
     goal: Option<Index>,
-    answer: oneshot::Sender<Result<Changed, AdminError>>,
+    pub(super) answer: oneshot::Sender<Result<Changed, AdminError>>,
 }
 
 /// The leader's knowledge that decides about the next step.

@@ -1,6 +1,6 @@
 //! The members of a group, as of the last applied membership change.
 
-use raft_proto::{ConfState, Index, Term};
+use raft_proto::{ConfState, Index, LogPosition, Term};
 
 use crate::address_book::AddressBook;
 
@@ -18,6 +18,8 @@ pub(super) struct Roster {
     pub(super) proposed_at: Index,
     /// The tick at which the last membership change was proposed or applied.
     pub(super) changed_tick: u64,
+    /// The [barrier](super::barrier) for the next membership change.
+    pub(super) barrier: Option<LogPosition>,
 }
 
 impl Roster {
@@ -34,6 +36,7 @@ impl Roster {
     pub(super) fn on_change_applied(&mut self, now: &ConfState, facts: AddressBook, tick: u64) {
         self.book.update(facts, now);
         self.conf_state = now.clone();
+        self.barrier = None;
         (self.has_changed, self.completed_in, self.changed_tick) = (true, Term::ZERO, tick);
     }
 }

@@ -110,7 +110,8 @@ impl<M: Machine> Host<M> {
         *self.node.stranger.lock().unwrap_or_else(PoisonError::into_inner) = stranger;
     }
 
-    /// Removes a node. Stop it then. It can't return with its data.
+    /// Removes a node. Stop it once this succeeds: the others then don't need it, even if they all crash. It
+    /// can't return with its data.
     ///
     /// # Errors
     /// Returns an [`AdminError`], for example if this node doesn't lead.
@@ -121,6 +122,9 @@ impl<M: Machine> Host<M> {
     /// Proposes a change of one member, or a joint change of several, and waits until the leader has applied
     /// it. `book` has the addresses of the added nodes. The change is refused if too few of the next voters
     /// respond, unless you `force` it.
+    ///
+    /// A joint change returns the joint configuration, which still needs its outgoing voters. Keep them
+    /// running until the leader has left it. [`set_member`](Host::set_member) waits for that.
     ///
     /// # Errors
     /// Returns an [`AdminError`] if the change isn't applied by the deadline.
