@@ -496,7 +496,7 @@ impl<S: Storage> RaftLog<S> {
 
     // -- applying
 
-    /// Makes membership changes wait until their commit index is durable. Only for a log that was just opened.
+    /// Makes membership changes wait until their commit index is durable. Only for a newly opened log.
     pub(crate) fn sync_changes(&mut self) {
         self.apply_window.sync_changes((self.committed > self.applied).then_some(self.committed));
     }

@@ -109,7 +109,7 @@ impl ApplyWindow {
         self.paused = self.outstanding >= self.limit || !complete;
     }
 
-    /// Makes membership changes wait for their commit index. `stored` is the durable one, if it isn't applied.
+    /// Makes membership changes wait for their commit index. `stored` is the durable one, unless applied.
     pub(crate) fn sync_changes(&mut self, stored: Option<Index>) {
         self.commit_sync = CommitSync::On;
         self.changes = stored.map(|synced| Box::new(Changes { synced, unapplied: Vec::new() }));

@@ -5,7 +5,7 @@
 //! reports it, once every majority of the next voters includes a node that has stored the index.
 //!
 //! To find out, it appends an empty entry, the *barrier*, after the change is committed. A follower stores
-//! that entry together with the commit index. The leader waits before it applies the change, because it may be
+//! that entry together with the commit index. The leader waits before it applies the change, as it may be
 //! removing itself. Any quorum of the present voters ends the wait, since it overlaps each of the next ones.
 
 use raft_core::{ConfChangeProposal, Configuration, RoleKind, Storage};
