@@ -152,7 +152,10 @@ impl Node {
             applied: Index::new(applied.len() as u64),
             ..Config::new(id, restarts)
         };
-        let mut raw = RawNode::new(config, storage)
+        // That mistake does harm only if it can hit the commit index of a membership change.
+        let mut raw = RawNode::builder(config)
+            .sync_changes(setup.bounds.mistake != Some(Mistake::ForgetCommit))
+            .start(storage)
             .or_else(|error| broken(Invariant::FaithfulRestart, format!("node {id} can't start: {error}")))?;
         if setup.vouches() && raw.last_position().index.is_zero() {
             raw.vouch_for_storage();

@@ -32,11 +32,11 @@ pub(super) static TOURS: &[Tour] = tours! {
         holds ["1.role = leader", "1.conf_state.voters = [1,2,3]"]
         "Node 3 will be replaced by a new node. The members are nodes 1, 2 and 3."
         "节点 3 将被新的节点换下。现在的成员是节点 1、2、3。"
-    at 4.86 look ["node:4", "log:4", "message:AppendEntries"]
+    at 4.96 look ["node:4", "log:4", "message:AppendEntries"]
         holds ["1.conf_state.learners = [4]", "sent AppendEntries 1 4"]
         "Node 4 joins as a learner first. Its disk is empty, so it receives the log, but has no vote yet."
         "节点 4 先以学习者的身份加入。它的磁盘是空的，所以只接收日志，还没有投票权。"
-    at 5.96 look ["node:3", "node:4"]
+    at 6.16 look ["node:3", "node:4"]
         holds ["1.conf_state.voters = [1,2,4]", "1.conf_state.voters_outgoing = [1,2,3]"]
         "Now there are two groups of voters: 1, 2, 3 and 1, 2, 4. Every decision needs a majority of both. \
          So there is no moment in which two groups could decide alone."
