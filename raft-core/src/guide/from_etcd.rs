@@ -53,6 +53,9 @@
 //!   `Config::like_etcd`: see [`sync_changes`](crate::NodeBuilder::sync_changes).
 //! - **A new cluster needs all its voters for its first election**, because a node with an empty log may have
 //!   lost its disk. [`vouch_for_storage`] gives you etcd's assumption that the node forgot nothing.
+//! - **A change to exactly two voters binds as soon as it is in the log.** Later entries and elections need
+//!   both, so that either can survive the loss of the other's disk.
+//!   [`vouch_for_peers`](crate::RawNode::vouch_for_peers) turns that off.
 //! - **[`Config::new(id, seed)`] needs a new random seed at each start.** With the same seed, a late reply to
 //!   a read from before a restart could confirm a new read. The node's id is mixed into the seed; there is no
 //!   global random source.
@@ -95,7 +98,7 @@
 //! server don't carry over.
 //!
 //! **Lost disks.** The protection of [nodes that lost their disk](super::membership#a-lost-disk) needs a
-//! leader of raft-core, and has [more premises](super::network#beside-older-nodes). An etcd candidate reads a
+//! leader of raft-core, and has [more limits](super::network#beside-older-nodes). An etcd candidate reads a
 //! provisional vote as a refusal, and an etcd leader counts the acceptances of such a node like any other. So
 //! remove it from a mixed cluster before you start it again. Add a raft-core node as a learner first, and
 //! make it a voter once it has caught up. As an empty second voter beside a single etcd node, it can't elect

@@ -41,8 +41,8 @@
 //! **Why a learner first?** You can add a voter directly, and with a small state that is fine. But the new
 //! voter counts at once, and can't help until it has the log. In a cluster that grows from one node to two,
 //! nothing can be committed until the second node is there. And if three voters get an empty fourth, and all
-//! restart without one of the three, the others may have to wait for it: they elect a leader only while their
-//! logs still contain the change.
+//! restart without one of the three, the others may have to wait for it, or for [`vouch_for_storage`] on the
+//! new node.
 //!
 //! **Why is my change refused?** [`propose_conf_change`] returns [`ConfChangeProposal::Refused`] with the
 //! reason. Usually the previous change isn't applied yet, or a new leader still has to apply what it
@@ -99,14 +99,17 @@
 //!
 //! A node has *full standing* if it keeps all its promises: its votes, and the entries that it acknowledged.
 //! An empty node can't tell whether it is new or has forgotten some, so it counts as failed until it has
-//! caught up. It commits nothing, confirms no read, and its votes are *provisional*: they can complete a
-//! majority, but don't replace votes with full standing. For each node that catches up, the leader appends an
-//! entry without data.
+//! caught up. It commits nothing, confirms no read, and its votes are *provisional*: they don't replace votes
+//! with full standing. For each node that catches up, the leader appends an entry without data, which the
+//! others must commit. So four voters with one lost disk need the other three.
 //!
-//! No acknowledged write is lost while more than half of the voters keep their data. That needs no clocks and
-//! nothing from the network, only a new random [`seed`] at each start, unless the cluster has
-//! [older nodes](super::network#beside-older-nodes). `src/quorum/promises.rs` has the proof, and `fuzz/model`
-//! a model in TLA+.
+//! Exactly two voters are the exception, because each has every committed entry. One of them brings the other
+//! back, once it has applied an entry and unless a change of the voters is in progress.
+//!
+//! However many disks are lost, the cluster never goes on without an acknowledged write. It stops instead, and
+//! [`why_not_leader`](crate::Inspect::why_not_leader) explains why. That needs no clocks and nothing from the
+//! network, only a new random [`seed`] at each start, unless the cluster has
+//! [older nodes](super::network#beside-older-nodes). `fuzz/proof` in the repository has the proof.
 //!
 //! **Can I also give it a new id?** Yes. Then it is a replacement, as above.
 //!
@@ -121,10 +124,10 @@
 //! new cluster. The latest writes may be lost.
 //!
 //! **What if a disk is lost during a membership change?** The cluster goes on if a majority has full
-//! standing, both of the voters before the change and of those after it. With only half of them, the last
-//! writes can be lost, or the others may never elect a leader. For example, two voters become three, and the
-//! leader loses its disk before any other node knows that the change is committed. Then export the state, as
-//! above.
+//! standing, both of the voters before the change and of those after it. With only half of them, it may stop
+//! for good, because the lost disk may have helped other voters to commit. For example, two voters become
+//! three, and one of the two loses its disk before the other knows that the change is committed. Then export
+//! the state, as above.
 //!
 //! # Never do this
 //!

@@ -107,7 +107,7 @@
 //!
 //! A cluster may include nodes of etcd, or of raft-core up to commit c124a9a9, as during a rolling update.
 //! They know neither roll calls nor the entries by which a node catches up. As long as there is one, a node
-//! that [lost its disk](super::membership#a-lost-disk) is safe only under three more premises:
+//! that [lost its disk](super::membership#a-lost-disk) is safe only under three more assumptions:
 //!
 //! - **It starts again after twice the election timeout.** Until then, a candidate could count its forgotten
 //!   vote. While campaigns [back off](#gray-failures), that takes up to 16 times as long.
@@ -116,6 +116,9 @@
 //! - **The transport drops the messages from and to its earlier process.** Let each process choose a random
 //!   number, and name it when it connects, or in each datagram. Accept a new number only when you have passed
 //!   everything of the previous process to [`step`], and drop what still arrives with the old one.
+//!
+//! Beside any older node, including those of commit 59cd4ac8, a majority of the voters must also keep their
+//! disks, and no disk may be lost during a membership change.
 //!
 //! # Snapshots
 //!

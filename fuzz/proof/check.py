@@ -1,0 +1,144 @@
+"""Checks the proof, that it isn't vacuous, and that it names the code. README.md explains each part."""
+
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+import nodes
+import rule
+from logic import Expr
+from messages import KINDS
+from obligations import BEFORE, NODES, RULE, changed, effect, induction
+from protocol import STEPS
+from world import AXIOMS, flag
+from z3 import And, Context, Not, SimpleSolver, sat, unsat
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+# z3's count of its own work for one attempt. Unlike a timeout, it doesn't depend on the machine.
+PROOF_LIMIT, EXAMPLE_LIMIT = 2_000_000, 30_000_000
+# Examples are sought in these small worlds, in turn.
+SIZES = [
+    dict(Node=2, Quorum=1, Entry=2, Campaign=2, Message=2),
+    dict(Node=2, Quorum=2, Entry=3, Campaign=3, Message=3),
+    dict(Node=3, Quorum=2, Entry=4, Campaign=3, Message=3),
+]
+
+# The name of each check, and whether it has passed.
+Results = Iterator[tuple[str, bool]]
+
+
+def as_text(formulas: Iterable[Expr]) -> str:
+    """Returns the formulas in SMT-LIB's language."""
+    solver = SimpleSolver()
+    solver.add(And(*formulas))
+    return str(solver.to_smt2())
+
+
+def solve(text: str, **options: int) -> Expr:
+    """Runs a new solver, so that no result depends on the problems before it."""
+    solver = SimpleSolver(ctx=Context())
+    solver.set(**options)
+    solver.from_string(text)
+    return solver.check()
+
+
+def has_example(formulas: list[Expr]) -> bool:
+    """Returns whether the formulas hold in some state of a small world that satisfies the whole invariant."""
+    text = as_text([*(AXIOMS | RULE | NODES).values(), *formulas])
+    for sizes in SIZES:
+        finite = text
+        for sort, size in sizes.items():
+            values = " ".join(f"({sort}{number})" for number in range(size))
+            finite = finite.replace(f"(declare-sort {sort} 0)", f"(declare-datatype {sort} ({values}))")
+        if solve(finite, ematching=False, rlimit=EXAMPLE_LIMIT) == sat:
+            return True
+    return False
+
+
+def invariant_is_inductive() -> Results:
+    """Proves each obligation from the clause of the same name, and the facts that hints.txt lists."""
+    lines = (line.split(": ") for line in (HERE / "hints.txt").read_text().splitlines() if not line.startswith("#"))
+    hints = {name: facts.split(", ") for name, facts in lines}
+    for it in induction():
+        name = f"{it.step} / {it.name}"
+        facts = [it.facts[fact] for fact in [*({it.name} & it.facts.keys()), *hints.get(name, [])]]
+        text = as_text([*facts, *it.premises, Not(it.goal)])
+        yield (
+            name,
+            any(solve(text, mbqi=mbqi, ematching=not mbqi, rlimit=PROOF_LIMIT) == unsat for mbqi in (False, True)),
+        )
+
+
+def steps_can_happen() -> Results:
+    """Finds a state in which each move and each step is possible, with and without its `flag`."""
+    guards = {f"move {name}": move.guard for name, move in rule.moves(BEFORE).items()}
+    guards |= {name: make(BEFORE).premises() for name, make in STEPS.items()}
+    for name, guard in guards.items():
+        for case in [flag, Not(flag)] if "(declare-fun flag " in as_text(guard) else [True]:
+            yield f"{name} / {case}", has_example([*guard, case])
+
+
+def conditions_are_needed() -> Results:
+    """Finds a counterexample to the proof for each condition that is left out."""
+    for name, make in STEPS.items():
+        step = make(BEFORE)
+        guards, after = effect(step)
+        goals = [*step.claims, *guards, *changed(NODES, nodes.invariant(after)).values()]
+        for dropped in step.conditions:
+            others = [condition.formula for condition in step.conditions if condition is not dropped]
+            yield (
+                f"{name} / {dropped.mutant}",
+                has_example([*step.given, *others, Not(dropped.formula), Not(And(*goals))]),
+            )
+
+
+def proof_names_the_code() -> Results:
+    """Compares the fields of the messages with the sources, and looks up each condition's function and mutant."""
+    types = "".join((ROOT / path).read_text() for path in ("raft-proto/src/message.rs", "raft-core/src/raft/note.rs"))
+    types = re.sub(r"//.*", "", types)
+    for kind in KINDS:
+        named = re.search(rf"(?:struct|^   ) {kind.name}(?: \{{([^}}]*)\}}|,)", types, re.MULTILINE)
+        unnamed = re.search(rf"^    {kind.name}\((.*)\),", types, re.MULTILINE)
+        if named:
+            yield f"the fields of {kind.name}", re.findall(r"(\w+): ", named[1] or "") == list(kind.fields)
+        else:
+            yield f"the fields of {kind.name}", unnamed is not None and len(unnamed[1].split(",")) == len(kind.fields)
+    hidden = {"about", "subject", *rule.HISTORY, *nodes.HISTORY}
+    for name, make in STEPS.items():
+        for condition in make(BEFORE).conditions:
+            file, function = condition.function.split("::")
+            sources = "".join(path.read_text() for path in (ROOT / "raft-core/src").rglob(f"{file}.rs"))
+            yield f"the function {condition.function}", re.search(rf"fn {function}\b", sources) is not None
+            yield f"the mutant {condition.mutant}", (ROOT / f"fuzz/mutants/patches/{condition.mutant}.patch").exists()
+            reads = re.findall(r"\((\w+)", condition.formula.sexpr())
+            yield f"{name} / {condition.mutant} reads no history", hidden.isdisjoint(reads)
+
+
+PARTS: dict[str, Callable[[], Results]] = dict(
+    code=proof_names_the_code,
+    induction=invariant_is_inductive,
+    steps=steps_can_happen,
+    conditions=conditions_are_needed,
+)
+
+
+def main(parts: list[str]) -> int:
+    """Runs these parts, or all. Returns the exit code."""
+    if not PARTS.keys() >= set(parts):
+        print(f"usage: fuzz/proof/check [{' | '.join(PARTS)}]...", file=sys.stderr)
+        return 2
+    results: list[bool] = []
+    for part in parts or PARTS:
+        first = len(results)
+        for name, has_passed in PARTS[part]():
+            results.append(has_passed)
+            if not has_passed:
+                print(f"{part}: FAILED: {name}", flush=True)
+        print(f"{part}: {sum(results[first:])} of {len(results) - first} checks hold", flush=True)
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,217 @@
+"""The state of real nodes and of the network, and the invariant that ties it to the rule."""
+
+import rule
+from logic import Changes, Clauses, Expr, State, declare, every
+from messages import Accepted, AcceptedProvisionally, AppendEntries, Call, Commit, Confirmation, Granted
+from messages import Heartbeat, HeartbeatReply, InstallSnapshot, M, Message, Provisional, ReadIndex
+from messages import ReadIndexReply, Refused, RequestVote, about, sender, sent_in, subject, to
+from rule import committed_by, forgot, never
+from world import C, Campaign, E, Entry, Flag, N, Node, Number, V, base, config, index, is_change, is_recent
+from world import member, owner, paired, prefix, previous, root, single, term, term_of, who
+from z3 import And, If, Implies, Not, Or
+
+VARIABLES = declare(
+    full=(Node, Flag),
+    founding=(Node, Flag),  # The node runs on the storage with which it began the cluster, or is vouched for.
+    commit=(Node, Entry),
+    stored=(Node, Entry),  # The commit index that survives a crash.
+    seed=(Node, Number),  # Incarnations and the numbers of requests derive from it.
+    used=(Node, Number, Flag),
+    # The memory of a candidate, and of the leader that it becomes.
+    running=(Campaign, Flag),
+    applied=(Campaign, Entry),  # Its configuration.
+    reached=(Campaign, Entry),  # The leader's commit index.
+    fence=(Message, Entry, Flag),  # The entry was appended for this request.
+    round=(Campaign, Number),
+    awaited=(Campaign, Number),  # The round that confirms a read. It stands for any of the leader's reads.
+    sent=(Message, Flag),  # No message ever leaves the network.
+)
+HISTORY = declare(
+    stale=(Campaign, Flag),  # When the read began, a leader had committed an entry after its read index.
+    answered=(Campaign, Flag),
+)
+
+
+def is_growth(entry: Expr) -> Expr:
+    """States that an entry changes a single voter to a pair, of which V is a voter."""
+    return And(is_change(entry), paired(V, entry), single(previous(entry)))
+
+
+def confirms(message: Expr) -> Expr:
+    """States that a confirmation counts: it has full standing, or is that of a founder in the second round."""
+    return Or(Confirmation.is_full(message), And(Confirmation.is_second(message), Confirmation.is_founder(message)))
+
+
+def invariant(s: State) -> Clauses:
+    """Returns the invariant. The theorems are in upper case."""
+    origin, entry = about(M), subject(M)
+    of_campaign = And(s.begun(origin), origin != owner(root), sent_in(M) == term(origin))
+    of_leader = And(s.won(origin), sent_in(M) == term(origin), prefix(entry, s.tip(origin)))
+    is_acceptance = Or(Accepted(M), AcceptedProvisionally(M))
+
+    def each(condition: Expr, *facts: Expr) -> Expr:
+        return every([M], s.sent(M), condition, And(*facts))
+
+    def if_current(node: Expr, number: Expr, fact: Expr) -> Expr:
+        return And(s.used(node, number), Implies(number == s.seed(node), fact))
+
+    def has_held(node: Expr) -> Expr:
+        holds = And(s.now(node) == term(origin), prefix(entry, s.log(node)))
+        return Or(
+            entry == root, s.now(node) > term(origin), holds, And(forgot(s, node, entry), s.old(node, base(origin)))
+        )
+
+    pair = config(entry)
+    waits_for_pair = And(
+        committed_by(s, pair, term(origin)),
+        paired(to(M), pair),
+        paired(sender(M), pair),
+        sender(M) != to(M),
+        s.acked(sender(M), entry),
+    )
+    is_fence = And(Not(s.old(to(M), entry)), Or(committed_by(s, entry, term(origin)), waits_for_pair))
+    return {
+        "NODES APPLY THE HISTORY": every(
+            [N], And(committed_by(s, s.commit(N), s.now(N)), prefix(s.commit(N), s.log(N)))
+        ),
+        "LEADERS APPLY THE HISTORY": every([C], s.won(C), committed_by(s, s.reached(C), term(C))),
+        "NO STALE READ": every([C], s.answered(C), Not(s.stale(C))),
+        # Nodes.
+        "sound": every(
+            [N],
+            And(s.sound(N) == Or(s.full(N), s.founding(N)), Implies(s.full(N), Or(s.founding(N), s.log(N) != root))),
+        ),
+        "never lost": every([C], s.begun(C), s.founding(who(C)), Or(s.live(C), C == owner(root))),
+        "seed": every([N], And(s.used(N, s.seed(N)), s.old(N, root))),
+        "stored": every([N], prefix(s.stored(N), s.commit(N))),
+        "one change at a time": every([N], prefix(previous(config(s.log(N))), s.stored(N))),
+        "acknowledges": every(
+            [N, E], s.sound(N), prefix(E, s.log(N)), term_of(E) == s.now(N), Or(E == root, s.acked(N, E))
+        ),
+        # Candidates and leaders.
+        "running": every([C], s.running(C), And(s.live(C), s.now(who(C)) == term(C), C != owner(root))),
+        "candidate": every(
+            [C],
+            s.running(C),
+            Not(s.won(C)),
+            And(
+                s.vote(who(C), who(C)),
+                s.log(who(C)) == base(C),
+                is_recent(s.applied(C), base(C)),
+                prefix(s.applied(C), s.commit(who(C))),
+            ),
+        ),
+        "leader's configuration": every(
+            [C], s.won(C), And(is_recent(s.applied(C), s.tip(C)), prefix(s.applied(C), s.reached(C)))
+        ),
+        "changes": every([E], s.made(E), is_change(E), committed_by(s, previous(E), term_of(E))),
+        "inherited growth": every([C, E, V], s.won(C), is_growth(E), prefix(E, base(C)), committed_by(s, E, term(C))),
+        "held growth": every(
+            [N, E, V], s.sound(N), is_growth(E), prefix(E, s.log(N)), Or(s.acked(N, E), committed_by(s, E, s.now(N)))
+        ),
+        "fence": every(
+            [M, E],
+            s.fence(M, E),
+            And(s.made(E), Not(is_change(E)), if_current(sender(M), ReadIndex.id(M), Not(s.old(sender(M), E)))),
+        ),
+        "stale": every([C], s.stale(C), And(s.won(C), s.ended(C))),
+        "the heir's voters refuse": each(
+            And(HeartbeatReply(M), s.stale(origin), member(sender(M), s.voters(s.heir(origin)))),
+            Or(HeartbeatReply.context_is_provisional(M), HeartbeatReply.context_round(M) < s.awaited(origin)),
+        ),
+        # The meaning of each message, however old it is.
+        "RequestVote": each(
+            RequestVote(M), of_campaign, sender(M) == who(origin), RequestVote.names("last", M, base(origin))
+        ),
+        "vote": each(
+            Or(Granted(M), Provisional(M), Confirmation(M)),
+            of_campaign,
+            to(M) == who(origin),
+            s.pledged(sender(M), origin),
+        ),
+        "full vote": each(
+            Or(Granted(M), And(Confirmation(M), confirms(M))), Or(s.won(origin), s.voted(sender(M), origin))
+        ),
+        "Call": each(
+            Call(M),
+            of_campaign,
+            sender(M) == who(origin),
+            Call.names("last", M, base(origin)),
+            if_current(sender(M), Call.candidate(M), s.live(origin)),
+        ),
+        "Confirmation": each(
+            Confirmation(M), to(M) == who(origin), if_current(to(M), Confirmation.candidate(M), s.live(origin))
+        ),
+        "Refused": each(Refused(M), Refused.names("commit", M, entry), committed_by(s, entry, sent_in(M))),
+        "Commit": each(Commit(M), Commit.names("position", M, entry), committed_by(s, entry, Commit.term(M))),
+        "AppendEntries": each(
+            AppendEntries(M),
+            of_leader,
+            AppendEntries.names("prev", M, entry),
+            prefix(entry, AppendEntries.entries(M)),
+            prefix(AppendEntries.entries(M), s.tip(origin)),
+        ),
+        "commit index": each(
+            AppendEntries(M),
+            s.won(origin),
+            AppendEntries.commit(M) <= index(s.reached(origin)),
+            index(previous(config(AppendEntries.entries(M)))) <= AppendEntries.commit(M),
+        ),
+        "InstallSnapshot": each(
+            InstallSnapshot(M), of_leader, InstallSnapshot.snapshot(M) == entry, committed_by(s, entry, term(origin))
+        ),
+        "acceptance": each(is_acceptance, of_leader, accepted_index(M) == index(entry)),
+        "accepted is held": each(is_acceptance, has_held(sender(M))),
+        "Accepted": every(
+            [M, E],
+            s.sent(M),
+            Accepted(M),
+            prefix(E, entry),
+            term_of(E) == sent_in(M),
+            Or(E == root, s.acked(sender(M), E)),
+        ),
+        "Heartbeat": each(
+            Heartbeat(M),
+            of_leader,
+            Heartbeat.match_position_index(M) == index(entry),
+            Or(Heartbeat.match_position_term(M) == 0, Heartbeat.match_position_term(M) == term_of(entry)),
+            Heartbeat.commit(M) <= index(entry),
+            Heartbeat.commit(M) <= index(s.reached(origin)),
+            Heartbeat.context_round(M) <= s.round(origin),
+        ),
+        "counted is held": each(Heartbeat(M), has_held(to(M))),
+        "HeartbeatReply": each(
+            HeartbeatReply(M),
+            s.won(origin),
+            sent_in(M) == term(origin),
+            HeartbeatReply.context_round(M) <= s.round(origin),
+        ),
+        "ReadIndex": each(
+            ReadIndex(M),
+            if_current(sender(M), ReadIndex.id(M), Implies(ReadIndex.context_is_founder(M), s.founding(sender(M)))),
+        ),
+        "ReadIndexReply": each(
+            ReadIndexReply(M),
+            s.made(entry),
+            owner(entry) == origin,
+            entry != root,
+            sent_in(M) == term(origin),
+            ReadIndexReply.index(M) == index(entry),
+            if_current(to(M), ReadIndexReply.id(M), Or(s.founding(to(M)), is_fence)),
+        ),
+    }
+
+
+def accepted_index(message: Expr) -> Expr:
+    """Returns the index of an acceptance of either kind."""
+    return If(Accepted(message), Accepted.index(message), AcceptedProvisionally.index(message))
+
+
+def start(s: State) -> Changes:
+    """Returns the first state: all nodes are empty, and any of them are founders."""
+    return (
+        rule.start()
+        | dict.fromkeys("full running fence sent stale answered".split(), never)
+        | dict.fromkeys("commit stored applied reached".split(), lambda _: root)
+        | dict(sound=s.founding, used=lambda node, number: number == s.seed(node))
+    )
