@@ -42,15 +42,6 @@ pub(crate) enum Refusal {
     DiskFull = 2,
 }
 
-/// The reason why a relay has certainly not left this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unsent {
-    /// There is no connection now, or its queue is full.
-    Unreachable,
-    /// The receiver runs a version of the program that knows no relays.
-    Unsupported,
-}
-
 impl Relay {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         let mut begin = |kind, id: &u64| {

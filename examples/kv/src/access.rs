@@ -107,7 +107,7 @@ impl Tokens {
         found
     }
 
-    /// Returns a token with at least this right. This node uses it to ask a leader of an earlier version.
+    /// Returns a token with at least this right. This node uses it to ask other nodes.
     pub(crate) fn with_right(&self, needed: Right) -> Option<&[u8]> {
         self.0.iter().find(|(_, right)| *right >= needed).map(|(token, _)| token.as_slice())
     }

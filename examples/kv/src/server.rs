@@ -3,12 +3,11 @@
 //! ```text
 //!   http ──┐
 //!          ├──► service ──► raft_host
-//!   etcd ──┘       └──────► earlier ──► a node of an earlier version
+//!   etcd ──┘
 //! ```
 
 mod budget;
 mod credentials;
-mod earlier;
 mod error;
 mod etcd;
 mod http;
@@ -267,6 +266,8 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     let raft_addr = node.advertise.clone().unwrap_or_default();
     // etcd's clients don't repeat writes that fail during an election.
     let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
+    // raft-host refuses all releases that lack these commands.
+    let builder = builder.assume_command_version(raft_kv::command::leases::SINCE);
     let started = builder.disk(disk).listener(raft_listener).start(Replica::default()).await;
     let node = started.map_err(|error| match error {
         StartError::Options(_) => Exit::usage(error),

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::{AdminError, Driver};
 use crate::machine::Machine;
-use crate::relay::{Refusal, Relay, Unsent};
+use crate::relay::{Refusal, Relay};
 use crate::write::{Write, WriteError};
 
 /// The number of bytes of commands that may wait for the leader's first reply. Further writes are refused.
@@ -30,8 +30,8 @@ const SEARCHED_BYTES: u64 = 16 << 20;
 
 const NO_REPLY: &str = "the write was forwarded to the leader, whose reply was lost";
 
-/// Receives the leader's reply to a call. `Ok(None)` means that the leader's program knows no calls.
-pub(crate) type CallAnswer = oneshot::Sender<Result<Option<Bytes>, AdminError>>;
+/// Receives the leader's reply to a call.
+pub(crate) type CallAnswer = oneshot::Sender<Result<Bytes, AdminError>>;
 
 /// A call from a follower, to be answered with [`Driver::reply`].
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl<T> Forwarding<T> {
         }
     }
 
-    fn end_call(&mut self, leader: NodeId, id: u64, result: Result<Option<Bytes>, AdminError>) {
+    fn end_call(&mut self, leader: NodeId, id: u64, result: Result<Bytes, AdminError>) {
         if self.calls.get(&id).is_some_and(|(to, _)| *to == leader)
             && let Some((_, answer)) = self.calls.remove(&id)
         {
@@ -193,7 +193,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// hasn't, or can't be reached.
     pub(crate) fn poll(&mut self, member: NodeId, commit: Index, answer: CallAnswer) {
         if member == self.raft.id() {
-            return drop(answer.send(self.answer_poll(commit).map(Some).ok_or(AdminError::NotLeader)));
+            return drop(answer.send(self.answer_poll(commit).ok_or(AdminError::NotLeader)));
         }
         let id = self.forwarding.send(member, |id| Relay::Poll { id, commit });
         self.forwarding.calls.insert(id, (member, answer));
@@ -221,19 +221,17 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     /// Handles that a relay has not left this node.
-    pub(crate) fn unsent(&mut self, to: NodeId, relay: &Relay, reason: Unsent) {
-        let (refusal, result) = match reason {
-            Unsent::Unreachable => (ProposeError::NoLeader, Err(AdminError::NotLeader)),
-            Unsent::Unsupported => (ProposeError::NotLeader { leader: to }, Ok(None)),
-        };
+    pub(crate) fn unsent(&mut self, to: NodeId, relay: &Relay) {
         match relay {
             Relay::Propose { id, .. } => {
                 self.forwarding
                     .take(to, *id)
                     .into_iter()
-                    .for_each(|it| it.fail(&WriteError::NotProposed(refusal)));
+                    .for_each(|it| it.fail(&WriteError::NotProposed(ProposeError::NoLeader)));
             }
-            Relay::Call { id, .. } | Relay::Poll { id, .. } => self.forwarding.end_call(to, *id, result),
+            Relay::Call { id, .. } | Relay::Poll { id, .. } => {
+                self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
+            }
             Relay::Appended { .. } | Relay::Refused { .. } | Relay::Reply { .. } => {}
         }
     }
@@ -266,7 +264,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 self.forwarding.outbox.push((from, Relay::Reply { id, reply: self.answer_poll(commit) }));
             }
             Relay::Reply { id, reply } => {
-                self.forwarding.end_call(from, id, reply.map(Some).ok_or(AdminError::NotLeader));
+                self.forwarding.end_call(from, id, reply.ok_or(AdminError::NotLeader));
             }
         }
     }

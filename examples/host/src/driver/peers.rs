@@ -68,6 +68,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
+    /// Sets the version of commands that members know until they report their own.
+    pub(crate) fn assume_command_version(&mut self, version: u32) {
+        self.peers.versions.assumed = version;
+    }
+
     /// The earlier name of [`on_connected`](Driver::on_connected).
     #[deprecated(note = "renamed to `on_connected`")]
     pub fn met(&mut self, id: NodeId, directory: Uid) {

@@ -8,23 +8,28 @@ use crate::address_book::FIRST_VERSION;
 
 /// The versions of commands that the nodes know, as they said when they connected last.
 #[derive(Debug, Default)]
-pub(super) struct Versions(BTreeMap<NodeId, u32>);
+pub(super) struct Versions {
+    told: BTreeMap<NodeId, u32>,
+    /// The version of a node that has not connected, if it is later than the first.
+    pub(super) assumed: u32,
+}
 
 impl Versions {
     /// Notes what a node says. Returns whether that is new.
     pub(super) fn told(&mut self, id: NodeId, version: u32) -> bool {
-        self.0.insert(id, version) != Some(version)
+        self.told.insert(id, version) != Some(version)
     }
 
-    /// Returns the latest version that all these nodes know. A node that has said nothing knows the first.
+    /// Returns the latest version that all these nodes know.
     pub(super) fn common(&self, nodes: impl IntoIterator<Item = NodeId>) -> u32 {
-        let known = nodes.into_iter().map(|id| self.0.get(&id).copied().unwrap_or(FIRST_VERSION));
+        let assumed = self.assumed.max(FIRST_VERSION);
+        let known = nodes.into_iter().map(|id| self.told.get(&id).copied().unwrap_or(assumed));
         known.min().unwrap_or(FIRST_VERSION)
     }
 
     /// Returns whether a node has said that it doesn't know this version.
     pub(super) fn lacks(&self, id: NodeId, version: u32) -> bool {
-        self.0.get(&id).is_some_and(|known| *known < version)
+        self.told.get(&id).is_some_and(|known| *known < version)
     }
 }
 
@@ -47,5 +52,7 @@ mod tests {
         assert!(versions.told(id(2), 1), "it runs the earlier program again");
         assert!(!versions.told(id(2), 1));
         assert_eq!(versions.common([id(1), id(2)]), 1);
+        versions.assumed = 2;
+        assert_eq!([2, 3].map(|other| versions.common([id(1), id(other)])), [1, 2]);
     }
 }

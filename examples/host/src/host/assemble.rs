@@ -72,7 +72,7 @@ pub(super) fn assemble<M: Machine>(
         addr,
         service_addr: options.service_addr.clone(),
         commands: M::KNOWN_COMMANDS,
-        silence_ms: None,
+        silence_ms: 0,
         relays: true,
     };
     let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));

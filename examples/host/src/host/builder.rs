@@ -27,6 +27,7 @@ pub(super) struct Settings {
     pub(super) forwarding: bool,
     pub(super) replace_lost_leaders: bool,
     pub(super) stop_on_drop: bool,
+    pub(super) assumed_command_version: u32,
 }
 
 impl<M> HostBuilder<M> {
@@ -68,6 +69,16 @@ impl<M> HostBuilder<M> {
     /// need its port or its data directory again.
     pub fn stop_on_drop(mut self, enabled: bool) -> HostBuilder<M> {
         self.settings.stop_on_drop = enabled;
+        self
+    }
+
+    /// Assumes that a member knows this [version of commands](crate::StateMachine::COMMAND_VERSION) until it
+    /// connects and reports its own. Default 1, so a member that is down can delay all new commands.
+    ///
+    /// Set this to the version of the oldest release that you support in a mixed cluster. A member with an
+    /// even older release stops at the first command that it doesn't know.
+    pub fn assume_command_version(mut self, version: u32) -> HostBuilder<M> {
+        self.settings.assumed_command_version = version;
         self
     }
 

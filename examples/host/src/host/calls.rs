@@ -115,12 +115,8 @@ impl<M: Machine> Host<M> {
             } else {
                 // The leader gives up a little earlier, because only it knows the outcome.
                 let request = operation.encode(deadline.saturating_duration_since(Instant::now()) * 7 / 8);
-                match self.admin(deadline, |driver, answer| driver.call(request, answer)).await {
-                    Ok(Some(reply)) => remote::decode_reply(reply).and_then(decode),
-                    // The leader's program knows no calls.
-                    Ok(None) => return Err(AdminError::NotLeader),
-                    Err(error) => Err(error),
-                }
+                let reply = self.admin(deadline, |driver, answer| driver.call(request, answer)).await;
+                reply.and_then(remote::decode_reply).and_then(decode)
             };
             if !matches!(result, Err(AdminError::NotLeader)) || !self.may_retry(before, deadline).await {
                 return result;

@@ -333,8 +333,8 @@ impl<M: Machine> EventLoop<M> {
             }
         }
         for (to, relay) in group.driver.relays() {
-            if let Err(reason) = self.transport.relay(id, to, &relay) {
-                group.driver.unsent(to, &relay, reason);
+            if !self.transport.relay(id, to, &relay) {
+                group.driver.unsent(to, &relay);
             }
         }
         for step in 1.. {

@@ -88,8 +88,7 @@ impl<M: Machine> Host<M> {
     /// on a new cluster, and in a rolling update before you stop the next node. It has no timeout.
     ///
     /// It asks the voters whether they have caught up, and needs one more of them than a majority. A group
-    /// with one or two voters can't lose a node, so it needs all of them. A voter that runs a version of this
-    /// crate without forwarding can't be asked, and counts if it is connected.
+    /// with one or two voters can't lose a node, so it needs all of them.
     ///
     /// # Errors
     /// Returns the reason if the node has ended.

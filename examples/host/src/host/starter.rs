@@ -64,6 +64,7 @@ impl Starter {
         if self.options.vouch {
             driver.vouch_for_storage();
         }
+        driver.assume_command_version(self.settings.assumed_command_version);
         if self.settings.replace_lost_leaders {
             driver.replace_lost_leaders();
         }

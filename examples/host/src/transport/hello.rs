@@ -25,6 +25,8 @@ pub(crate) use known::Known;
 const MAGIC: &[u8; 8] = b"rafthost";
 /// The version of the whole protocol between nodes.
 const VERSION: u16 = 2;
+/// The oldest release that can run in a cluster with this one.
+const OLDEST_PEER: &str = "59cd4ac8";
 /// The maximum size of a hello or welcome.
 pub(crate) const MAX_HELLO: usize = 4096;
 
@@ -62,6 +64,8 @@ pub(crate) enum Refusal {
     NotThisProtocol,
     /// The other side uses another version of the protocol.
     Version(u16),
+    /// The other node is older than [`OLDEST_PEER`].
+    Outdated(NodeId),
     /// The certificate belongs to another node.
     OtherCertificate(NodeId),
     /// The nodes belong to clusters with different names.
@@ -93,6 +97,10 @@ impl fmt::Display for Refusal {
             Refusal::Version(version) => {
                 write!(f, "protocol version {version} isn't supported (expected {VERSION})")
             }
+            Refusal::Outdated(id) => write!(
+                f,
+                "node {id} runs a version that is too old: upgrade all nodes to commit {OLDEST_PEER} first"
+            ),
             Refusal::OtherCluster { own: (id, own), other: (other_id, other) } => write!(
                 f,
                 "the nodes belong to different clusters: node {id} to \"{own}\", and node {other_id} to \"{other}\""
@@ -197,6 +205,9 @@ impl Identity {
     /// says about its present state.
     fn admit(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
         self.check(other, known)?;
+        if !other.relays {
+            return Err(Refusal::Outdated(other.id));
+        }
         // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
         if other.founding && known.book.cluster.is_some() && !known.has_member(other) {
             return Err(Refusal::OwnHistory { founder: other.id, other: self.id });
@@ -270,7 +281,7 @@ mod tests {
             addr,
             service_addr,
             commands: 2,
-            silence_ms: Some(3000),
+            silence_ms: 3000,
             relays: true,
         }
     }
@@ -308,10 +319,15 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_nothing_about_commands_knows_the_first_version() {
-        let mut hello = serde_json::to_value(hello(1, 2)).unwrap();
-        assert_eq!(hello["from"].as_object_mut().unwrap().remove("commands"), Some(2.into()));
-        assert_eq!(decode::<Hello>(encoded(&hello)).unwrap().from.commands, 1);
+    fn an_outdated_node_is_refused_with_the_version_to_upgrade_to() {
+        let mut old = serde_json::to_value(identity(3)).unwrap();
+        for field in ["relays", "silence_ms", "commands", "founding", "your_directory"] {
+            old.as_object_mut().unwrap().remove(field).unwrap();
+            let from: Identity = decode(encoded(&old)).unwrap();
+            let refusal = Welcome::Accepted(from.clone()).check(&identity(1), &known(), node(3)).unwrap_err();
+            assert!(refusal.to_string().ends_with("upgrade all nodes to commit 59cd4ac8 first"), "{refusal}");
+            assert_eq!(Hello { from, ..hello(3, 1) }.check(&identity(1), &known()), Err(refusal));
+        }
     }
 
     #[test]

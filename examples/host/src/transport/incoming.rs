@@ -242,7 +242,7 @@ mod tests {
             addr: String::new(),
             service_addr: String::new(),
             commands: 1,
-            silence_ms: None,
+            silence_ms: 60_000,
             relays: true,
         }
     }

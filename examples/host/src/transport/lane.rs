@@ -116,10 +116,12 @@ impl Lane {
         });
         let _closes = Closes(self);
         let mut clock = signs.clock();
+        // The handshake counts as the first keepalive.
+        clock.reset();
         loop {
             tokio::select! {
                 () = self.stalled.notified() => {}
-                () = clock.due() => {
+                _ = clock.tick() => {
                     self.connection().iter_mut().for_each(|open| open.frames.extend_from_slice(&signs::FRAME));
                 }
             }
@@ -250,7 +252,7 @@ mod tests {
     async fn connect(lane: &Lane, bytes: usize) -> (Pin<Box<impl Future<Output = io::Error>>>, DuplexStream) {
         let (writer, peer) = duplex(bytes);
         let mut task = Box::pin(async {
-            lane.serve(writer, Signs::agreed(None, None), &is_odd, &Logger::root(Discard, o!())).await
+            lane.serve(writer, Signs::agreed(600_000, 600_000), &is_odd, &Logger::root(Discard, o!())).await
         });
         assert!(poll_fn(|context| Poll::Ready(task.as_mut().poll(context))).await.is_pending());
         (task, peer)

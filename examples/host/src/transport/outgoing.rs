@@ -47,7 +47,6 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
                 last_error.clear();
                 peer.addresses().set_current(target);
                 info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
-                peer.knows_relays.store(identity.relays, Ordering::Release);
                 let signs = Signs::agreed(transport.own.silence_ms, identity.silence_ms);
                 let (reader, writer) = tokio::io::split(stream);
                 let is_outdated = |packet: &Packet| peer.is_outdated(packet);

@@ -26,8 +26,6 @@ pub(crate) struct Peer {
     terms: Mutex<HashMap<GroupId, Term>>,
     /// Whether the node is in the configuration, as far as this node knows.
     pub(super) member: AtomicBool,
-    /// Whether the process to which this node has last connected knows relays.
-    pub(super) knows_relays: AtomicBool,
     /// Changes when this node should connect to the peer at once: it has just connected to this one, or has
     /// another address.
     pub(super) wake: watch::Sender<u64>,
@@ -108,7 +106,6 @@ impl Peer {
             appends: Lane::default(),
             terms: Mutex::default(),
             member: AtomicBool::new(member),
-            knows_relays: AtomicBool::new(false),
             wake: watch::Sender::new(0),
             service_addr: Mutex::new(service_addr),
             streaming: Mutex::default(),

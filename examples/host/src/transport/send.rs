@@ -14,7 +14,7 @@ use super::{snapshots, streamed};
 use crate::applier::SnapshotJob;
 use crate::group::GroupId;
 use crate::machine::WriteSnapshot;
-use crate::relay::{Relay, Unsent};
+use crate::relay::Relay;
 
 impl Transport {
     /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is
@@ -70,22 +70,17 @@ impl Transport {
     }
 
     /// Queues a relay until the next [`flush`](Transport::flush), in order with the entries for that node.
-    ///
-    /// # Errors
-    /// Returns the reason if the relay will certainly not arrive.
-    pub(crate) fn relay(&self, group: GroupId, to: NodeId, relay: &Relay) -> Result<(), Unsent> {
-        let peer = self.peer(to).ok_or(Unsent::Unreachable)?;
+    /// Returns false if the relay will certainly not arrive.
+    pub(crate) fn relay(&self, group: GroupId, to: NodeId, relay: &Relay) -> bool {
+        let Some(peer) = self.peer(to) else { return false };
         // The two connections open at different times, and a caller would wait long for a lost reply.
         let avoids_appends = !peer.appends.is_connected() && !matches!(relay, Relay::Propose { .. });
         let lane = if avoids_appends { &peer.control } else { &peer.appends };
         if !lane.is_connected() {
-            return Err(Unsent::Unreachable);
-        }
-        if !peer.knows_relays.load(Ordering::Acquire) {
-            return Err(Unsent::Unsupported);
+            return false;
         }
         let passed = self.links.pass_packet(self.own.id, to, Packet::Relay(group, relay.clone()));
-        if passed.is_none_or(|packet| lane.push(packet)) { Ok(()) } else { Err(Unsent::Unreachable) }
+        passed.is_none_or(|packet| lane.push(packet))
     }
 
     /// Sends an `InstallSnapshot` message whose state has no file.

@@ -3,8 +3,7 @@
 //! The operating system notices when a machine is gone, but not when a proxy on the way holds a dead
 //! connection open. So on each connection for messages, both ends send a small frame from time to time,
 //! whatever else they send, and close the connection when nothing arrives any more. In the handshake, each
-//! end announces this timeout. A peer that announces none gets no such frames, and its connection never
-//! times out for lack of them.
+//! end announces this timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -31,34 +30,29 @@ const SHORTEST: Duration = Duration::from_millis(10);
 /// How often to send signs of life on a connection, and how long to wait for those of the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Signs {
-    every: Option<Duration>,
-    limit: Option<Duration>,
+    every: Duration,
+    limit: Duration,
 }
 
 impl Signs {
     /// Returns what follows from the limits that both ends have told, in milliseconds.
-    pub(super) fn agreed(own: Option<u64>, other: Option<u64>) -> Signs {
-        let limits =
-            own.zip(other).map(|(own, other)| (Duration::from_millis(own), Duration::from_millis(other)));
+    pub(super) fn agreed(own: u64, other: u64) -> Signs {
         Signs {
-            every: limits.map(|(_, other)| (other / WITHIN_LIMIT).max(SHORTEST)),
-            limit: limits.map(|(own, _)| own),
+            every: (Duration::from_millis(other) / WITHIN_LIMIT).max(SHORTEST),
+            limit: Duration::from_millis(own),
         }
     }
 
     /// Returns the clock for sending.
-    pub(super) fn clock(self) -> Clock {
-        Clock(self.every.map(|every| {
-            let mut clock = tokio::time::interval(every);
-            clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            clock
-        }))
+    pub(super) fn clock(self) -> Interval {
+        let mut clock = tokio::time::interval(self.every);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        clock
     }
 
     /// Makes reading fail when nothing arrives any more.
     pub(super) fn expect<R>(self, stream: R) -> Attentive<R> {
-        let silence = self.limit.map(|limit| (limit, Box::pin(tokio::time::sleep(limit))));
-        Attentive { stream, silence, waits: false }
+        Attentive { stream, limit: self.limit, sleep: Box::pin(tokio::time::sleep(self.limit)), waits: false }
     }
 }
 
@@ -67,24 +61,11 @@ pub(super) fn is_sign(frame: &[u8]) -> bool {
     frame == SIGN
 }
 
-/// Tells when to send the next sign of life.
-pub(super) struct Clock(Option<Interval>);
-
-impl Clock {
-    /// Completes when a sign is due, or never if the other end expects none.
-    pub(super) async fn due(&mut self) {
-        match &mut self.0 {
-            Some(clock) => drop(clock.tick().await),
-            None => std::future::pending().await,
-        }
-    }
-}
-
 /// Sends signs of life until that fails.
 pub(super) async fn send(writer: &mut (impl AsyncWrite + Unpin), signs: Signs) -> io::Error {
     let mut clock = signs.clock();
     loop {
-        clock.due().await;
+        clock.tick().await;
         // So few bytes are written at once or not at all, so this can be cancelled.
         let sent = async { writer.write_all(&FRAME).await.and(writer.flush().await) };
         if let Err(error) = sent.await {
@@ -126,7 +107,8 @@ pub(super) async fn watch(reader: impl AsyncRead + Unpin, signs: Signs) -> io::E
 /// A stream that can't be read any more after a long silence.
 pub(super) struct Attentive<R> {
     stream: R,
-    silence: Option<(Duration, Pin<Box<Sleep>>)>,
+    limit: Duration,
+    sleep: Pin<Box<Sleep>>,
     /// Whether the last attempt to read found nothing. The time in which this node doesn't read doesn't
     /// count.
     waits: bool,
@@ -138,10 +120,12 @@ impl<R: AsyncRead + Unpin> AsyncRead for Attentive<R> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Attentive { stream, silence, waits } = &mut *self;
+        let Attentive { stream, limit, sleep, waits } = &mut *self;
         let read = Pin::new(stream).poll_read(context, buffer);
         let waited = std::mem::replace(waits, read.is_pending());
-        let Some((limit, sleep)) = silence.as_mut().filter(|_| read.is_pending()) else { return read };
+        if read.is_ready() {
+            return read;
+        }
         if !waited {
             sleep.as_mut().reset(Instant::now() + *limit);
         }
@@ -156,15 +140,13 @@ mod tests {
 
     #[test]
     fn each_end_sends_what_the_other_one_expects() {
-        let both = Signs { every: Some(Duration::from_secs(1)), limit: Some(Duration::from_secs(3)) };
-        assert_eq!(Signs::agreed(Some(3000), Some(6000)), both);
-        let none = Signs { every: None, limit: None };
-        assert_eq!([Signs::agreed(Some(3000), None), Signs::agreed(None, Some(3000))], [none; 2]);
+        let both = Signs { every: Duration::from_secs(1), limit: Duration::from_secs(3) };
+        assert_eq!(Signs::agreed(3000, 6000), both);
     }
 
     #[tokio::test]
     async fn signs_of_life_keep_a_connection_and_silence_ends_it() {
-        let signs = Signs::agreed(Some(1000), Some(1000));
+        let signs = Signs::agreed(1000, 1000);
         let (mut near, far) = tokio::io::duplex(64);
         let watching = watch(far, signs);
         tokio::pin!(watching);

@@ -315,10 +315,8 @@ pub(super) async fn receive(
         // The leader may not need to send this one any more.
         return reply(&mut writer, Err("an earlier snapshot is being restored")).await;
     } else if let Some(descriptor) = known {
-        // A sender whose handshake lacks `silence_ms` can't resume, and begins at the start.
-        let continues = |(of, file): &(GroupId, SnapshotReceiver)| {
-            *of == group && *file.descriptor() == descriptor && from.silence_ms.is_some()
-        };
+        let continues =
+            |(of, file): &(GroupId, SnapshotReceiver)| *of == group && *file.descriptor() == descriptor;
         let file = match broken.take().filter(continues) {
             Some((_, file)) => Ok(file),
             None => store.receive(descriptor),

@@ -58,7 +58,7 @@ impl Transport {
     ) -> Arc<Transport> {
         let log = log.new(o!("module" => "transport"));
         let Settings { own, tls, patience, members } = settings;
-        let silence = u64::try_from((patience * SILENCE).as_millis()).ok();
+        let silence = u64::try_from((patience * SILENCE).as_millis()).unwrap_or(u64::MAX);
         let own = Identity { silence_ms: silence, ..own };
         let peers = RwLock::new(Peers::new(members));
         let transport = Arc::new(Transport {

@@ -5,7 +5,7 @@
 //! * [`json`]: their JSON form
 //! * [`check`]: the validation of requests
 //! * [`hub`]: the watches of a node, and the events that each has seen
-//! * [`lessor`]: the deadlines of leases, in a cluster with nodes that don't replicate them
+//! * [`lessor`]: the deadlines of leases, for a server that doesn't replicate them as raft-kv does
 
 pub mod check;
 pub mod error;

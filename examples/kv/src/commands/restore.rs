@@ -1,11 +1,9 @@
 //! `raft-kv restore`.
 
-mod by_key;
-
 use std::fs::File;
 use std::io;
 
-use raft_kv::backup::{self, Reader};
+use raft_kv::backup::Reader;
 use raft_kv::command::import::{Begin, Item};
 use serde_json::json;
 
@@ -15,7 +13,7 @@ use crate::commands::progress::{Progress, keys_and_leases};
 use crate::commands::requests;
 use crate::commands::staging::{Upload, state_of};
 use crate::options::RestoreOptions;
-use crate::output::{remark, show};
+use crate::output::show;
 
 /// Runs `raft-kv restore`.
 ///
@@ -27,16 +25,8 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
     let Summary { revision, keys, leases, size, .. } = Summary::of(&file).map_err(unreadable)?;
     let (url, overwrite) = (&options.server.url, options.overwrite);
     requests::run(async {
-        let before = state_of(url).await?;
-        let is_empty =
-            if let Some(state) = &before { state.keys == 0 } else { by_key::is_empty(url).await? };
-        if !is_empty && !overwrite {
+        if state_of(url).await?.keys > 0 && !overwrite {
             return Err(Exit::usage("the cluster has keys already; use --overwrite to restore nevertheless"));
-        }
-        if before.is_none() {
-            remark(by_key::WARNING);
-            let keys = by_key::upload(url, &backup::read(&file).map_err(unreadable)?).await?;
-            return show(options.server.json, &json!({ "keys": keys }), &format!("restored {keys} keys"));
         }
         let fill = async |upload: &mut Upload<'_>| {
             let mut reader = Reader::new(&file).map_err(unreadable)?;

@@ -30,13 +30,15 @@ pub(super) struct State {
     pub(super) revision: i64,
 }
 
-/// Returns the state of the cluster, or `None` if one of its servers is too old for an [`Upload`].
-pub(super) async fn state_of(url: &Urls) -> Result<Option<State>, Exit> {
+/// Returns the state of the cluster. Fails if one of its servers is too old for an [`Upload`].
+pub(super) async fn state_of(url: &Urls) -> Result<State, Exit> {
     let (head, body) = exchange(url, Method::GET, PATH, Bytes::new(), ATTEMPT).await?;
     match head.status {
-        StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => Ok(None),
+        StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED => Err(Exit::failed(
+            "a server of the cluster is too old: upgrade all nodes to commit 59cd4ac8 first",
+        )),
         StatusCode::OK => {
-            Ok(Some(State { keys: field(&body, "keys")?, revision: field(&body, "revision")?.cast_signed() }))
+            Ok(State { keys: field(&body, "keys")?, revision: field(&body, "revision")?.cast_signed() })
         }
         status => Err(match refused(status, &body) {
             Exit::Unknown(why) => Exit::Unavailable(why),

@@ -59,17 +59,7 @@ impl Credentials {
         let etcd_tls = for_etcd.map(|(cert, key)| tls::etcd_acceptor(cert, key, authority.as_ref()));
         let connector = Connector::new(options.raft_ca.as_deref())?.within(connect_limit(&options.tuning));
         let [asked, watched] = connections::outgoing();
-        let tokens = options.tokens.as_deref().map(|path| {
-            let tokens = Tokens::load(path)?;
-            if options.etcd_addr.is_some() && tokens.with_right(Right::Write).is_none() {
-                let path = path.display();
-                return Err(format!(
-                    "{path}: add a `write` token, with which nodes forward etcd's writes to a leader of an \
-                     earlier version"
-                ));
-            }
-            Ok(tokens)
-        });
+        let tokens = options.tokens.as_deref().map(Tokens::load);
         Ok(Credentials {
             tls: tls.filter(|_| options.https),
             etcd_tls: etcd_tls.transpose()?,

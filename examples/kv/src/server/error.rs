@@ -11,8 +11,6 @@ use raft_host::{View, WriteError};
 pub(super) enum Error {
     /// Nothing was done, because no leader is known or reachable.
     NoLeader(String),
-    /// Nothing was done, because the leader runs a version that takes requests only over HTTP.
-    EarlierLeader,
     /// Nothing was done, because this node isn't a member of the cluster.
     Removed,
     /// A write failed. The error says whether it may still take effect.
@@ -51,7 +49,6 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::NoLeader(why) | Error::Unknown(why) => f.write_str(why),
-            Error::EarlierLeader => f.write_str("the leader runs an earlier version"),
             Error::Removed => f.write_str("this node is not a member of the cluster"),
             Error::Write(error) => error.fmt(f),
             Error::Read(ReadError::LeasesAreOff) => {

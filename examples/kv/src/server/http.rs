@@ -55,7 +55,6 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .route("/limit", get(limit::get).put(limit::put))
         .route("/log-level", get(log_level::get).put(log_level::put))
         .route("/etcd/url", get(members::etcd_url))
-        .merge(api.service.earlier.clone().routes())
         .fallback(no_path)
         .method_not_allowed_fallback(no_method)
         .layer(from_fn_with_state(api.clone(), check_access))

@@ -1,21 +1,18 @@
 //! HTTP requests to other nodes, and to the process that started this server.
 
-use std::error::Error as _;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::header::{AUTHORIZATION, CONNECTION, TRANSFER_ENCODING};
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response};
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper_util::client::legacy::Error;
 use hyper_util::client::legacy::connect::capture_connection;
 use raft_kv_client::connect::was_sent;
 use raft_proto::NodeId;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::credentials::Credentials;
 use crate::web::origin::FORWARDED;
@@ -60,9 +57,9 @@ impl Outgoing {
 /// The reason why a request has no response.
 pub(super) enum Unanswered {
     /// The request didn't leave this node.
-    NotSent(String),
+    NotSent,
     /// The other side may have handled the request.
-    Lost(String),
+    Lost,
 }
 
 impl Peers {
@@ -70,44 +67,28 @@ impl Peers {
         if self.https { "https" } else { "http" }
     }
 
-    /// Sends a request to this address. Waits for its response until the deadline, or until `abandon`
-    /// completes.
-    pub(super) async fn send(
-        &self,
-        addr: &str,
-        outgoing: &Outgoing,
-        abandon: impl Future<Output = ()>,
-    ) -> Result<Response<Bytes>, Unanswered> {
-        let invalid = || Unanswered::NotSent(format!("the address {addr} is invalid"));
-        let mut request = self.request(addr, outgoing).ok_or_else(invalid)?;
+    /// Sends a request to this address. Waits for its response until the deadline.
+    pub(super) async fn send(&self, addr: &str, outgoing: &Outgoing) -> Result<Response<Bytes>, Unanswered> {
+        let mut request = self.request(addr, outgoing).ok_or(Unanswered::NotSent)?;
         let connection = capture_connection(&mut request);
         let client = self.credentials.borrow().others.clone();
         let deadline = outgoing.deadline + GRACE;
-        let found = timeout_at(deadline, raft_host::resolve(addr)).await;
-        let found = found.unwrap_or_else(|_| Err(io::Error::other("the name lookup hasn't finished")));
-        found.map_err(|why| Unanswered::NotSent(format!("the node at {addr} can't be reached: {why}")))?;
-        let response = tokio::select! {
-            response = client.request(request) => response.map_err(|error| (was_sent(&error), cause(&error))),
-            () = sleep_until(deadline) => Err((true, "it didn't respond in time".to_owned())),
-            () = abandon => Err((true, "the leader changed before it responded".to_owned())),
+        let Ok(Ok(_)) = timeout_at(deadline, raft_host::resolve(addr)).await else {
+            return Err(Unanswered::NotSent);
         };
-        let response = response.map_err(|(was_sent, why)| {
+        let response = match timeout_at(deadline, client.request(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) if !was_sent(&error) => return Err(Unanswered::NotSent),
             // Without a connection, nothing was sent.
-            if was_sent && connection.connection_metadata().is_some() {
-                Unanswered::Lost(format!("the node at {addr} gave no answer: {why}"))
-            } else {
-                Unanswered::NotSent(format!("the node at {addr} can't be reached: {why}"))
-            }
-        })?;
+            _ if connection.connection_metadata().is_none() => return Err(Unanswered::NotSent),
+            _ => return Err(Unanswered::Lost),
+        };
         let (mut parts, body) = response.into_parts();
         parts.headers.remove(TRANSFER_ENCODING);
         parts.headers.remove(CONNECTION);
-        // A transaction can read many keys.
         match timeout_at(deadline, to_bytes(Body::new(body), raft_host::MAX_COMMAND)).await {
             Ok(Ok(bytes)) => Ok(Response::from_parts(parts, bytes)),
-            // The status code alone tells the outcome.
-            _ if parts.status == StatusCode::NO_CONTENT => Ok(Response::from_parts(parts, Bytes::new())),
-            _ => Err(Unanswered::Lost(format!("the response of the node at {addr} is incomplete"))),
+            _ => Err(Unanswered::Lost),
         }
     }
 
@@ -122,8 +103,4 @@ impl Peers {
         request.headers_mut()?.extend(headers.clone());
         request.body(Full::new(body.clone())).ok()
     }
-}
-
-fn cause(error: &Error) -> String {
-    error.source().map_or_else(|| error.to_string(), ToString::to_string)
 }

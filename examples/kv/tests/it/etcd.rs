@@ -181,16 +181,15 @@ fn tokens_give_the_same_rights_as_in_the_http_api() {
     assert_eq!(login("xxxxxxxxxxxxxxxx").status, 400);
 }
 
-/// Nodes stop at a command that they don't know, so none may get into the log.
 #[test]
-fn only_valid_writes_are_replicated() {
-    let (mut cluster, addrs) = start(1, &[]);
+fn leases_expire_although_a_member_has_never_reported_its_version() {
+    let (mut cluster, addr) = (Cluster::new(3, &["--vouch"]), free_addr());
+    cluster.nodes[0].set_argument("--etcd-addr", &addr.to_string());
+    cluster.nodes[..2].iter_mut().for_each(|node| node.start());
     cluster.leader();
-    for body in [&b"x"[..], &[1, 4], b""] {
-        let refused = request(cluster.nodes[0].http, "POST", "/etcd/command", &[], body).unwrap();
-        assert_eq!(refused.status, 400, "{body:?}");
-    }
-    call(addrs[0], "kv/put", &json!({ "key": text("k") }));
+    wait_until("a restore is possible", || cluster.nodes[0].get("/restore").is_ok_and(|it| it.status == 200));
+    let lease = json!({ "ID": call(addr, "lease/grant", &json!({ "TTL": 1 }))["ID"] });
+    wait_until("the lease expires", || call(addr, "lease/timetolive", &lease)["TTL"] == "-1");
 }
 
 #[test]

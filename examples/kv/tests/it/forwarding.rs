@@ -2,9 +2,6 @@
 
 use std::net::TcpListener;
 
-use raft_etcd::messages::{LeaseGrantRequest, Write};
-use raft_kv::command::etcd;
-
 use crate::harness::{Cluster, request, wait_until};
 
 #[test]
@@ -87,23 +84,6 @@ fn a_follower_reports_its_own_removal() {
     let follower = &cluster.nodes[follower];
     assert_eq!(follower.delete(&format!("/members/{}", follower.id)).unwrap().status, 200);
     wait_until("it names the reason", || follower.get("/kv/k").unwrap().text().contains("not a member"));
-}
-
-/// A follower of an earlier version sends its writes of etcd's protocol like this.
-#[test]
-fn only_the_leader_takes_commands_over_http() {
-    let mut cluster = Cluster::start(3, &[]);
-    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
-    let grant = etcd::encode(Write::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 600 })).unwrap();
-    let post = |at: usize, path: &str, body: &[u8]| {
-        request(cluster.nodes[at].http, "POST", path, &[], body).unwrap()
-    };
-    wait_until("the lease is granted", || post(leader, "/etcd/command", &grant).status == 412);
-    assert_eq!(post(leader, "/etcd/lease/7", b"").text(), "600000");
-    assert_eq!(post(leader, "/etcd/lease/8", b"").text(), "");
-    for refused in [post(follower, "/etcd/command", &grant), post(follower, "/etcd/lease/7", b"")] {
-        assert_eq!((refused.status, refused.json()["outcome"].as_str()), (503, Some("none")));
-    }
 }
 
 #[test]

@@ -56,17 +56,6 @@ fn files_are_accepted_in_all_forms_or_the_form_is_named() {
     }
 }
 
-/// Followers forward the writes of etcd's clients to a leader of an earlier version with a token of their
-/// own.
-#[test]
-fn etcds_protocol_needs_a_token_that_may_write() {
-    let settings = format!("{SETTINGS}etcd-addr = '127.0.0.1:2379'\n");
-    let trusted = [("RAFT_KV_PLAIN_HTTP", "true")];
-    assert_eq!(check(settings.as_bytes(), TOKENS.as_bytes(), &trusted), None);
-    let error = check(settings.as_bytes(), b"read 0123456789abcdef", &trusted).unwrap();
-    assert!(error.contains("add a `write` token"), "{error}");
-}
-
 #[test]
 fn the_check_refuses_an_open_raft_port_as_the_start_does() {
     let settings = SETTINGS.replace("127.0.0.1", "192.0.2.1");

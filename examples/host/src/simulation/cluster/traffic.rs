@@ -6,7 +6,6 @@ use raft_proto::{Body, Message, NodeId};
 
 use super::{Cluster, SNAPSHOT_TIME, Timer};
 use crate::machine::Machine;
-use crate::relay::Unsent;
 use crate::simulation::network::Packet;
 use crate::simulation::node::Process;
 use crate::simulation::outcome::Check;
@@ -47,7 +46,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             if peers.get(&to).is_some_and(|(_, is_connected)| *is_connected) {
                 self.send(id, to, Packet::Relay(relay));
             } else {
-                driver.unsent(to, &relay, Unsent::Unreachable);
+                driver.unsent(to, &relay);
             }
         }
     }

@@ -71,8 +71,7 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
             ))
         })?;
         // A store that counts no revisions can't tell whether it has changed.
-        let now =
-            state_of(url).await.ok().flatten().map(|state| state.revision).filter(|_| source.revision != 0);
+        let now = state_of(url).await.ok().map(|state| state.revision).filter(|_| source.revision != 0);
         let later =
             now.map(|now| describe_later("The cluster", source.revision, now) + "\n").unwrap_or_default();
         let result = json!({

@@ -26,12 +26,9 @@ use crate::output::show;
 pub(crate) fn run(options: &ImportOptions) -> Result<(), Exit> {
     requests::run(async {
         let (etcd, url) = (Etcd::connect(&options.etcd).await?, &options.server.url);
-        match state_of(url).await?.map(|state| state.keys) {
-            Some(0) => {}
-            Some(keys) => {
-                return Err(Exit::usage(format!("the cluster has {keys} keys; import into an empty one")));
-            }
-            None => return Err(Exit::failed("not all servers of the cluster can import: update them first")),
+        let keys = state_of(url).await?.keys;
+        if keys > 0 {
+            return Err(Exit::usage(format!("the cluster has {keys} keys; import into an empty one")));
         }
         let source = etcd.state().await?;
         let mut leases = Leases { since: Instant::now(), left: BTreeMap::new() };

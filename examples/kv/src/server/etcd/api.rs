@@ -142,7 +142,6 @@ impl From<Unserved> for Error {
             Unserved::Write(WriteError::TooLarge { .. }) => Error::REQUEST_TOO_LARGE,
             Unserved::Read(ReadError::TimedOut) => Error::TIMEOUT,
             Unserved::NoLeader(_)
-            | Unserved::EarlierLeader
             | Unserved::Read(_)
             | Unserved::Write(WriteError::NotProposed(_) | WriteError::Superseded { .. }) => Error::NO_LEADER,
             Unserved::Unknown(_) | Unserved::Write(_) => Error::TIMEOUT_LEADER_FAILED,

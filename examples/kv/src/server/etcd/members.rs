@@ -98,10 +98,6 @@ async fn administer<T, F: Future<Output = Result<T, AdminError>>>(
     };
     info!(log, "administration failed"; "task" => &task, "reason" => %error);
     Err(match error {
-        // The host tries until the deadline, unless the leader takes no such requests from other nodes.
-        AdminError::NotLeader if Instant::now() < deadline => {
-            Error::new(Code::FailedPrecondition, "the leader runs an earlier version: use `raft-kv member`")
-        }
         AdminError::NotLeader => Error::NO_LEADER,
         AdminError::Refused(_) | AdminError::NotDone(_) | AdminError::StillLearner { .. } => refused,
         AdminError::TakenBy(_) => Error::LEADER_CHANGED,

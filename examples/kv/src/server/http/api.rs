@@ -6,15 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
-use axum::response::Response;
-use bytes::Bytes;
 use raft_lab::view::Event;
 use tokio::sync::broadcast;
 
 use super::request::Head;
 use crate::server::budget::Held;
-use crate::server::earlier::Earlier;
-use crate::server::error::Error;
 use crate::server::logging::LevelSwitch;
 use crate::server::service::Service;
 use crate::web::failure::Failure;
@@ -37,27 +33,6 @@ impl Api {
     /// Reads a body of at most `limit` bytes.
     pub(super) async fn body(&self, body: Body, limit: u64, head: &Head) -> Result<Held, Failure> {
         self.service.requests.read_by(body, limit, head.deadline).await
-    }
-
-    /// Serves a request `here`. If that fails with [`Error::EarlierLeader`], the leader gets the request.
-    pub(super) async fn serve<F: Future<Output = Result<Response, Error>>>(
-        &self,
-        head: &Head,
-        body: &Bytes,
-        here: impl Fn() -> F,
-    ) -> Result<Response, Error> {
-        let attempt = || async {
-            match here().await {
-                Err(Error::EarlierLeader) if head.forwarded => Ok(Earlier::not_leader()),
-                Err(Error::EarlierLeader) => {
-                    Ok(Box::pin(self.service.earlier.forward(&head.outgoing(body.clone())))
-                        .await?
-                        .map(Body::from))
-                }
-                served => served,
-            }
-        };
-        self.service.with_leader(head.deadline, attempt).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writes and reads of the replicated map.
 
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_core::ReadMode;
@@ -37,22 +37,14 @@ pub(super) async fn write(
     }
     let number = api.service.node.next_write();
     debug!(settings.log, "write received"; "write" => number, "op" => name(&change),
-        "key" => text::printable(key(&change)), "bytes" => body.len(), "forwarded" => head.forwarded,
+        "key" => text::printable(key(&change)), "bytes" => body.len(),
         "serial" => head.session.as_ref().map(|session| session.serial));
     let served = match change {
         Change::Plain(operation) => {
             let command = request::encode(head, operation)?;
-            api.serve(head, &body, || async { Ok(commit(api, head, number, command.clone()).await?.1) }).await
+            commit(api, head, number, command).await.map(|(_, response)| response)
         }
-        Change::Tagged(change) => {
-            match api.serve(head, &body, || commit_tagged(api, head, number, &change)).await {
-                // This node has checked the request before.
-                Ok(refused) if refused.status() == StatusCode::BAD_REQUEST => Err(Error::NoLeader(
-                    "the leader has an older version, which doesn't know this condition".to_owned(),
-                )),
-                served => served,
-            }
-        }
+        Change::Tagged(change) => commit_tagged(api, head, number, &change).await,
     };
     let mut result = served.map_err(|error| Failure::of_unserved_write(error, head.session.is_some()));
     if let Ok(response) = &mut result {

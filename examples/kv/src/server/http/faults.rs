@@ -1,6 +1,5 @@
 //! Fault injection: see [`crate::faults`].
 
-use std::future::pending;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -74,12 +73,12 @@ pub(super) async fn inject(State(api): Shared, head: Head, body: Body) -> Result
 async fn ask_supervisor(api: &Api, head: &Head, body: Bytes) -> Result<Response, Failure> {
     let addr = api.supervisor.map(|addr| addr.to_string()).unwrap_or_default();
     let request = Outgoing { deadline: Instant::now() + SLOWEST, ..head.outgoing(body) };
-    match api.service.peers.send(&addr, &request, pending()).await {
+    match api.service.peers.send(&addr, &request).await {
         Ok(response) => Ok(response.map(Body::from)),
-        Err(Unanswered::NotSent(_)) => Err(Failure::unavailable(format!(
+        Err(Unanswered::NotSent) => Err(Failure::unavailable(format!(
             "nothing was done: the process that started this server can't be reached at {addr}"
         ))),
-        Err(Unanswered::Lost(_)) => Err(Failure::change_unknown(format!(
+        Err(Unanswered::Lost) => Err(Failure::change_unknown(format!(
             "the process that started this server, at {addr}, didn't respond"
         ))),
     }

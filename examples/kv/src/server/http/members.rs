@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_host::driver::Members;
 use raft_host::{AddressBook, AdminError, Changed, Inspection};
@@ -110,7 +109,7 @@ pub(super) async fn add(State(api): Shared, head: Head, body: Body) -> Result<Re
     if member.replaces.is_some() && (role != Role::Voter || member.replaces == Some(member.id)) {
         return Err(Failure::bad_request("only a voter can replace a node, and not itself"));
     }
-    administer(&api, &head, body.bytes.clone(), Task::Set(member)).await
+    administer(&api, &head, Task::Set(member)).await
 }
 
 /// Handles `DELETE /members/{id}`.
@@ -121,7 +120,7 @@ pub(super) async fn remove(
 ) -> Result<Response, Failure> {
     let id = id.parse().map_err(|_| Failure::bad_request(format!("`{id}` is not a node id")))?;
     let [force] = text::query(head.uri.query(), ["force"]).map_err(Failure::bad_request)?;
-    administer(&api, &head, Bytes::new(), Task::Remove { id: node_id(id)?, force: force.is_some() }).await
+    administer(&api, &head, Task::Remove { id: node_id(id)?, force: force.is_some() }).await
 }
 
 /// Handles `POST /transfer`.
@@ -129,7 +128,7 @@ pub(super) async fn transfer(State(api): Shared, head: Head, body: Body) -> Resu
     check_json(head.content_type.as_ref())?;
     let body = api.body(body, MAX_BODY, &head).await?;
     let To { to } = serde_json::from_slice(&body.bytes).map_err(Failure::bad_request)?;
-    administer(&api, &head, body.bytes.clone(), Task::Transfer(node_id(to)?)).await
+    administer(&api, &head, Task::Transfer(node_id(to)?)).await
 }
 
 fn node_id(id: u64) -> Result<NodeId, Failure> {
@@ -156,7 +155,7 @@ fn described(happened: String, applied: Option<&Changed>) -> Map<String, Value> 
 type Tried = Attempt<Result<Response, Error>>;
 
 /// Runs a task on the leader, and tries again until the outcome is known or the deadline has come.
-async fn administer(api: &Api, head: &Head, body: Bytes, task: Task) -> Result<Response, Failure> {
+async fn administer(api: &Api, head: &Head, task: Task) -> Result<Response, Failure> {
     info!(api.service.settings.log, "administration requested"; "task" => format!("{task:?}"));
     let here = || async {
         let mut attempts = Attempts::default();
@@ -170,7 +169,7 @@ async fn administer(api: &Api, head: &Head, body: Bytes, task: Task) -> Result<R
             api.service.node.changed_from(view, AGAIN).await;
         }
     };
-    api.serve(head, &body, here).await.map_err(|error| match error {
+    api.service.with_leader(head.deadline, here).await.map_err(|error| match error {
         Error::Unknown(why) => Failure::change_unknown(why),
         error => Failure::unavailable(format!("nothing was done: {error}")),
     })
@@ -204,10 +203,6 @@ async fn attempt(api: &Api, head: &Head, task: Task) -> Result<Tried, Error> {
     let respond = |failure: Failure| Ok(failure.into_response());
     Ok(match result {
         Ok(response) => Attempt::Decided(Ok(response)),
-        // The host tries until the deadline, unless the leader takes no such requests from other nodes.
-        Err(AdminError::NotLeader) if Instant::now() < head.deadline => {
-            Attempt::Refused(Err(Error::EarlierLeader))
-        }
         Err(AdminError::NotLeader) => Attempt::NotDone(Err(Error::no_leader(node.view()))),
         Err(AdminError::NotDone(why)) => Attempt::NotDone(respond(Failure::conflict(why))),
         Err(AdminError::Unreachable(why)) => Attempt::Refused(respond(Failure::unavailable(why))),

@@ -4,14 +4,14 @@ pub(super) mod conditions;
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use bytes::Bytes;
 use raft_kv::command::{ClientId, Command, CommandError, MAX_CLIENT_ID, Operation, Session};
 use tokio::time::Instant;
 
 use crate::server::peers::{Outgoing, TIMEOUT};
 use crate::web::failure::Failure;
-use crate::web::origin::{FORWARDED, is_traceable};
+use crate::web::origin::is_traceable;
 use crate::web::text;
 use conditions::{Change, Conditions, TaggedChange};
 
@@ -43,8 +43,6 @@ pub(super) struct Head {
     /// The client's token.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) deadline: Instant,
-    /// Whether another node forwarded the request. It doesn't go on over HTTP.
-    pub(super) forwarded: bool,
     /// Whether a browser would have said which site sends the request.
     pub(super) traceable: bool,
     /// The conditions of a read. Those of a write are in `uri`.
@@ -85,21 +83,14 @@ impl Head {
                 token
             }),
             deadline: Instant::now() + timeout,
-            forwarded: headers.contains_key(FORWARDED),
         })
     }
 
-    /// Returns the same request, for another server.
+    /// Returns the same request, for the supervisor.
     pub(super) fn outgoing(&self, body: Bytes) -> Outgoing {
-        let session = self.session.as_ref();
         let headers = [
             (header::CONTENT_TYPE, self.content_type.clone()),
             (header::AUTHORIZATION, self.authorization.clone()),
-            (
-                HeaderName::from_static(CLIENT_ID),
-                session.and_then(|it| HeaderValue::from_bytes(it.client.as_bytes()).ok()),
-            ),
-            (HeaderName::from_static(SERIAL), session.map(|it| it.serial.into())),
         ];
         Outgoing {
             method: self.method.clone(),

@@ -39,7 +39,7 @@ fn needed(method: &Method, path: &str) -> Option<Right> {
         "/set" => Some(Right::Write),
         _ if method == Method::GET || method == Method::HEAD => Some(Right::Read),
         "/restore" => Some(Right::Write),
-        _ if path.starts_with("/kv") || path.starts_with("/etcd/") => Some(Right::Write),
+        _ if path.starts_with("/kv") => Some(Right::Write),
         _ => Some(Right::Admin),
     }
 }
@@ -62,7 +62,6 @@ mod tests {
             (Method::GET, "/status", "rwa"),
             (Method::GET, "/set", "wa"),
             (Method::PUT, "/kv/x", "wa"),
-            (Method::POST, "/etcd/command", "wa"),
             (Method::PUT, "/restore", "wa"),
             (Method::DELETE, "/members/1", "a"),
             (Method::POST, "/transfer", "a"),

@@ -159,33 +159,16 @@ impl Service {
         let reserved = if is_large { Some(self.reserve(most, deadline).await?) } else { None };
         let number = self.node.next_write();
         let proposal = &Proposal { command, number, repeatable: false, impatient: true, deadline };
-        let written = match self.commit_etcd(proposal).await {
-            Err(Error::EarlierLeader) => {
-                let attempt = || async move {
-                    match self.commit_etcd(proposal).await {
-                        Err(Error::EarlierLeader) => {
-                            self.earlier.write(proposal.command.clone(), deadline).await
-                        }
-                        written => written,
-                    }
-                };
-                Box::pin(self.with_leader(deadline, attempt)).await?
-            }
-            written => written?,
+        let Answer::Etcd(written) = self.commit(proposal).await?.0.output else {
+            return Err(Error::mismatch());
         };
+        let written = written?;
         let reserved = match reserved {
             Some(reserved) => reserved,
             // Until it is encoded, the response shares its values with the store.
             None => self.responses.reserve((written.encoded_len() as u64 * weight).min(most), None).await?,
         };
         Ok(reserved.map(|()| written))
-    }
-
-    async fn commit_etcd(&self, proposal: &Proposal) -> Result<Written, Error> {
-        match self.commit(proposal).await?.0.output {
-            Answer::Etcd(answer) => Ok(answer?),
-            _ => Err(Error::mismatch()),
-        }
     }
 
     pub(in crate::server) async fn range(

@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_etcd::messages::RangeRequest;
-use raft_host::Term;
-use raft_kv::command::leases::LeaseCommand;
+use raft_kv::command::leases::{LeaseCommand, SINCE};
 use raft_kv::machine::{Answer, View};
 use raft_kv_store::ticker::{INTERVAL, Ticker};
 use slog::info;
@@ -60,11 +59,7 @@ impl Service {
     /// the time of each in seconds, or 0 if it doesn't exist.
     pub(in crate::server) async fn renew(&self, ids: Vec<i64>) -> Result<(i64, Vec<i64>), Error> {
         let deadline = self.deadline();
-        if self.earlier.keeps_deadlines() {
-            let revision = self.view(|view| view.revision())?;
-            let left = self.with_leader(deadline, || self.earlier.leases(&ids, true, deadline)).await?;
-            return Ok((revision, left.into_iter().map(|left| left.map_or(0, seconds)).collect()));
-        }
+        self.await_version(SINCE, deadline).await?;
         let (command, number) = (LeaseCommand::Renew(ids).encode(), self.node.next_write());
         let proposal = Proposal { command, number, repeatable: true, impatient: false, deadline };
         match self.commit(&proposal).await?.0.output {
@@ -75,17 +70,13 @@ impl Service {
 
     /// Describes a lease. It exists exactly as long as its keys do.
     pub(in crate::server) async fn lease(&self, id: i64, with_keys: bool) -> Result<Option<Alive>, Error> {
-        let (deadline, ids) = (self.deadline(), [id]);
-        let mut by_leader = None;
-        if self.earlier.keeps_deadlines() {
-            let left = self.with_leader(deadline, || self.earlier.leases(&ids, false, deadline)).await?;
-            by_leader = Some(left.into_iter().flatten().next().unwrap_or_default());
-        }
+        let deadline = self.deadline();
+        self.await_version(SINCE, deadline).await?;
         self.confirm(ReadMode::Quorum, deadline).await?;
         let found = self.node.read_stale(|machine| {
             let lease = machine.view()?.leases().get(&id)?;
             // The last tick is up to an interval old.
-            let left = by_leader.unwrap_or(machine.time_left(id)?.saturating_sub(INTERVAL));
+            let left = machine.time_left(id)?.saturating_sub(INTERVAL);
             let pinned = if with_keys && lease.keys.len() > AT_ONCE { machine.pin() } else { None };
             let keys =
                 if with_keys && pinned.is_none() { lease.keys.iter().cloned().collect() } else { Vec::new() };
@@ -129,15 +120,17 @@ impl Service {
 
     /// Ends leases whenever this node leads.
     pub(super) async fn run_lease_clock(&self) {
-        self.here.while_leading(|term| self.tick_while_leading(term)).await;
+        self.here.while_leading(|_| self.tick_while_leading()).await;
     }
 
-    async fn tick_while_leading(&self, term: Term) {
-        self.earlier.expire(term, &self.settings.log).await;
+    async fn tick_while_leading(&self) {
         let (start, mut ticker, mut due) = (Instant::now(), Ticker::default(), interval(INTERVAL));
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             due.tick().await;
+            if self.here.command_version() < SINCE {
+                continue;
+            }
             let Some(made) = self.here.read_stale(|machine| ticker.tick(machine, start.elapsed())) else {
                 continue;
             };

@@ -68,6 +68,21 @@ impl Service {
         self.insist(deadline, tried).await
     }
 
+    /// Waits until this node may write commands of this version. A new or restarted node learns that within
+    /// moments, once it has a leader.
+    pub(super) async fn await_version(&self, version: u32, deadline: Instant) -> Result<(), Error> {
+        while self.node.command_version() < version {
+            if Instant::now() + AGAIN >= deadline {
+                let view = self.node.view();
+                let text = "not all members know this command yet: start and upgrade all of them";
+                let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
+                return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
+            }
+            sleep(AGAIN).await;
+        }
+        Ok(())
+    }
+
     /// Replicates a command, and returns its answer once this node has applied it, with the node that led.
     pub(in crate::server) async fn commit(
         &self,
@@ -89,12 +104,6 @@ impl Service {
                 Ok(applied) => {
                     self.settings.monitor.committed(start.elapsed());
                     Attempt::Decided(Ok((applied, view.leader)))
-                }
-                // An earlier version takes no forwarded writes.
-                Err(WriteError::NotProposed(ProposeError::NotLeader { leader }))
-                    if Some(leader) == view.leader =>
-                {
-                    Attempt::Refused(Err(Error::EarlierLeader))
                 }
                 Err(WriteError::NotProposed(ProposeError::NoLeader)) => {
                     Attempt::NotDone(Err(Error::no_leader(self.node.view())))

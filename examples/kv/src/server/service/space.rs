@@ -7,7 +7,7 @@ use raft_kv::machine::{Answer, Outcome, Space};
 use slog::{info, warn};
 use tokio::time::{Instant, sleep};
 
-use super::replicated::{AGAIN, Proposal};
+use super::replicated::Proposal;
 use super::state::Service;
 use crate::server::error::Error;
 
@@ -74,16 +74,7 @@ impl Service {
 
     /// Changes a setting of the cluster, and waits until this node shows it.
     pub(in crate::server) async fn set(&self, setting: &Setting, deadline: Instant) -> Result<(), Error> {
-        // The nodes of a new cluster learn each other's version within moments.
-        while self.node.command_version() < settings::SINCE {
-            if Instant::now() + AGAIN >= deadline {
-                let view = self.node.view();
-                let text = "not all nodes know this setting yet: update all of them";
-                let outdated = raft_etcd::Error::new(raft_etcd::Code::Unavailable, text).into();
-                return Err(if view.leader.is_some() { outdated } else { Error::no_leader(view) });
-            }
-            sleep(AGAIN).await;
-        }
+        self.await_version(settings::SINCE, deadline).await?;
         let (command, number) = (setting.encode(), self.node.next_write());
         // A late repetition could undo the change of another operator.
         let proposal = Proposal { command, number, repeatable: false, impatient: false, deadline };

@@ -19,7 +19,6 @@ use super::memory::{Charged, Memory};
 use crate::access::{Denied, Identity, Right};
 use crate::server::budget::Budget;
 use crate::server::credentials::Credentials;
-use crate::server::earlier::Earlier;
 use crate::server::error::Error;
 use crate::server::peers::Peers;
 use crate::web::connections::Pool;
@@ -69,7 +68,6 @@ pub(in crate::server) struct Service {
     /// A handle that forwards to the leader.
     pub(in crate::server) node: Host<Replica>,
     pub(in crate::server) peers: Peers,
-    pub(in crate::server) earlier: Arc<Earlier>,
     /// The memory of all request bodies.
     pub(in crate::server) requests: Budget,
     /// A handle that doesn't forward.
@@ -88,8 +86,6 @@ pub(in crate::server) struct Service {
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
-    /// The last responses of the members that haven't published their URL.
-    pub(super) asked_urls: Mutex<HashMap<u64, String>>,
 }
 
 impl Service {
@@ -97,10 +93,8 @@ impl Service {
     pub(in crate::server) fn new(settings: Settings, here: Host<Replica>, threads: usize) -> Arc<Service> {
         let peers =
             Peers { own: settings.id, credentials: settings.credentials.clone(), https: settings.https };
-        let requests = Budget::default();
         Arc::new(Service {
             node: here.clone().with_forwarding(),
-            earlier: Earlier::new(here.clone(), peers.clone(), requests.clone(), settings.request_timeout),
             responses: Memory::new(settings.max_response_memory),
             events: Memory::new(settings.max_response_memory),
             readers: Arc::new(Semaphore::new(threads)),
@@ -111,10 +105,9 @@ impl Service {
             is_enabled: AtomicBool::new(false),
             watches: Mutex::default(),
             opened: Notify::new(),
-            asked_urls: Mutex::default(),
             settings,
             peers,
-            requests,
+            requests: Budget::default(),
             here,
         })
     }

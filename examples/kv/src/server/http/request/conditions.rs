@@ -77,7 +77,7 @@ pub(in crate::server::http) struct Conditions {
     if_none_match: Option<Tags>,
 }
 
-/// The names of the headers, and of the parameters with which nodes pass them on.
+/// The names of the headers, and of the parameters that a write accepts in their place.
 pub(in crate::server::http) const NAMES: [&str; 2] = ["if-match", "if-none-match"];
 
 impl Conditions {
@@ -96,8 +96,7 @@ impl Conditions {
         Ok(Conditions { if_match: parse(first, if_match)?, if_none_match: parse(second, if_none_match)? })
     }
 
-    /// Reads the conditions of a request. Those of a write move to its URL: an older leader would ignore the
-    /// headers, but it refuses parameters that it doesn't know.
+    /// Reads the conditions of a request. Those of a write move to its URL, which can have further ones.
     ///
     /// # Errors
     /// Returns an error if a header is invalid.
@@ -258,7 +257,6 @@ mod tests {
                 HeaderMap::from_iter([(header::HeaderName::from_static(name), value.parse().unwrap())]);
             Conditions::read(&method, Uri::from_static(uri), &headers).unwrap().1.to_string()
         };
-        // An older leader understands this one.
         assert_eq!(moved(Method::PUT, "/kv/k", "if-none-match", "*"), "/kv/k?expect-absent");
         assert_eq!(
             moved(Method::PUT, "/kv/k?expect=a", "if-none-match", "*"),
