@@ -1,6 +1,7 @@
 //! Runs the database in processes of its own, kills them under load, and compares their files.
 
 mod cluster;
+mod formats;
 #[path = "../benches/scale/measure.rs"]
 mod measure;
 

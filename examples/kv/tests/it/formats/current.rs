@@ -1,4 +1,5 @@
-//! Opens the data directories and backups that `make` has kept, one for each format from 3 on.
+//! Opens the data directories and backups that `make` has kept, one for each format from 3 on and for
+//! each release.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -40,6 +41,15 @@ fn check(machine: &Machine, dir: &Path) {
     assert_eq!((values, events.next()), (["an earlier value", "a value"].map(Bytes::from), None));
 }
 
+/// Checks the state that a data directory has, and a backup leaves out.
+fn check_clock_and_settings(machine: &Machine) {
+    let settings = machine.settings();
+    assert_eq!((settings.limit, &settings.alarms), (Some(1_000_000_000), &BTreeSet::from([1])));
+    assert_eq!(settings.client_urls[&1], "http://127.87.0.1:2379");
+    let [renewed, running] = [7, 8].map(|id| 9_000_000_000 - machine.time_left(id).unwrap().as_secs());
+    assert!(renewed < running && (3..600).contains(&running), "{renewed} s and {running} s have passed");
+}
+
 #[test]
 fn backups_of_each_format_can_be_read() {
     for dir in kept() {
@@ -70,8 +80,12 @@ async fn data_directories_of_each_format_can_be_opened() {
         assert_eq!(outcome, Outcome::Swapped);
 
         node.read_stale(|machine| check(machine, &kept));
+        let is_one_of = |names: &[&str]| names.iter().any(|name| kept.ends_with(name));
         let later = node.read_stale(|machine| (machine.staged(), machine.shows_identity()));
-        assert_eq!(later, if kept.ends_with("5") { (Some(1), true) } else { (None, false) });
+        assert_eq!(later, if is_one_of(&["3", "4"]) { (None, false) } else { (Some(1), true) });
+        if !is_one_of(&["3", "4", "5"]) {
+            node.read_stale(check_clock_and_settings);
+        }
         let status = node.status().await.unwrap();
         assert!(status.snapshot > 1_000 && status.last > status.snapshot, "{status:?}");
         assert_eq!((status.conf_state.voters, status.conf_state.learners), (vec![1], vec![2]));
