@@ -2,38 +2,26 @@
 
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import nodes
 import rule
-from logic import Expr
+from examples import has_example
+from logic import Expr, as_text
 from messages import KINDS
-from obligations import BEFORE, NODES, RULE, changed, effect, induction
+from obligations import BEFORE, NODES, changed, effect, induction
 from protocol import STEPS
-from world import AXIOMS, flag
-from z3 import And, Context, Not, SimpleSolver, sat, unsat
+from world import flag
+from z3 import And, Context, Not, SimpleSolver, unsat
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 # z3's count of its own work for one attempt. Unlike a timeout, it doesn't depend on the machine.
-PROOF_LIMIT, EXAMPLE_LIMIT = 2_000_000, 30_000_000
-# Examples are sought in these small worlds, in turn.
-SIZES = [
-    dict(Node=2, Quorum=1, Entry=2, Campaign=2, Message=2),
-    dict(Node=2, Quorum=2, Entry=3, Campaign=3, Message=3),
-    dict(Node=3, Quorum=2, Entry=4, Campaign=3, Message=3),
-]
+LIMIT = 2_000_000
 
 # The name of each check, and whether it has passed.
 Results = Iterator[tuple[str, bool]]
-
-
-def as_text(formulas: Iterable[Expr]) -> str:
-    """Returns the formulas in SMT-LIB's language."""
-    solver = SimpleSolver()
-    solver.add(And(*formulas))
-    return str(solver.to_smt2())
 
 
 def solve(text: str, **options: int) -> Expr:
@@ -42,19 +30,6 @@ def solve(text: str, **options: int) -> Expr:
     solver.set(**options)
     solver.from_string(text)
     return solver.check()
-
-
-def has_example(formulas: list[Expr]) -> bool:
-    """Returns whether the formulas hold in some state of a small world that satisfies the whole invariant."""
-    text = as_text([*(AXIOMS | RULE | NODES).values(), *formulas])
-    for sizes in SIZES:
-        finite = text
-        for sort, size in sizes.items():
-            values = " ".join(f"({sort}{number})" for number in range(size))
-            finite = finite.replace(f"(declare-sort {sort} 0)", f"(declare-datatype {sort} ({values}))")
-        if solve(finite, ematching=False, rlimit=EXAMPLE_LIMIT) == sat:
-            return True
-    return False
 
 
 def invariant_is_inductive() -> Results:
@@ -67,7 +42,7 @@ def invariant_is_inductive() -> Results:
         text = as_text([*facts, *it.premises, Not(it.goal)])
         yield (
             name,
-            any(solve(text, mbqi=mbqi, ematching=not mbqi, rlimit=PROOF_LIMIT) == unsat for mbqi in (False, True)),
+            any(solve(text, mbqi=mbqi, ematching=not mbqi, rlimit=LIMIT) == unsat for mbqi in (False, True)),
         )
 
 

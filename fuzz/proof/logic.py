@@ -1,10 +1,10 @@
 """States and steps of a transition system, as formulas for z3."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from z3 import And, ForAll, Function, If, Implies
+from z3 import And, ForAll, Function, If, Implies, SimpleSolver
 
 # z3 has no type annotations.
 Expr = Any
@@ -70,6 +70,13 @@ class Step:
     def premises(self) -> list[Expr]:
         """Returns everything that holds if the step happens."""
         return self.given + [condition.formula for condition in self.conditions]
+
+
+def as_text(formulas: Iterable[Expr]) -> str:
+    """Returns the formulas in SMT-LIB's language."""
+    solver = SimpleSolver()
+    solver.add(And(*formulas))
+    return str(solver.to_smt2())
 
 
 def declare(**signatures: Sequence[Expr]) -> Changes:

@@ -273,6 +273,9 @@ impl<S: Storage> RawNode<S> {
     ///
     /// If this commits a membership change in its log, a node that doesn't lead applies it without waiting
     /// for a leader. So a promoted learner can campaign. Otherwise the call has no effect.
+    ///
+    /// Call it only if this node's term is at least that of the other node. A candidate could otherwise win
+    /// its term with the voters of a later one.
     pub fn report_committed(&mut self, position: LogPosition) {
         self.raft_mut().report_committed(position);
     }
