@@ -106,9 +106,9 @@
 //! Exactly two voters are the exception, because each has every committed entry. One of them brings the other
 //! back, once it has applied an entry and unless a change of the voters is in progress.
 //!
-//! However many disks are lost, the cluster never goes on without an acknowledged write. It stops instead, and
-//! [`why_not_leader`](crate::Inspect::why_not_leader) explains why. That needs no clocks and nothing from the
-//! network, only a new random [`seed`] at each start, unless the cluster has
+//! However many disks are lost, the cluster never goes on without an acknowledged write. It stops instead,
+//! and [`why_not_leader`](crate::Inspect::why_not_leader) explains why. That needs no clocks and nothing from
+//! the network, only a new random [`seed`] at each start, unless the cluster has
 //! [older nodes](super::network#beside-older-nodes). `fuzz/proof` in the repository has the proof.
 //!
 //! **Can I also give it a new id?** Yes. Then it is a replacement, as above.

@@ -1,7 +1,7 @@
 //! The roll call: a candidate that has enough votes asks its voters to confirm them before it leads.
 //!
-//! A vote doesn't say which campaign it answers. If the candidate may have lost a disk, the vote may be for an
-//! earlier campaign in the same term. A confirmation names the candidate's incarnation.
+//! A vote doesn't say which campaign it answers. If the candidate may have lost a disk, the vote may be for
+//! an earlier campaign in the same term. A confirmation names the candidate's incarnation.
 //!
 //! A new cluster has a second round, which gives the founders full standing before the first entry exists. A
 //! founder has forgotten nothing, unless a former member was started as one by mistake. To guard against

@@ -56,8 +56,8 @@ pub enum WhyNotLeader {
         /// The number of writes that aren't acknowledged.
         writes_in_flight: usize,
     },
-    /// All voters agree, but too many of them are new or lost data, and a change of the voters is in progress.
-    /// Other nodes may have finished the change and committed writes that this node lacks.
+    /// All voters agree, but too many of them are new or lost data, and a change of the voters is in
+    /// progress. Other nodes may have finished the change and committed writes that this node lacks.
     ChangeInDoubt {
         /// The index of the change.
         index: Index,
