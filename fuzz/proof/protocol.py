@@ -413,7 +413,7 @@ def accept(s: State) -> Step:
             Condition(
                 "log::plan_replacement", "prev_unchecked", Implies(is_append, term_of(f) == AppendEntries.prev_term(m))
             ),
-            Condition("log::plan_replacement", "always_truncate", Implies(flag, Not(prefix(e, s.log(n))))),
+            Condition("follower::on_append", "always_truncate", Implies(flag, Not(prefix(e, s.log(n))))),
             Condition("follower::on_append", "commit_no_min_lastnew", prefix(g, e)),
         ],
         dict(commit=put(s.commit, n, commit), stored=put(s.stored, n, If(flag, commit, s.stored(n)))),
@@ -445,7 +445,7 @@ def acknowledge(s: State) -> Step:
             accepted_index(out) == index(e),
         ],
         [
-            Condition("message_kind::of", "ack_before_persist", prefix(e, s.log(n))),
+            Condition("outbox::push", "ack_before_persist", prefix(e, s.log(n))),
             Condition("follower::on_append", "ack_last_index", matches),
             Condition(
                 "standing::acceptance", "forgetful_acceptance_counts", Implies(Accepted(out), Or(s.full(n), leads(s)))
@@ -492,7 +492,7 @@ def commit(s: State) -> Step:
         [leads(s), prefix(s.reached(c), e), prefix(e, s.tip(c)), every([N], member(N, q), has_accepted(s))],
         [
             *acceptances_count(s),
-            Condition("replication::quorum_index", "commit_by_minority", quorum(q, s.applied(c))),
+            Condition("majority::committed_index", "commit_by_minority", quorum(q, s.applied(c))),
             Condition("replication::maybe_commit", "figure_eight", term_of(e) == s.now(n)),
             Condition(
                 "reconfigure::limit_to_pair",
@@ -704,7 +704,7 @@ def answer_a_heartbeat(s: State) -> Step:
             HeartbeatReply.context_round(out) == Heartbeat.context_round(m),
         ],
         [
-            Condition("term_gate::judge_lower", "stale_heartbeat_answered", s.now(n) <= sent_in(m)),
+            Condition("term_gate::judge_lower", "stale_heartbeat_accepted", s.now(n) <= sent_in(m)),
             Condition(
                 "common::answer_heartbeat",
                 "forgetful_heartbeat_reply",
@@ -728,7 +728,7 @@ def confirm_a_read(s: State) -> Step:
     return Step(
         [leads(s), every([N], other, And(replied(s), HeartbeatReply(reply(N))))],
         [
-            Condition("read_index::release_confirmed", "ri_no_quorum", quorum(q, s.applied(c))),
+            Condition("read_index::release_confirmed", "read_confirmed_by_one", quorum(q, s.applied(c))),
             Condition(
                 "term_gate::judge_lower", "stale_round_counted", every([N], other, sent_in(reply(N)) == s.now(n))
             ),

@@ -534,3 +534,19 @@ fn a_candidate_that_learns_of_a_new_learner_can_still_win() {
     cluster.settle_without(|message| message.to == id(4));
     assert_eq!(cluster.leader(), Some(3));
 }
+
+#[test]
+fn a_candidate_that_lost_waits_for_a_new_election_timeout() {
+    let mut cluster = Cluster::plain(3);
+    let almost = Config::new(id(1), 0).election_ticks - 1;
+    // Each term has another random timeout.
+    for t in 1..=5 {
+        cluster.node_mut(1).campaign().unwrap();
+        cluster.ticks(1, almost);
+        for voter in [2, 3] {
+            cluster.deliver(message(voter, 1, t, refused()));
+        }
+        cluster.ticks(1, almost);
+        assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Follower, t));
+    }
+}

@@ -56,7 +56,8 @@ fn with_a_long_obsolete_log() -> Cluster {
 fn an_entry_of_an_earlier_term_does_not_replace_the_fence() {
     let mut cluster = with_a_long_obsolete_log();
     cluster.lose_if(|message| is_append(message) && message.to == id(3));
-    lead(&mut cluster, 2);
+    cluster.tick(2);
+    cluster.settle();
     assert!(cluster.sent.iter().any(|message| matches!(message.body, Body::ReadIndexReply(_))));
     assert_eq!(cluster.status(3).standing, Standing::CatchingUp);
     cluster.heal();
@@ -290,4 +291,22 @@ fn a_node_that_knows_a_committed_entry_refuses_an_empty_log() {
     let mut cluster = with_a_long_obsolete_log();
     cluster.deliver(message(1, 3, 5, request_vote(at(0, 0))));
     assert_eq!(cluster.take_all(), [message(3, 1, 5, refused_with_commit(at(1, 1)))]);
+}
+
+/// Each leader counts its rounds from one, and may have another entry at the accepted index.
+#[test]
+fn replies_from_an_earlier_term_of_the_leader_confirm_no_read_and_commit_nothing() {
+    let mut cluster = led(&[1, 2, 3], &[], |_| {});
+    cluster.read(1, "first", ReadMode::Quorum).unwrap();
+    cluster.settle_without(is_heartbeat_reply);
+    let late = cluster.take_lost().remove(0);
+    cluster.elect(2);
+    cluster.elect(1);
+    cluster.read(1, "second", ReadMode::Quorum).unwrap();
+    cluster.deliver(late);
+    assert_eq!(cluster.slot(1).reads, []);
+
+    cluster.propose(1, "x").unwrap();
+    cluster.deliver(message(2, 1, 1, accepted(4)));
+    assert_eq!((cluster.commit(1), cluster.last(1)), (3, 4));
 }

@@ -208,3 +208,15 @@ fn a_proposal_counts_as_uncommitted_until_it_is_applied() {
     cluster.node_mut(1).advance(ready).unwrap();
     assert!(cluster.node_mut(1).propose("four".into()).is_ok());
 }
+
+#[test]
+fn a_change_over_the_limit_does_not_block_the_next_one() {
+    let mut cluster = Cluster::with(3, |config| config.max_uncommitted_bytes = 1);
+    cluster.elect(1);
+    cluster.propose(1, "x").unwrap();
+    let removal = change(&[(raft_core::ConfChangeKind::Remove, 3)]);
+    let refused = cluster.change(1, removal.clone());
+    assert!(matches!(refused, Err(ProposeError::OverUncommittedLimit { .. })), "{refused:?}");
+    cluster.settle();
+    cluster.propose_change(1, removal);
+}

@@ -363,3 +363,15 @@ fn a_follower_can_cancel_a_transfer() {
     cluster.step(message(1, 1, 1, body)).unwrap();
     assert_eq!(cluster.node(1).transferee(), None);
 }
+
+#[test]
+fn the_target_needs_the_uncommitted_entries_too() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.propose(1, "x").unwrap();
+    cluster.node_mut(1).transfer_leader(id(2)).unwrap();
+    cluster.pump(1);
+    assert_eq!(cluster.take_if(is_timeout_now), []);
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(2));
+}
