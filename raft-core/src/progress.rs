@@ -207,7 +207,7 @@ impl Progress {
     pub(crate) fn begin_period(&mut self) {
         (self.has_advanced, self.is_busy) = (false, false);
         self.log_reads = match self.log_reads {
-            LogReads::Succeed => LogReads::Succeed,
+            LogReads::Succeed => return,
             LogReads::Fail => LogReads::StillFail,
             LogReads::StillFail | LogReads::Broken | LogReads::Reported => LogReads::Broken,
         };

@@ -195,7 +195,7 @@ impl BasicStatus {
             uncommitted_bytes: uncommitted_bytes(raft),
             snapshot_wanted: common.log.snapshot_request(),
             standing: common.standing(),
-            lost: common.lost,
+            lost: common.lost.as_deref().copied(),
             transferee: transferee(raft),
             pending_reads: pending_reads(raft),
             counters: common.counters(),

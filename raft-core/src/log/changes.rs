@@ -35,7 +35,9 @@ impl<S: Storage> RaftLog<S> {
         mut visit: impl FnMut(Index, ConfChangeV2),
     ) -> Result<(), StorageError> {
         let visit = |entry: &Entry| {
-            if let Some(change) = entry.payload.as_conf_change() {
+            if entry.payload.is_conf_change()
+                && let Some(change) = entry.payload.as_conf_change()
+            {
                 visit(entry.index, change);
             }
             false

@@ -63,7 +63,7 @@ pub(crate) struct Common<S> {
     /// be committed.
     pub(crate) groups: Option<Box<Groups>>,
     /// The data loss that was last reported to the caller. Its consequences are part of the node's standing.
-    pub(crate) lost: Option<DataLoss>,
+    pub(crate) lost: Option<Box<DataLoss>>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) trace: Trace,
 }

@@ -253,10 +253,11 @@ impl Leader {
                 common.back_off();
                 return Next::Follow { term: common.term(), leader: None, timer: Timer::Yield };
             }
-            self.progress.iter_mut().for_each(|(_, peer)| peer.begin_period());
-            if check_quorum {
-                let me = common.id();
-                self.progress.iter_mut().for_each(|(id, peer)| peer.recently_active = id == me);
+            for (id, peer) in self.progress.iter_mut() {
+                peer.begin_period();
+                if check_quorum {
+                    peer.recently_active = id == common.id();
+                }
             }
             self.end_transfer(common, TransferEnd::TimedOut);
         }

@@ -38,14 +38,17 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Restarts the election timer after a vote, to wait for the result of that election.
+    /// Postpones the election timer that a vote has restarted, to wait for the result of that election.
     pub(crate) fn await_election(&mut self) {
-        self.clock.postpone_election(self.extra_ticks());
+        if self.backoff.is_some() {
+            self.clock.postpone_election(self.extra_ticks());
+        }
     }
 
     /// Returns whether this candidate still waits for votes only because it has backed off.
     pub(crate) fn is_in_extra_time(&self) -> bool {
-        self.clock.election_at().saturating_sub(self.clock.now()) < u64::from(self.extra_ticks())
+        self.backoff.is_some()
+            && self.clock.election_at().saturating_sub(self.clock.now()) < u64::from(self.extra_ticks())
     }
 
     fn extra_ticks(&self) -> u32 {

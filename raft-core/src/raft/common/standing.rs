@@ -168,10 +168,10 @@ impl<S: Storage> Common<S> {
     #[inline(never)]
     pub(crate) fn on_data_loss(&mut self, acknowledged: Index) {
         let last = self.log.last().index;
-        if self.lost.is_none_or(|lost| lost.acknowledged < acknowledged) {
+        if self.lost.as_ref().is_none_or(|lost| lost.acknowledged < acknowledged) {
             let lost = DataLoss { acknowledged, last };
             warn!(self.trace, "data lost", "acknowledged" => acknowledged, "last" => last);
-            self.lost = Some(lost);
+            self.lost = Some(lost.into());
             self.outbox.events().data_loss = Some(lost);
         }
         self.election.provenance = Provenance::Unknown;

@@ -519,13 +519,24 @@ impl Leader {
 
     /// Sends heartbeats to all peers, or to the voters if only reads need them. Each contains the commit
     /// index, as far as the peer's log is known to agree.
+    #[inline]
     pub(crate) fn broadcast_heartbeat<S: Storage>(&mut self, common: &mut Common<S>) {
+        if self.only_for_reads {
+            self.send_round::<S, true>(common)
+        } else {
+            self.send_round::<S, false>(common)
+        }
+    }
+
+    /// Sends a round. It is compiled twice, so that an idle leader pays nothing for the choice of peers.
+    #[inline(never)]
+    fn send_round<S: Storage, const FOR_READS: bool>(&mut self, common: &mut Common<S>) {
         let context = self.begin_round(common);
         let me = common.id();
         let commit = common.log.committed();
         for (id, peer) in self.progress.iter_mut() {
-            if id != me && (!self.only_for_reads || common.membership.is_voter(id)) {
-                peer.has_retried &= self.only_for_reads;
+            if id != me && (!FOR_READS || common.membership.is_voter(id)) {
+                peer.has_retried &= FOR_READS;
                 let index = peer.match_index();
                 let match_position = LogPosition::new(common.log.term(index).unwrap_or_default(), index);
                 let commit = commit.min(index);
