@@ -77,6 +77,8 @@ pub(crate) struct Progress {
     /// `snapshot_since` then counts from that end.
     snapshot_end: Option<SnapshotStatus>,
     pub(crate) log_reads: LogReads,
+    /// The payload of the last probe and its repetitions.
+    probe_bytes: u32,
 }
 
 /// Whether the leader can read the entries that a peer needs. A failure ages with each quorum check.
@@ -135,6 +137,7 @@ impl Progress {
             has_retried: false,
             snapshot_end: None,
             log_reads: LogReads::Succeed,
+            probe_bytes: 0,
         }
     }
 
@@ -436,10 +439,19 @@ impl Progress {
                 if count > 0 {
                     self.paused = true;
                 }
+                self.probe_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             }
             ProgressState::Snapshot { .. } => {}
         }
         self.sent_commit = commit;
+    }
+
+    /// Counts the payload of a repeated probe towards the window. Returns false if it doesn't fit.
+    pub(crate) fn reserve_for_probe(&mut self, bytes: u64) -> bool {
+        let total = u32::try_from(bytes.saturating_add(u64::from(self.probe_bytes))).ok();
+        let total = total.filter(|total| u64::from(*total) <= self.max_bytes);
+        self.probe_bytes = total.unwrap_or(self.probe_bytes);
+        total.is_some()
     }
 
     /// Notes that a heartbeat with this commit index was sent.

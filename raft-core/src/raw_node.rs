@@ -239,7 +239,8 @@ impl<S: Storage> RawNode<S> {
     /// Tells this node that every other node [vouches for its storage](RawNode::vouch_for_storage) at each
     /// start, as plain Raft assumes. Such nodes never have to catch up. So as a leader, it no longer refuses
     /// a change of the voters with [`VotersCatchingUp`](crate::ConfChangeRefusal::VotersCatchingUp), and
-    /// a change to two voters takes effect only when it is applied. **A lost disk can then lose writes.**
+    /// doesn't wait for both of two voters before it applies the change to them. **A lost disk can then lose
+    /// writes.**
     ///
     /// That suits programs that come from etcd's library or from raft-rs, and add one voter right after the
     /// other. As there, the cluster then stalls if a majority of the new voters doesn't run. The effect ends

@@ -40,9 +40,9 @@
 //!
 //! **Why a learner first?** You can add a voter directly, and with a small state that is fine. But the new
 //! voter counts at once, and can't help until it has the log. In a cluster that grows from one node to two,
-//! nothing can be committed until the second node is there. And if three voters get an empty fourth, and all
-//! restart without one of the three, the others may have to wait for it, or for [`vouch_for_storage`] on the
-//! new node.
+//! nothing can be committed until the second node is there. And if half of the voters are still catching up
+//! or down when the leader restarts, the others may elect no leader until you call [`vouch_for_storage`] on a
+//! new node. So let each new voter catch up before you add the next.
 //!
 //! **Why is my change refused?** [`propose_conf_change`] returns [`ConfChangeProposal::Refused`] with the
 //! reason. Usually the previous change isn't applied yet, or a new leader still has to apply what it
@@ -126,8 +126,9 @@
 //! **What if a disk is lost during a membership change?** The cluster goes on if a majority has full
 //! standing, both of the voters before the change and of those after it. With only half of them, it may stop
 //! for good, because the lost disk may have helped other voters to commit. For example, two voters become
-//! three, and one of the two loses its disk before the other knows that the change is committed. Then export
-//! the state, as above.
+//! three or three become two, and one of the two loses its disk before the other knows that the change is
+//! committed. Then export the state, as above. Before you remove a voter, check that the others have caught
+//! up.
 //!
 //! # Never do this
 //!

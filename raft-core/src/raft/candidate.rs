@@ -102,7 +102,10 @@ impl Candidate {
             VoteResult::Lost => return Tally::Lost,
             VoteResult::Pending => return Tally::Pending,
         }
-        if common.is_supported(|id| self.vote_of(id) == Some(Vote::Granted)) {
+        // With only full votes and no entry that could be a change, that quorum needn't be counted again.
+        let is_plain = common.log.applied() == common.log.last().index
+            && self.votes.iter().all(|(_, vote)| *vote != Vote::Provisional);
+        if is_plain || common.is_supported(|id| self.vote_of(id) == Some(Vote::Granted)) {
             return Tally::Elected;
         }
         let agrees = |id| self.vote_of(id).is_some_and(|vote| vote != Vote::Refused);

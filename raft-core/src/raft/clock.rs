@@ -137,7 +137,7 @@ impl Clock {
 
     /// Returns the tick at which a leader checks its quorum and gives up a leadership transfer.
     pub(crate) fn quorum_check_at(&self) -> u64 {
-        self.election_since.saturating_add(u64::from(self.election_ticks))
+        self.election_since.wrapping_add(u64::from(self.election_ticks))
     }
 
     /// Returns whether that check is due. If so, restarts the timer.

@@ -71,7 +71,8 @@ fn window(config: &Config) -> Window {
 }
 
 fn next_heartbeat<S: Storage>(common: &Common<S>) -> u64 {
-    common.clock.now().saturating_add(u64::from(common.config.heartbeat_ticks))
+    // No node runs for 2⁶⁴ ticks, and every idle leader pays for this addition.
+    common.clock.now().wrapping_add(u64::from(common.config.heartbeat_ticks))
 }
 
 /// Queues the leader's acceptance of its own log, which counts once the log is durable.

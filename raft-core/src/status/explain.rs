@@ -344,12 +344,16 @@ impl fmt::Display for WhyNotLeader {
                 if !provisional.is_empty() {
                     write!(f, "provisionally by {} (can't replace a missing vote), ", Ids(provisional))?;
                 }
-                write!(f, "refused by {}, no answer from {}", Ids(refused), Ids(silent))
+                write!(f, "refused by {}, no answer from {}", Ids(refused), Ids(silent))?;
+                if refused.is_empty() && silent.is_empty() && !granted.is_empty() && !provisional.is_empty() {
+                    f.write_str("; if a provisional voter is new and never lost data, vouch for it")?;
+                }
+                Ok(())
             }
             WhyNotLeader::ChangeInDoubt { index, provisional } => write!(
                 f,
                 "{} lost data during the membership change at index {index}, so this node may lack committed \
-                 writes: start all old and new voters, or recover from the most recent survivor",
+                 writes: if all old and new voters run, recover from the most recent survivor",
                 Ids(provisional)
             ),
             WhyNotLeader::OwnVoteNotDurable { writes_in_flight } => write!(

@@ -327,6 +327,18 @@ fn a_large_probe_is_repeated_without_its_entries_and_once_per_heartbeat_interval
 }
 
 #[test]
+fn repeated_probes_count_towards_the_window() {
+    let mut cluster = elected(3, |config| config.max_inflight_bytes = 1000);
+    cluster.set_disk(3, Disk::Held);
+    cluster.node_mut(1).report_unreachable(id(3));
+    cluster.sent.clear();
+    cluster.node_mut(1).propose(vec![0; 300].into()).unwrap();
+    cluster.settle();
+    cluster.rounds(8);
+    assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (3, 9));
+}
+
+#[test]
 fn requests_that_crossed_a_snapshot_do_not_bring_another() {
     for (end, ticks) in [(SnapshotStatus::Finished, 11), (SnapshotStatus::Failed, 1)] {
         let mut cluster = elected(3, |_| {});

@@ -158,7 +158,7 @@ fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progr
     if common.saves_messages()
         && peer.is_probe()
         && peer.is_paused()
-        && let Ok(probe) = small_probe(common, peer.next_index())
+        && let Ok(probe) = small_probe(common, peer)
     {
         return common.send(to, Body::AppendEntries(probe));
     }
@@ -166,13 +166,17 @@ fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progr
     send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
 }
 
-/// Returns a small append that finds out whether the logs agree before `next`.
-fn small_probe<S: Storage>(common: &mut Common<S>, next: Index) -> Result<AppendEntries, StorageError> {
+/// Returns a small append that finds out whether the logs agree before the peer's next index.
+fn small_probe<S: Storage>(
+    common: &mut Common<S>,
+    peer: &mut Progress,
+) -> Result<AppendEntries, StorageError> {
+    let next = peer.next_index();
     let prev = LogPosition::new(common.log.term(next.prev())?, next.prev());
     let mut entries = common.log.batch_from(next, SMALL_PROBE_BYTES.min(common.config.max_message_bytes))?;
-    // The first entry is always sent: an acceptance of index zero would say that the peer has lost its log.
-    if entries.payload_len() > SMALL_PROBE_BYTES && !prev.index.is_zero() {
-        entries = Entries::default();
+    if entries.payload_len() > SMALL_PROBE_BYTES || !peer.reserve_for_probe(entries.payload_len()) {
+        // Entry 1 is always sent: an acceptance of index zero would say that the peer has lost its log.
+        entries = if prev.index.is_zero() { common.log.batch_from(next, 0)? } else { Entries::default() };
     }
     Ok(AppendEntries { prev, entries, commit: common.log.committed() })
 }
