@@ -135,8 +135,22 @@ impl<S: Storage> Raft<S> {
         if campaign {
             info!(self.common.trace, "election timeout", "ticks" => self.common.clock.election_elapsed(),
                 "term" => self.common.term());
-            if self.common.durable_term < self.common.term() {
+            let term = self.common.term();
+            let must_yield = match &self.role {
+                // Otherwise two nodes that can't commit could replace each other forever.
+                Role::Follower(follower) => follower.leader.is_some() && self.common.has_given_way(),
+                // Its calls have kept restarting the timers of its voters.
+                Role::Candidate(candidate) => candidate.holds_roll_call() && self.common.backoff_factor() > 1,
+                Role::Leader(_) => false,
+            };
+            // Each campaign restarts the timers of its voters, even if it can never win.
+            let won_pre_vote = self.common.config.pre_vote
+                && matches!(&self.role, Role::Candidate(candidate) if candidate.ballot() == Ballot::Vote);
+            if won_pre_vote || self.common.durable_term < term {
                 self.common.back_off();
+            }
+            if must_yield {
+                return self.become_next(Next::Follow { term, leader: None, timer: Timer::Yield });
             }
             // The caller may have set a timeout shorter than any random one, so the leader may still be
             // active.
@@ -147,11 +161,9 @@ impl<S: Storage> Raft<S> {
                 match &mut self.role {
                     Role::Follower(follower) => follower.leader_is_silent |= silent,
                     // Beside nodes that know no roll calls, votes must not count for longer.
-                    Role::Candidate(_) => self.become_next(Next::Follow {
-                        term: self.common.term(),
-                        leader: None,
-                        timer: Timer::Keep,
-                    }),
+                    Role::Candidate(_) => {
+                        self.become_next(Next::Follow { term, leader: None, timer: Timer::Keep })
+                    }
                     Role::Leader(_) => {}
                 }
             } else if let Role::Candidate(candidate) = &mut self.role {

@@ -126,6 +126,10 @@ impl Candidate {
         times_out && common.check_electable().is_ok()
     }
 
+    pub(crate) fn holds_roll_call(&self) -> bool {
+        self.roll_call.is_some()
+    }
+
     /// Returns the first tick at which something may be due.
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
         common.clock.election_at().min(self.roll_call.as_ref().map_or(u64::MAX, |call| call.repeat_at()))

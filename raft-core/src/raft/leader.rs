@@ -251,7 +251,7 @@ impl Leader {
             if self.must_give_way(common) {
                 info!(common.trace, "no progress: giving way", "term" => common.term(),
                     "commit" => common.log.committed(), "durable" => common.log.durable());
-                common.back_off();
+                common.give_way();
                 return Next::Follow { term: common.term(), leader: None, timer: Timer::Yield };
             }
             for (id, peer) in self.progress.iter_mut() {

@@ -1,6 +1,6 @@
 //! Nodes that respond and yet make no progress, and clusters that are merely slow.
 
-use raft_core::{Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus};
+use raft_core::{Body, Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus};
 
 use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;
@@ -120,6 +120,20 @@ fn a_leader_that_gave_way_lets_the_others_campaign_first() {
     assert!(cluster.sent.iter().any(is_pre_vote), "it may be the only node that can win");
 }
 
+/// Otherwise two such nodes with short timeouts would replace each other forever.
+#[test]
+fn a_leader_that_gave_way_lets_the_others_replace_a_successor_that_commits_nothing() {
+    let mut cluster = elected(3, |_| {});
+    lose_appends(&mut cluster);
+    assert!(ticks_in_office(&mut cluster) < 60);
+    cluster.isolate(1);
+    cluster.step(message(2, 1, 2, heartbeat(0))).unwrap();
+    cluster.ticks(1, 39);
+    assert_eq!(cluster.role(1), RoleKind::Follower);
+    cluster.ticks(1, 21);
+    assert_eq!(cluster.role(1), RoleKind::PreCandidate);
+}
+
 #[test]
 fn a_leader_that_is_elected_again_waits_longer_until_it_has_committed() {
     let mut cluster = elected(3, |_| {});
@@ -220,6 +234,30 @@ fn replies_are_enough_for_a_leader_that_imitates_another_library() {
 }
 
 // -- elections
+
+#[test]
+fn a_candidate_whose_roll_calls_fail_gives_its_voters_a_turn() {
+    let mut cluster = elected(3, |config| config.election_ticks = if config.id == id(1) { 10 } else { 21 });
+    // Its caller no longer vouches for it, so it needs a roll call.
+    *cluster.node_mut(1) = raft_core::RawNode::new(
+        Config { applied: cluster.node(1).applied_index(), ..Config::new(id(1), 7) },
+        cluster.disk(1).clone(),
+    )
+    .unwrap();
+    [2, 3].into_iter().for_each(|n| cluster.restart(n));
+    cluster.lose_if(|message| message.to == id(1) && matches!(message.body, Body::HeartbeatReply(_)));
+    let leader = cluster.elect_among_others(1);
+    assert!(cluster.term(leader) > 3);
+}
+
+#[test]
+fn a_candidate_that_wins_only_pre_votes_gives_its_voters_a_turn() {
+    let mut cluster = Cluster::with(3, |config| {
+        config.election_ticks = if config.id == id(1) { 10 } else { 25 };
+    });
+    cluster.lose_if(|message| message.to == id(1) && matches!(message.body, Body::RequestVoteReply(_)));
+    cluster.elect_among_others(1);
+}
 
 #[test]
 fn a_leader_is_elected_although_a_sync_takes_longer_than_an_election_timeout() {

@@ -2,7 +2,8 @@
 //!
 //! An election takes two writes in a row. If they take longer than an election timeout, each campaign is
 //! given up before its votes arrive. So a node doubles its patience for each term that ended too early, until
-//! an entry is committed. A partition or a split vote is no sign of slowness, and changes nothing.
+//! an entry is committed. That also gives the others a turn if this node wins pre-votes or elections in vain.
+//! A partition is no sign of slowness, and changes nothing.
 
 use alloc::boxed::Box;
 
@@ -19,6 +20,8 @@ pub(crate) struct Backoff {
     factor: u32,
     term: Term,
     commit: Index,
+    /// Whether the node has given way as a leader at this commit index.
+    gave_way: bool,
 }
 
 impl<S: Storage> Common<S> {
@@ -33,9 +36,21 @@ impl<S: Storage> Common<S> {
     pub(crate) fn back_off(&mut self) {
         if self.judges_progress() && self.backoff.as_ref().is_none_or(|backoff| backoff.term != self.term()) {
             let factor = self.backoff_factor().saturating_mul(2).min(MAX_FACTOR);
+            let gave_way = self.has_given_way();
             self.backoff =
-                Some(Box::new(Backoff { factor, term: self.term(), commit: self.log.committed() }));
+                Some(Box::new(Backoff { factor, term: self.term(), commit: self.log.committed(), gave_way }));
         }
+    }
+
+    /// Backs off because this leader makes no progress.
+    pub(crate) fn give_way(&mut self) {
+        self.back_off();
+        self.backoff.iter_mut().for_each(|backoff| backoff.gave_way = true);
+    }
+
+    /// Returns whether this node has given way as a leader, and has committed nothing since.
+    pub(crate) fn has_given_way(&self) -> bool {
+        self.backoff_factor() > 1 && self.backoff.as_ref().is_some_and(|backoff| backoff.gave_way)
     }
 
     /// Postpones the election timer that a vote has restarted, to wait for the result of that election.
