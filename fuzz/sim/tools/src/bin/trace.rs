@@ -1,11 +1,11 @@
-//! Prints a run of the simulator in the steps of the model, for `fuzz/model/check`.
+//! Prints the steps of the protocol in a run of the simulator.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use raft_sim::{Options, steps};
 
-/// Prints a simulated run as a TLA+ module, which fuzz/model/Trace.tla checks
+/// Prints the steps of a simulated run as a TLA+ module
 #[derive(Debug, Parser)]
 struct Args {
     /// Seed of the run
