@@ -184,9 +184,10 @@ impl<P: Parts> Node<P> {
         config.seed = config.seed.wrapping_add(u64::from(self.incarnation));
         self.windows = windows_of(&config);
         self.second_group = None;
-        let mut raw = RawNode::new(config, self.disk.clone()).or_else(|error| {
-            broken(Invariant::FaithfulRestart, format!("node {} can't start: {error}", self.id))
-        })?;
+        let mut raw =
+            RawNode::builder(config).sync_changes(true).start(self.disk.clone()).or_else(|error| {
+                broken(Invariant::FaithfulRestart, format!("node {} can't start: {error}", self.id))
+            })?;
         if self.vouched {
             raw.vouch_for_storage();
         }
@@ -349,6 +350,11 @@ impl<P: Parts> Node<P> {
     /// Returns whether its disk was wiped, and it doesn't have everything again yet.
     pub fn is_recovering(&self) -> bool {
         self.lossy && !self.has_full_standing()
+    }
+
+    /// Returns the node's shortest election timeout in simulated microseconds.
+    pub(crate) fn election_timeout(&self) -> u64 {
+        u64::from(self.options.config.election_ticks) * self.options.tick_every
     }
 
     /// Returns whether the node writes in the background.

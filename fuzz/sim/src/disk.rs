@@ -380,6 +380,12 @@ impl<S: Store> Disk<S> {
         self.look(|stored| stored.last_index().unwrap_or_default())
     }
 
+    /// Returns the end of the durable log.
+    pub(crate) fn last_position(&self) -> LogPosition {
+        let index = self.last();
+        LogPosition::new(self.term_at(index).unwrap_or_default(), index)
+    }
+
     /// Returns the index of a snapshot that is queued but not written yet.
     pub fn queued_snapshot(&self) -> Option<Index> {
         let state = self.0.borrow();

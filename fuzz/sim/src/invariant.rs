@@ -130,7 +130,7 @@ invariants! {
         "a leader counts exactly the bytes of its proposals that aren't applied, and accepts none beyond the limit";
     MessageBound, "Message Bound": "a node sends at most a few messages to each peer in one event";
 
-    // Liveness, after everything is repaired
+    // Liveness, after a majority or everything is repaired
     LeaderElected, "Leader Elected": "a leader is elected within a few election timeouts";
     Convergence, "Convergence":
         "under a leader all nodes catch up, and proposals, reads, membership changes and transfers succeed";
@@ -146,7 +146,7 @@ invariants! {
     SnapshotContents, "Snapshot Contents":
         "a snapshot holds committed state, its configuration contains the receiver, and replication continues after it";
     LeadershipTransfer, "Leadership Transfer":
-        "the target of a transfer has the whole log, and until the transfer ends or times out no proposal is accepted";
+        "the target of a transfer has the whole log, and while it responds no proposal is accepted until the transfer ends";
     Addressing, "Addressing": "messages are addressed to nodes that exist";
     HonestPeers, "Honest Peers": "a node accepts every message from an honest peer";
 

@@ -3,7 +3,7 @@
 //! A simulation runs real [`RawNode`](raft_core::RawNode)s on a simulated [`network`] with simulated
 //! [`disk`]s, clocks and clients. One `u64`, the seed, decides everything: running a seed again gives exactly
 //! the same run. After every event the [`oracle`] checks every [`Invariant`](invariant::Invariant). At the
-//! end all faults are repaired, and the cluster must make progress.
+//! end a bare majority is repaired, then everything, and each time the cluster must make progress.
 //!
 //! # Test your own state machine and storage
 //!

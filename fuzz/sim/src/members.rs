@@ -111,6 +111,11 @@ impl Members {
         !self.outgoing.is_empty()
     }
 
+    /// Returns whether there are exactly two voters, and the configuration isn't joint.
+    pub(crate) fn is_pair(&self) -> bool {
+        self.voters.len() == 2 && !self.is_joint()
+    }
+
     /// Returns whether a node is a voter in either half.
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.voters.or(self.outgoing).contains(id)

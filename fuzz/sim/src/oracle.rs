@@ -12,6 +12,8 @@ mod leases;
 mod logs;
 mod losses;
 mod outcomes;
+mod proof;
+mod terms;
 mod votes;
 
 use raft_core::{
@@ -105,6 +107,7 @@ pub struct Oracle {
     configurations: configurations::Configurations,
     elections: elections::Elections,
     votes: votes::Votes,
+    proof: proof::Proof,
     outcomes: outcomes::Outcomes,
     flow: flow::Flow,
     logs: Vec<LogModel>,
@@ -129,6 +132,7 @@ impl Oracle {
             configurations: configurations::Configurations::new(base.0, members),
             elections: elections::Elections::new(nodes),
             votes: votes::Votes::new(nodes),
+            proof: proof::Proof::new(nodes, (LogPosition::new(base.1.term, base.0), members)),
             outcomes: outcomes::Outcomes::default(),
             flow: flow::Flow::new(nodes),
             logs: vec![LogModel::default(); nodes],
@@ -176,6 +180,11 @@ impl Oracle {
         self.configurations.since(index, &self.history)
     }
 
+    /// Returns the index of the last membership change that a quorum of its new voters has applied.
+    pub(crate) fn finished_at(&self) -> Index {
+        self.configurations.finished()
+    }
+
     /// Returns the number of membership changes that took effect.
     pub fn changes_made(&self) -> u64 {
         self.configurations.made()
@@ -203,18 +212,21 @@ impl Oracle {
         self.seen[cx.at] = Seen::of(raw);
         self.elections.on_start(cx.at);
         self.flow.on_start(cx.at);
+        self.proof.on_start(cx);
         Ok(())
     }
 
     /// Forgets the durable votes and the log of a node whose disk was replaced.
     pub fn on_replaced(&mut self, at: usize) {
         self.votes.on_replaced(at);
+        self.proof.on_replaced(at);
         self.logs[at] = LogModel::default();
     }
 
     /// Notes that a node's clock has ticked, before the core's reaction is checked.
     pub fn on_tick<P: Parts>(&mut self, cx: &Context<P>) {
         self.elections.on_tick(cx.at);
+        self.flow.on_tick(cx.at);
     }
 
     /// Records the state before the core handles a message.
@@ -237,7 +249,12 @@ impl Oracle {
         if let Body::Heartbeat(heartbeat) = &message.body {
             self.missing = losses::missing(message.term, heartbeat, &self.logs[cx.at]);
         }
-        self.flow.on_arrival(cx.at, summary);
+        if let Body::RequestVote(request) = &message.body
+            && (raw.term(), raw.hard_state().vote.is_some()) < (message.term, true)
+        {
+            self.proof.on_request(cx.at, message.term, message.from, request.last);
+        }
+        self.flow.on_arrival(cx.at, raw.term(), message);
         if summary.kind == Kind::TransferLeader {
             self.on_transfer_asked(cx.at);
         }
@@ -277,7 +294,7 @@ impl Oracle {
         let late = summary.kind == Kind::TimeoutNow && raw.role() != RoleKind::Candidate;
         cx.coverage.hit_if(late, Mark::TimeoutNowLate);
         if summary.kind == Kind::Propose && result.is_ok() && raw.role() == RoleKind::Leader {
-            flow::check_admission(raw, 0)?;
+            self.flow.check_admission(raw, 0)?;
         }
         if summary.kind == Kind::AppendReply && raw.role() == RoleKind::Leader {
             acknowledgements::check_row(cx, raw, &self.elections, &self.history, summary.from)?;
@@ -304,9 +321,10 @@ impl Oracle {
         cursors::check_monotonic(cx, &before, &now)?;
         losses::check_stillness(cx, raw, &before, &now)?;
         if (before.role, before.hard.term) != (now.role, now.hard.term) {
-            let Oracle { elections, history, votes, logs, .. } = self;
+            let Oracle { elections, history, votes, logs, proof, .. } = self;
             elections.on_role(cx, raw, cause, (&before, &now), history, votes, &logs[cx.at])?;
             if now.role == Some(RoleKind::Leader) {
+                proof.on_elected(cx, now.hard.term, logs[cx.at].last())?;
                 // Late votes may elect a leader of an earlier term than the lease's. It can't do any harm,
                 // because a quorum ignores its messages.
                 leases::check_others(cx, "is elected", false)?;
@@ -319,6 +337,12 @@ impl Oracle {
             commits::on_new(cx, raw, before.hard.commit, &mut self.history, &self.logs)?;
         } else if now.hard.commit > before.hard.commit && cause == Cause::Message(Kind::VoteReply) {
             cx.hit(Mark::CommitLearned);
+        }
+        if now.hard.commit > before.hard.commit
+            && let Some(committed) = self.history.committed(now.hard.commit)
+        {
+            let entry = LogPosition::new(committed.record.term, now.hard.commit);
+            self.proof.on_commit(cx.node().id, now.hard.term, entry)?;
         }
         Ok(())
     }
@@ -341,6 +365,7 @@ impl Oracle {
         }
         let Oracle { elections, history, logs, .. } = self;
         logs::on_entries(cx, raw, &ready.entries, elections, history, &mut logs[cx.at])?;
+        self.proof.on_entries(&ready.entries);
         if raw.role() == RoleKind::Leader && ready.entries.iter().any(|entry| entry.payload.is_conf_change())
         {
             self.configurations.on_appended(Members::of(raw.membership()), &ready.entries);
@@ -424,6 +449,7 @@ impl Oracle {
     /// Returns the first violation.
     pub fn on_durable<P: Parts>(&mut self, cx: &Context<P>, entries: bool) -> Check {
         self.votes.on_durable(cx)?;
+        self.proof.on_durable(cx)?;
         match self.elections.last_leader() {
             Some(leader) if entries && leader != cx.at => {
                 let there = Context { at: leader, ..*cx };
@@ -484,6 +510,7 @@ impl Oracle {
         let Some(raw) = cx.raw() else { return Ok(()) };
         commits::check_agreement(cx, raw, &self.history, &self.logs[cx.at])?;
         self.configurations.check(cx, raw)?;
+        self.configurations.note_finished(cx);
         if raw.role() == RoleKind::Leader && cause == Cause::Tick {
             match raw.check_invariants() {
                 // The limits may have been lowered since the entries were sent. `flow` checks against the
@@ -511,7 +538,7 @@ impl Oracle {
     /// # Errors
     /// Returns the first violation.
     pub fn on_proposed(&self, raw: &RawNode<impl Storage>, bytes: u64) -> Check {
-        flow::check_admission(raw, bytes)
+        self.flow.check_admission(raw, bytes)
     }
 
     /// Notes that a node's election timeout was set to `ticks`.

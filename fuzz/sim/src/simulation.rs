@@ -11,6 +11,7 @@ mod from_bytes;
 mod handle;
 mod lease_race;
 mod liveness;
+mod majority;
 mod observe;
 mod premises;
 pub(crate) mod random;

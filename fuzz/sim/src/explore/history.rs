@@ -126,10 +126,14 @@ impl History {
                 if index <= self.committed.len() {
                     return Ok(());
                 }
-                if *role != RoleKind::Leader {
+                // The only voter commits a change to a pair before it can lead.
+                let is_alone = *role != RoleKind::Leader
+                    && members.is_quorum(Set::EMPTY.with(id))
+                    && view.log.get(index - 1).is_some_and(|cell| cell.is_change);
+                if *role != RoleKind::Leader && !is_alone {
                     return broken(Invariant::LeadersCommit, format!("node {id} commits {index} as {role}"));
                 }
-                let Some(last) = view.log.get(index - 1).filter(|cell| cell.term == *term) else {
+                let Some(last) = view.log.get(index - 1).filter(|cell| cell.term == *term || is_alone) else {
                     return broken(
                         Invariant::QuorumDurability,
                         format!(
@@ -138,9 +142,9 @@ impl History {
                     );
                 };
                 // A node may have lost an entry that it had acknowledged. It can't help to elect a leader
-                // that lacks the entry.
+                // that lacks the entry. If the entry removed that node, its match index is gone.
                 let acknowledged =
-                    |peer| view.matches.iter().any(|(id, known)| *id == peer && *known >= index);
+                    |peer| view.matches.iter().all(|(id, known)| *id != peer || *known >= index);
                 let holds = |peer: &View| {
                     peer.durable.get(index - 1) == Some(last)
                         || (peer.has_forgotten() && acknowledged(peer.id))

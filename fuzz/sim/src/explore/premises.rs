@@ -1,10 +1,9 @@
-//! The premises of the core's guarantees: how many disks may be lost, and which nodes progress needs.
+//! The assumptions of the core's guarantees: which disks and nodes the recovery of a cluster needs.
 //!
-//! Nothing else limits when a disk is lost, when its node starts again, or which messages arrive afterwards.
+//! Nothing else limits how many disks are lost, when their nodes start again, or which messages arrive then.
 
-use raft_core::NodeId;
+use raft_core::{NodeId, RoleKind};
 
-use super::cell::position;
 use super::history::History;
 use super::node::View;
 use super::scenario::Setup;
@@ -22,40 +21,37 @@ impl Operator<'_> {
         self.all.iter().filter(|view| property(view)).map(|view| &view.id).collect()
     }
 
-    /// Returns the configurations that may be in force: the last committed one, those that a log holds after
-    /// it, and those that a node has yet to leave by a change in its log.
+    /// Returns the configurations in force: the last one that a quorum of its voters has applied, and those
+    /// that a log holds after it. Without check-quorum, a leader or candidate keeps its own in force.
     fn in_force(&self) -> impl Iterator<Item = &Members> {
-        let (mut first, mut last) = (self.history.changes(), self.history.changes());
-        for view in self.all.iter().filter(|view| view.members != Members::default()) {
-            // After a crash, the node applies only what its disk calls committed.
-            let kept = position(view.durable_state.commit.get()).min(view.applied.len());
-            let applied = if self.history.budget.crashes > 0 { &view.applied[..kept] } else { &view.applied };
-            let (used, known) = (View::changes(applied), View::changes(&view.log));
-            if used < known {
-                (first, last) = (first.min(used), last.max(known));
-            }
-        }
+        let is_finished = |changes: &usize| {
+            let done = self.nodes_that(|view| View::changes(&view.applied) >= *changes);
+            self.setup.members(*changes).is_some_and(|members| members.is_quorum(done))
+        };
+        let last =
+            self.all.iter().map(|view| View::changes(&view.log)).fold(self.history.changes(), usize::max);
+        let first = (0..=last).rfind(is_finished).unwrap_or(0);
+        let stays =
+            self.all.iter().filter(|view| view.role != RoleKind::Follower && !self.setup.bounds.check_quorum);
+        let first = stays.map(|view| View::changes(&view.applied)).fold(first, usize::min);
         (first..=last).filter_map(|changes| self.setup.members(changes))
     }
 
-    /// Returns whether the cluster can afford to lose this node's disk.
+    /// Returns whether this node's disk may be lost. Safety sets no limit, unless a node starts as a founder
+    /// again: half of the voters must remember then.
     ///
-    /// Safety needs a majority of the voters that has kept its disks or has caught up since. Half is enough
-    /// if the voters never change, and is tried for the other configurations in force. Recovery needs a
-    /// majority with full standing in all of them, and a commit, without which no node can join.
+    /// Recovery needs a majority with full standing, or one of a pair that never changes and knows a commit
+    /// index. A new cluster needs a majority that has kept its disks.
     pub(super) fn may_wipe(&self, lost: &View) -> bool {
-        let Setup { recovery, .. } = *self.setup;
-        let keeps =
-            |view: &View| if recovery { view.remembers && view.commit > 0 } else { !view.has_forgotten() };
-        let others = self.nodes_that(keeps).without(lost.id);
-        if self.setup.is_fixed() {
-            self.in_force().all(|members| members.is_blocking(others))
-        } else if recovery {
-            self.in_force().all(|members| members.is_quorum(others))
-        } else {
-            View::newest_members(self.all.iter().copied()).is_quorum(others)
-                && self.in_force().all(|members| members.is_blocking(others))
-        }
+        let others = |keeps: fn(&View) -> bool| self.nodes_that(keeps).without(lost.id);
+        let informed = others(|view| view.remembers && view.commit > 0);
+        self.in_force().all(|members| {
+            let recovers = members.is_quorum(informed)
+                || self.setup.is_fixed() && members.is_pair() && members.is_blocking(informed)
+                || self.history.committed() == 0 && members.is_quorum(others(|view| !view.was_wiped));
+            (recovers || !self.setup.recovery)
+                && (!self.setup.refounded || members.is_blocking(others(|view| !view.has_forgotten())))
+        })
     }
 
     /// Returns whether the operator may propose the next membership change. Recovery isn't promised if the

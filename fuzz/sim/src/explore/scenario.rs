@@ -19,8 +19,7 @@ pub struct Scenario {
     pub future: Vec<Set>,
     /// How many disks may be wiped. The node then starts again at once, with a storage that names no members.
     ///
-    /// A disk is only wiped while the cluster can afford it: a majority of the voters must have kept their
-    /// disks or have caught up since. Half is enough if the voters never change.
+    /// Any disks are wiped, even all. With `recovery`, only those whose loss the cluster must survive.
     pub wipes: u8,
     /// The operator breaks the rules: vouches that a wiped disk holds everything that its node ever promised.
     /// The search must find the consequences.

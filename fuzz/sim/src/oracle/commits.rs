@@ -22,7 +22,13 @@ pub(super) fn on_new<P: Parts>(
 ) -> Check {
     let (id, term, commit) = (cx.node().id, raw.term(), raw.commit_index());
     let log = &logs[cx.at];
-    if raw.role() != RoleKind::Leader {
+    let members = Members::of(raw.membership());
+    let voters = members.voters.or(members.outgoing);
+    // The only voter commits a change to a pair before it can lead.
+    let is_alone = raw.role() != RoleKind::Leader
+        && voters == Set::EMPTY.with(id)
+        && log.record(commit).is_some_and(|record| record.is_change);
+    if raw.role() != RoleKind::Leader && !is_alone {
         return broken(Invariant::LeadersCommit, format!("node {id} commits {commit} as {}", raw.role()));
     }
     let Some(record) = log.record(commit) else {
@@ -31,7 +37,7 @@ pub(super) fn on_new<P: Parts>(
             format!("node {id} commits {commit}, but its log ends at {}", log.last()),
         );
     };
-    if record.term != term {
+    if record.term != term && !is_alone {
         return broken(
             Invariant::CurrentTermCommit,
             format!(
@@ -40,13 +46,12 @@ pub(super) fn on_new<P: Parts>(
             ),
         );
     }
-    let members = Members::of(raw.membership());
-    let voters = members.voters.or(members.outgoing);
     let some = |holds: &dyn Fn(&Node<P>) -> bool| {
         let nodes = cx.nodes.iter().filter(|node| voters.contains(node.id) && holds(node));
         nodes.fold(Set::EMPTY, |set, node| set.with(node.id))
     };
-    let has_acknowledged = |node: &Node<P>| raw.peer(node.id).is_some_and(|peer| peer.match_index >= commit);
+    let has_acknowledged =
+        |node: &Node<P>| is_alone || raw.peer(node.id).is_some_and(|peer| peer.match_index >= commit);
     // The leader may count an acknowledgement whose entries were lost since. Such a node can't help to elect
     // a leader that lacks them.
     let durable =

@@ -26,11 +26,31 @@ pub(super) struct Configurations {
     applied: Vec<Configured>,
     /// The changes that leaders have appended, with the configurations that they would create.
     appended: Vec<(LogPosition, Members)>,
+    /// The index of the last change that a quorum of its new voters has applied. No restart undoes that.
+    finished: Index,
 }
 
 impl Configurations {
     pub(super) fn new(at: Index, members: Members) -> Configurations {
-        Configurations { applied: vec![Configured { at, made: true, members }], appended: Vec::new() }
+        Configurations {
+            applied: vec![Configured { at, made: true, members }],
+            appended: Vec::new(),
+            finished: at,
+        }
+    }
+
+    pub(super) fn finished(&self) -> Index {
+        self.finished
+    }
+
+    /// Records the changes that have just finished.
+    pub(super) fn note_finished<P: Parts>(&mut self, cx: &Context<P>) {
+        let mut open = self.applied.iter().rev().take_while(|change| change.at > self.finished);
+        let finished = open.find(|change| {
+            let done = cx.nodes.iter().filter(|node| node.machine.index() >= change.at);
+            change.members.is_quorum(done.map(|node| &node.id).collect())
+        });
+        self.finished = finished.map_or(self.finished, |change| change.at);
     }
 
     /// Records the changes among a leader's new entries.

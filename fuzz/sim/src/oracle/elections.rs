@@ -227,13 +227,12 @@ impl Elections {
         }
         let voted = hard.vote == Some(summary.from) && hard.term == summary.term;
         let granted = voted && (hard.term, hard.vote) != (before.hard.term, before.hard.vote);
-        // Without full standing a node doesn't compare logs. But only a founder doesn't know that the
-        // cluster has one.
+        // Without full standing a node doesn't compare logs. But it refuses an empty one if it knows a
+        // committed entry.
         let may = match raw.basic_status().standing {
             Standing::Full => before.request.last >= before.last,
             Standing::Blank | Standing::CatchingUp => {
-                let is_founder = !raw.membership().is_empty() && raw.commit_index().is_zero();
-                is_founder || !before.request.last.index.is_zero()
+                raw.commit_index().is_zero() || !before.request.last.index.is_zero()
             }
         };
         if granted {
@@ -320,8 +319,12 @@ impl Elections {
                     (Some(RoleKind::Candidate), Cause::Message(Kind::VoteReply))
                         | (Some(RoleKind::PreCandidate), Cause::Message(Kind::PreVoteReply))
                 );
-                if higher && is_refused {
-                    // It only missed the term, so it needn't wait for another timeout.
+                let has_won = !higher
+                    && before.role == Some(RoleKind::Candidate)
+                    && Members::of(raw.membership())
+                        .is_quorum(self.campaigners[cx.at].grants.with(cx.node().id));
+                if higher && is_refused || has_won {
+                    // It only missed the term, or can't lead yet, so it needn't wait for another timeout.
                     let campaigner = &mut self.campaigners[cx.at];
                     let least = u64::from(raw.config().election_ticks);
                     campaigner.quiet_since = campaigner.ticks.wrapping_sub(least);

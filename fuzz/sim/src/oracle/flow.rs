@@ -3,7 +3,7 @@
 
 use raft_core::{
     AppendEntries, Body, ConfChangeKind, ConfChangeV2, Index, Message, NodeId, PeerState, RawNode, RoleKind,
-    Snapshot, SnapshotStatus, Storage,
+    Snapshot, SnapshotStatus, Storage, Term,
 };
 
 use super::{Check, Context, broken};
@@ -11,7 +11,6 @@ use crate::cluster::{LogModel, Raw};
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
 use crate::members::Members;
-use crate::network::Summary;
 use crate::parts::Parts;
 
 /// The state of a node as a leader. The vectors have an item for each peer.
@@ -19,6 +18,8 @@ use crate::parts::Parts;
 struct Sender {
     /// Messages with entries that were sent since the peer last answered.
     unanswered: Vec<u32>,
+    /// The ticks since the peer last replied in this term.
+    silent: Vec<u32>,
     /// The match index.
     matched: Vec<Index>,
     /// Whether the leader's count of uncommitted bytes must be exact, because it had no unapplied data when
@@ -44,6 +45,7 @@ impl Flow {
         let sender = Sender {
             unanswered: vec![0; nodes],
             matched: vec![Index::ZERO; nodes],
+            silent: vec![u32::MAX; nodes],
             exact: false,
             transferring: 0,
             sent: 0,
@@ -56,13 +58,26 @@ impl Flow {
     pub(super) fn on_start(&mut self, at: usize) {
         let sender = &mut self.0[at];
         sender.unanswered.fill(0);
+        sender.silent.fill(u32::MAX);
         sender.matched.fill(Index::ZERO);
         (sender.transferring, sender.sent, sender.calls) = (0, 0, 0);
     }
 
-    pub(super) fn on_arrival(&mut self, at: usize, summary: &Summary) {
-        if let Some(unanswered) = self.0[at].unanswered.get_mut(position(summary.from)) {
-            *unanswered = 0;
+    pub(super) fn on_tick(&mut self, at: usize) {
+        self.0[at].silent.iter_mut().for_each(|ticks| *ticks = ticks.saturating_add(1));
+    }
+
+    pub(super) fn on_arrival(&mut self, at: usize, term: Term, message: &Message) {
+        let (sender, from) = (&mut self.0[at], position(message.from));
+        let Some(unanswered) = sender.unanswered.get_mut(from) else { return };
+        *unanswered = 0;
+        let is_reply = match &message.body {
+            // The notes of an election begin like this.
+            Body::HeartbeatReply(reply) => !reply.context.starts_with(&[0xff; 8]),
+            body => matches!(body, Body::AppendEntriesReply(_)),
+        };
+        if is_reply && message.term == term {
+            sender.silent[from] = 0;
         }
     }
 
@@ -74,10 +89,10 @@ impl Flow {
     /// Forgets the progress of nodes that a change removes or adds. A node that was removed is sent a new
     /// probe when it is added again.
     pub(super) fn on_configured(&mut self, at: usize, change: &ConfChangeV2) {
-        let Sender { matched, unanswered, .. } = &mut self.0[at];
+        let Sender { matched, unanswered, silent, .. } = &mut self.0[at];
         for single in &change.changes {
             let Some(at) = single.node.map(position).filter(|at| *at < matched.len()) else { continue };
-            matched[at] = Index::ZERO;
+            (matched[at], silent[at]) = (Index::ZERO, u32::MAX);
             if single.kind == ConfChangeKind::Remove {
                 unanswered[at] = 0;
             }
@@ -238,26 +253,35 @@ impl Flow {
         }
         Ok(())
     }
-}
 
-/// Checks that a proposal was accepted only with enough room and without a transfer in progress
-/// (`UncommittedBytes`, `LeadershipTransfer`).
-pub(super) fn check_admission(raw: &RawNode<impl Storage>, bytes: u64) -> Check {
-    if let Some(to) = raw.transferee() {
-        return broken(
-            Invariant::LeadershipTransfer,
-            format!("node {} accepts a proposal while it transfers its leadership to node {to}", raw.id()),
-        );
+    /// Checks that a proposal was accepted only with enough room, and during a transfer only if its target is
+    /// unresponsive (`UncommittedBytes`, `LeadershipTransfer`).
+    pub(super) fn check_admission(&self, raw: &RawNode<impl Storage>, bytes: u64) -> Check {
+        let is_unresponsive = |to| {
+            let silent = self.0.get(position(raw.id())).and_then(|sender| sender.silent.get(position(to)));
+            raw.config().check_quorum_each_tick && silent >= Some(&raw.config().election_ticks)
+        };
+        if let Some(to) = raw.transferee().filter(|to| !is_unresponsive(*to)) {
+            return broken(
+                Invariant::LeadershipTransfer,
+                format!(
+                    "node {} accepts a proposal while it transfers its leadership to node {to}",
+                    raw.id()
+                ),
+            );
+        }
+        let counted = raw.uncommitted_bytes();
+        if raw.role() == RoleKind::Leader
+            && bytes > 0
+            && counted > raw.config().max_uncommitted_bytes.max(bytes)
+        {
+            return broken(
+                Invariant::UncommittedBytes,
+                format!("node {} accepts a proposal and has {counted} uncommitted bytes", raw.id()),
+            );
+        }
+        Ok(())
     }
-    let counted = raw.uncommitted_bytes();
-    if raw.role() == RoleKind::Leader && bytes > 0 && counted > raw.config().max_uncommitted_bytes.max(bytes)
-    {
-        return broken(
-            Invariant::UncommittedBytes,
-            format!("node {} accepts a proposal and has {counted} uncommitted bytes", raw.id()),
-        );
-    }
-    Ok(())
 }
 
 /// Checks that after a reported snapshot the leader continues where the peer's log may end. `before` is the

@@ -25,7 +25,7 @@ pub(super) fn check<P: Parts>(cx: &Context<P>) -> Check {
 /// Checks that no other node holds a lease when a node `does` something that must wait for its end, such as
 /// committing an entry. Leases of the node's own term or later ones count only if `of_any_term` is set.
 pub(super) fn check_others<P: Parts>(cx: &Context<P>, does: &str, of_any_term: bool) -> Check {
-    let Some(leader) = cx.raw().filter(|raw| raw.config().lease_reads) else { return Ok(()) };
+    let Some(leader) = cx.raw() else { return Ok(()) };
     let mut others = cx.nodes.iter().filter_map(|node| node.raw.as_ref());
     let counts = |raw: &Raw<P>| raw.id() != leader.id() && (of_any_term || raw.term() < leader.term());
     match others.find(|raw| counts(raw) && raw.holds_lease()) {

@@ -147,6 +147,8 @@ pub enum Action {
     /// Sets a node's commit groups: the nodes whose bits are set in `second`, and the others. `None` removes
     /// the groups.
     Groups { at: usize, second: Option<u16> },
+    /// Keeps a message in flight beyond the end of the faults.
+    Linger(MessageId),
     /// Ends the faults. When a run is replayed, the checks of liveness follow.
     Heal,
 }
@@ -189,7 +191,7 @@ impl Action {
             | Action::Reconfigure { at, .. }
             | Action::Window { at, .. }
             | Action::Groups { at, .. } => Some(at),
-            Action::GiveUp(_) | Action::Heal => None,
+            Action::GiveUp(_) | Action::Linger(_) | Action::Heal => None,
         }
     }
 }

@@ -162,7 +162,7 @@ impl Driver {
 
     /// Draws a change as the guide advises: it adds a learner, promotes one, replaces a voter by one, or
     /// removes a voter if there are more than `wanted`.
-    fn any_orderly_change<P: Parts>(&mut self, world: &World<P>, wanted: u32) -> Change {
+    pub(super) fn any_orderly_change<P: Parts>(&mut self, world: &World<P>, wanted: u32) -> Change {
         let members = world.oracle.newest_members();
         let mut any_of = |set: Set| set.iter().nth(self.rng.index(0..set.len().max(1) as usize));
         let stranger = any_of(world.nodes_that(|node| !members.contains(node.id)));

@@ -1,6 +1,9 @@
-//! Makes messages very late: holds some of them back for seconds, and keeps copies to repeat much later.
+//! Disturbs chosen messages: loses them, holds them back for seconds, or keeps copies to repeat much later.
+
+use std::fmt;
 
 use fastrand::Rng;
+use raft_core::Body;
 
 use super::action::{MessageId, Sent};
 use super::random::AnyIndex;
@@ -20,6 +23,43 @@ pub(super) fn only(at: usize) -> Bits {
 /// Returns the set of one message type.
 pub(super) fn of_kind(kind: Kind) -> Bits {
     only(kind as usize)
+}
+
+/// A lasting fault of a link, in one direction.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Defect {
+    /// Loses all messages of these types.
+    Loses(Bits),
+    /// Loses snapshots and large appends.
+    LosesLarge,
+}
+
+impl Defect {
+    /// The size of a large append, in bytes of payload.
+    pub(super) const LARGE: usize = 200;
+
+    pub(super) fn loses(self, sent: &Sent) -> bool {
+        match (self, &sent.message.body) {
+            (Defect::Loses(kinds), _) => kinds & of_kind(sent.id.kind) != 0,
+            (Defect::LosesLarge, Body::AppendEntries(append)) => {
+                append.entries.iter().map(|entry| entry.payload.len()).sum::<u64>() >= Defect::LARGE as u64
+            }
+            (Defect::LosesLarge, _) => sent.id.kind == Kind::Snapshot,
+        }
+    }
+}
+
+impl fmt::Display for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Defect::LosesLarge => f.write_str("loses large messages"),
+            Defect::Loses(ALL) => f.write_str("loses everything"),
+            Defect::Loses(kinds) => {
+                let lost = Kind::ALL.iter().filter(|kind| kinds & of_kind(**kind) != 0);
+                write!(f, "loses [{}]", lost.map(|kind| kind.text()).collect::<Vec<_>>().join(" "))
+            }
+        }
+    }
 }
 
 /// Holds back messages of some types on some links.

@@ -1,12 +1,12 @@
 //! Schedules the events of a run. The seed decides what happens, and when.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use fastrand::Rng;
 
 use super::action::{Action, MessageId, Sent};
-use super::delays::{Archive, Holds};
+use super::delays::{Archive, Defect, Holds};
 use super::fault::Fault;
 use super::random::AnyIndex;
 use super::setup::{Ending, Plan};
@@ -14,6 +14,7 @@ use super::triggers::Trigger;
 use super::world::World;
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
+use crate::members::Set;
 use crate::network::{Kind, Links, NetworkConditions};
 use crate::parts::{CLIENTS, Parts};
 use crate::violation::{Check, broken};
@@ -78,6 +79,9 @@ pub(super) struct Driver {
     pub(super) conditions: NetworkConditions,
     pub(super) links: Links,
     pub(super) holds: Holds,
+    /// The links and the disks that stay broken while a bare majority must make progress.
+    pub(super) defects: BTreeMap<(usize, usize), Defect>,
+    pub(super) hung: Set,
     /// The faults that wait for an event.
     pub(super) armed: Vec<Trigger>,
     /// The time before which no fault is drawn, because an earlier one needs a while to take effect.
@@ -108,6 +112,8 @@ impl Driver {
             plan,
             links: Links::default(),
             holds: Holds::default(),
+            defects: BTreeMap::new(),
+            hung: Set::EMPTY,
             armed: Vec::new(),
             no_faults_until: 0,
             chaos: true,
@@ -127,8 +133,15 @@ impl Driver {
         self.due.push(Reverse((at, self.scheduled, due)));
     }
 
-    /// Ends the faults. Drops all messages in flight and all scheduled events, including the nodes' ticks.
-    pub(super) fn calm(&mut self) {
+    /// Records the messages in flight as actions, so that a replay has the same ones when the faults end.
+    pub(super) fn linger<P: Parts>(&mut self, world: &mut World<P>) -> Check {
+        let mut all = self.in_flight.drain(..).flatten();
+        all.try_for_each(|sent| world.perform(Action::Linger(sent.id), &mut Some(sent)))
+    }
+
+    /// Ends the faults, and drops all scheduled events, including the nodes' ticks. The lingering messages
+    /// are lost, or arrive within `spread` microseconds.
+    pub(super) fn calm<P: Parts>(&mut self, world: &mut World<P>, spread: u64) {
         self.chaos = false;
         self.conditions = NetworkConditions::reliable();
         self.links.mend();
@@ -138,6 +151,15 @@ impl Driver {
         self.armed.clear();
         self.free.clear();
         self.watches.fill(Watch::default());
+        let share = self.rng.u32(0..=2);
+        for sent in world.lingering.drain(..) {
+            // Shrinking a schedule leaves out messages, which must not change the later random numbers.
+            let mut rng = Rng::with_seed(self.rng.get_seed() ^ u64::from(sent.id.number));
+            if rng.u32(0..2) < share {
+                let slot = self.store(sent);
+                self.schedule(world.now + rng.u64(0..spread), Due::LateArrival(slot));
+            }
+        }
     }
 
     /// Draws no faults before the time `until`. Ends all holds, and drops the late messages in flight.
@@ -230,7 +252,9 @@ impl Driver {
             self.watch(world, &sent);
         }
         let NetworkConditions { loss, repetition, .. } = self.conditions;
-        let lost = self.links.is_cut(from, to) || (loss > 0 && self.rng.u32(0..1000) < loss);
+        let lost = self.links.is_cut(from, to)
+            || self.defects.get(&(from, to)).is_some_and(|defect| defect.loses(&sent))
+            || (loss > 0 && self.rng.u32(0..1000) < loss);
         if lost {
             world.report.lost += 1;
             if sent.id.kind == Kind::Snapshot && self.plan.reports {
@@ -316,7 +340,7 @@ impl Driver {
     }
 
     /// Schedules a node's pending fetches, writes and applies.
-    fn schedule_work<P: Parts>(&mut self, world: &World<P>, at: usize) {
+    pub(super) fn schedule_work<P: Parts>(&mut self, world: &World<P>, at: usize) {
         let node = &world.nodes[at];
         if node.raw.is_none() {
             return;
@@ -427,7 +451,7 @@ impl Driver {
                 if self.watches[at].write_due == Some(incarnation) {
                     self.watches[at].write_due = None;
                 }
-                if world.nodes[at].incarnation != incarnation {
+                if world.nodes[at].incarnation != incarnation || self.hung.contains(world.nodes[at].id) {
                     return Ok(());
                 }
                 let count = if self.chaos { self.rng.index(1..=4) } else { usize::MAX };
@@ -527,7 +551,7 @@ impl Driver {
 
     /// Starts a node with an empty disk in place of a corrupt one once it is removed, or tries again later.
     fn replace_if_out<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
-        if !world.oracle.newest_members().contains(world.nodes[at].id) && world.may_lose_disk(at) {
+        if !world.oracle.newest_members().contains(world.nodes[at].id) {
             self.perform(world, Action::Replace(at))?;
             self.start_clock(world, at);
             return Ok(());

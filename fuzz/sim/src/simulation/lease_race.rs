@@ -20,7 +20,7 @@ impl Driver {
         let Some(at) = world.leader().filter(|_| self.plan.leases) else { return Ok(false) };
         let Some(raw) = &world.nodes[at].raw else { return Ok(false) };
         let members = Members::of(raw.membership());
-        let timeout = election_timeout(world, at);
+        let timeout = world.nodes[at].election_timeout();
         let mut others: Vec<usize> = (0..world.nodes.len())
             .filter(|other| *other != at && members.is_voter(world.nodes[*other].id))
             .collect();
@@ -29,6 +29,15 @@ impl Driver {
         }
         self.links.mend();
         self.conditions = NetworkConditions::reliable();
+        // The voter with the longest timeout rarely wins an election, but would hold the longest lease.
+        let slowest = others.iter().copied().max_by_key(|other| world.nodes[*other].election_timeout());
+        if let Some(to) =
+            slowest.filter(|to| world.nodes[*to].election_timeout() > timeout * 3 / 2 && self.rng.bool())
+        {
+            self.perform(world, Action::Transfer { at, to: Some(to) })?;
+            self.schedule(world.now + timeout, Due::LeaseRead(to));
+            return Ok(true);
+        }
         let to = others.get(self.rng.index(0..others.len().max(1))).copied();
         others.truncate(others.len() / 2);
         for other in others {
@@ -50,7 +59,7 @@ impl Driver {
             return Ok(());
         }
         if self.rng.bool() {
-            let max_delay = self.rng.u64(10_000..election_timeout(world, at));
+            let max_delay = self.rng.u64(10_000..world.nodes[at].election_timeout());
             self.conditions = NetworkConditions { max_delay, ..NetworkConditions::reliable() };
         }
         self.perform(world, Action::GiveUp(0))?;
@@ -92,7 +101,7 @@ impl Driver {
                 self.links.cut(other, at);
             }
         }
-        let timeout = election_timeout(world, at);
+        let timeout = world.nodes[at].election_timeout();
         for other in others {
             match self.rng.u32(0..6) {
                 0 | 1 => {
@@ -114,9 +123,3 @@ impl Driver {
 
 /// How often each node campaigns in a race.
 const CAMPAIGNS: usize = 8;
-
-/// Returns a node's shortest election timeout in simulated microseconds.
-fn election_timeout<P: Parts>(world: &World<P>, at: usize) -> u64 {
-    let options = &world.nodes[at].options;
-    u64::from(options.config.election_ticks) * options.tick_every
-}

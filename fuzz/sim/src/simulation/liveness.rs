@@ -8,8 +8,7 @@ use raft_core::{ConfChangeKind, ConfChangeProposal, NodeId, PeerState, RoleKind,
 use super::action::{Action, Change};
 use super::driver::{Driver, Due};
 use super::random::AnyIndex;
-use super::setup::Ending;
-use super::trail::state_of;
+use super::trail::describe_cluster;
 use super::world::World;
 use crate::cluster::Node;
 use crate::disk::ReadFault;
@@ -25,17 +24,15 @@ const PATIENCE: u64 = 60;
 const STABLE: u64 = 5;
 
 impl Driver {
-    /// Repairs everything, but may leave a minority of the nodes down. The random numbers from here on don't
-    /// depend on those drawn before.
+    /// Ends the random faults. The random numbers from here on don't depend on those drawn before.
     pub(super) fn heal<P: Parts>(&mut self, world: &mut World<P>, seed: u64) -> Check {
         self.rng = Rng::with_seed(seed);
         world.perform(Action::Heal, &mut None)?;
         world.sent.clear();
-        self.calm();
+        self.calm(world, election_timeout(world));
         world.oracle.clients.give_up_all();
         // Decide about corrupt disks after the other nodes are running. Only then is it clear whether they
-        // can do without those disks, because a node may have crashed before it stored that an older
-        // configuration was left.
+        // can do without those disks.
         let (corrupt, sound) = (0..world.nodes.len()).partition::<Vec<_>, _>(|at| world.nodes[*at].corrupt);
         for at in sound.into_iter().chain(corrupt) {
             world.nodes[at].crash_point = None;
@@ -57,19 +54,6 @@ impl Driver {
         if self.plan.reports {
             self.report_snapshots(world);
         }
-        self.stop_some(world)
-    }
-
-    /// Often stops the leader, other nodes or both, as far as the cluster can spare them.
-    fn stop_some<P: Parts>(&mut self, world: &mut World<P>) -> Check {
-        let (count, is_early) = (world.nodes.len(), self.plan.ending != Ending::OnTime);
-        let leader = world.leader().filter(|_| is_early || self.rng.bool());
-        let (first, others) = (self.rng.index(0..count), [0, 1, count, count][self.rng.index(0..4)]);
-        for at in leader.into_iter().chain((first..first + others).map(|at| at % count)) {
-            if world.can_spare(Set::EMPTY.with(world.nodes[at].id)) {
-                self.perform(world, Action::Crash { at, keep: 0, torn: false })?;
-            }
-        }
         Ok(())
     }
 
@@ -87,12 +71,20 @@ impl Driver {
         }
     }
 
-    /// Checks that the cluster settles: it has a leader, all logs are equal and nothing is pending. It must
-    /// do so after the repair, after a proposal, with all nodes running, after a membership change and after
-    /// a leadership transfer.
+    /// Checks that a bare majority makes progress right after the faults, and that the repaired cluster
+    /// settles. Then checks another majority of the idle cluster, often right after a membership change.
     pub(super) fn check_liveness<P: Parts>(&mut self, world: &mut World<P>) -> Check {
-        let slowest = world.nodes.iter().map(|node| node.options.tick_every).max().unwrap_or(1);
-        let election = u64::from(world.nodes[0].options.config.election_ticks) * slowest;
+        let (election, healed) = (election_timeout(world), world.now);
+        self.cut_power(world)?;
+        self.check_majority(world, election)?;
+        // The last lingering message arrives meanwhile.
+        self.run_until(world, world.now.max(healed + election) + election / 4)?;
+        if !world.can_spare(Set::EMPTY) {
+            for at in 0..world.nodes.len() {
+                world.nodes[at].corrupt = false;
+                self.start(world, at)?;
+            }
+        }
         if !world.must_progress() {
             // Too few voters have full standing. Safety must hold anyway, and more may regain it.
             self.run_until(world, world.now + STABLE * election)?;
@@ -100,6 +92,21 @@ impl Driver {
                 return Ok(());
             }
         }
+        self.check_repaired(world, election)?;
+        if let Some(at) = world.leader().filter(|_| self.plan.changes) {
+            let wanted = self.rng.u32(1..=5);
+            let change = self.any_orderly_change(world, wanted);
+            self.perform(world, Action::Change { at, change, old_format: false })?;
+            self.run_until(world, world.now + election)?;
+        }
+        self.cut_power(world)?;
+        self.check_majority(world, election)
+    }
+
+    /// Checks that the cluster settles: it has a leader, all logs are equal and nothing is pending. It must
+    /// do so after the repair, after a proposal, with all nodes running, after a membership change and after
+    /// a leadership transfer.
+    fn check_repaired<P: Parts>(&mut self, world: &mut World<P>, election: u64) -> Check {
         for round in ["after the repair", "after a proposal"] {
             let leader = self.settle(world, election, round)?;
             self.propose(world, leader)?;
@@ -144,8 +151,9 @@ impl Driver {
                 return broken(
                     invariant,
                     format!(
-                        "the cluster hasn't settled within {PATIENCE} election timeouts {when}: {}",
-                        describe_cluster(world)
+                        "the cluster hasn't settled within {PATIENCE} election timeouts {when}, with {} reads pending: {}",
+                        world.oracle.clients.pending_reads(),
+                        describe_cluster(&world.nodes)
                     ),
                 );
             }
@@ -181,7 +189,7 @@ impl Driver {
                 format!(
                     "node {} lost its leadership without a fault: {}",
                     world.nodes[leader].id,
-                    describe_cluster(world)
+                    describe_cluster(&world.nodes)
                 ),
             );
         }
@@ -190,7 +198,7 @@ impl Driver {
 
     /// Checks that a membership change is accepted and takes effect.
     fn check_change<P: Parts>(&mut self, world: &mut World<P>, election: u64) -> Check {
-        // The operator removes these nodes as soon as the premises allow it, if need be during the check.
+        // The operator removes these nodes as soon as it can, if need be during the check.
         let corrupt_members = |world: &World<P>| -> Set {
             let members = world.oracle.newest_members();
             let corrupt = world.nodes.iter().filter(|node| node.corrupt && members.contains(node.id));
@@ -246,7 +254,6 @@ impl Driver {
             || !members.voters.contains(id)
             || world.nodes[at].raw.is_none()
             || !world.can_spare(Set::EMPTY.with(id))
-            || !world.may_lose_disk(at)
         {
             return Ok(());
         }
@@ -318,15 +325,13 @@ impl Driver {
         if lost(world) || !world.oracle.newest_members().voters.contains(id) {
             return broken(
                 Invariant::DataLoss,
-                format!("node {id} isn't a voter with full standing again: {}", describe_cluster(world)),
+                format!(
+                    "node {id} isn't a voter with full standing again: {}",
+                    describe_cluster(&world.nodes)
+                ),
             );
         }
         Ok(())
-    }
-
-    fn empty_disk<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
-        self.perform(world, Action::Wipe { at, as_founder: false })?;
-        self.start(world, at)
     }
 
     /// Lets a stale leader fill the replaced disk of node `at`, so that its entries take the place of those
@@ -398,7 +403,10 @@ impl Driver {
                 return Ok(());
             }
         }
-        broken(Invariant::Convergence, format!("leadership isn't transferred: {}", describe_cluster(world)))
+        broken(
+            Invariant::Convergence,
+            format!("leadership isn't transferred: {}", describe_cluster(&world.nodes)),
+        )
     }
 
     /// Transfers leadership once, if there is a suitable voter. Returns whether it succeeded.
@@ -472,6 +480,11 @@ impl Driver {
     }
 }
 
+/// Returns the election timeout of the slowest node, in simulated microseconds.
+fn election_timeout<P: Parts>(world: &World<P>) -> u64 {
+    world.nodes.iter().map(Node::election_timeout).max().unwrap_or(1)
+}
+
 /// Returns a configuration without one node.
 fn without(members: Members, id: NodeId) -> Members {
     Members {
@@ -519,18 +532,4 @@ fn is_equal(status: &Status, leader: &Status) -> bool {
         && status.writes_in_flight == 0
         && status.log_bytes_in_memory == 0
         && status.conf_state == leader.conf_state
-}
-
-/// Describes each node in a line, and the peers that its leader still sends to.
-fn describe_cluster<P: Parts>(world: &World<P>) -> String {
-    let mut text = format!("{} reads pending", world.oracle.clients.pending_reads());
-    for node in &world.nodes {
-        text.push_str(&format!("\n    {}, {} disks lost", state_of(node), node.disks));
-        let Some(raw) = &node.raw else { continue };
-        text.push_str(&format!(", {}", Members::of(raw.membership())));
-        for peer in raw.progress().iter().filter(|peer| peer.match_index < raw.last_index()) {
-            text.push_str(&format!("\n        {peer:?}"));
-        }
-    }
-    text
 }

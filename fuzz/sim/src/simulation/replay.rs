@@ -200,7 +200,7 @@ fn all_of<P: Parts>(world: &mut World<P>, driver: &mut Driver, seed: u64, next: 
             _ => {}
         }
         let mut message = match action {
-            Action::Deliver(id) => {
+            Action::Deliver(id) | Action::Linger(id) => {
                 in_flight.retain(|other| *other != id);
                 sent.get(&id).cloned()
             }

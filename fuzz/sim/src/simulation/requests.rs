@@ -89,9 +89,6 @@ impl<P: Parts> World<P> {
     /// Proposes a membership change. If the core's validation is disabled, this function follows the rules
     /// instead.
     pub(super) fn change(&mut self, at: usize, change: Change, old_format: bool) -> Check {
-        if !self.may_change([change.to_v2()]) {
-            return Ok(());
-        }
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
         if raw.config().disable_conf_change_validation {
             let members = Members::of(raw.membership());
@@ -120,9 +117,6 @@ impl<P: Parts> World<P> {
 
     /// Delivers a proposal with `ahead` plain entries and two membership changes, forwarded by another node.
     pub(super) fn changes(&mut self, at: usize, from: usize, ahead: u32, changes: [Change; 2]) -> Check {
-        if !self.may_change(changes.map(Change::to_v2)) {
-            return Ok(());
-        }
         let (from, to) = (self.nodes[from].id, self.nodes[at].id);
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
         if raw.config().disable_conf_change_validation {

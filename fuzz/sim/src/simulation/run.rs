@@ -89,6 +89,7 @@ fn both_phases<P: Parts>(world: &mut World<P>, driver: &mut Driver, seed: u64, o
     }
     driver.begin();
     driver.run_until(world, options.seconds * 1_000_000)?;
+    driver.linger(world)?;
     driver.heal(world, seed)?;
     driver.check_liveness(world)
 }

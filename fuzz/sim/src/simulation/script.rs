@@ -156,6 +156,9 @@ impl fmt::Display for Action {
             Action::Deliver(MessageId { from, to, kind, number }) => {
                 write!(f, "deliver {} {} {} {number}", from + 1, to + 1, kind.text())
             }
+            Action::Linger(MessageId { from, to, kind, number }) => {
+                write!(f, "linger {} {} {} {number}", from + 1, to + 1, kind.text())
+            }
             Action::Complete { at, count } => write!(f, "complete {} {}", at + 1, Amount(count)),
             Action::Apply(at) => write!(f, "apply {}", at + 1),
             Action::Crash { at, keep, torn } => write!(f, "crash {} {} {torn}", at + 1, Amount(keep)),
@@ -267,10 +270,11 @@ impl<'a> Words<'a> {
     fn action(&mut self) -> Option<Action> {
         Some(match self.word()? {
             "tick" => Action::Tick(self.at()?),
-            "deliver" => {
+            verb @ ("deliver" | "linger") => {
                 let (from, to, kind) = (self.at()?, self.at()?, self.word()?);
                 let kind = Kind::ALL.iter().copied().find(|one| one.text() == kind)?;
-                Action::Deliver(MessageId { from, to, kind, number: self.number()? })
+                let id = MessageId { from, to, kind, number: self.number()? };
+                if verb == "deliver" { Action::Deliver(id) } else { Action::Linger(id) }
             }
             "complete" => Action::Complete { at: self.at()?, count: self.amount()? },
             "apply" => Action::Apply(self.at()?),

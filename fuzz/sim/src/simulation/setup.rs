@@ -48,6 +48,12 @@ pub(super) struct Plan {
     pub(super) wanted_voters: Option<u32>,
     /// Whether most faults are lost disks.
     pub(super) loses_disks: bool,
+    /// The time from which disks are lost even if the cluster can't recover from that.
+    pub(super) reckless_from: u64,
+    /// Whether nodes that lost their disks may start with the storage of a new cluster.
+    pub(super) refounds: bool,
+    /// Whether pre-vote and check-quorum have their default settings, which guard against gray failures.
+    pub(super) is_guarded: bool,
     pub(super) ending: Ending,
     /// Whether some reads use leases.
     pub(super) leases: bool,
@@ -93,6 +99,16 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         changes,
         wanted_voters,
         loses_disks: options.faults.contains(&Fault::Wiped) && rng.u32(0..3) == 0,
+        reckless_from: [
+            0,
+            rng.u64(0..=options.seconds * 1_000_000),
+            rng.u64(0..=options.seconds * 4_000_000),
+            u64::MAX,
+            u64::MAX,
+            u64::MAX,
+        ][rng.index(0..6)],
+        refounds: !changes && rng.u32(0..4) == 0,
+        is_guarded: shared.pre_vote && shared.check_quorum && shared.check_quorum_each_tick,
         ending: any_ending(rng, options, changes),
         leases: shared.lease_reads,
         groups: rng.u32(0..8) == 0,
@@ -175,14 +191,16 @@ fn any_world<P: Parts>(
     Ok(World::new(parts.clone(), nodes, oracle))
 }
 
-/// Draws the settings that all nodes of a cluster share.
+/// Draws the settings that the nodes of a cluster start from.
 fn any_config(rng: &mut Rng, changes: bool) -> Config {
     let mut config = Config::new(NodeId::from(std::num::NonZeroU64::MIN), 0);
     config.election_ticks = rng.u32(5..15);
     config.heartbeat_ticks = rng.u32(1..=2);
-    config.pre_vote = rng.bool();
-    config.check_quorum = rng.bool();
-    config.check_quorum_each_tick = rng.bool();
+    if rng.u32(0..5) < 3 {
+        config.pre_vote = rng.bool();
+        config.check_quorum = rng.bool();
+        config.check_quorum_each_tick = rng.bool();
+    }
     config.lease_reads = config.check_quorum && rng.u32(0..3) > 0;
     config.lease_drift_ticks = rng.u32(1..=config.election_ticks / 3);
     // Without pre-vote and check-quorum, a node with a higher term and an old configuration ignores the
@@ -199,6 +217,14 @@ fn any_options(rng: &mut Rng, id: NodeId, shared: &Config) -> NodeOptions {
     let mut config = shared.clone();
     config.id = id;
     config.seed = rng.u64(..);
+    if shared.pre_vote && rng.u32(0..4) == 0 {
+        config.election_ticks = rng.u32(5..25);
+        config.heartbeat_ticks = rng.u32(1..=2);
+        // The margin must cover the same drift of the clocks.
+        config.lease_drift_ticks =
+            (shared.lease_drift_ticks * config.election_ticks).div_ceil(shared.election_ticks);
+    }
+    config.lease_reads &= rng.u32(0..12) > 0;
     config.async_writes = rng.bool();
     config.max_message_bytes = [0, 100, 4_000, 1 << 20][rng.index(0..4)];
     // With tiny messages, a network that reorders would make the peer reject a long pipeline again and again.

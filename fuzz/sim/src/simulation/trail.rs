@@ -6,6 +6,7 @@ use raft_core::Message;
 
 use super::action::Action;
 use crate::cluster::Node;
+use crate::members::Members;
 use crate::parts::Parts;
 
 /// The number of recent events that are kept as text.
@@ -67,4 +68,18 @@ pub(super) fn state_of<P: Parts>(node: &Node<P>) -> String {
         raw.applied_index(),
         raw.basic_status().standing
     )
+}
+
+/// Describes each node in a line, and the peers that its leader still sends to.
+pub(super) fn describe_cluster<P: Parts>(nodes: &[Node<P>]) -> String {
+    let mut text = String::new();
+    for node in nodes {
+        text.push_str(&format!("\n    {}, {} disks lost", state_of(node), node.disks));
+        let Some(raw) = &node.raw else { continue };
+        text.push_str(&format!(", {}", Members::of(raw.membership())));
+        for peer in raw.progress().iter().filter(|peer| peer.match_index < raw.last_index()) {
+            text.push_str(&format!("\n        {peer:?}"));
+        }
+    }
+    text
 }

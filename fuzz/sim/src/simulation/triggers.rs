@@ -9,7 +9,7 @@ use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
 use super::world::World;
-use crate::members::{Members, Set};
+use crate::members::Members;
 use crate::network::Kind;
 use crate::parts::Parts;
 use crate::violation::Check;
@@ -121,8 +121,8 @@ impl Driver {
         self.start(world, at)
     }
 
-    /// Wipes the disks of as many running nodes as possible, from node `first` on. Returns whether it wiped
-    /// any.
+    /// Wipes the disks of as many running nodes as the plan allows, from node `first` on. Returns whether it
+    /// wiped any.
     pub(super) fn wipe_many<P: Parts>(&mut self, world: &mut World<P>, first: usize) -> Check<bool> {
         let (count, mut any) = (world.nodes.len(), false);
         for at in (first..first + count).map(|at| at % count) {
@@ -131,19 +131,16 @@ impl Driver {
         Ok(any)
     }
 
-    /// Wipes a node's disk, unless too many are lost already. Returns whether it did. The node often starts
-    /// again at once, and then meets old messages instead of some new ones.
+    /// Wipes a node's disk if the plan allows it. Returns whether it did. The node often starts again at
+    /// once, and then meets old messages instead of some new ones.
     pub(super) fn wipe<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check<bool> {
         // A cluster that can't make progress any more tests little in the rest of its run.
-        let mut down = world.nodes_that(|node| !node.remembers()).with(world.nodes[at].id);
-        if self.rng.u32(0..8) == 0 {
-            down = Set::EMPTY;
-        }
-        let members = world.oracle.newest_members();
-        if !members.is_blocking(world.nodes_that(|node| !down.contains(node.id))) {
+        let others = world.nodes_that(|node| node.remembers()).without(world.nodes[at].id);
+        let is_reckless = world.now >= self.plan.reckless_from && self.rng.bool();
+        if !is_reckless && !world.recovers_with(others) {
             return Ok(false);
         }
-        let (disks, as_founder) = (world.nodes[at].disks, self.rng.bool());
+        let (disks, as_founder) = (world.nodes[at].disks, self.plan.refounds && self.rng.bool());
         self.perform(world, Action::Wipe { at, as_founder })?;
         if world.nodes[at].disks == disks {
             return Ok(false);

@@ -28,6 +28,10 @@ pub(super) struct World<P: Parts> {
     pub(super) report: Report,
     /// The messages that the nodes have sent since the driver last took them.
     pub(super) sent: Vec<Sent>,
+    /// The messages that are still in flight when the faults end.
+    pub(super) lingering: Vec<Sent>,
+    /// Whether a node that lost its disk was given the storage of a new cluster.
+    is_refounded: bool,
     /// The record of what happened, if it is wanted.
     pub(super) trail: Option<Trail>,
     /// Called after each action, if there is an observer.
@@ -47,6 +51,8 @@ impl<P: Parts> World<P> {
             coverage: Coverage::default(),
             report: Report::default(),
             sent: Vec::new(),
+            lingering: Vec::new(),
+            is_refounded: false,
             trail: None,
             observer: None,
             ready: Box::default(),
@@ -180,6 +186,10 @@ impl<P: Parts> World<P> {
                 self.nodes[at].second_group = second;
                 self.call(at, |raw| raw.set_commit_groups(groups))
             }
+            Action::Linger(_) => {
+                self.lingering.extend(sent.take());
+                Ok(())
+            }
             Action::Heal => Ok(()),
         }
     }
@@ -209,7 +219,7 @@ impl<P: Parts> World<P> {
     fn deliver(&mut self, sent: &mut Option<Sent>) -> Check {
         let Some(Sent { id: MessageId { to: at, .. }, message }) = sent else { return Ok(()) };
         let at = *at;
-        if self.nodes[at].raw.is_none() || self.proposes_too_much(message) {
+        if self.nodes[at].raw.is_none() {
             return Ok(());
         }
         self.report.delivered += 1;
@@ -273,7 +283,13 @@ impl<P: Parts> World<P> {
         let (stored, synced) = (node.disk.look(raft_core::MemoryStorage::hard_state), node.disk.synced());
         self.coverage.hit_if(stored != synced, Mark::CommitLost);
         let promised = raw.hard_state();
-        let halved = node.crash(keep, torn)?;
+        for _ in 0..keep {
+            self.nodes[at].disk.complete_one()?;
+            let (oracle, cx) = self.look(at);
+            oracle.on_durable(&cx, false)?;
+        }
+        let node = &mut self.nodes[at];
+        let halved = node.crash(0, torn)?;
         self.coverage.hit_if(halved, Mark::WriteHalved);
         let synced = node.disk.synced();
         let forgotten = (promised.term, promised.vote) != (synced.term, synced.vote);
@@ -318,9 +334,9 @@ impl<P: Parts> World<P> {
         self.crash(at, usize::MAX, false)
     }
 
-    /// Starts a node with an empty disk in place of a corrupt one, unless too many disks are lost already.
+    /// Starts a node with an empty disk in place of a corrupt one.
     fn replace(&mut self, at: usize) -> Check {
-        if !self.nodes[at].corrupt || !self.may_lose_disk(at) {
+        if !self.nodes[at].corrupt {
             return Ok(());
         }
         self.coverage.hit(Mark::DiskReplaced);
@@ -329,14 +345,15 @@ impl<P: Parts> World<P> {
         self.start(at)
     }
 
-    /// Stops a node and wipes its disk, unless too many disks are lost already.
+    /// Stops a node and wipes its disk. Only [`may_found_again`](World::may_found_again) sets a limit.
     fn wipe(&mut self, at: usize, as_founder: bool) -> Check {
-        if !self.may_lose_disk(at) {
+        if self.is_refounded && !self.half_remembers_without(at) {
             return Ok(());
         }
         self.coverage.hit_if(self.oracle.newest_members().is_voter(self.nodes[at].id), Mark::VoterWiped);
         self.crash(at, usize::MAX, false)?;
         let as_founder = as_founder && self.may_found_again(at);
+        self.is_refounded |= as_founder;
         let remember = if as_founder { self.nodes_that(Node::remembers) } else { Set::EMPTY };
         self.nodes[at].wipe_disk(&self.parts, self.now, remember)?;
         self.oracle.on_replaced(at);

@@ -46,10 +46,10 @@ fn membership_changes_violate_no_invariant_and_reach_most_coverage_marks() {
 
 /// The guide sets no conditions for a lost disk, so the simulator must not keep any either.
 #[test]
-fn disks_are_lost_without_regard_to_time_or_messages_in_flight() {
+fn disks_are_lost_without_regard_to_number_time_or_messages_in_flight() {
     let options = Options { nodes: Some(5), changes: Some(false), ..Options::default() };
     let seen = Rc::new(RefCell::new(BTreeSet::new()));
-    for seed in 40_000..40_012 {
+    for seed in (40_000..40_100).take_while(|_| seen.borrow().len() < 4) {
         let (seen, mut disks_then) = (Rc::clone(&seen), BTreeMap::new());
         let observer = move |moment: &Moment<'_>| {
             let (nodes, mut seen) = (moment.nodes, seen.borrow_mut());
@@ -65,10 +65,9 @@ fn disks_are_lost_without_regard_to_time_or_messages_in_flight() {
                 ("a message from a lost disk", late.is_some_and(|(from, _)| from)),
                 ("a message to a lost disk", late.is_some_and(|(_, to)| to)),
                 ("a restart at once", at_once),
-                ("two lost voters", recovering().count() == 2),
+                ("a lost majority", recovering().count() > 2),
             ];
             seen.extend(situations.iter().filter(|(_, is_met)| *is_met).map(|(name, _)| *name));
-            assert!(recovering().count() <= 2, "a majority has lost its disks");
         };
         observe(seed, &options, observer).unwrap_or_else(|failure| panic!("{failure}"));
     }
