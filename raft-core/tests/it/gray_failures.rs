@@ -92,6 +92,26 @@ fn a_leader_whose_quorum_includes_a_hung_disk_gives_way() {
     assert_replaced(&mut cluster);
 }
 
+/// Node 1 is elected by a pair, and doesn't know that the promotion of node 3 is committed.
+#[test]
+fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
+    let mut cluster = Cluster::of(&[1, 2], &[3], |_| {});
+    cluster.elect(2);
+    cluster.lose_if(|message| match &message.body {
+        Body::AppendEntries(append) => message.to == id(1) && append.commit.get() > 1,
+        Body::Heartbeat(heartbeat) => message.to == id(1) && heartbeat.commit.get() > 1,
+        body => message.from == id(2) && matches!(body, Body::AppendEntriesReply(_)),
+    });
+    cluster.propose_change(2, raft_core::ConfChangeV2::add_voter(id(3)));
+    cluster.settle();
+    cluster.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
+    cluster.settle();
+    assert_eq!((cluster.leader(), cluster.commit(1), cluster.commit(3)), (Some(1), 1, 2));
+    cluster.wipe(2, MemoryStorage::joining());
+    cluster.lose_if(|_| false);
+    assert_replaced(&mut cluster);
+}
+
 #[test]
 fn a_leader_whose_appends_are_lost_gives_way() {
     let mut cluster = elected(3, |_| {});

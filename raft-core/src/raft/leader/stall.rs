@@ -76,7 +76,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum without this node might make progress.
+    /// Returns whether another leader might make progress.
     fn could_others_lead<S: Storage>(&self, common: &Common<S>) -> bool {
         let (now, timeout) = (common.clock.now(), common.clock.election_ticks());
         let is_occupied = |peer: &Progress| {
@@ -88,7 +88,10 @@ impl Leader {
             is_slow || restores || (is_behind && self.stall.awaited == Some(Awaited::Entry))
         };
         let is_free = |id| id != common.id() && !self.progress.get(id).is_some_and(is_occupied);
+        // Other nodes may know that an inherited change is committed, and so need only its new voters.
+        let inherited = self.change_before(common, self.term_start);
         common.membership.voters().is_quorum(is_free)
+            || inherited.is_some_and(|change| change.voters.is_quorum(|id| id == common.id() || is_free(id)))
     }
 
     /// Returns whether this leader has waited for the same thing for a whole election timeout.
