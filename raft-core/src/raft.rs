@@ -145,6 +145,7 @@ impl<S: Storage> Raft<S> {
             };
             // Each campaign restarts the timers of its voters, even if it can never win.
             let won_pre_vote = self.common.config.pre_vote
+                && self.common.elections_keep_failing()
                 && matches!(&self.role, Role::Candidate(candidate) if candidate.ballot() == Ballot::Vote);
             if won_pre_vote || self.common.durable_term < term {
                 self.common.back_off();

@@ -144,6 +144,8 @@ fn lost_data_is_a_warning() {
 fn a_snapshot_that_is_never_made_is_a_warning() {
     let warnings = |ticks| {
         let events = events(|node| {
+            // The leader commits nothing, and would give way.
+            node.reconfigure(|config| config.check_quorum = false).unwrap();
             node.campaign().unwrap();
             let ready = node.ready();
             node.storage_mut().persist(&ready).unwrap();

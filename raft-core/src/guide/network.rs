@@ -154,7 +154,8 @@
 //! |---|---|
 //! | The leader can't commit, confirm a read or write its own log: a disk hangs, large packets are lost, or a voter that it needs is empty. | It steps down after four to five election timeouts, and lets the others campaign first. |
 //! | Every quorum needs the leader itself, or a voter that is writing, catching up or receiving a snapshot. | The leader stays, because another one would have to wait too. So equally slow disks on all nodes cause no election. |
-//! | Votes take longer than an election timeout, or are missing after a successful pre-vote. | Each such campaign doubles the wait for the next one's result, up to 16 times, until an entry is committed. |
+//! | An append is large. | The leader waits one election timeout for each 128 KiB of it before it gives way, because the link may be slow. |
+//! | Votes take longer than an election timeout, or keep missing after successful pre-votes. | Each such campaign doubles the wait for the next one's result, up to 16 times, until an entry is committed. |
 //! | The target of a transfer hasn't responded for an election timeout. | The leader accepts proposals until the target responds. |
 //! | A follower is slow to answer a probe. | The leader repeats it once per heartbeat interval, with at most 1 KiB of entries while the window has room, however many reads there are. |
 //! | The leader can't read entries that a follower needs. | [`why_paused`] says so. After one to two election timeouts, the leader reports [`Unreadable`] and sends a snapshot instead. |

@@ -111,7 +111,7 @@ pub(crate) enum Timer {
     /// refused vote requests restarted it too, a candidate that can't win would keep the others from
     /// campaigning.
     Keep,
-    /// It restarts late, so that the others campaign first. The node has led or campaigned in vain.
+    /// It restarts late, so that the others campaign first. The node has failed to commit or to win.
     Yield,
 }
 

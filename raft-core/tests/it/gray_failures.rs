@@ -385,6 +385,17 @@ fn a_large_probe_is_repeated_without_its_entries_and_once_per_heartbeat_interval
 }
 
 #[test]
+fn a_leader_waits_longer_for_a_large_append_but_not_forever() {
+    let mut cluster = elected(3, |_| {});
+    cluster.lose_if(is_append);
+    cluster.node_mut(1).propose(vec![0; 1 << 20].into()).unwrap();
+    cluster.rounds(80);
+    assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
+    cluster.rounds(30);
+    assert_ne!(cluster.role(1), RoleKind::Leader);
+}
+
+#[test]
 fn repeated_probes_count_towards_the_window() {
     let mut cluster = elected(3, |config| config.max_inflight_bytes = 1000);
     cluster.set_disk(3, Disk::Held);

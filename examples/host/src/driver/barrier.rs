@@ -29,7 +29,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             || next.voters().is_blocking(|id| id == self.raft.id() || has_barrier(id))
     }
 
-    /// Returns whether the next entry must wait for a barrier. Appends one if there is none yet.
+    /// Returns whether the next entry must wait for a barrier. Appends the barrier if it is missing.
     pub(super) fn waits_for_barrier(&mut self) -> bool {
         let waits = self.raft.role() == RoleKind::Leader
             && self.delivery.committed.front().is_some_and(|next| !self.is_confirmed(next));

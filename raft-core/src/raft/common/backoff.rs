@@ -2,7 +2,7 @@
 //!
 //! An election takes two writes in a row. If they take longer than an election timeout, each campaign is
 //! given up before its votes arrive. So a node doubles its patience for each term that ended too early, until
-//! an entry is committed. That also gives the others a turn if this node wins pre-votes or elections in vain.
+//! an entry is committed. That also gives the others a turn if this node keeps winning but never commits.
 //! A partition is no sign of slowness, and changes nothing.
 
 use alloc::boxed::Box;
@@ -13,6 +13,9 @@ use super::Common;
 use crate::storage::Storage;
 
 const MAX_FACTOR: u32 = 16;
+
+/// The number of terms in a row that split votes or lost messages can plausibly leave without a leader.
+const UNLUCKY_TERMS: u64 = 3;
 
 /// The factor for timeouts, with the term and the commit index at which it was last doubled.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -40,6 +43,11 @@ impl<S: Storage> Common<S> {
             self.backoff =
                 Some(Box::new(Backoff { factor, term: self.term(), commit: self.log.committed(), gave_way }));
         }
+    }
+
+    /// Returns whether more terms have passed without a new entry than bad luck explains.
+    pub(crate) fn elections_keep_failing(&self) -> bool {
+        self.term().get().saturating_sub(self.log.last().term.get()) > UNLUCKY_TERMS
     }
 
     /// Backs off because this leader makes no progress.

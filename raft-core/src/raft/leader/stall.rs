@@ -20,6 +20,9 @@ use crate::storage::Storage;
 /// The number of election timeouts that must count against a leader until it gives way.
 const MAX_STRIKES: u32 = 3;
 
+/// A link that carries this many bytes per election timeout is slow, not broken.
+const MIN_LINK_BYTES: u64 = 128 << 10;
+
 /// The oldest thing that a leader waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Awaited {
@@ -44,7 +47,7 @@ pub(super) struct Stall {
 
 impl Leader {
     /// Checks the progress of the last election timeout. Returns whether this leader must give way.
-    pub(super) fn must_give_way<S: Storage>(&mut self, common: &Common<S>) -> bool {
+    pub(super) fn must_give_way<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
         let (awaited, number) = self.awaited(common).map_or((None, 0), |(what, at)| (Some(what), at));
         if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
             self.stall = Stall { awaited, number, ..Stall::default() };
@@ -55,6 +58,16 @@ impl Leader {
         }
         self.stall.is_repeated = true;
         self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
+            && !self.may_be_in_transit(common)
+    }
+
+    /// Returns whether the append with the awaited entry is so large that a slow link may still carry it.
+    #[cold]
+    fn may_be_in_transit<S: Storage>(&self, common: &mut Common<S>) -> bool {
+        let carried = MIN_LINK_BYTES.saturating_mul(u64::from(self.stall.strikes));
+        let (next, limit) = (common.log.committed().next(), common.config.max_message_bytes);
+        self.stall.awaited == Some(Awaited::Entry)
+            && common.log.batch_from(next, limit).is_ok_and(|entries| entries.payload_len() > carried)
     }
 
     fn awaited<S: Storage>(&self, common: &Common<S>) -> Option<(Awaited, u64)> {

@@ -111,6 +111,8 @@ fn a_removed_node_tells_readers_the_reason() {
             remove(&servers.clients[node], id).is_ok()
                 || list(&servers.clients[0]).iter().all(|it| it.id != id)
         });
+        // The others may apply the removal first.
+        wait_until("the node knows", || probe(servers.cluster.nodes[node].http, "/ready").0 == 503);
         for path in ["/kv/k", "/ready"] {
             let (status, text) = probe(servers.cluster.nodes[node].http, path);
             assert!(status == 503 && text.contains("not a member"), "{path}: {text}");
