@@ -102,7 +102,13 @@ fn after_a_lease_read_a_leader_is_replaced_once_the_promises_have_expired() {
     for seed in 0..20 {
         for (mode, expected) in [(ReadMode::Quorum, 1..=3), (ReadMode::Lease, 9..=12)] {
             let mut cluster = Cluster::with(seed, true);
-            (0..50).for_each(|_| cluster.whole_tick());
+            // The first election needs all votes, so it may take several terms.
+            for _ in 0..100 {
+                if cluster.leader().is_none() {
+                    cluster.whole_tick();
+                }
+            }
+            (0..40).for_each(|_| cluster.whole_tick());
             let leader = cluster.leader().unwrap();
             let (answer, mut answered) = oneshot::channel();
             cluster.nodes[leader].driver.as_mut().unwrap().read(vec![Read { mode, answer }]);
