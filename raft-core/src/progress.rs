@@ -77,8 +77,8 @@ pub(crate) struct Progress {
     /// `snapshot_since` then counts from that end.
     snapshot_end: Option<SnapshotStatus>,
     pub(crate) log_reads: LogReads,
-    /// The payload of the last probe and its repetitions.
-    probe_bytes: u32,
+    /// The payload of the last probe and its repetitions. Beyond 64 KiB, repetitions are empty.
+    probe_bytes: u16,
 }
 
 /// Whether the leader can read the entries that a peer needs. A failure ages with each quorum check.
@@ -439,7 +439,7 @@ impl Progress {
                 if count > 0 {
                     self.paused = true;
                 }
-                self.probe_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+                self.probe_bytes = u16::try_from(bytes).unwrap_or(u16::MAX);
             }
             ProgressState::Snapshot { .. } => {}
         }
@@ -448,7 +448,7 @@ impl Progress {
 
     /// Counts the payload of a repeated probe towards the window. Returns false if it doesn't fit.
     pub(crate) fn reserve_for_probe(&mut self, bytes: u64) -> bool {
-        let total = u32::try_from(bytes.saturating_add(u64::from(self.probe_bytes))).ok();
+        let total = u16::try_from(bytes.saturating_add(u64::from(self.probe_bytes))).ok();
         let total = total.filter(|total| u64::from(*total) <= self.max_bytes);
         self.probe_bytes = total.unwrap_or(self.probe_bytes);
         total.is_some()
