@@ -63,6 +63,8 @@ pub enum StartError {
 /// The reason why [`step`](crate::RawNode::step) rejects a message. All variants except
 /// [`UnknownPeer`](StepError::UnknownPeer), [`Proposal`](StepError::Proposal) and
 /// [`Storage`](StepError::Storage) mean that the sender misbehaves or that its data is corrupt.
+///
+/// Stop the node if the error [is fatal](StepError::is_fatal). Otherwise log it and continue.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum StepError {
@@ -92,13 +94,13 @@ pub enum StepError {
     /// The proposal contains no entries.
     EmptyProposal,
     /// The message contains another entry than the one that is committed at this index. The data has
-    /// diverged: [stop this node](crate::guide::network#receiving).
+    /// diverged: [stop this node](StepError::is_fatal).
     ConflictsWithCommitted {
         /// The index of the entry.
         index: Index,
     },
     /// A follower acknowledged an index after the end of this leader's log. Their data has diverged:
-    /// [stop the follower](crate::guide::network#receiving).
+    /// [stop the follower](StepError::is_fatal_for_sender).
     AckBeyondLog {
         /// The acknowledged index.
         acked: Index,
@@ -117,6 +119,21 @@ pub enum StepError {
     Proposal(ProposeError),
     /// This node's storage couldn't be read. The message counts as lost, and its sender will send another.
     Storage(StorageError),
+}
+
+impl StepError {
+    /// Returns whether this node must stop. It has committed entries that the leader lacks, for example
+    /// because disks were restored from copies, and would serve them forever. Start it again with empty
+    /// storage, like a node that [lost its disk](crate::guide::membership#a-lost-disk).
+    pub fn is_fatal(&self) -> bool {
+        matches!(self, StepError::ConflictsWithCommitted { .. })
+    }
+
+    /// Returns whether the sender of the message must stop, for the reason that
+    /// [`is_fatal`](StepError::is_fatal) gives. This node continues. Tell the sender, or alert an operator.
+    pub fn is_fatal_for_sender(&self) -> bool {
+        matches!(self, StepError::AckBeyondLog { .. })
+    }
 }
 
 /// The reason why a proposal was rejected. It has no effect and will never be applied.
@@ -317,10 +334,16 @@ impl fmt::Display for StepError {
             }
             StepError::EmptyProposal => f.write_str("the proposal contains no entries"),
             StepError::ConflictsWithCommitted { index } => {
-                write!(f, "another entry is committed at index {index}: one of the two logs is corrupt")
+                write!(
+                    f,
+                    "another entry is committed at index {index}: one of the two logs is corrupt, so stop this node"
+                )
             }
             StepError::AckBeyondLog { acked, last } => {
-                write!(f, "the sender acknowledged index {acked}, but the leader's log ends at {last}")
+                write!(
+                    f,
+                    "the sender acknowledged index {acked}, but the leader's log ends at {last}: stop the sender"
+                )
             }
             StepError::RivalLeader(id) => write!(f, "node {id} claims to lead the term that this node leads"),
             StepError::EmptySnapshot => f.write_str("the snapshot is empty (index or term is zero)"),

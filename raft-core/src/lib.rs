@@ -140,6 +140,7 @@ mod error;
 pub mod guide;
 mod log;
 mod membership;
+mod pending;
 mod progress;
 pub mod quorum;
 mod raft;
@@ -157,6 +158,7 @@ pub use error::{
     TransferError,
 };
 pub use membership::{ConfStateError, Configuration};
+pub use pending::{Pending, WriteFailure};
 #[cfg(any(test, feature = "testing"))]
 pub use raft::invariants::Violation;
 pub use raw_node::{Inspect, NodeBuilder, RawNode};
@@ -171,6 +173,7 @@ pub use status::{
 };
 pub use storage::{Inconsistency, InitialState, MemoryStorage, Storage, StorageError};
 
+pub use bytes::{self, Bytes};
 pub use raft_proto as proto;
 pub use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,

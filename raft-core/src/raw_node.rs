@@ -133,8 +133,10 @@ impl<S: Storage> RawNode<S> {
     ///         node.tick();
     ///         last_tick += TICK;
     ///     }
-    ///     if let Ok(message) = message {
-    ///         node.step(message)?;
+    ///     match message.map(|message| node.step(message)) {
+    ///         Ok(Err(error)) if error.is_fatal() => return Err(error.into()),
+    ///         Ok(Err(error)) => eprintln!("rejected a message: {error}"),
+    ///         Ok(Ok(())) | Err(_) => {}
     ///     }
     /// }
     /// # Ok(())
@@ -147,8 +149,8 @@ impl<S: Storage> RawNode<S> {
     /// Handles a message from another node. Messages may be lost, repeated and reordered.
     ///
     /// # Errors
-    /// Returns a [`StepError`] if the message is invalid or can't be handled now. You can log the error and
-    /// drop the message.
+    /// Returns a [`StepError`] if the message is invalid or can't be handled now. **Stop the node if the
+    /// error [is fatal](StepError::is_fatal).** Otherwise log it and continue.
     pub fn step(&mut self, mut message: Message) -> Result<(), StepError> {
         let result = self.raft.step(&mut message);
         if !self.ready_state.may_be_due {
@@ -537,8 +539,8 @@ impl<S: Storage> RawNode<S> {
         self.raft.common.log.storage()
     }
 
-    /// Returns the storage, so that you can write what a [`Ready`] asks for or compact the log. Compact only
-    /// entries that are applied.
+    /// Returns the storage, so that you can write what a [`Ready`] asks for or compact the log. Compact only up
+    /// to [`compaction_index`](Inspect::compaction_index).
     pub fn storage_mut(&mut self) -> &mut S {
         self.raft.common.log.storage_mut()
     }

@@ -1,5 +1,6 @@
 //! The status of a node, for operators and tests.
 
+mod compaction;
 mod explain;
 
 use alloc::vec::Vec;
@@ -12,6 +13,7 @@ use crate::raft::{Raft, Role};
 use crate::report::{Counters, DataLoss, RoleKind, Standing};
 use crate::storage::Storage;
 
+pub(crate) use compaction::compaction_index;
 pub use explain::{WhyNotCommitted, WhyNotLeader, WhyPaused, WhyReadWaits};
 pub(crate) use explain::{why_not_committed, why_not_leader, why_paused, why_read_waits};
 

@@ -295,7 +295,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
                 node.basic_status(),
             ),
             (node.why_not_leader(), node.why_not_committed(index), node.why_paused(peer)),
-            node.inspect().has_pending_conf_change(),
+            (node.inspect().has_pending_conf_change(), node.inspect().compaction_index(index, peer.get())),
             (node.why_read_waits(&context), node.self_acks(index.get()).count(), node.membership()),
             (node.has_applied_in_term(), node.term_at(index), node.ticks_until_due(), node.late_messages()),
             (node.inspect().config(), node.storage().first_index().map(Index::prev).ok()),

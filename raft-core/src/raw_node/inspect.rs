@@ -125,6 +125,32 @@ impl<'a, S: Storage> Inspect<'a, S> {
         status::progress(self.raft)
     }
 
+    /// Returns the index up to which you can remove entries from the log without starving a follower (§7).
+    /// `None` if no entry can be removed now, or if the storage can't be read.
+    ///
+    /// `snapshot` is the last index that your durable snapshot or state machine covers. The result is never
+    /// higher, and is always applied and durable. A leader also keeps the entries that a peer still needs,
+    /// including those after a snapshot in flight. Otherwise that peer would get snapshot after snapshot.
+    ///
+    /// No peer can pin the log forever. It is ignored in two cases:
+    ///
+    /// - It needs more than `max_lag` entries that could otherwise be removed. Choose more than your cluster
+    ///   commits while a snapshot is sent and restored.
+    /// - It hasn't responded for [`Config::election_ticks`]. If it may be busy with a snapshot, it gets
+    ///   [`Config::snapshot_retry_ticks`] more.
+    ///
+    /// ```
+    /// # use raft_core::{MemoryStorage, RawNode, Snapshot, StorageError};
+    /// fn compact(node: &mut RawNode<MemoryStorage>, snapshot: Snapshot) -> Result<(), StorageError> {
+    ///     let index = node.inspect().compaction_index(snapshot.metadata.index, 1_000_000);
+    ///     node.storage_mut().set_snapshot(snapshot);
+    ///     index.map_or(Ok(()), |index| node.storage_mut().compact(index))
+    /// }
+    /// ```
+    pub fn compaction_index(&self, snapshot: Index, max_lag: u64) -> Option<Index> {
+        status::compaction_index(self.raft, snapshot, max_lag)
+    }
+
     /// Returns the fixed-size part of [`status`](RawNode::status). Doesn't allocate.
     pub fn basic_status(&self) -> BasicStatus {
         BasicStatus::of(self.raft)

@@ -1,0 +1,36 @@
+//! How much of the log can be removed without starving a peer (§7).
+
+use raft_proto::Index;
+
+use crate::progress::{Progress, ProgressState};
+use crate::raft::Raft;
+use crate::storage::Storage;
+
+/// Implements [`Inspect::compaction_index`](crate::Inspect::compaction_index).
+pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_lag: u64) -> Option<Index> {
+    let log = &raft.common.log;
+    let compacted = log.first_index().ok()?.prev();
+    let limit = snapshot.min(log.applied()).min(log.durable());
+    let peers = raft.leader().into_iter().flat_map(|leader| leader.progress.iter());
+    let index = peers
+        .filter(|(id, _)| *id != raft.common.id())
+        .filter_map(|(_, peer)| continues_after(raft, peer))
+        // A peer that the log no longer serves needs a snapshot in any case.
+        .filter(|index| *index >= compacted && limit.since(*index) <= max_lag)
+        .fold(limit, Index::min);
+    (index > compacted).then_some(index)
+}
+
+/// Returns the index after which a peer needs the log, or `None` if the peer is unresponsive.
+fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index> {
+    let config = &raft.common.config;
+    let index = match peer.state() {
+        ProgressState::Replicate(_) => peer.match_index(),
+        ProgressState::Probe | ProgressState::Snapshot { .. } => peer.next_index().prev(),
+    };
+    // A snapshot can block the peer's connection while it travels, and its loop while it is restored.
+    let may_be_blocked = peer.awaits_snapshot() || index > peer.match_index();
+    let extra = if may_be_blocked { config.snapshot_retry_ticks } else { 0 };
+    let timeout = u64::from(config.election_ticks).saturating_add(u64::from(extra));
+    (raft.common.clock.now().saturating_sub(peer.last_active()) <= timeout).then_some(index)
+}
