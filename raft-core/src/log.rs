@@ -37,6 +37,9 @@ use check::check_entries;
 use in_flight::InFlight;
 use tail::LogTail;
 
+/// The request for a snapshot up to the last entry, wherever the log ends when the snapshot arrives.
+const WHOLE_LOG: Index = Index::new(u64::MAX);
+
 /// The log of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftLog<S> {
@@ -399,6 +402,18 @@ impl<S: Storage> RaftLog<S> {
         self.snapshot_request = self.delivered.max(Index::new(1));
     }
 
+    /// Requests a snapshot that covers the whole log. Nothing more is delivered until it arrives.
+    pub(crate) fn request_covering_snapshot(&mut self) {
+        self.snapshot_request = WHOLE_LOG;
+    }
+
+    /// Returns whether the log must not grow, so that the requested snapshot can cover it. It still grows up
+    /// to an entry of the current `term`, because the leader may be unable to commit without that (§5.4.2).
+    #[inline(always)]
+    pub(crate) fn is_frozen(&self, term: Term) -> bool {
+        self.snapshot_request == WHOLE_LOG && self.last().term == term
+    }
+
     /// Cancels the snapshot request.
     pub(crate) fn cancel_snapshot_request(&mut self) {
         self.snapshot_request = Index::ZERO;
@@ -406,7 +421,8 @@ impl<S: Storage> RaftLog<S> {
 
     /// Returns the lowest index of the requested snapshot, if there is a request.
     pub(crate) fn snapshot_request(&self) -> Option<Index> {
-        (!self.snapshot_request.is_zero()).then_some(self.snapshot_request)
+        let lowest = || self.snapshot_request.min(self.last().index).max(Index::new(1));
+        (!self.snapshot_request.is_zero()).then(lowest)
     }
 
     /// Returns the entries after `index`.

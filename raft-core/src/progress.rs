@@ -360,6 +360,13 @@ impl Progress {
         self.promises = Promises::Provisional;
     }
 
+    /// Lets the promises of a peer count before it has accepted anything, unless it is known to catch up.
+    pub(crate) fn trust(&mut self) {
+        if self.promises == Promises::Unknown {
+            self.promises = Promises::Full;
+        }
+    }
+
     /// Marks a peer whose promises don't count until it has caught up.
     pub(crate) fn must_catch_up(&mut self) {
         self.promises = Promises::Provisional;

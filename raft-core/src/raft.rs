@@ -306,15 +306,20 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Requests a snapshot for the state machine.
-    pub(crate) fn request_snapshot(&mut self) -> Result<(), SnapshotRequestError> {
-        match &mut self.role {
-            Role::Follower(follower) => {
-                follower.request_snapshot(&mut self.common);
-                Ok(())
-            }
-            Role::Candidate(_) | Role::Leader(_) => Err(SnapshotRequestError::NotAFollower),
+    /// Requests a snapshot for the state machine, now and with each heartbeat until the snapshot arrives.
+    pub(crate) fn request_snapshot(&mut self, covers_log: bool) -> Result<(), SnapshotRequestError> {
+        let Raft { common, role: Role::Follower(follower) } = self else {
+            return Err(SnapshotRequestError::NotAFollower);
+        };
+        if covers_log {
+            common.log.request_covering_snapshot();
+        } else {
+            common.log.request_snapshot();
         }
+        if let Some(leader) = follower.leader {
+            common.ask_for_snapshot(leader);
+        }
+        Ok(())
     }
 
     /// Cancels the state machine's snapshot request. A node that knows no members yet still needs a snapshot

@@ -290,14 +290,35 @@ impl<S: Storage> RawNode<S> {
     /// no entries are delivered to apply and the node doesn't campaign. It still appends to its log, and so
     /// still counts towards the quorum. A restart cancels the request.
     ///
+    /// **Write the snapshot and the entries of that `Ready` atomically.** The snapshot replaces the log, and
+    /// the entries repeat those after it that the node has acknowledged. A crash between the two could lose a
+    /// committed write. If you write in steps, call
+    /// [`request_covering_snapshot`](RawNode::request_covering_snapshot) instead.
+    ///
     /// # Errors
     /// Returns [`SnapshotRequestError::NotAFollower`] if this node leads or campaigns.
     pub fn request_snapshot(&mut self) -> Result<(), SnapshotRequestError> {
-        self.raft_mut().request_snapshot()
+        self.raft_mut().request_snapshot(false)
     }
 
-    /// Cancels [`request_snapshot`](RawNode::request_snapshot). Entries are delivered to apply again. Has no
-    /// effect if the snapshot has arrived already.
+    /// Requests a snapshot like [`request_snapshot`](RawNode::request_snapshot), but one that covers the
+    /// whole log. Storing it then removes no acknowledged entry, so you can write each [`Ready`] in steps.
+    ///
+    /// Once its log has an entry of the current term, the node appends nothing until the snapshot arrives. If
+    /// the quorum needs this node, new proposals wait that long.
+    ///
+    /// A joining node requests a snapshot by itself, to learn the members. If you
+    /// [vouch](RawNode::vouch_for_storage) for such a node, its acknowledgements count meanwhile. To write in
+    /// steps, call this method whenever it starts without members.
+    ///
+    /// # Errors
+    /// Returns [`SnapshotRequestError::NotAFollower`] if this node leads or campaigns.
+    pub fn request_covering_snapshot(&mut self) -> Result<(), SnapshotRequestError> {
+        self.raft_mut().request_snapshot(true)
+    }
+
+    /// Cancels the [request for a snapshot](RawNode::request_snapshot). Entries are appended and delivered to
+    /// apply again. Has no effect if the snapshot has arrived already.
     pub fn cancel_snapshot_request(&mut self) {
         self.raft_mut().cancel_snapshot_request();
     }

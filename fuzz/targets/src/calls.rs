@@ -177,6 +177,7 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         13 => Box::new(|node| node.call(|node| node.on_entries_fetched())),
         14 if dice.one_in(4) => Box::new(|node| node.call(|node| node.shrink_to_fit())),
         14 => Box::new(|node| node.call(|node| node.ping())),
+        15 if peer.get() == 2 => Box::new(|node| node.try_call(|node| node.request_covering_snapshot())),
         15 => Box::new(|node| node.try_call(|node| node.request_snapshot())),
         16 => Box::new(|node| node.call(|node| node.cancel_snapshot_request())),
         _ if peer.get() == 2 => {
@@ -289,7 +290,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
             (node.has_committed_in_term(), node.is_group_consistent(), node.holds_lease(), node.transferee()),
             (
                 node.uncommitted_bytes(),
-                node.pending_reads(),
+                (node.pending_reads(), node.inspect().confirmed_reads()),
                 node.peer(peer),
                 node.status(),
                 node.basic_status(),

@@ -11,7 +11,7 @@ use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 use raft_proto::{
-    AppendEntriesReply, Body, HardState, Heartbeat, HeartbeatReply, LogPosition, Message, NodeId, Term,
+    AppendEntriesReply, Body, HardState, Heartbeat, HeartbeatReply, Index, LogPosition, Message, NodeId, Term,
 };
 
 use super::clock::Clock;
@@ -258,7 +258,8 @@ impl<S: Storage> Common<S> {
     /// term. It then waits until the term is durable, so that a crash can't make the node forget the promise.
     #[inline]
     pub(crate) fn answer_heartbeat(&mut self, to: NodeId, mut context: Bytes) {
-        let is_busy = || context == BUSY_QUERY && self.log.writes_in_flight() > 0;
+        let is_busy =
+            || context == BUSY_QUERY && (self.log.writes_in_flight() > 0 || self.log.is_frozen(self.term()));
         if !context.is_empty() && (self.standing() != Standing::Full || is_busy()) {
             context = provisional(&context);
         }
@@ -312,8 +313,17 @@ impl<S: Storage> Common<S> {
     #[inline]
     pub(crate) fn ask_for_snapshot(&mut self, leader: NodeId) {
         if let Some(at_least) = self.log.snapshot_request() {
-            self.send(leader, Body::AppendEntriesReply(AppendEntriesReply::SnapshotWanted { at_least }));
+            self.send_snapshot_request(leader, at_least);
         }
+    }
+
+    #[cold]
+    fn send_snapshot_request(&mut self, leader: NodeId, at_least: Index) {
+        // The node replies to no append, and the leader may need this acceptance to commit the last entry.
+        if self.log.is_frozen(self.term()) {
+            self.send(leader, Body::AppendEntriesReply(self.acceptance(self.log.last().index)));
+        }
+        self.send(leader, Body::AppendEntriesReply(AppendEntriesReply::SnapshotWanted { at_least }));
     }
 
     /// Returns the last position that is known to be committed, or zero if its term can't be read.

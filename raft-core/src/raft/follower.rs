@@ -74,7 +74,9 @@ impl Follower {
         plan: AppendPlan,
     ) {
         self.on_leader_contact(common, from);
-        common.on_contact();
+        if common.log.is_frozen(common.term()) {
+            return;
+        }
         let accepted = match plan {
             AppendPlan::BeforeCommit => common.log.committed(),
             AppendPlan::Append { known } => {
@@ -95,12 +97,16 @@ impl Follower {
             }
             AppendPlan::Reject { hint } => {
                 debug!(common.trace, "append rejected", "from" => from, "prev" => append.prev, "hint" => hint);
+                common.on_contact();
                 let rejected = append.prev.index;
                 let reply = AppendEntriesReply::Rejected { rejected, hint };
                 return common.send(from, Body::AppendEntriesReply(reply));
             }
         };
-        self.catch_up.proceed(common, from);
+        if common.standing() != Standing::Full {
+            common.on_contact();
+            self.catch_up.proceed(common, from);
+        }
         common.send(from, Body::AppendEntriesReply(common.acceptance(accepted)));
     }
 
@@ -178,14 +184,6 @@ impl Follower {
         common.election.mark_changed();
         for read in self.reads.take().into_iter().flat_map(|reads| reads.0) {
             common.drop_read(DroppedRead { context: read.context, reason: ReadError::LeaderChanged });
-        }
-    }
-
-    /// Requests a snapshot for the state machine, now and with each heartbeat until the snapshot arrives.
-    pub(crate) fn request_snapshot<S: Storage>(&mut self, common: &mut Common<S>) {
-        common.log.request_snapshot();
-        if let Some(leader) = self.leader {
-            common.ask_for_snapshot(leader);
         }
     }
 

@@ -114,6 +114,11 @@ impl<'a, S: Storage> Inspect<'a, S> {
         status::pending_reads(self.raft)
     }
 
+    /// Returns the number of confirmed reads that the next [`Ready`](crate::Ready) has.
+    pub fn confirmed_reads(&self) -> usize {
+        self.raft.common.outbox.events.as_ref().map_or(0, |events| events.read_states.len())
+    }
+
     /// Returns the leader's view of one member. `None` if this node doesn't lead, or if `id` isn't a member.
     pub fn peer(&self, id: NodeId) -> Option<PeerStatus> {
         status::peer(self.raft, id)

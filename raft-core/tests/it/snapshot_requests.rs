@@ -255,3 +255,49 @@ fn a_node_that_waits_at_a_higher_term_tells_the_leader() {
     assert_eq!(leader.map(|id| id.get()), cluster.leader());
     assert!(leader.is_some());
 }
+
+fn request_covering(cluster: &mut Cluster, n: u64) {
+    cluster.node_mut(n).request_covering_snapshot().unwrap();
+    cluster.pump(n);
+}
+
+/// The quorum needs node 3, whose acknowledgement of its last entry is lost.
+#[test]
+fn a_covering_snapshot_leaves_no_acknowledged_entry_to_write_again() {
+    for configure in [figure_2 as fn(&mut Config), asynchronous] {
+        let mut cluster = elected(configure);
+        cluster.isolate(2);
+        cluster.propose(1, "d").unwrap();
+        cluster.deliver_if(is_append);
+        request_covering(&mut cluster, 3);
+        cluster.take_all();
+        cluster.propose(1, "e").unwrap();
+        cluster.rounds(3);
+        assert_eq!((cluster.commit(1), cluster.last(3)), (5, 5));
+
+        let late = raft_core::InstallSnapshot { snapshot: snapshot(at(1, 4), conf_state(&[1, 2, 3], &[])) };
+        cluster.step(message(1, 3, 1, Body::InstallSnapshot(late.into()))).unwrap();
+        assert_eq!((restored(&cluster, 3), cluster.status(3).snapshot_wanted), (0, Some(index(5))));
+
+        cluster.compact(1);
+        cluster.rounds(4);
+        assert_eq!((restored(&cluster, 3), cluster.commit(3)), (5, 6));
+        assert_eq!(cluster.applied(3), cluster.applied(1));
+    }
+}
+
+#[test]
+fn a_node_that_waits_for_a_covering_snapshot_lets_a_new_leader_commit() {
+    let mut cluster = elected(|_| {});
+    cluster.propose(1, "d").unwrap();
+    cluster.deliver_if(is_append);
+    request_covering(&mut cluster, 3);
+    cluster.take_all();
+    cluster.isolate(1);
+    cluster.elect(2);
+    cluster.rounds(2);
+    assert_eq!((cluster.commit(2), cluster.status(3).snapshot_wanted), (6, Some(index(6))));
+    cluster.compact(2);
+    cluster.rounds(3);
+    assert_eq!(restored(&cluster, 3), 6);
+}

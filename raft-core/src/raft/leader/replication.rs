@@ -198,6 +198,10 @@ fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Prog
         debug!(common.trace, "no snapshot for an inactive peer", "to" => to);
         return false;
     }
+    if common.election.trusts_peers {
+        // Reads may need its heartbeat replies long before it accepts the snapshot.
+        peer.trust();
+    }
     let at_least = if peer.log_reads == LogReads::Reported { peer.next_index() } else { Index::ZERO };
     let snapshot = match read_snapshot(common, to, at_least) {
         Ok(snapshot) => snapshot,
