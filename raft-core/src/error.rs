@@ -286,7 +286,7 @@ impl fmt::Display for StartError {
             StartError::TermBelowLog { term, last } => {
                 write!(
                     f,
-                    "the stored term {term} is lower than the term of the last stored entry, {last}: the hard state wasn't stored with the entry"
+                    "the stored term {term} is lower than the term of the last stored entry, {last}: the hard state wasn't stored with the entry; write each Ready atomically, or use Ready::steps"
                 )
             }
             StartError::AppliedOutsideLog { applied, before, last } => {

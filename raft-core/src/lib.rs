@@ -22,7 +22,7 @@
 //! 2. While [`has_ready`](RawNode::has_ready) returns true, take the next [`ready`](RawNode::ready).
 //! 3. Send its `messages`.
 //! 4. Write its `snapshot`, then `entries`, then `hard_state`, so that a crash leaves all of them or none.
-//!    Sync the disk if `must_sync` is set.
+//!    With separate files, write its [`steps`](Ready::steps) instead. Sync the disk if `must_sync` is set.
 //! 5. Send its `persisted_messages`.
 //! 6. Restore the `snapshot`, then apply the `committed_entries` in order. For a membership change (see
 //!    [`Payload::as_conf_change`]) call [`apply_conf_change`](RawNode::apply_conf_change), and store the

@@ -385,12 +385,12 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Replaces the log with a committed snapshot, followed by `tail`, the entries of the old log that are
-    /// kept. Both are part of one write, so acknowledged entries are durable at all times.
+    /// kept. Both are part of one `Ready`.
     pub(crate) fn restore(&mut self, snapshot: Snapshot, tail: Vec<Entry>) {
         let position = snapshot.position();
         self.in_flight.on_restore();
         self.tail.restore(snapshot);
-        self.tail.replace_after(position, tail.into());
+        self.tail.keep(tail.into());
         self.committed = self.committed.max(position.index).min(self.last().index);
         self.delivered = self.delivered.max(position.index);
         self.cancel_snapshot_request();
@@ -462,6 +462,11 @@ impl<S: Storage> RaftLog<S> {
     /// Hands out the snapshot and the entries to write.
     pub(crate) fn hand_out_unwritten(&mut self, into: &mut EntryBatches) -> Option<&Snapshot> {
         self.tail.hand_out(into)
+    }
+
+    /// Returns whether the write of the pending snapshot repeats entries that may have been acknowledged.
+    pub(crate) fn rewrites_entries(&self) -> bool {
+        self.tail.keeps_entries()
     }
 
     /// Records a write that is handed out now. `self_acks` is the number of the node's replies to itself that

@@ -1,6 +1,7 @@
 //! The work that the core returns to its caller, and how it is collected from the outbox and the log.
 
 mod display;
+mod steps;
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -16,6 +17,9 @@ use crate::storage::{MemoryStorage, Storage, StorageError};
 ///
 /// The fields are in the order in which you process them. The [crate documentation](crate#the-loop) describes
 /// each step. When you are done, pass the `Ready` to [`advance`](crate::RawNode::advance).
+///
+/// Write `snapshot`, `entries` and `hard_state` in one atomic write, or divide them with
+/// [`steps`](Ready::steps).
 ///
 /// A loop that handles these fields stays complete in compatible versions. They report further facts through
 /// [`Inspect`](crate::Inspect).
@@ -49,7 +53,7 @@ pub struct Ready {
     /// Messages that can be sent before anything in this `Ready` is durable (thesis §10.2.1).
     pub messages: Vec<Message>,
 
-    // -- to write, all or nothing: snapshot, then entries, then hard state
+    // -- to write, atomically or in `steps`
     /// A snapshot that replaces the log and the state machine.
     pub snapshot: Option<Snapshot>,
     /// Entries to append. They overwrite any existing entries from the first index onwards.
@@ -60,9 +64,9 @@ pub struct Ready {
     /// Whether the write must reach the disk (fsync) before you acknowledge it.
     ///
     /// If false, only the commit index changed, and a crash may lose it. You can acknowledge such a write at
-    /// once. But keep the order: once a later write is durable, this one must be too. Otherwise a node could
-    /// restart with a new membership change in its log, without knowing that the previous one is committed.
-    /// Its configuration would then be two steps old.
+    /// once. But unless you write in [`steps`](Ready::steps), keep the order: once a later write is durable,
+    /// this one must be too. Otherwise a node could restart with a new membership change in its log, without
+    /// knowing that the previous one is committed. Its configuration would then be two changes old.
     ///
     /// It is true for a commit index that a membership change [relies on](crate::NodeBuilder::sync_changes).
     pub must_sync: bool,
@@ -81,6 +85,14 @@ pub struct Ready {
 
     /// The node has replies to itself that count once this `Ready` is durable.
     has_self_acks: bool,
+
+    // -- for `steps`, and valid only if there is a snapshot or an entry
+    /// The hard state before this `Ready`.
+    earlier_state: HardState,
+    /// A membership change relies on the commit index.
+    commits_change: bool,
+    /// The entries after the snapshot were in the log that it replaces.
+    rewrites_entries: bool,
 }
 
 impl Ready {
@@ -205,6 +217,14 @@ impl ReadyState {
         ready.number = self.number;
 
         raft.send_unsent(&mut ready.messages);
+        if raft.common.log.has_unwritten() {
+            (ready.earlier_state, ready.commits_change) = (self.hard_state, false);
+            ready.has_self_acks = raft.common.outbox.self_acks.of_next_write() > 0;
+            if let Some(snapshot) = raft.common.log.hand_out_unwritten(&mut ready.entries) {
+                ready.snapshot = Some(snapshot.clone());
+                ready.rewrites_entries = raft.common.log.rewrites_entries();
+            }
+        }
         let promised = raft.common.election.is_changed() && self.report_state(raft, ready);
         let common = &mut raft.common;
         // A node that doesn't know of any committed entry takes its cluster for a new one.
@@ -212,12 +232,6 @@ impl ReadyState {
         if common.log.committed() != self.hard_state.commit {
             self.hard_state.commit = common.log.committed();
             ready.hard_state = Some(self.hard_state);
-        }
-        if common.log.has_unwritten() {
-            ready.has_self_acks = common.outbox.self_acks.of_next_write() > 0;
-            if let Some(snapshot) = common.log.hand_out_unwritten(&mut ready.entries) {
-                ready.snapshot = Some(snapshot.clone());
-            }
         }
         let commits_change = common.log.committed() > common.log.delivered()
             && common.log.hand_out_committed(&mut ready.committed_entries).unwrap_or_else(|error| {
@@ -248,7 +262,7 @@ impl ReadyState {
         }
         if commits_change {
             // An earlier `Ready` may have had this commit index, and the caller may have skipped that write.
-            (ready.hard_state, ready.must_sync) = (Some(self.hard_state), true);
+            (ready.hard_state, ready.must_sync, ready.commits_change) = (Some(self.hard_state), true, true);
             common.log.on_commit_handed_out(self.number);
         }
     }

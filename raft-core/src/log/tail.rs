@@ -68,6 +68,7 @@ impl Hash for LogTail {
 struct PendingSnapshot {
     snapshot: Snapshot,
     handed: bool,
+    keeps_entries: bool,
 }
 
 impl LogTail {
@@ -211,7 +212,20 @@ impl LogTail {
     /// Replaces the log with a snapshot.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
         *self = LogTail::new(snapshot.position());
-        self.snapshot = Some(Box::new(PendingSnapshot { snapshot, handed: false }));
+        self.snapshot = Some(Box::new(PendingSnapshot { snapshot, handed: false, keeps_entries: false }));
+    }
+
+    /// Appends the entries that followed the pending snapshot in the log that it replaces.
+    pub(crate) fn keep(&mut self, entries: Entries) {
+        if let Some(pending) = &mut self.snapshot {
+            pending.keeps_entries = !entries.is_empty();
+        }
+        self.replace_after(self.base, entries);
+    }
+
+    /// Returns whether entries were [kept](LogTail::keep) after the pending snapshot.
+    pub(crate) fn keeps_entries(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|pending| pending.keeps_entries)
     }
 
     /// Returns whether there is anything to write that wasn't handed out yet.

@@ -41,6 +41,9 @@ impl fmt::Display for Ready {
             persisted_messages,
             committed_entries,
             has_self_acks: _,
+            earlier_state: _,
+            commits_change: _,
+            rewrites_entries: _,
         } = self;
         write!(f, "Ready {number}")?;
         let mut fields = Fields { f, separator: ": " };

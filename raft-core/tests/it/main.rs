@@ -61,3 +61,4 @@ mod storage_snapshots;
 mod sync_async;
 mod transfer;
 mod wiped_voters;
+mod write_steps;
