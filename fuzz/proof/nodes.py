@@ -29,6 +29,7 @@ VARIABLES = declare(
 HISTORY = declare(
     stale=(Campaign, Flag),  # When the read began, a leader had committed an entry after its read index.
     answered=(Campaign, Flag),
+    last_fence=(Node, Entry),  # The entry by which the node last caught up.
 )
 
 
@@ -80,6 +81,12 @@ def invariant(s: State) -> Clauses:
         "sound": every(
             [N],
             And(s.sound(N) == Or(s.full(N), s.founding(N)), Implies(s.full(N), Or(s.founding(N), s.log(N) != root))),
+        ),
+        "keeps its fence": every(
+            [N],
+            s.full(N),
+            Not(s.founding(N)),
+            And(s.last_fence(N) != root, committed_by(s, s.last_fence(N), s.now(N)), prefix(s.last_fence(N), s.log(N))),
         ),
         "never lost": every([C], s.begun(C), s.founding(who(C)), Or(s.live(C), C == owner(root))),
         "seed": every([N], And(s.used(N, s.seed(N)), s.old(N, root))),

@@ -1,6 +1,6 @@
 """The rule of raft-core/src/quorum/promises.rs without messages, and the invariant that makes it safe.
 
-A move here may read anything, including the past. protocol.py shows that real nodes make only these moves.
+A move here may read anything, including the past. protocol/ shows that real nodes make only these moves.
 """
 
 from logic import Changes, Clauses, Expr, Move, State, declare, every, put
@@ -304,10 +304,9 @@ def append(s: State) -> Move:
 
 
 def accept(s: State, c: Expr) -> Move:
-    """Node n stores the log of its leader up to e, which it lacks."""
-    return Move(
-        [s.won(c), s.now(n) == term(c), prefix(e, s.tip(c)), Not(prefix(e, s.log(n)))], dict(log=put(s.log, n, e))
-    )
+    """Node n stores the log of its leader up to e. It removes only entries that the leader lacks."""
+    keeps_shared = every([E], prefix(E, s.log(n)), prefix(E, s.tip(c)), prefix(E, e))
+    return Move([s.won(c), s.now(n) == term(c), prefix(e, s.tip(c)), keeps_shared], dict(log=put(s.log, n, e)))
 
 
 def acknowledge(s: State) -> Move:
