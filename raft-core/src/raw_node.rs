@@ -176,8 +176,8 @@ impl<S: Storage> RawNode<S> {
     /// [`Config::election_ticks`]. [`Ready::transfers`] reports how it ended. To cancel a transfer, pass the
     /// leader's own id.
     ///
-    /// If `to` hasn't responded for an election timeout, the leader accepts proposals until it responds. That
-    /// needs [`Config::check_quorum_each_tick`].
+    /// If `to` hasn't responded within the last heartbeat interval, the leader accepts proposals until it
+    /// responds. That needs [`Config::check_quorum_each_tick`].
     ///
     /// A follower forwards the request to the leader, and doesn't report the outcome.
     ///

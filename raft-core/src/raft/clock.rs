@@ -109,6 +109,11 @@ impl Clock {
         self.now.saturating_sub(u64::from(self.election_ticks))
     }
 
+    /// Returns the tick at which the election timer was last restarted.
+    pub(crate) fn election_since(&self) -> u64 {
+        self.election_since
+    }
+
     /// Restarts the election timer, with the same timeout.
     pub(crate) fn restart_election(&mut self) {
         self.election_since = self.now;

@@ -3,10 +3,10 @@
 mod backoff;
 mod diagnostics;
 mod election_state;
+mod groups;
 mod standing;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ use crate::trace::{Trace, debug, trace};
 use backoff::Backoff;
 pub(crate) use diagnostics::{Diagnostics, NoSnapshot};
 pub(crate) use election_state::ElectionState;
+pub(crate) use groups::Groups;
 
 /// The maximum number of reads that may wait on a node.
 pub(crate) const MAX_PENDING_READS: usize = 65_536;
@@ -66,17 +67,6 @@ pub(crate) struct Common<S> {
     pub(crate) lost: Option<Box<DataLoss>>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) trace: Trace,
-}
-
-/// The commit group of each node that has one.
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Groups(pub(crate) BTreeMap<NodeId, u64>);
-
-impl Groups {
-    /// Returns the group of a node, or zero if it has none.
-    pub(crate) fn of(&self, id: NodeId) -> u64 {
-        self.0.get(&id).copied().unwrap_or_default()
-    }
 }
 
 /// The role transition that a handler requests. [`Raft::become_next`](super::Raft::become_next) carries it
@@ -254,13 +244,20 @@ impl<S: Storage> Common<S> {
         self.outbox.push_heartbeat(|| Message { from, to, term, body: Body::Heartbeat(heartbeat()) });
     }
 
+    /// Handles the query of a stalled leader. Returns whether this node is writing or waits for a snapshot.
+    #[cold]
+    fn on_busy_query(&mut self, leader: NodeId) -> bool {
+        self.announce_group(leader);
+        self.log.writes_in_flight() > 0 || self.log.is_frozen(self.term())
+    }
+
     /// Replies to a heartbeat. If the node is bound by a lease, the reply is a promise to the leader of this
     /// term. It then waits until the term is durable, so that a crash can't make the node forget the promise.
     #[inline]
     pub(crate) fn answer_heartbeat(&mut self, to: NodeId, mut context: Bytes) {
-        let is_busy =
-            || context == BUSY_QUERY && (self.log.writes_in_flight() > 0 || self.log.is_frozen(self.term()));
-        if !context.is_empty() && (self.standing() != Standing::Full || is_busy()) {
+        if !context.is_empty()
+            && (self.standing() != Standing::Full || (context == BUSY_QUERY && self.on_busy_query(to)))
+        {
             context = provisional(&context);
         }
         let message = Message {

@@ -18,6 +18,7 @@ const MARK: u64 = u64::from_be_bytes(*b"RAFTNOT\0");
 const CALL: u64 = 0x10;
 const CONFIRMATION: u64 = 0x20;
 const COMMIT: u64 = 0x30;
+const REACHABLE: u64 = 0x40;
 
 /// The contents of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub(crate) enum Note {
     Confirmation(Confirmation),
     /// The last entry that a candidate knows to be committed, and the candidate's term.
     Commit(LogPosition, Term),
+    /// A voter outside the leader's commit group is up: the sender, or one that has contacted the sender.
+    Reachable,
 }
 
 /// A request in a [roll call](super::roll_call).
@@ -81,7 +84,7 @@ impl Note {
                 is_full: context.len() == LEN,
                 is_founder: true,
             }),
-            note @ (Note::Confirmation(_) | Note::Commit(..)) => note,
+            note @ (Note::Confirmation(_) | Note::Commit(..) | Note::Reachable) => note,
         })
     }
 
@@ -105,6 +108,7 @@ impl Note {
                 is_founder: three,
             })),
             COMMIT => Some(Note::Commit(position, Term::new(candidate))),
+            REACHABLE => Some(Note::Reachable),
             _ => None,
         }
     }
@@ -118,6 +122,7 @@ impl Note {
                 (CONFIRMATION, [is_second, is_full, is_founder], candidate, voter, LogPosition::ZERO)
             }
             Note::Commit(position, term) => (COMMIT, [false; 3], term.get(), 0, position),
+            Note::Reachable => (REACHABLE, [false; 3], 0, 0, LogPosition::ZERO),
         };
         let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;
         let words = [u64::MAX, kind, candidate, voter, position.term.get(), position.index.get()];

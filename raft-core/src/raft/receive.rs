@@ -116,7 +116,13 @@ impl<S: Storage> Raft<S> {
                 next = candidate.on_commit(common, commit)
             }
             (Note::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
-            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..), _) => common.count_dropped(),
+            (Note::Reachable, Role::Follower(follower)) if message.term == common.term() => {
+                common.report_group(message.from, follower.leader);
+            }
+            (Note::Reachable, Role::Leader(leader)) => leader.on_group_reachable(),
+            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..) | Note::Reachable, _) => {
+                common.count_dropped()
+            }
         }
         self.become_next(next);
         Ok(())
@@ -180,6 +186,9 @@ impl<S: Storage> Raft<S> {
                 debug!(self.common.trace, "message dropped", "kind" => message.body.name(),
                     "from" => message.from, "term" => message.term, "why" => why);
                 self.common.count_dropped();
+                if let (term_gate::Dropped::InLease, Role::Follower(follower)) = (why, &self.role) {
+                    self.common.report_group(message.from, follower.leader);
+                }
                 return Ok(());
             }
         };

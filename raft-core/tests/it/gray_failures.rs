@@ -230,13 +230,53 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
     }
 }
 
-#[test]
-fn a_leader_waits_for_a_commit_group() {
+/// Node 1 leads, and has an entry that needs node 3, the only voter of the second commit group.
+fn waiting_for_a_group(fault: fn(&mut Cluster)) -> Cluster {
     let mut cluster = elected(3, |_| {});
-    cluster.node_mut(1).set_commit_groups(Some([(id(1), 1), (id(2), 1), (id(3), 2)].into()));
-    cluster.crash(3);
+    for n in 1..=3 {
+        cluster.node_mut(n).set_commit_groups(Some([(id(1), 1), (id(2), 1), (id(3), 2)].into()));
+    }
+    fault(&mut cluster);
     cluster.propose(1, "waits").unwrap();
-    assert_eq!((ticks_in_office(&mut cluster), cluster.commit(1)), (200, 1));
+    cluster
+}
+
+#[test]
+fn a_leader_waits_for_a_commit_group_that_is_down_or_slow() {
+    let faults: [fn(&mut Cluster); 2] =
+        [|cluster| cluster.crash(3), |cluster| cluster.set_disk(3, Disk::Held)];
+    for mut cluster in faults.map(waiting_for_a_group) {
+        assert_eq!((ticks_in_office(&mut cluster), cluster.commit(1)), (200, 1));
+    }
+}
+
+#[test]
+fn a_leader_gives_way_if_only_others_reach_a_commit_group() {
+    let faults: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.cut_link(1, 3),
+        |cluster| cluster.lose_if(|message| (message.from, message.to) == (id(3), id(1))),
+        |cluster| {
+            cluster.lose_if(|message| (message.from, message.to) == (id(1), id(3)) && is_append(message))
+        },
+    ];
+    for mut cluster in faults.map(waiting_for_a_group) {
+        assert!(ticks_in_office(&mut cluster) < 100);
+        cluster.rounds(60);
+        assert_eq!(cluster.applied(3).last().unwrap(), "waits");
+    }
+}
+
+#[test]
+fn a_transfer_to_a_node_that_has_just_missed_a_heartbeat_stops_no_writes() {
+    let mut cluster = elected(3, |_| {});
+    cluster.crash(3);
+    cluster.rounds(2);
+    cluster.node_mut(1).transfer_leader(id(3)).unwrap();
+    for _ in 0..20 {
+        cluster.propose(1, "write").unwrap();
+        cluster.round();
+    }
+    assert_eq!(cluster.applied(1).len(), 20);
 }
 
 #[test]

@@ -30,6 +30,8 @@ enum Awaited {
     Disk,
     /// A quorum for an entry.
     Entry,
+    /// A second commit group for an entry that a quorum has.
+    Group,
     /// A quorum for a round of reads.
     Round,
 }
@@ -42,10 +44,23 @@ pub(super) struct Stall {
     number: u64,
     /// Whether the check before had the same result.
     is_repeated: bool,
+    /// Whether a follower has reached another commit group since that check.
+    is_group_reachable: bool,
     strikes: u32,
 }
 
+impl Stall {
+    fn awaits_entry(&self) -> bool {
+        matches!(self.awaited, Some(Awaited::Entry | Awaited::Group))
+    }
+}
+
 impl Leader {
+    /// Notes that a follower reaches a voter of another commit group.
+    pub(crate) fn on_group_reachable(&mut self) {
+        self.stall.is_group_reachable = true;
+    }
+
     /// Checks the progress of the last election timeout. Returns whether this leader must give way.
     pub(super) fn must_give_way<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
         let (awaited, number) = self.awaited(common).map_or((None, 0), |(what, at)| (Some(what), at));
@@ -56,7 +71,7 @@ impl Leader {
         if self.stall.is_repeated && self.could_others_lead(common) {
             self.stall.strikes = self.stall.strikes.saturating_add(1);
         }
-        self.stall.is_repeated = true;
+        (self.stall.is_repeated, self.stall.is_group_reachable) = (true, false);
         self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
             && !self.may_be_in_transit(common)
     }
@@ -66,7 +81,7 @@ impl Leader {
     fn may_be_in_transit<S: Storage>(&self, common: &mut Common<S>) -> bool {
         let carried = MIN_LINK_BYTES.saturating_mul(u64::from(self.stall.strikes));
         let (next, limit) = (common.log.committed().next(), common.config.max_message_bytes);
-        self.stall.awaited == Some(Awaited::Entry)
+        self.stall.awaits_entry()
             && common.log.batch_from(next, limit).is_ok_and(|entries| entries.payload_len() > carried)
     }
 
@@ -75,15 +90,14 @@ impl Leader {
             return None;
         }
         let (durable, last) = (common.log.durable(), common.log.last().index);
-        let mut held = common.log.committed();
-        // The caller has chosen to wait for a commit group, and ends that wait on this leader.
-        if common.groups.is_some() {
-            held = held.max(self.progress.committed_index(common.membership.voters()).unwrap_or_default());
-        }
-        if durable < held {
+        let committed = common.log.committed();
+        let next = committed.next().max(self.term_start);
+        let is_held = || self.progress.committed_index(common.membership.voters()) >= Some(next);
+        if durable < committed {
             Some((Awaited::Disk, durable.next().get()))
-        } else if held < last {
-            Some((Awaited::Entry, held.next().max(self.term_start).get()))
+        } else if committed < last {
+            let what = if common.groups.is_some() && is_held() { Awaited::Group } else { Awaited::Entry };
+            Some((what, next.get()))
         } else {
             self.reads.oldest_round().map(|round| (Awaited::Round, round))
         }
@@ -98,8 +112,15 @@ impl Leader {
             // The first timeout of each transfer counts, because this leader's snapshots may all get lost.
             let restores =
                 peer.is_snapshot() && peer.recently_active && peer.is_snapshot_overdue(now, timeout);
-            is_slow || restores || (is_behind && self.stall.awaited == Some(Awaited::Entry))
+            is_slow || restores || (is_behind && self.stall.awaits_entry())
         };
+        if self.stall.awaited == Some(Awaited::Group) {
+            let is_awaited =
+                |(id, peer): (_, &Progress)| common.may_be_awaited(id, common.id()) && is_occupied(peer);
+            let own_disk_hangs = common.log.durable().get() < self.stall.number;
+            return own_disk_hangs
+                || (self.stall.is_group_reachable && !self.progress.iter().any(is_awaited));
+        }
         let is_free = |id| id != common.id() && !self.progress.get(id).is_some_and(is_occupied);
         // Other nodes may know that an inherited change is committed, and so need only its new voters.
         let inherited = self.change_before(common, self.term_start);

@@ -26,10 +26,11 @@ impl Leader {
         self.transferee
     }
 
-    /// Returns whether the target of a transfer is worth stopping the proposals for: it isn't known to have
-    /// been unresponsive for an election timeout.
+    /// Returns whether the target of the transfer is worth stopping the proposals for: it has responded since
+    /// the last heartbeats before the transfer began.
     pub(super) fn may_take_over<S: Storage>(&self, common: &Common<S>, to: NodeId) -> bool {
-        !common.judges_progress() || self.is_active(common, to)
+        let since = common.clock.election_since().saturating_sub(u64::from(common.config.heartbeat_ticks));
+        !common.judges_progress() || self.progress.get(to).is_some_and(|peer| peer.last_active() >= since)
     }
 
     /// Transfers leadership to a voter.
@@ -38,8 +39,9 @@ impl Leader {
         common: &mut Common<S>,
         to: NodeId,
     ) -> Result<(), TransferError> {
-        let is_ready = self.may_take_over(common, to) && self.is_ready_to_lead(common, to);
-        let Some(peer) = self.progress.get_mut(to) else { return Err(TransferError::UnknownNode(to)) };
+        if self.progress.get(to).is_none() {
+            return Err(TransferError::UnknownNode(to));
+        }
         if common.membership.is_learner(to) {
             return Err(TransferError::NotAVoter(to));
         }
@@ -61,9 +63,9 @@ impl Leader {
         info!(common.trace, "transfer begins", "to" => to, "term" => common.term());
         self.transferee = Some(to);
         common.clock.restart_election();
-        if is_ready {
+        if self.may_take_over(common, to) && self.is_ready_to_lead(common, to) {
             self.send_timeout_now(common, to);
-        } else {
+        } else if let Some(peer) = self.progress.get_mut(to) {
             replication::send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
         }
         Ok(())
