@@ -277,8 +277,8 @@ impl<S: Storage> RawNode<S> {
     /// If this commits a membership change in its log, a node that doesn't lead applies it without waiting
     /// for a leader. So a promoted learner can campaign. Otherwise the call has no effect.
     ///
-    /// Call it only if this node's term is at least that of the other node. A candidate could otherwise win
-    /// its term with the voters of a later one.
+    /// Call it only if this node's term is at least that of the other node, or becomes so with the next
+    /// input. A candidate could otherwise win its term with the voters of a later one.
     pub fn report_committed(&mut self, position: LogPosition) {
         self.raft_mut().report_committed(position);
     }
@@ -290,10 +290,11 @@ impl<S: Storage> RawNode<S> {
     /// no entries are delivered to apply and the node doesn't campaign. It still appends to its log, and so
     /// still counts towards the quorum. A restart cancels the request.
     ///
-    /// **Write the snapshot and the entries of that `Ready` atomically.** The snapshot replaces the log, and
-    /// the entries repeat those after it that the node has acknowledged. A crash between the two could lose a
-    /// committed write. If you write in steps, call
-    /// [`request_covering_snapshot`](RawNode::request_covering_snapshot) instead.
+    /// **Write that `Ready` atomically, or in its [`steps`](Ready::steps).** The snapshot replaces the log,
+    /// and the entries repeat those after it that the node has acknowledged. After a crash between these two
+    /// steps, the node has to catch up as if it had lost its disk. If you
+    /// [vouch](RawNode::vouch_for_storage) for it instead, a committed write can be lost.
+    /// [`request_covering_snapshot`](RawNode::request_covering_snapshot) avoids both.
     ///
     /// # Errors
     /// Returns [`SnapshotRequestError::NotAFollower`] if this node leads or campaigns.
@@ -302,7 +303,7 @@ impl<S: Storage> RawNode<S> {
     }
 
     /// Requests a snapshot like [`request_snapshot`](RawNode::request_snapshot), but one that covers the
-    /// whole log. Storing it then removes no acknowledged entry, so you can write each [`Ready`] in steps.
+    /// whole log. Storing it then removes no acknowledged entry, so a crash right afterwards loses none.
     ///
     /// Once its log has an entry of the current term, the node appends nothing until the snapshot arrives. If
     /// the quorum needs this node, new proposals wait that long.

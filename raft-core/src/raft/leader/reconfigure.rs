@@ -179,7 +179,9 @@ impl Leader {
             known.filter(|_| !renewed.contains(&id)).unwrap_or_else(|| {
                 let mut progress = Progress::new(next, window);
                 progress.mark_active(common.clock.now());
-                progress.must_catch_up();
+                if !common.election.trusts_peers {
+                    progress.must_catch_up();
+                }
                 progress
             })
         });
@@ -197,7 +199,8 @@ impl Leader {
     /// old ones can replace a lost leader.
     #[cold]
     fn leave_joint<S: Storage>(&mut self, common: &mut Common<S>) {
-        let is_coming = |id: &NodeId| !self.progress.is_full(*id) && self.is_active(common, *id);
+        let is_coming =
+            |id: &NodeId| self.progress.counted_match(*id).is_zero() && self.is_active(common, *id);
         let is_early = common.membership.voters().incoming.voters().iter().any(is_coming);
         // This is checked again when a peer catches up, and with every heartbeat.
         let next = common.membership.leave_joint();
