@@ -47,7 +47,7 @@ pub struct Config {
     pub read_only_option: ReadOnlyOption,
     /// Whether followers learn of a new commit index only with the next entries or heartbeat.
     pub skip_bcast_commit: bool,
-    /// Allows proposals to share a message. They always do, up to `max_size_per_msg`.
+    /// Whether the appends of a `Ready` to one peer become one message, even beyond `max_size_per_msg`.
     pub batch_append: bool,
     /// The node's priority in elections.
     pub priority: i64,
@@ -56,6 +56,9 @@ pub struct Config {
     pub max_uncommitted_size: u64,
     /// The bytes of committed entries that are delivered and not yet applied. No limit by default.
     pub max_committed_size_per_ready: u64,
+    /// Whether a follower drops proposals instead of forwarding them. Requires the feature `newer-config`.
+    #[cfg(feature = "newer-config")]
+    pub disable_proposal_forwarding: bool,
 }
 
 impl Default for Config {
@@ -84,6 +87,8 @@ impl Config {
             priority: 0,
             max_uncommitted_size: NO_LIMIT,
             max_committed_size_per_ready: NO_LIMIT,
+            #[cfg(feature = "newer-config")]
+            disable_proposal_forwarding: false,
         }
     }
 
@@ -119,8 +124,12 @@ impl Config {
             snapshot_retry_ticks: election_ticks.saturating_mul(SNAPSHOT_RETRY),
             pre_vote: self.pre_vote,
             check_quorum: self.check_quorum,
+            check_quorum_each_tick: false,
             priority: self.priority,
             lease_reads: self.read_only_option == ReadOnlyOption::LeaseBased,
+            #[cfg(feature = "newer-config")]
+            forward_proposals: !self.disable_proposal_forwarding,
+            #[cfg(not(feature = "newer-config"))]
             forward_proposals: true,
             // Programs apply the committed entries of a `Ready` before they write its new ones.
             async_writes: true,

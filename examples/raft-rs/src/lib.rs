@@ -27,6 +27,7 @@
 //! ```
 
 #![warn(unreachable_pub)]
+#![cfg_attr(not(feature = "movable-store"), forbid(unsafe_code))]
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)

@@ -1,12 +1,16 @@
 //! The node as programs reach it through the field `raft`: its state, and its inputs.
 
+mod appends;
+mod changes;
+mod delivery;
+mod election;
 mod output;
 mod request;
 
 use std::ops::Deref;
 use std::sync::OnceLock;
 
-use raft_core::{CampaignError, ProposeError, RoleKind, StartError, StepError};
+use raft_core::{NodeId, ProposeError, SnapshotStatus, StepError, Term};
 use slog::{Logger, debug, error, warn};
 use tikv_proto::eraftpb::{HardState, Message, MessageType};
 
@@ -17,6 +21,8 @@ use crate::errors::{self, Error, Result};
 use crate::log::{Core, LogState, RaftLog, Reason};
 use crate::status::{ProgressTracker, SoftState, StateRole};
 use crate::storage::Storage;
+use appends::Appends;
+use delivery::Delivery;
 use output::Output;
 use request::Request;
 
@@ -25,12 +31,20 @@ pub struct Raft<T> {
     /// The leader, or [`INVALID_ID`](crate::INVALID_ID). Assign that to make a follower forget its leader.
     /// The next input takes any other assignment back, and logs an error.
     pub leader_id: u64,
-    fields: RaftCore<T>,
+    /// The other fields, so that you can move the storage out of `r.raft_log.store`. Don't assign to them.
+    #[cfg(feature = "movable-store")]
+    pub r: RaftCore<T>,
+    #[cfg(not(feature = "movable-store"))]
+    r: RaftCore<T>,
     /// Built when a program asks for it.
     tracker: OnceLock<Box<ProgressTracker>>,
     timeouts: Option<Timeouts>,
     request: Request,
     output: Output,
+    delivery: Delivery,
+    appends: Appends,
+    /// Whether `become_leader` waits until the committed entries are applied.
+    wants_to_lead: bool,
 }
 
 /// The fields of [`Raft`]. They can only be read.
@@ -51,49 +65,50 @@ impl<T> Deref for Raft<T> {
     type Target = RaftCore<T>;
 
     fn deref(&self) -> &RaftCore<T> {
-        &self.fields
+        &self.r
     }
 }
 
 impl<T: Storage> Raft<T> {
     pub(crate) fn start(config: &Config, store: T, logger: &Logger) -> Result<Raft<T>> {
         let settings = config.to_core(store.first_index()?.saturating_sub(1))?;
-        // Whether it joins is known only afterwards. For a node that doesn't, that has no effect.
         let applied = settings.applied.get();
-        let log = LogState { store, committed: 0, applied, reason: Reason::Start, joins: true };
         // Programs don't store whether a node is catching up, so they get the guarantees of plain Raft.
         let builder =
             Core::builder(settings).vouch_for_storage(true).vouch_for_peers(true).ignore_gray_failures(true);
         // They expect a membership change as soon as it is committed, and store its result themselves.
-        let core = builder.sync_changes(false).logger(logger).start(log).map_err(|error| match error {
-            StartError::Storage(error) => errors::from_core(error),
-            other => Error::invalid(other),
-        })?;
-        let (output, raft_log, logger) = (Output::new(&core), RaftLog { core }, logger.clone());
-        let fields = RaftCore { id: config.id, term: 0, state: StateRole::Follower, raft_log, logger };
+        let raft_log = RaftLog::open(builder.sync_changes(false).logger(logger), store, config.id, applied)?;
+        let (output, logger) = (Output::new(raft_log.core()), logger.clone());
         let mut raft = Raft {
             leader_id: 0,
-            fields,
+            r: RaftCore { id: config.id, term: 0, state: StateRole::Follower, raft_log, logger },
             tracker: OnceLock::new(),
             timeouts: config.own_timeouts(),
             request: Request::Ended,
             output,
+            delivery: Delivery::after(applied),
+            appends: Appends::new(config.batch_append),
+            wants_to_lead: false,
         };
         raft.refresh();
-        raft.collect_unapplied();
         Ok(raft)
     }
 
     #[inline]
     pub(crate) fn core(&self) -> &Core<T> {
-        &self.fields.raft_log.core
+        self.r.raft_log.core()
+    }
+
+    #[inline]
+    fn core_mut(&mut self) -> &mut Core<T> {
+        self.r.raft_log.core_mut()
     }
 
     /// Calls the core, and updates the fields.
     #[inline(always)]
     pub(crate) fn with<R>(&mut self, call: impl FnOnce(&mut Core<T>) -> R) -> R {
         self.check_leader();
-        let result = call(&mut self.fields.raft_log.core);
+        let result = call(self.core_mut());
         self.refresh();
         result
     }
@@ -122,7 +137,7 @@ impl<T: Storage> Raft<T> {
 
     #[cold]
     fn on_leader_assigned(&mut self) {
-        if self.leader_id != 0 || self.fields.raft_log.core.forget_leader().is_err() {
+        if self.leader_id != 0 || self.core_mut().forget_leader().is_err() {
             error!(self.logger, "an assignment to leader_id was taken back"; "node" => self.id);
         }
         self.refresh();
@@ -130,7 +145,8 @@ impl<T: Storage> Raft<T> {
 
     #[inline]
     fn refresh(&mut self) {
-        let RaftCore { term, state, raft_log: RaftLog { core }, .. } = &mut self.fields;
+        let RaftCore { term, state, raft_log, .. } = &mut self.r;
+        let core = raft_log.core_mut();
         (*term, *state, self.leader_id) =
             (core.term().get(), StateRole::of(core.role()), convert::number(core.leader()));
         let now = (core.commit_index().get(), core.applied_index().get(), core.membership().is_empty());
@@ -152,13 +168,14 @@ impl<T: Storage> Raft<T> {
     pub fn tick(&mut self) -> bool {
         self.check_leader();
         if let Some(timeouts) = &mut self.timeouts {
-            let core = &mut self.fields.raft_log.core;
+            let core = self.r.raft_log.core_mut();
             core.set_election_timeout(timeouts.instead_of(core.basic_status().election_timeout));
         }
         if self.request != Request::Ended {
             self.review_request();
         }
-        let core = &mut self.fields.raft_log.core;
+        self.delivery.read_failed = false;
+        let core = self.core_mut();
         core.tick();
         // Nothing that the fields show changes without a `Ready`.
         if core.has_ready() {
@@ -168,17 +185,28 @@ impl<T: Storage> Raft<T> {
         self.has_ready()
     }
 
-    /// Handles a message from another node, or a request of this one in the form of a message.
+    /// Handles a message like [`RawNode::step`](crate::RawNode::step), and also the local messages `MsgHup`,
+    /// `MsgBeat`, `MsgUnreachable` and `MsgSnapStatus`.
     ///
     /// # Errors
-    /// Returns [`Error::StepLocalMsg`], [`Error::StepPeerNotFound`], [`Error::ProposalDropped`], the error of
-    /// the storage, or an [`Error::Io`] that says why the message is invalid. The message then has no effect.
-    #[inline(always)]
+    /// Returns the errors of that method.
     pub fn step(&mut self, mut m: Message) -> Result<()> {
-        self.step_borrowed(&mut m)
+        match (message::kind_of(&m), NodeId::new(m.from)) {
+            (Some(MessageType::MsgHup), _) => self.campaign()?,
+            (Some(MessageType::MsgBeat), _) => self.with(Core::ping),
+            (Some(MessageType::MsgUnreachable), Some(peer)) => {
+                self.with(|core| core.report_unreachable(peer))
+            }
+            (Some(MessageType::MsgSnapStatus), Some(peer)) => {
+                let status = if m.reject { SnapshotStatus::Failed } else { SnapshotStatus::Finished };
+                self.with(|core| core.report_snapshot(peer, status));
+            }
+            _ => self.receive(&mut m)?,
+        }
+        Ok(())
     }
 
-    fn step_borrowed(&mut self, m: &mut Message) -> Result<()> {
+    pub(crate) fn receive(&mut self, m: &mut Message) -> Result<()> {
         let kind = message::kind_of(m).ok_or_else(|| Error::invalid("the message has an unknown type"))?;
         let is_own = m.from == 0 || m.from == self.id;
         match kind {
@@ -191,16 +219,13 @@ impl<T: Storage> Raft<T> {
                 self.read_index(message::read_context(m)?);
                 return Ok(());
             }
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
-                self.with(|core| core.report_committed(convert::position(m.commit_term, m.commit)));
-            }
             MessageType::MsgAppendResponse if m.request_snapshot > 0 => {
                 // The request is outdated, or will be repeated. A follower of tikv's crate would take the
                 // snapshot for the response to its next one, and drop entries that it has acknowledged.
                 if self.prs().get(m.from).is_some_and(|peer| m.index < peer.matched) {
                     return Ok(());
                 }
-                self.fields.raft_log.core.storage_mut().reason = Reason::Request(m.request_snapshot);
+                self.core_mut().storage_mut().reason = Reason::Request(m.request_snapshot);
             }
             // A removed node can learn of its removal from the entries for its successor at the same address.
             // An append holds for any follower of its sender, unlike a heartbeat or a vote.
@@ -212,7 +237,17 @@ impl<T: Storage> Raft<T> {
         let (joins, has_leases) = (self.raft_log.joins, core.config().lease_reads);
         let message =
             message::to_core(kind, m, Receiver { id: core.id(), term: core.term(), joins, has_leases })?;
-        let Some(error) = self.try_with(|core| core.step(message)) else { return Ok(()) };
+        let Some(error) = self.try_with(|core| core.step(message)) else {
+            if matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
+                && m.commit > self.raft_log.committed
+                && let Some(from) = NodeId::new(m.from)
+            {
+                // A pre-vote is for the term after the sender's.
+                let term = m.term.saturating_sub(u64::from(kind == MessageType::MsgRequestPreVote));
+                self.learn_commit(from, Term::new(term), convert::position(m.commit_term, m.commit));
+            }
+            return Ok(());
+        };
         Err(match *error {
             StepError::UnknownPeer(_) => Error::StepPeerNotFound,
             StepError::Proposal(why) => self.dropped(why),
@@ -230,37 +265,8 @@ impl<T: Storage> Raft<T> {
     pub(crate) fn read_index(&mut self, context: bytes::Bytes) {
         let leases = self.core().config().lease_reads;
         let mode = if leases { raft_core::ReadMode::Lease } else { raft_core::ReadMode::Quorum };
-        if let Err(why) = self.fields.raft_log.core.read_index(context, mode) {
+        if let Err(why) = self.core_mut().read_index(context, mode) {
             warn!(self.logger, "read dropped"; "node" => self.id, "why" => %why);
-        }
-    }
-
-    pub(crate) fn campaign(&mut self) -> Result<()> {
-        self.suspend_request();
-        match self.with(Core::campaign) {
-            Ok(()) => self.lead_if_alone(),
-            Err(CampaignError::AlreadyLeader) => {}
-            Err(CampaignError::Storage(error)) => return Err(errors::from_core(error)),
-            Err(why) => warn!(self.logger, "no campaign"; "node" => self.id, "why" => %why),
-        }
-        Ok(())
-    }
-
-    /// Starts a campaign. The only voter of a cluster wins it at once.
-    pub fn become_candidate(&mut self) {
-        if let Err(why) = self.campaign() {
-            error!(self.logger, "no campaign"; "node" => self.id, "why" => %why);
-        }
-    }
-
-    /// Makes the only voter of a cluster its leader. Any other node has to win its campaign first, and logs
-    /// an error.
-    pub fn become_leader(&mut self) {
-        if self.core().role() == RoleKind::Follower {
-            self.become_candidate();
-        }
-        if let Some(why) = self.why_not_leader() {
-            error!(self.logger, "become_leader can't replace an election"; "node" => self.id, "why" => %why);
         }
     }
 
@@ -323,13 +329,13 @@ impl<T: Storage> Raft<T> {
     /// Returns the program's storage.
     #[inline]
     pub fn store(&self) -> &T {
-        &self.core().storage().store
+        self.raft_log.store()
     }
 
     /// Returns the program's storage, for a change.
     #[inline]
     pub fn mut_store(&mut self) -> &mut T {
-        &mut self.fields.raft_log.core.storage_mut().store
+        self.r.raft_log.store_mut()
     }
 
     /// Sets the node's priority in elections.
@@ -347,11 +353,20 @@ impl<T: Storage> Raft<T> {
         self.reconfigure(|config| config.max_committed_bytes = size.max(1));
     }
 
-    /// Sets how many messages may be in flight to a peer, at least one, while this node leads.
+    /// Sets how many messages with entries may be in flight to a peer, until this node's leadership ends.
+    /// With zero, the peer gets no entries.
     pub fn adjust_max_inflight_msgs(&mut self, peer: u64, messages: usize) {
-        if let Some(peer) = raft_core::NodeId::new(peer) {
-            self.with(|core| core.set_max_inflight(peer, saturated(messages).max(1)));
+        if let Some(id) = NodeId::new(peer)
+            && self.with(|core| core.set_max_inflight(id, saturated(messages).max(1)))
+        {
+            self.appends.set_stopped(peer, self.r.term, messages == 0);
         }
+    }
+
+    /// Sets [`Config::batch_append`]. With false, each proposal gets a message of its own.
+    pub fn set_batch_append(&mut self, batches: bool) {
+        self.appends.are_merged = batches;
+        self.reconfigure(|config| config.batch_messages = batches);
     }
 
     pub(crate) fn reconfigure(&mut self, change: impl FnOnce(&mut raft_core::Config)) {

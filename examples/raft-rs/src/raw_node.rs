@@ -38,7 +38,8 @@ pub struct RawNode<T> {
 
 /// # Start and inputs
 impl<T: Storage> RawNode<T> {
-    /// Starts a node from what its storage holds.
+    /// Starts a node from what its storage holds. If it was killed between its entries and its hard state,
+    /// the first [`Ready`] has the repaired hard state.
     ///
     /// # Errors
     /// Returns [`Error::ConfigInvalid`], the error of the storage, or an [`Error::Io`] that says what is
@@ -62,13 +63,14 @@ impl<T: Storage> RawNode<T> {
         self.raft.tick()
     }
 
-    /// Handles a message.
+    /// Handles a message from another node, or a request of this one in the form of a message.
     ///
     /// # Errors
-    /// Returns the errors of [`Raft::step`].
+    /// Returns [`Error::StepLocalMsg`], [`Error::StepPeerNotFound`], [`Error::ProposalDropped`], the error of
+    /// the storage, or an [`Error::Io`] that says why the message is invalid. The message then has no effect.
     #[inline]
-    pub fn step(&mut self, message: Message) -> Result<()> {
-        self.raft.step(message)
+    pub fn step(&mut self, mut message: Message) -> Result<()> {
+        self.raft.receive(&mut message)
     }
 
     /// Starts an election. If this node may not campaign, it logs why.
@@ -138,8 +140,8 @@ impl<T: Storage> RawNode<T> {
         }
     }
 
-    /// Asks the leader for a snapshot. Until it arrives, no entries are delivered to apply, except while the
-    /// node campaigns. If it wins, the request is dropped.
+    /// Asks the leader for a snapshot of the whole log. Until it arrives, the node stops appending and
+    /// delivering entries, except around an election. If it wins, the request is dropped.
     ///
     /// # Errors
     /// Returns [`Error::RequestSnapshotDropped`] unless this node follows a leader, and waits for no
@@ -271,8 +273,8 @@ impl<T: Storage> RawNode<T> {
         self.raft.reconfigure(|config| config.skip_commit_broadcast = skips);
     }
 
-    /// Sets whether proposals and new commit indexes share a message. They do by default.
+    /// Sets [`Config::batch_append`]. With false, each proposal gets a message of its own.
     pub fn set_batch_append(&mut self, batches: bool) {
-        self.raft.reconfigure(|config| config.batch_messages = batches);
+        self.raft.set_batch_append(batches);
     }
 }

@@ -9,7 +9,7 @@
 //! | step | raft-rs | raft-core |
 //! |---|---|---|
 //! | send | `send(ready.take_messages())` | `send(take(&mut ready.messages))` |
-//! | write | `apply_snapshot(ready.snapshot())`, `append(ready.entries())`, `set_hardstate(ready.hs())` | `ready.snapshot`, `ready.entries`, `ready.hard_state`, all or nothing |
+//! | write | `apply_snapshot(ready.snapshot())`, `append(ready.entries())`, `set_hardstate(ready.hs())` | `ready.snapshot`, `ready.entries`, `ready.hard_state`, all or nothing; or each of `ready.steps()` in order |
 //! | send | `send(ready.take_persisted_messages())` | `send(take(&mut ready.persisted_messages))` |
 //! | apply | `apply(ready.take_committed_entries())`, also before the write | `apply(&ready.committed_entries)`, after the write |
 //! | snapshot | | `if ready.snapshot_needed.is_some() { make_snapshot() }` |
@@ -69,10 +69,10 @@
 //! | `assign_commit_groups`, `enable_group_commit` | [`set_commit_groups(Some(groups))`], [`set_commit_groups(None)`] |
 //! | `check_group_commit_consistent` | [`is_group_consistent`] |
 //! | `adjust_max_inflight_msgs` | [`set_max_inflight`] |
-//! | `request_snapshot()` | [`request_snapshot()`], [`cancel_snapshot_request()`]; the follower continues to acknowledge entries |
+//! | `request_snapshot()` | [`request_covering_snapshot()`], or [`request_snapshot()`], with which the follower continues to acknowledge entries; [`cancel_snapshot_request()`] |
 //! | `set_priority`, `set_check_quorum`, … | [`reconfigure`] |
 //! | `commit_to_current_term`, `apply_to_current_term` | [`has_committed_in_term`], [`has_applied_in_term`], which are true only on a leader |
-//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index, and the candidate replies with its own if that is newer. Beside nodes of raft-rs, call [`report_committed`] |
+//! | `maybe_commit_by_vote` | built in: a refused vote includes the voter's commit index, and the candidate replies with its own if that is newer. Beside nodes of raft-rs, call [`report_committed`], unless the candidate is in a later term |
 //! | `has_pending_conf` | [`has_pending_conf_change`] |
 //! | `Error::ProposalDropped` | a [`ProposeError`] that gives the reason |
 //! | `INVALID_ID` | `Option<NodeId>` |
@@ -148,6 +148,7 @@
 //! [`report_committed`]: crate::RawNode::report_committed
 //! [`report_snapshot`]: crate::RawNode::report_snapshot
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
+//! [`request_covering_snapshot()`]: crate::RawNode::request_covering_snapshot
 //! [`request_snapshot()`]: crate::RawNode::request_snapshot
 //! [`set_commit_groups(None)`]: crate::RawNode::set_commit_groups
 //! [`set_commit_groups(Some(groups))`]: crate::RawNode::set_commit_groups

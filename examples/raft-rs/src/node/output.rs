@@ -4,14 +4,13 @@
 //! a write, the part that needs no further write becomes the `LightReady`, and the rest stays pending.
 
 use std::cell::Cell;
-use std::mem::take;
+use std::mem::{swap, take};
 
-use bytes::Bytes;
-use raft_core::{AckError, ConfChangeError, ConfChangeV2, ConfState, Index, NodeId, RoleKind, Term};
+use raft_core::{NodeId, RoleKind, StorageError, Term};
 use slog::{error, warn};
 
 use super::Raft;
-use crate::convert::entry;
+use crate::convert;
 use crate::log::Core;
 use crate::ready::{LightReady, Ready, Work};
 use crate::status::StateRole;
@@ -32,57 +31,78 @@ pub(super) struct Output {
     held_until: u64,
     /// The number of the last `Ready` that the program has taken.
     number: u64,
-    /// The last index that the program has taken to apply.
-    delivered: u64,
-    /// The last index that the program has acknowledged as applied. The core may be behind.
-    applied: u64,
-    /// The membership changes that the program has applied before it was given their entries.
-    applied_early: usize,
+    /// The number of the `Ready` with the current term, or zero if that is stored.
+    term_write: u64,
 }
 
 impl Output {
     pub(super) fn new<T: Storage>(core: &Core<T>) -> Output {
-        let (state, applied) = (core.hard_state(), core.applied_index().get());
-        let promise = (state.term, state.vote);
-        Output {
-            pending: None,
-            promise,
-            held_until: 0,
-            number: 0,
-            delivered: applied,
-            applied,
-            applied_early: 0,
-        }
+        let state = core.hard_state();
+        let pending = core.storage().repaired.is_some().then(|| {
+            Box::new(Work {
+                hs: Some(convert::hard_state_from_core(state)),
+                must_sync: true,
+                ..Work::default()
+            })
+        });
+        Output { pending, promise: (state.term, state.vote), held_until: 0, number: 0, term_write: 0 }
     }
 }
 
 impl<T: Storage> Raft<T> {
     #[inline]
     pub(crate) fn has_ready(&self) -> bool {
-        self.output.pending.is_some() || self.core().has_ready()
+        self.output.pending.is_some() || self.core().has_ready() || self.delivery.is_due()
+    }
+
+    /// Returns the number of confirmed reads that the next `Ready` has.
+    pub fn ready_read_count(&self) -> usize {
+        self.inspect().confirmed_reads() + self.output.pending.as_ref().map_or(0, |it| it.read_states.len())
     }
 
     /// Adds the core's work to `ready`.
+    #[inline]
     fn collect(&mut self, ready: &mut Work) {
+        if self.collect_once(ready) {
+            self.bridge_gap(ready);
+        }
+    }
+
+    /// Adds one `Ready` of the core. Returns whether the next committed entry is compacted away.
+    pub(super) fn collect_once(&mut self, ready: &mut Work) -> bool {
         let mut next = SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default();
-        self.fields.raft_log.core.ready_into(&mut next);
+        self.core_mut().ready_into(&mut next);
         if let Some(state) = next.hard_state {
+            if state.term != self.output.promise.0 {
+                self.output.term_write = next.number;
+            }
             ready.must_sync |= (state.term, state.vote) != self.output.promise;
             self.output.promise = (state.term, state.vote);
         }
+        let has_gap = next.storage_error.take_if(|error| matches!(error, StorageError::Compacted)).is_some();
         if next.storage_error.is_some() || !next.dropped_reads.is_empty() {
             self.log_events(&next);
         }
-        if next.snapshot.is_some() {
-            // Storages set their commit index to that of a snapshot, which is lower if it was requested.
-            next.hard_state = Some(self.core().hard_state());
+        self.delivery.on_handed_out(&next, self.output.term_write);
+        if self.delivery.has_backlog {
+            (next.committed_entries, ready.committed_entries) = Default::default();
         }
-        ready.absorb(&mut next, &self.fields.raft_log);
-        if self.output.held_until > 0 {
-            ready.persisted_messages.append(&mut ready.messages);
+        ready.absorb(&mut next, &self.r.raft_log);
+        let leads = self.state == StateRole::Leader;
+        if leads {
+            self.appends.arrange(&mut ready.messages);
+        }
+        // Programs expect only a leader to send before the write.
+        if (!leads || self.output.held_until > 0) && !ready.messages.is_empty() {
+            if ready.persisted_messages.is_empty() {
+                swap(&mut ready.persisted_messages, &mut ready.messages);
+            } else {
+                ready.persisted_messages.append(&mut ready.messages);
+            }
         }
         _ = SPARE.try_with(|spare| spare.set(Some(next)));
         self.forget_tracker();
+        has_gap
     }
 
     /// Logs what programs have no way to receive.
@@ -98,18 +118,10 @@ impl<T: Storage> Raft<T> {
     }
 
     /// Adds the core's work to the pending `Ready`, and returns that.
-    fn collect_pending(&mut self) -> &Work {
+    pub(super) fn collect_pending(&mut self) -> &Work {
         let mut pending = self.output.pending.take().unwrap_or_else(Work::none);
         self.collect(&mut pending);
         self.output.pending.insert(pending)
-    }
-
-    /// Reads the committed entries of a starting node. Some programs apply them from their own log before the
-    /// first `Ready`, and compact them away.
-    pub(super) fn collect_unapplied(&mut self) {
-        if self.raft_log.committed > self.raft_log.applied {
-            self.collect_pending();
-        }
     }
 
     /// Lets the only voter lead as soon as it campaigns, as programs expect. The core waits until its vote is
@@ -123,8 +135,8 @@ impl<T: Storage> Raft<T> {
 
     #[cold]
     fn count_own_vote(&mut self) {
-        let (core, status) = (self.core(), self.core().basic_status());
-        if status.durable < status.last || !core.membership().voters().voters().all(|id| id == status.id) {
+        let status = self.core().basic_status();
+        if status.durable < status.last || !self.is_alone() {
             return;
         }
         self.output.held_until = u64::MAX;
@@ -136,30 +148,22 @@ impl<T: Storage> Raft<T> {
 
     pub(crate) fn ready(&mut self) -> Ready {
         let mut ready = self.output.pending.take().unwrap_or_else(Work::none);
-        if self.output.number == 0 && !ready.committed_entries.is_empty() {
-            self.skip_compacted(&mut ready);
+        if let Some(entry) = ready.committed_entries.first() {
+            self.delivery.has_backlog |= self.store().first_index().is_ok_and(|first| first > entry.index);
         }
         self.collect(&mut ready);
         let output = &mut self.output;
         output.number = ready.number;
         output.held_until = if output.held_until == u64::MAX { ready.number } else { output.held_until };
         if let Some(snapshot) = &ready.snapshot {
-            (output.delivered, output.applied_early) = (snapshot.get_metadata().index, 0);
+            self.delivery.delivered = snapshot.get_metadata().index;
         }
-        output.delivered = ready.committed_entries.last().map_or(output.delivered, |entry| entry.index);
+        if self.delivery.has_backlog {
+            self.deliver_backlog(&mut ready);
+        }
+        self.delivery.delivered =
+            ready.committed_entries.last().map_or(self.delivered(), |entry| entry.index);
         Ready(ready)
-    }
-
-    /// Drops the committed entries that the program has compacted away since the start.
-    #[cold]
-    fn skip_compacted(&mut self, ready: &mut Work) {
-        let first = self.store().first_index().unwrap_or(0);
-        let gone = ready.committed_entries.partition_point(|entry| entry.index < first);
-        for entry in ready.committed_entries.drain(..gone) {
-            self.output.delivered = entry.index;
-            self.output.applied_early =
-                self.output.applied_early.saturating_sub(entry::is_change(&entry).into());
-        }
     }
 
     /// Acknowledges the `Ready`s up to `number` as durable.
@@ -169,6 +173,10 @@ impl<T: Storage> Raft<T> {
         if number >= self.output.held_until {
             self.output.held_until = 0;
         }
+        if number >= self.output.term_write {
+            self.output.term_write = 0;
+        }
+        self.delivery.on_persisted(number);
         self.tell_persisted(number);
         self.tell_applied(true);
     }
@@ -199,8 +207,7 @@ impl<T: Storage> Raft<T> {
             light.commit_index = ready.hs.take().map(|state| state.commit);
             light.messages = take(&mut ready.messages);
             light.committed_entries = take(&mut ready.committed_entries);
-            self.output.delivered =
-                light.committed_entries.last().map_or(self.output.delivered, |it| it.index);
+            self.delivery.delivered = light.committed_entries.last().map_or(self.delivered(), |it| it.index);
         }
         // A pre-candidate's vote for itself counts with the acknowledgement of the `Ready`.
         if needs_write
@@ -213,59 +220,5 @@ impl<T: Storage> Raft<T> {
             ready.finish();
         }
         light
-    }
-
-    /// Returns the last index that the program has taken to apply.
-    #[inline]
-    pub(crate) fn delivered(&self) -> u64 {
-        self.output.delivered
-    }
-
-    /// Acknowledges the entries up to `index` as applied. If `is_final`, the program has declined the
-    /// membership changes among them that it hasn't applied.
-    #[inline]
-    pub(crate) fn on_applied(&mut self, index: u64, is_final: bool) {
-        if index > self.output.delivered {
-            error!(self.logger, "an entry is applied before it was delivered"; "node" => self.id, "index" => index);
-        }
-        self.output.applied = self.output.applied.max(index.min(self.output.delivered));
-        self.tell_applied(is_final);
-    }
-
-    #[inline(always)]
-    fn tell_applied(&mut self, is_final: bool) {
-        while self.output.applied > self.raft_log.applied && self.lacks_change() && is_final {
-            self.decline_change();
-        }
-    }
-
-    /// Tells the core what is applied. Returns whether it refuses that because it waits for a membership
-    /// change. It may also wait for the write of a snapshot.
-    fn lacks_change(&mut self) -> bool {
-        let applied = Index::new(self.output.applied);
-        self.with(|core| matches!(core.on_applied(applied), Err(AckError::ConfChangeNotApplied { .. })))
-    }
-
-    #[cold]
-    fn decline_change(&mut self) {
-        _ = self.with(|core| core.apply_conf_change(&entry::no_change(Bytes::new())));
-    }
-
-    /// Applies a committed membership change.
-    pub(crate) fn apply_change(&mut self, change: &ConfChangeV2) -> Result<ConfState, ConfChangeError> {
-        let output = &mut self.output;
-        let is_early = output.number == 0;
-        if !is_early && output.applied_early > 0 {
-            output.applied_early -= 1;
-            return Ok(self.core().conf_state());
-        }
-        let result = self.with(|core| core.apply_conf_change(change));
-        if result != Err(ConfChangeError::NotCommitted) {
-            self.output.applied_early += usize::from(is_early);
-            return result;
-        }
-        // A change that isn't in the log does no harm if it changes nothing.
-        let members = self.core().membership();
-        if members.apply(change)? == *members { Ok(members.to_conf_state()) } else { result }
     }
 }

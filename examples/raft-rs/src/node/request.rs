@@ -1,5 +1,7 @@
 //! A follower's request for a snapshot.
 //!
+//! Programs store the snapshot before the entries, so it must cover all that the node has acknowledged.
+//!
 //! The core doesn't campaign while it waits for a snapshot, and leaves it to its caller to give up. Programs
 //! can't do that, so a cluster whose followers all wait would never elect another leader. The request is
 //! therefore suspended for each campaign, and ends if the node wins.
@@ -25,7 +27,7 @@ impl<T: Storage> Raft<T> {
         if self.core().leader().is_none() || self.waits_for_snapshot() {
             return Err(Error::RequestSnapshotDropped);
         }
-        self.with(|core| core.request_snapshot()).map_err(|_| Error::RequestSnapshotDropped)?;
+        self.with(|core| core.request_covering_snapshot()).map_err(|_| Error::RequestSnapshotDropped)?;
         self.request = Request::Made;
         Ok(())
     }

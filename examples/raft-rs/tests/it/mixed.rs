@@ -1,20 +1,24 @@
 //! One cluster with nodes of both libraries, on simulated time, with all messages as bytes. Its nodes are
-//! replaced one by one, on their stored data, and then replaced again.
+//! replaced one by one, on their stored data, and then replaced again. Nodes are killed between any two
+//! writes.
 
 mod checks;
 mod disk;
 mod program;
+mod twins;
 mod views;
 
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use raft::eraftpb::{ConfChange, ConfChangeTransition, ConfChangeType, ConfChangeV2, Message, MessageType};
+use raft::eraftpb::{
+    ConfChange, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Message, MessageType,
+};
 use tikv_proto::new_conf_change_single;
 
 use crate::decode;
 use checks::Checks;
-use disk::{Disk, Machine};
+use disk::{Disk, Fuse, Machine, Step};
 use program::{Input, Ours, Pace, Program, Settings, Theirs};
 use views::Views;
 
@@ -41,6 +45,8 @@ struct Cluster {
     views: Views,
     /// The types of the messages that have passed between the libraries, and whether the sender was ours.
     crossed: BTreeSet<(i32, bool)>,
+    /// The writes between which one of our nodes was killed.
+    kills: BTreeSet<(Step, Step)>,
 }
 
 impl Cluster {
@@ -51,6 +57,7 @@ impl Cluster {
             check_quorum: rng.bool(),
             max_size_per_msg: [0, 100, 1 << 20][rng.usize(0..3)],
             max_committed: [50, u64::MAX][rng.usize(0..2)],
+            batch_append: rng.bool(),
             by_number: seed.is_multiple_of(2),
         };
         let first = Machine { index: 1, term: 1, hash: seed, members: (1..=3, []).into() };
@@ -60,9 +67,9 @@ impl Cluster {
             (disk.base, disk.machine) = (first.clone(), first.clone());
             (disk.hard_state.term, disk.hard_state.commit) = (1, 1);
         }
-        let (network, apart, crossed) = Default::default();
+        let (network, apart, crossed, kills) = Default::default();
         let views = Views::new(nodes.iter().map(|node| node.disk.clone()).collect());
-        Cluster { rng, settings, nodes, network, apart, checks: Checks::new(&first), views, crossed }
+        Cluster { rng, settings, nodes, network, apart, checks: Checks::new(&first), views, crossed, kills }
     }
 
     fn node(&mut self, id: u64) -> &mut Node {
@@ -70,28 +77,35 @@ impl Cluster {
     }
 
     fn start(&mut self, id: u64) {
-        let (timeout, settings, from_snapshot) = (self.rng.usize(10..20), self.settings, self.rng.bool());
-        let node = self.node(id);
+        let (timeout, from_snapshot) = (self.rng.usize(10..20), self.rng.bool());
+        self.start_with(id, timeout, from_snapshot);
+    }
+
+    fn start_with(&mut self, id: u64, timeout: usize, from_snapshot: bool) {
+        let node = &mut self.nodes[id as usize - 1];
         if from_snapshot {
             let disk = &mut *node.disk.0.borrow_mut();
             disk.machine = disk.base.clone();
         }
         let start = if node.is_ours { Ours::start } else { Theirs::start };
-        let view = node.running.insert(start(id, &node.disk, timeout, settings)).view();
-        self.views.on_start(view);
+        let view = node.running.insert(start(id, &node.disk, timeout, self.settings)).view();
+        self.views.on_start(view, node.is_ours);
     }
 
-    fn input(&mut self, id: u64, input: Input) {
-        if let Some(program) = &mut self.nodes[id as usize - 1].running {
-            program.input(input);
-            self.views.on_event(program.view());
-        }
+    /// Returns whether the node runs and accepts the input.
+    fn input(&mut self, id: u64, input: Input) -> bool {
+        let Some(program) = &mut self.nodes[id as usize - 1].running else { return false };
+        let is_accepted = program.input(input);
+        self.views.on_event(program.view());
+        is_accepted
     }
 
     fn work(&mut self, id: u64, pace: Pace) {
         let node = &mut self.nodes[id as usize - 1];
         let Some(program) = &mut node.running else { return };
-        let sent = program.work(&mut self.checks, pace);
+        let (mut fuse, mut sent) = (Fuse::default(), Vec::new());
+        program.work(&mut self.checks, pace, &mut fuse, &mut sent);
+        self.kills.extend(fuse.between.filter(|_| node.is_ours));
         self.network.extend(sent.into_iter().map(|bytes| (id, bytes)));
         let view = program.view();
         let leads = view.leads;
@@ -99,7 +113,7 @@ impl Cluster {
         // Both libraries let a leader go on that is no longer a voter.
         let members = node.disk.0.borrow().machine.members.clone();
         let is_voter = members.voters.contains(&id) || members.voters_outgoing.contains(&id);
-        if pace == Pace::Crash || leads && !is_voter {
+        if fuse.writes_left.is_some() || leads && !is_voter {
             node.running = None;
         }
     }
@@ -123,32 +137,9 @@ impl Cluster {
         }
     }
 
-    /// Returns a change that keeps at least two voters.
-    fn change(&mut self) -> Input {
-        use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
-        let members = self.checks.newest().members.clone();
-        let spare = members.voters.len().saturating_sub(2);
-        let steps = if members.voters_outgoing.is_empty() { self.rng.usize(1..=2) } else { 0 };
-        let mut change = ConfChangeV2::default();
-        for step in 0..steps {
-            let kinds = if step < spare { &[AddNode, AddLearnerNode, RemoveNode][..] } else { &[AddNode] };
-            let (id, kind) = (self.rng.u64(1..=NODES), *self.rng.choice(kinds).unwrap());
-            change.mut_changes().push(new_conf_change_single(id, kind));
-        }
-        match (self.rng.u8(0..8), change.get_changes()) {
-            (0..3, [step]) => {
-                let (node_id, change_type) = (step.node_id, step.change_type);
-                return Input::ChangeOne(ConfChange { node_id, change_type, id: 7, ..ConfChange::default() });
-            }
-            (3, [_, ..]) => change.set_transition(ConfChangeTransition::Explicit),
-            (4, [_, ..]) => change.context = b"decline".to_vec().into(),
-            _ => {}
-        }
-        Input::Change(change)
-    }
-
     fn random_step(&mut self) {
         let (id, other) = (self.rng.u64(1..=NODES), self.rng.u64(1..=NODES));
+        let writes = (1..).take_while(|_| self.rng.u8(0..3) > 0).count();
         let input = match self.rng.u32(0..1_000) {
             0..350 if !self.network.is_empty() => {
                 // Mostly one of the oldest. Sometimes a copy stays behind.
@@ -164,7 +155,8 @@ impl Cluster {
                 return;
             }
             0..600 => return self.work(id, Pace::Slow),
-            600..750 => return self.work(id, Pace::Quick),
+            600..650 => return self.work(id, Pace::Quick),
+            650..750 => return self.work(id, Pace::Fragile(writes)),
             750..915 => Input::Tick,
             915..945 => {
                 let context = vec![id as u8; self.rng.usize(0..2)];
@@ -174,11 +166,11 @@ impl Cluster {
                 }
             }
             945..960 => Input::Read(self.checks.begin_read()),
-            960..966 => self.change(),
+            960..966 => change(&mut self.rng, &self.checks.newest().members),
             966..968 => Input::Transfer(other),
             968..970 => Input::RequestSnapshot,
             970..976 => return self.node(id).disk.0.borrow_mut().compact(),
-            976..979 => return self.work(id, Pace::Crash),
+            976..979 => return self.work(id, Pace::Crash(writes)),
             979..980 => return self.apart = (1..=NODES).filter(|_| self.rng.bool()).collect(),
             980..983 => return self.apart.clear(),
             _ if self.node(id).running.is_none() => return self.start(id),
@@ -243,16 +235,41 @@ impl Cluster {
     }
 }
 
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().unwrap())
+/// Returns a change that keeps at least two voters.
+fn change(rng: &mut Rng, members: &ConfState) -> Input {
+    use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
+    let spare = members.voters.len().saturating_sub(2);
+    let steps = if members.voters_outgoing.is_empty() { rng.usize(1..=2) } else { 0 };
+    let mut change = ConfChangeV2::default();
+    for step in 0..steps {
+        let kinds = if step < spare { &[AddNode, AddLearnerNode, RemoveNode][..] } else { &[AddNode] };
+        let (id, kind) = (rng.u64(1..=NODES), *rng.choice(kinds).unwrap());
+        change.mut_changes().push(new_conf_change_single(id, kind));
+    }
+    match (rng.u8(0..8), change.get_changes()) {
+        (0..3, [step]) => {
+            let (node_id, change_type) = (step.node_id, step.change_type);
+            return Input::ChangeOne(ConfChange { node_id, change_type, id: 7, ..ConfChange::default() });
+        }
+        (3, [_, ..]) => change.set_transition(ConfChangeTransition::Explicit),
+        (4, [_, ..]) => change.context = b"decline".to_vec().into(),
+        _ => {}
+    }
+    Input::Change(change)
 }
 
 /// `RAFT_SEED` is the first seed, and `RAFT_SEEDS` their number.
+fn seeds() -> std::ops::Range<u64> {
+    let number = |variable, default| std::env::var(variable).map_or(default, |text| text.parse().unwrap());
+    let first = number("RAFT_SEED", 1);
+    first..first + number("RAFT_SEEDS", 40)
+}
+
 #[test]
 fn nodes_are_replaced_one_by_one_and_back_again() {
     let (mut crossed, mut reads, mut restored, mut joint, mut overlapping) = (BTreeSet::new(), 0, 0, 0, 0);
-    let first = number("RAFT_SEED", 1);
-    for seed in first..first + number("RAFT_SEEDS", 40) {
+    let (mut kills, mut repairs) = (BTreeSet::new(), 0);
+    for seed in seeds() {
         println!("seed {seed}");
         let mut cluster = Cluster::new(seed);
         cluster.recover();
@@ -268,6 +285,8 @@ fn nodes_are_replaced_one_by_one_and_back_again() {
             }
         }
         crossed.append(&mut cluster.crossed);
+        kills.append(&mut cluster.kills);
+        repairs += cluster.views.repairs;
         reads += cluster.checks.confirmed_reads;
         restored += cluster.checks.restored;
         overlapping += cluster.checks.overlapping_writes;
@@ -275,4 +294,7 @@ fn nodes_are_replaced_one_by_one_and_back_again() {
     assert_eq!(crossed.len(), 2 * 14, "every type of message has passed in both directions");
     assert!(reads > 0 && restored > 0 && joint > 0, "{reads} reads, {restored} snapshots, {joint} joint");
     assert!(overlapping > 0, "no node has had two writes in flight");
+    println!("{repairs} repaired terms, kills between {kills:?}");
+    let after: BTreeSet<Step> = kills.iter().map(|(last, _)| *last).collect();
+    assert!(repairs > 0 && after.len() == 5, "nodes were killed after every kind of write");
 }

@@ -52,12 +52,10 @@ impl Checks {
         self.restored += 1;
     }
 
-    pub fn on_appended(&mut self, entries: &[Entry], disk: &Stored) {
-        for entry in entries {
-            let found = (entry.clone(), disk.term(entry.index - 1).unwrap());
-            let first = self.entries.entry((entry.index, entry.term)).or_insert(found.clone());
-            assert_eq!(*first, found, "Log Matching");
-        }
+    pub fn on_appended(&mut self, entry: &Entry, disk: &Stored) {
+        let found = (entry.clone(), disk.term(entry.index - 1).unwrap());
+        let first = self.entries.entry((entry.index, entry.term)).or_insert(found.clone());
+        assert_eq!(*first, found, "Log Matching");
     }
 
     pub fn on_hard_state(&self, old: &HardState, new: &HardState, must_sync: bool) {

@@ -85,12 +85,10 @@ impl Stored {
         index <= self.base.index || self.term(index) == Some(term)
     }
 
-    pub fn append(&mut self, entries: &[Entry]) {
-        if let Some(first) = entries.first() {
-            assert!(first.index > self.hard_state.commit && first.index <= self.last() + 1);
-            self.entries.truncate((first.index - self.base.index - 1) as usize);
-            self.entries.extend_from_slice(entries);
-        }
+    /// Removes the entries from `index` on.
+    pub fn truncate(&mut self, index: u64) {
+        assert!(index > self.hard_state.commit);
+        self.entries.truncate((index - self.base.index - 1) as usize);
     }
 
     pub fn compact(&mut self) {
@@ -127,9 +125,7 @@ macro_rules! storage {
             }
 
             fn term(&self, index: u64) -> $raft::Result<u64> {
-                let disk = self.0.borrow();
-                let (before, after) = ($raft::StorageError::Compacted, $raft::StorageError::Unavailable);
-                Ok(disk.term(index).ok_or(if index < disk.base.index { before } else { after })?)
+                Ok(self.0.borrow().term(index).expect("the index is in the documented range"))
             }
 
             fn first_index(&self) -> $raft::Result<u64> {
@@ -153,3 +149,35 @@ macro_rules! storage {
 
 storage!(raft);
 storage!(original);
+
+/// One write. A node may be killed between any two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    Snapshot,
+    Truncation,
+    Entry,
+    HardState,
+    Apply,
+}
+
+/// Counts the writes of one turn down to a kill.
+#[derive(Default)]
+pub struct Fuse {
+    /// `None` if the node isn't killed.
+    pub writes_left: Option<usize>,
+    last: Option<Step>,
+    /// The writes before and after the kill.
+    pub between: Option<(Step, Step)>,
+}
+
+impl Fuse {
+    /// Returns `None` if the node is killed before this write.
+    pub fn allow(&mut self, step: Step) -> Option<()> {
+        if self.writes_left == Some(0) {
+            self.between = self.last.map(|last| (last, step));
+            return None;
+        }
+        (self.writes_left, self.last) = (self.writes_left.map(|left| left - 1), Some(step));
+        Some(())
+    }
+}

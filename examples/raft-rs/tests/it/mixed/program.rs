@@ -9,7 +9,7 @@ use raft::eraftpb::{
 use tikv_proto::ConfChangeI as _;
 
 use super::checks::Checks;
-use super::disk::{Disk, Machine, Stored, sorted};
+use super::disk::{Disk, Fuse, Machine, Step, Stored, sorted};
 use super::views::View;
 use crate::decode;
 
@@ -20,6 +20,8 @@ pub struct Settings {
     pub check_quorum: bool,
     pub max_size_per_msg: u64,
     pub max_committed: u64,
+    /// Only for our nodes. tikv's crate adds entries to an empty append without checking their position.
+    pub batch_append: bool,
     /// Whether the program acknowledges writes by their number, instead of with `advance`. On our nodes, such
     /// writes take a while. tikv's crate must be able to read them at once.
     pub by_number: bool,
@@ -37,19 +39,37 @@ struct Write {
 }
 
 impl Write {
-    fn store(&self, disk: &mut Stored, checks: &mut Checks) {
+    /// Writes in the order that tikv's crate documents. Returns `None` if the node is killed.
+    fn store(&self, disk: &mut Stored, checks: &mut Checks, fuse: &mut Fuse) -> Option<()> {
         if !self.snapshot.is_empty() {
+            fuse.allow(Step::Snapshot)?;
             let state = Machine::restore(&self.snapshot);
             checks.on_restored(&state);
             (disk.base, disk.machine, disk.entries) = (state.clone(), state, Vec::new());
             disk.hard_state.commit = disk.base.index;
         }
-        disk.append(&self.entries);
-        checks.on_appended(&self.entries, disk);
+        for entry in &self.entries {
+            if entry.index <= disk.last() {
+                fuse.allow(Step::Truncation)?;
+                disk.truncate(entry.index);
+            }
+            fuse.allow(Step::Entry)?;
+            assert_eq!(entry.index, disk.last() + 1);
+            disk.entries.push(entry.clone());
+            checks.on_appended(entry, disk);
+        }
         if let Some(state) = &self.hard_state {
+            fuse.allow(Step::HardState)?;
             checks.on_hard_state(&disk.hard_state, state, self.must_sync);
             disk.hard_state = state.clone();
         }
+        Some(())
+    }
+
+    /// Returns whether it removes entries, or has entries of a term that isn't stored.
+    fn is_delicate(&self, disk: &Stored) -> bool {
+        !self.snapshot.is_empty()
+            || self.entries.iter().any(|it| it.index <= disk.last() || it.term > disk.hard_state.term)
     }
 }
 
@@ -65,6 +85,7 @@ fn is_declined(entry: &Entry, machine: &Machine) -> bool {
     entry.get_context() == b"decline" || leaving > 0 && machine.members.voters.len() < leaving + 2
 }
 
+#[derive(Clone, Debug)]
 pub enum Input {
     Tick,
     Message(Vec<u8>),
@@ -81,17 +102,27 @@ pub enum Input {
 /// How far the disk gets during one turn.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Pace {
-    /// The program ends before any write.
-    Crash,
+    /// The program is killed after this many writes, or at the end of its turn.
+    Crash(usize),
+    /// Like `Crash` if a write is [delicate](Write::is_delicate), which is rare. Otherwise like `Quick`.
+    Fragile(usize),
     /// Writes that may take a while go on.
     Slow,
     Quick,
 }
 
 pub trait Program {
-    fn input(&mut self, input: Input);
-    /// Handles a `Ready`, and returns the messages as bytes.
-    fn work(&mut self, checks: &mut Checks, pace: Pace) -> Vec<Vec<u8>>;
+    /// Returns whether the input is accepted.
+    fn input(&mut self, input: Input) -> bool;
+    fn has_ready(&self) -> bool;
+    /// Handles a `Ready`, and adds the messages to `sent` as bytes. Returns `None` if it ends early.
+    fn work(
+        &mut self,
+        checks: &mut Checks,
+        pace: Pace,
+        fuse: &mut Fuse,
+        sent: &mut Vec<Vec<u8>>,
+    ) -> Option<()>;
     fn view(&self) -> View;
 }
 
@@ -118,6 +149,7 @@ macro_rules! program {
                     check_quorum: settings.check_quorum,
                     max_size_per_msg: settings.max_size_per_msg,
                     max_committed_size_per_ready: settings.max_committed,
+                    batch_append: settings.batch_append && $is_ours,
                     ..$raft::Config::new(id)
                 };
                 let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -125,9 +157,10 @@ macro_rules! program {
                 Box::new($name { node, by_number: settings.by_number, writes: VecDeque::new(), requested: 0 })
             }
 
-            fn apply(&mut self, entries: Vec<Entry>, checks: &mut Checks) {
+            fn apply(&mut self, entries: Vec<Entry>, checks: &mut Checks, fuse: &mut Fuse) -> Option<()> {
                 let disk = self.node.store().0.clone();
                 for entry in entries {
+                    fuse.allow(Step::Apply)?;
                     let members = match entry.get_entry_type() {
                         EntryType::EntryNormal => None,
                         _ if is_declined(&entry, &disk.borrow().machine) => None,
@@ -145,11 +178,12 @@ macro_rules! program {
                     }
                     checks.on_applied(machine, self.node.raft.term);
                 }
+                Some(())
             }
         }
 
         impl Program for $name {
-            fn input(&mut self, input: Input) {
+            fn input(&mut self, input: Input) -> bool {
                 use $raft::{Error, SnapshotStatus};
                 let node = &mut self.node;
                 let mut result = Ok(());
@@ -187,13 +221,24 @@ macro_rules! program {
                     Input::SnapshotSent { to, .. } => node.report_snapshot(to, SnapshotStatus::Failure),
                 }
                 let usual = [Error::ProposalDropped, Error::StepPeerNotFound, Error::RequestSnapshotDropped];
-                if let Some(error) = result.err().filter(|error| !usual.contains(error)) {
+                if let Some(error) = result.as_ref().err().filter(|error| !usual.contains(error)) {
                     panic!("node {} refuses an input: {error}", node.raft.id);
                 }
+                result.is_ok()
             }
 
-            fn work(&mut self, checks: &mut Checks, pace: Pace) -> Vec<Vec<u8>> {
-                let (id, disk, mut sent) = (self.node.raft.id, self.node.store().0.clone(), Vec::new());
+            fn has_ready(&self) -> bool {
+                self.node.has_ready()
+            }
+
+            fn work(
+                &mut self,
+                checks: &mut Checks,
+                pace: Pace,
+                fuse: &mut Fuse,
+                sent: &mut Vec<Vec<u8>>,
+            ) -> Option<()> {
+                let (id, disk) = (self.node.raft.id, self.node.store().0.clone());
                 let mut send = |messages: Vec<Message>, checks: &mut Checks| {
                     messages.iter().for_each(|message| checks.on_sent(id, message, &disk.borrow()));
                     sent.extend(messages.iter().map(|message| message.write_to_bytes().unwrap()));
@@ -201,6 +246,7 @@ macro_rules! program {
                 let mut unfinished = None;
                 if self.node.has_ready() {
                     let mut ready = self.node.ready();
+                    assert!(ready.messages().is_empty() || self.node.raft.state == $raft::StateRole::Leader);
                     send(ready.take_messages(), checks);
                     for read in ready.take_read_states() {
                         checks.on_read(u64::from_be_bytes(read.request_ctx.try_into().unwrap()), read.index);
@@ -221,30 +267,35 @@ macro_rules! program {
                     }
                 }
                 checks.overlapping_writes += usize::from(self.writes.len() > 1);
-                if pace == Pace::Crash || pace == Pace::Slow && unfinished.is_none() {
-                    return sent;
-                }
-                let Some(number) = self.writes.back().map(|write| write.number) else { return sent };
+                let is_delicate = self.writes.iter().any(|write| write.is_delicate(&disk.borrow()));
+                fuse.writes_left = match pace {
+                    Pace::Crash(writes) => Some(writes),
+                    Pace::Fragile(writes) if is_delicate => Some(writes),
+                    Pace::Slow if unfinished.is_none() => return None,
+                    _ => None,
+                };
+                let number = self.writes.back()?.number;
                 while let Some(write) = self.writes.pop_front() {
-                    write.store(&mut disk.borrow_mut(), checks);
+                    write.store(&mut disk.borrow_mut(), checks, fuse)?;
                     send(write.messages, checks);
-                    self.apply(write.committed, checks);
+                    self.apply(write.committed, checks, fuse)?;
                 }
                 if self.node.raft.state == $raft::StateRole::Leader {
                     checks.on_leader(id, self.node.raft.term, &disk.borrow());
                     // tikv's crate would panic in `advance`.
                     if !$is_ours && !disk.borrow().machine.knows(id) {
-                        return sent;
+                        return None;
                     }
                 }
                 match unfinished {
                     Some(ready) if !self.by_number => {
                         let mut light = self.node.advance(ready);
                         if let Some(commit) = light.commit_index() {
+                            fuse.allow(Step::HardState)?;
                             disk.borrow_mut().hard_state.commit = commit;
                         }
                         send(light.take_messages(), checks);
-                        self.apply(light.take_committed_entries(), checks);
+                        self.apply(light.take_committed_entries(), checks, fuse)?;
                     }
                     unfinished => {
                         unfinished.into_iter().for_each(|ready| self.node.advance_append_async(ready));
@@ -259,7 +310,7 @@ macro_rules! program {
                     "node {id} has stored the commit index {commit}, outside {range:?}"
                 );
                 assert_eq!(self.node.raft.raft_log.applied, disk.machine.index);
-                sent
+                Some(())
             }
 
             fn view(&self) -> View {

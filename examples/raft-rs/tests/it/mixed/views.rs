@@ -45,18 +45,24 @@ pub struct Views {
     /// The highest commit index and the highest term of any leader.
     committed: u64,
     newest_term: u64,
+    /// The number of starts of our nodes with a log that was ahead of the stored term.
+    pub repairs: usize,
 }
 
 impl Views {
     /// All disks begin at index 1 or are empty.
     pub fn new(disks: Vec<Disk>) -> Views {
         let (latest, campaigns, votes) = Default::default();
-        Views { disks, latest, campaigns, votes, committed: 1, newest_term: 0 }
+        Views { disks, latest, campaigns, votes, committed: 1, newest_term: 0, repairs: 0 }
     }
 
-    pub fn on_start(&mut self, view: View) {
+    pub fn on_start(&mut self, view: View, is_ours: bool) {
         let disk = self.disks[view.id as usize - 1].0.borrow();
-        let stored = (disk.hard_state.term, disk.hard_state.vote, disk.last(), disk.machine.index);
+        let mut stored = (disk.hard_state.term, disk.hard_state.vote, disk.last(), disk.machine.index);
+        if is_ours && view.last.0 > stored.0 {
+            (stored.0, stored.1) = (view.last.0, view.id);
+            self.repairs += 1;
+        }
         assert_eq!((view.term, view.vote, view.last.1, view.applied), stored, "Faithful Restart");
         self.latest.insert(view.id, view);
     }
