@@ -3,7 +3,7 @@
 mod conditions;
 mod connections;
 
-use crate::harness::{Cluster, exchange, request, wait_until};
+use crate::harness::{Cluster, exchange, request, wait_for, wait_until};
 
 fn single(flags: &[&str]) -> Cluster {
     Cluster::start(1, flags)
@@ -269,14 +269,17 @@ fn a_retry_with_the_same_serial_is_applied_once() {
 fn a_node_reports_its_status_and_health() {
     let cluster = single(&[]);
     let node = &cluster.nodes[0];
-    node.put("/kv/k", "v").unwrap();
-    let status = node.status().unwrap();
+    let index = node.write("/kv/k", "v");
+    // The response can overtake the report that the entry is applied.
+    let status = wait_for("all committed entries are applied", || {
+        node.status().filter(|status| status["commit"] == status["applied"])
+    });
     assert_eq!(status["id"], 1);
     assert_eq!(status["role"], "leader");
     assert_eq!(status["leader"], 1);
     assert_eq!(status["leader_http_addr"], node.http.to_string());
     assert_eq!(status["keys"], 1);
-    assert_eq!(status["commit"], status["applied"]);
+    assert!(status["applied"].as_u64().unwrap() >= index);
     assert!(status["term"].as_u64().unwrap() >= 1);
     assert_eq!(node.get("/health").unwrap().status, 200);
     assert_eq!(node.get("/ready").unwrap().status, 200);
