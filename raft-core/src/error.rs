@@ -58,6 +58,13 @@ pub enum StartError {
         /// The last index of the log.
         last: Index,
     },
+    /// The node starts from a snapshot or a durable state machine, but the stored membership is empty. Store
+    /// the [`ConfState`](crate::ConfState) with the state, and return it from `initial_state`. Returned only
+    /// with [`verify_storage`](crate::NodeBuilder::verify_storage).
+    SnapshotWithoutMembers {
+        /// [`Config::applied`](crate::Config::applied).
+        applied: Index,
+    },
 }
 
 /// The reason why [`step`](crate::RawNode::step) rejects a message. All variants except
@@ -265,6 +272,13 @@ pub enum AckError {
         /// The index of the last entry that should be stored.
         index: Index,
     },
+    /// The storage lacks the term, the vote or [`catching_up`](crate::HardState::catching_up) of the
+    /// acknowledged [`Ready`](crate::Ready). Write all fields of its hard state, then acknowledge again.
+    /// Returned only with [`verify_storage`](crate::NodeBuilder::verify_storage).
+    VoteNotStored {
+        /// The term that should be stored.
+        term: Term,
+    },
 }
 
 impl fmt::Display for StartError {
@@ -282,6 +296,10 @@ impl fmt::Display for StartError {
             StartError::OutdatedConfState { index } => write!(
                 f,
                 "the stored membership lacks the change at index {index}, which is applied: store what apply_conf_change returns together with the applied index"
+            ),
+            StartError::SnapshotWithoutMembers { applied } => write!(
+                f,
+                "the state at index {applied} has no members: store the ConfState with each snapshot, and return it from initial_state"
             ),
             StartError::TermBelowLog { term, last } => {
                 write!(
@@ -437,6 +455,10 @@ impl fmt::Display for AckError {
                 f,
                 "an earlier Ready with the committed entry {index} wasn't acknowledged: apply and advance every Ready"
             ),
+            AckError::VoteNotStored { term } => write!(
+                f,
+                "the storage lacks term {term}, its vote or catching_up: write all fields of the hard state before you acknowledge the Ready"
+            ),
             AckError::NotStored { index } => write!(
                 f,
                 "the storage lacks the entry at index {index}: write what the Ready asks for before you acknowledge it"
@@ -453,6 +475,7 @@ impl core::error::Error for StartError {
             StartError::ConfState(error) => Some(error),
             StartError::CommitOutsideLog { .. }
             | StartError::TermBelowLog { .. }
+            | StartError::SnapshotWithoutMembers { .. }
             | StartError::OutdatedConfState { .. }
             | StartError::AppliedOutsideLog { .. } => None,
         }

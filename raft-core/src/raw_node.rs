@@ -369,12 +369,18 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # Errors
     /// Returns [`AckError::NotHandedOut`] if there was no `Ready` with this number yet, and
-    /// [`AckError::NotStored`] if the storage lacks the entries.
+    /// [`AckError::NotStored`] if the storage lacks the entries. With [`NodeBuilder::verify_storage`],
+    /// returns [`AckError::VoteNotStored`] if it lacks the term or the vote.
     pub fn on_persisted(&mut self, number: u64) -> Result<(), AckError> {
         if number > self.ready_state.number {
             return Err(AckError::NotHandedOut { last: self.ready_state.number });
         }
-        self.raft.common.log.check_written(number)?;
+        if self.raft.common.log.writes_in_flight() > 0 {
+            self.raft.common.log.check_written(number)?;
+            if self.ready_state.verifies_votes {
+                self.raft.common.check_vote(number)?;
+            }
+        }
         self.raft_mut().on_persisted(number);
         Ok(())
     }

@@ -162,12 +162,14 @@ pub(crate) struct ReadyState {
     role: RoleKind,
     /// If false, nothing is due.
     pub(crate) may_be_due: bool,
+    /// Whether acknowledgements compare new terms and votes with the storage.
+    pub(crate) verifies_votes: bool,
 }
 
 /// Omits the number, because no decision depends on it.
 impl Hash for ReadyState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ReadyState { number: _, hard_state, leader, role, may_be_due: _ } = self;
+        let ReadyState { number: _, hard_state, leader, role, may_be_due: _, verifies_votes: _ } = self;
         (hard_state, leader, role).hash(state);
     }
 }
@@ -177,7 +179,8 @@ impl ReadyState {
     /// leader yet.
     pub(crate) fn at_start<S: Storage>(raft: &Raft<S>) -> ReadyState {
         let SoftState { leader, role } = raft.soft_state();
-        ReadyState { number: 0, hard_state: raft.common.hard_state(), leader, role, may_be_due: true }
+        let hard_state = raft.common.hard_state();
+        ReadyState { number: 0, hard_state, leader, role, may_be_due: true, verifies_votes: false }
     }
 
     fn soft_state(&self) -> SoftState {
@@ -282,6 +285,9 @@ impl ReadyState {
         // A new candidate has voted for itself. That vote counts once this `Ready` is durable.
         ready.has_self_acks = common.outbox.self_acks.of_next_write() > 0;
         common.election.mark_reported();
+        if self.verifies_votes && promised {
+            common.expect_vote(self.number);
+        }
         promised
     }
 }

@@ -56,7 +56,8 @@ pub struct InitialState {
 ///
 /// To check an implementation, pass it to `storage_suite::check` in the crate `raft-sim` of this repository.
 pub trait Storage {
-    /// Returns the state from which the node starts. Called once, by [`RawNode::new`](crate::RawNode::new).
+    /// Returns the state from which the node starts. Called once, by [`RawNode::new`](crate::RawNode::new),
+    /// unless you set [`verify_storage`](crate::NodeBuilder::verify_storage).
     fn initial_state(&self) -> Result<InitialState, StorageError>;
 
     /// Returns the index of the first stored entry: 1, or one more than the last index that was compacted

@@ -5,6 +5,7 @@ mod diagnostics;
 mod election_state;
 mod groups;
 mod standing;
+mod vote_check;
 
 use alloc::boxed::Box;
 use core::hash::{Hash, Hasher};

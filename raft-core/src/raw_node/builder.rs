@@ -11,7 +11,7 @@ use crate::error::StartError;
 use crate::raft::Raft;
 use crate::ready::ReadyState;
 use crate::storage::Storage;
-use crate::trace::Trace;
+use crate::trace::{Trace, warn};
 
 /// Sets up a node with a storage of type `S`. [`RawNode::builder`] returns it.
 ///
@@ -38,6 +38,7 @@ pub struct NodeBuilder<S> {
     vouch_for_storage: bool,
     vouch_for_peers: bool,
     sync_changes: bool,
+    verify_storage: bool,
     ignore_gray_failures: bool,
     commit_groups: Option<BTreeMap<NodeId, u64>>,
     /// Lets the compiler infer the `S` in `RawNode::builder` from the argument of `start`.
@@ -54,6 +55,7 @@ impl<S: Storage> NodeBuilder<S> {
             sync_changes: config.check_quorum_each_tick
                 || config.batch_messages
                 || config.step_down_on_removal,
+            verify_storage: false,
             commit_groups: None,
             storage: PhantomData,
             config,
@@ -104,6 +106,20 @@ impl<S: Storage> NodeBuilder<S> {
         NodeBuilder { sync_changes: sync, ..self }
     }
 
+    /// Sets whether the node refuses two mistakes that would otherwise show only after a crash:
+    ///
+    /// - A new term or vote is acknowledged, but isn't in the storage:
+    ///   [`AckError::VoteNotStored`](crate::AckError::VoteNotStored).
+    /// - The node starts from a state without its members: [`StartError::SnapshotWithoutMembers`]. Otherwise
+    ///   this is a warning in the log, and [`why_not_leader`](crate::Inspect::why_not_leader) reports it.
+    ///
+    /// Default false. Set it if [`Storage::initial_state`] always returns the hard state that was written
+    /// last, as that of [`MemoryStorage`](crate::MemoryStorage) does. The node then calls that method once
+    /// for each new term, vote or standing. It can't tell whether the disk was synced.
+    pub fn verify_storage(self, verify: bool) -> Self {
+        NodeBuilder { verify_storage: verify, ..self }
+    }
+
     /// Starts the node from what its storage holds. The node begins as a follower.
     ///
     /// # Errors
@@ -112,6 +128,15 @@ impl<S: Storage> NodeBuilder<S> {
     pub fn start(self, storage: S) -> Result<RawNode<S>, StartError> {
         let raft = Raft::new(self.config, storage, self.trace)?;
         let mut node = RawNode { ready_state: ReadyState::at_start(&raft), raft };
+        if node.raft.common.has_lost_members() {
+            let applied = node.applied_index();
+            if self.verify_storage {
+                return Err(StartError::SnapshotWithoutMembers { applied });
+            }
+            warn!(node.raft.common.trace, "the restored state has no members: store them with each snapshot",
+                "applied" => applied);
+        }
+        node.ready_state.verifies_votes = self.verify_storage;
         if self.vouch_for_storage {
             node.vouch_for_storage();
         }

@@ -64,6 +64,8 @@ pub enum WhyNotLeader {
         /// Voters that are new or lost data.
         provisional: Vec<NodeId>,
     },
+    /// The node started from a state without its members, so it doesn't know whether it is a voter.
+    SnapshotWithoutMembers,
 }
 
 /// The reason why an index isn't committed on a node.
@@ -224,6 +226,7 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
                 silent: by_vote(None),
             })
         }
+        Role::Follower(_) if common.has_lost_members() => Some(WhyNotLeader::SnapshotWithoutMembers),
         Role::Follower(follower) => Some(match (follower.leader, election::may_campaign(common)) {
             (Some(leader), _) => WhyNotLeader::Follows { leader },
             (None, Err(reason)) => WhyNotLeader::CannotCampaign { reason },
@@ -334,6 +337,9 @@ impl fmt::Display for WhyNotLeader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             WhyNotLeader::Follows { leader } => write!(f, "node {leader} leads"),
+            WhyNotLeader::SnapshotWithoutMembers => {
+                f.write_str("the restored state has no members: store them with each snapshot")
+            }
             WhyNotLeader::CannotCampaign { reason } => write!(f, "this node can't campaign: {reason}"),
             WhyNotLeader::WillCampaign { ticks } => {
                 write!(f, "no leader is known; this node campaigns in {ticks} ticks")

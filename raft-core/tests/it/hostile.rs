@@ -32,6 +32,8 @@ fn refusal(cluster: &mut Cluster, message: Message) -> StepError {
     let before = without_counters(cluster.node(1));
     let error = cluster.node_mut(1).step(message).expect_err("the message must be refused");
     assert_eq!(without_counters(cluster.node(1)), before);
+    assert_eq!(error.is_fatal(), error.to_string().contains("stop this node"), "{error}");
+    assert_eq!(error.is_fatal_for_sender(), error.to_string().contains("stop the sender"), "{error}");
     error
 }
 

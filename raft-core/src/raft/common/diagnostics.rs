@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use raft_proto::{Index, NodeId};
+use raft_proto::{HardState, Index, NodeId};
 
 use super::Common;
 use crate::report::Counters;
@@ -25,6 +25,18 @@ pub(crate) struct Diagnostics {
 struct Mistakes {
     late_messages: u64,
     unsent_snapshots: Vec<UnsentSnapshot>,
+    unverified: Option<(u64, HardState)>,
+}
+
+impl Diagnostics {
+    /// Returns the hard state that hasn't been compared with the storage yet, and the number of its `Ready`.
+    pub(super) fn unverified(&self) -> Option<(u64, HardState)> {
+        self.mistakes.as_ref()?.unverified
+    }
+
+    pub(super) fn set_unverified(&mut self, write: Option<(u64, HardState)>) {
+        self.mistakes.get_or_insert_default().unverified = write;
+    }
 }
 
 /// A snapshot that a peer needs and that the leader couldn't send.
@@ -48,6 +60,11 @@ pub(crate) enum NoSnapshot {
 }
 
 impl<S: Storage> Common<S> {
+    /// Returns whether the node has a state but no members. A joining node gets both together.
+    pub(crate) fn has_lost_members(&self) -> bool {
+        !self.log.applied().is_zero() && self.membership.is_empty()
+    }
+
     /// Returns the counters.
     pub(crate) fn counters(&self) -> Counters {
         self.diagnostics.counters.as_deref().copied().unwrap_or_default()

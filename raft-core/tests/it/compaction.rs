@@ -1,0 +1,85 @@
+//! `compaction_index` spares the followers that can still catch up, and no others.
+
+use raft_core::{Index, Message, SnapshotStatus};
+
+use crate::cluster::{Cluster, Disk};
+use crate::helpers::*;
+
+fn limit(cluster: &Cluster, max_lag: u64) -> Option<u64> {
+    cluster.node(1).inspect().compaction_index(Index::LIMIT, max_lag).map(Index::get)
+}
+
+/// Commits one entry per tick.
+fn write(cluster: &mut Cluster, ticks: u32) {
+    for _ in 0..ticks {
+        cluster.propose(1, "x").unwrap();
+        cluster.round();
+    }
+}
+
+fn elected() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster
+}
+
+/// Returns a cluster, and the snapshot that is in flight to node 3.
+fn with_snapshot_in_flight() -> (Cluster, Message) {
+    let mut cluster = elected();
+    cluster.isolate(3);
+    write(&mut cluster, 3);
+    cluster.compact(1);
+    write(&mut cluster, 1);
+    assert_eq!(limit(&cluster, u64::MAX), Some(5), "the log is of no use to node 3");
+    cluster.heal();
+    cluster.tick(1);
+    cluster.settle_without(is_snapshot);
+    let snapshot = cluster.take_lost().remove(0);
+    (cluster, snapshot)
+}
+
+#[test]
+fn only_applied_entries_that_a_snapshot_covers_are_removed() {
+    let mut cluster = elected();
+    write(&mut cluster, 4);
+    cluster.propose(1, "uncommitted").unwrap();
+    for n in [1, 2] {
+        let up_to = |snapshot| cluster.node(n).inspect().compaction_index(index(snapshot), 0);
+        assert_eq!([0, 3, 9].map(up_to), [None, Some(index(3)), Some(index(5))]);
+    }
+}
+
+#[test]
+fn one_snapshot_is_enough_for_a_follower_that_is_unresponsive_while_it_receives_and_restores_it() {
+    let (mut cluster, snapshot) = with_snapshot_in_flight();
+    cluster.isolate(3);
+    for _ in 0..2 {
+        write(&mut cluster, 40);
+        assert_eq!(limit(&cluster, 1_000), None);
+        cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Finished);
+    }
+    cluster.heal();
+    cluster.deliver(snapshot);
+    cluster.rounds(3);
+    assert_eq!((cluster.commit(3), limit(&cluster, 1_000)), (85, Some(85)));
+    assert_eq!(cluster.sent.iter().filter(|message| is_snapshot(message)).count(), 1);
+}
+
+#[test]
+fn a_dead_follower_releases_the_log() {
+    for (mut cluster, ticks) in [(elected(), 10), (with_snapshot_in_flight().0, 110)] {
+        cluster.crash(3);
+        write(&mut cluster, ticks);
+        assert!(limit(&cluster, u64::MAX) <= Some(1));
+        write(&mut cluster, 1);
+        assert_eq!(limit(&cluster, u64::MAX), Some(cluster.commit(1)));
+    }
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_is_spared_up_to_the_maximum_lag() {
+    let mut cluster = elected();
+    cluster.set_disk(3, Disk::Held);
+    write(&mut cluster, 30);
+    assert_eq!([30, 29].map(|max_lag| limit(&cluster, max_lag)), [Some(1), Some(31)]);
+}
