@@ -7,7 +7,8 @@
 //! * With the feature `wire`, their protobuf encoding. It is compatible with etcd's `raftpb`, so nodes of
 //!   both kinds can form one cluster.
 //!
-//! `raft-core` uses only the plain types.
+//! `raft-core` uses only the plain types. The feature `prost` adds the module `raftpb`, for your own `.proto`
+//! files, and `proptest` adds the module `strategy`, for property tests.
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -21,11 +22,16 @@ mod entries;
 mod entry;
 mod ids;
 mod message;
+#[cfg(feature = "prost")]
+pub mod raftpb;
 mod snapshot;
 mod state;
+#[cfg(feature = "proptest")]
+pub mod strategy;
 #[cfg(feature = "wire")]
 pub mod wire;
 
+pub use bytes;
 pub use conf_change::{ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2};
 pub use entries::Entries;
 pub use entry::{Entry, EntryKind, Payload};

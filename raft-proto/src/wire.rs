@@ -25,7 +25,7 @@
 //! message was decoded here.
 //!
 //! ```
-//! use bytes::BytesMut;
+//! use raft_proto::bytes::BytesMut;
 //! use raft_proto::{Body, Heartbeat, Message, NodeId, Term, wire};
 //!
 //! let message = Message {
@@ -72,4 +72,4 @@ pub use prost::ProstMessage;
 pub const AMPLIFICATION: usize = 32;
 
 /// The context of a vote request if the leader asked for the campaign.
-const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
+pub(crate) const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";

@@ -6,15 +6,16 @@
 //!
 //! Each node has a gRPC server, which passes incoming messages to the task that drives the node, and a client
 //! for each peer. The nodes elect a leader and replicate a few commands. The program ends when all three
-//! nodes have applied them.
+//! nodes have applied them. `proto/peer.proto` shows how to embed Raft's messages in your own.
 
 mod node;
 mod transport;
 
 use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{MemoryStorage, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -45,15 +46,21 @@ async fn run() -> Result<Vec<Applied>, Box<dyn Error + Send + Sync>> {
         listeners.push((*id, listener));
     }
 
+    // Each run bootstraps a new cluster with a new id. A node that restarts needs its storage instead, or
+    // `MemoryStorage::joining` if that is lost.
+    let cluster = RandomState::new().hash_one("cluster");
+    let storage = MemoryStorage::new_cluster(ids.clone());
+
     // Dropping the set at the end stops all tasks.
     let mut tasks = JoinSet::new();
     let (report, mut reports) = mpsc::channel(ids.len());
     for (id, listener) in listeners {
         let (inbox, messages) = mpsc::channel(1024);
-        tasks.spawn(transport::serve(listener, inbox));
+        tasks.spawn(transport::serve(cluster, listener, inbox));
         let peers = addresses.iter().filter(|(peer, _)| *peer != id);
-        let peers = peers.map(|(peer, address)| (*peer, transport::connect(*address, &mut tasks))).collect();
-        let node = Node::new(id, &ids, peers)?;
+        let peers =
+            peers.map(|(peer, address)| (*peer, transport::connect(cluster, *address, &mut tasks))).collect();
+        let node = Node::new(id, storage.clone(), peers)?;
         tasks.spawn(node.run(messages, report.clone()));
     }
 

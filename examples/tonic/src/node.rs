@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use raft_core::{Config, MemoryStorage, Message, NodeId, RawNode, RoleKind};
+use raft_core::{Config, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind};
 use tokio::sync::mpsc::{Receiver, Sender};
 use tokio::time::MissedTickBehavior;
 
@@ -20,17 +21,21 @@ pub(crate) type Applied = (NodeId, Vec<String>);
 pub(crate) struct Node {
     raft: RawNode<MemoryStorage>,
     peers: BTreeMap<NodeId, Sender<Message>>,
+    /// The commands that this node has proposed. A server would keep a channel to each client here.
+    pending: Pending<&'static str>,
     applied: Vec<String>,
 }
 
 impl Node {
     pub(crate) fn new(
         id: NodeId,
-        voters: &[NodeId],
+        storage: MemoryStorage,
         peers: BTreeMap<NodeId, Sender<Message>>,
     ) -> Result<Node, Box<dyn Error + Send + Sync>> {
-        let storage = MemoryStorage::new_cluster(voters.iter().copied());
-        Ok(Node { raft: RawNode::builder(Config::new(id, 0)).start(storage)?, peers, applied: Vec::new() })
+        // Safety depends on a new random seed at each start.
+        let config = Config::new(id, RandomState::new().hash_one(id));
+        let raft = RawNode::builder(config).verify_storage(true).start(storage)?;
+        Ok(Node { raft, peers, pending: Pending::new(), applied: Vec::new() })
     }
 
     /// Drives the node until the task is stopped. Reports once, when the node has applied all commands.
@@ -46,19 +51,19 @@ impl Node {
             // 1. Inputs: time, messages, and the next command if this node leads.
             tokio::select! {
                 _ = ticks.tick() => self.raft.tick(),
-                Some(message) = inbox.recv() => {
-                    if let Err(error) = self.raft.step(message) {
-                        eprintln!("node {} rejected a message: {error}", self.raft.id());
-                    }
-                }
+                Some(message) = inbox.recv() => match self.raft.step(message) {
+                    Err(error) if error.is_fatal() => return Err(error.into()),
+                    Err(error) => eprintln!("node {} rejected a message: {error}", self.raft.id()),
+                    Ok(()) => {}
+                },
             }
             self.work()?;
             // The leader has applied its whole log, so the next command can't be in the log yet.
             if self.raft.role() == RoleKind::Leader
-                && self.raft.last_index() == self.raft.applied_index()
+                && self.raft.inspect().last_index() == self.raft.applied_index()
                 && let Some(command) = COMMANDS.get(self.applied.len())
             {
-                self.raft.propose((*command).into())?;
+                self.pending.propose(&mut self.raft, (*command).into(), command);
                 self.work()?;
             }
             if self.applied.len() == COMMANDS.len() && !reported {
@@ -79,14 +84,24 @@ impl Node {
             self.raft.storage_mut().persist(&ready)?;
             // 5. Send the messages that had to wait for the disk.
             self.send(std::mem::take(&mut ready.persisted_messages));
-            // 6. Apply the committed entries.
+            // 6. Apply the committed entries, and reply to their clients.
+            if ready.snapshot_needed.is_some() || ready.snapshot.is_some() {
+                return Err("this program has no snapshots: see raft-core's example `four`".into());
+            }
+            self.pending.on_ready(&ready);
             for entry in &ready.committed_entries {
                 if let Some(data) = entry.data() {
                     self.applied.push(String::from_utf8_lossy(data).into_owned());
                 }
+                if let Some(command) = self.pending.on_entry(entry.position()) {
+                    println!("{command:?} is committed at index {}", entry.index);
+                }
             }
             // 7. Acknowledge the `Ready`: it is durable and applied.
             self.raft.advance(ready)?;
+        }
+        while let Some((command, failure)) = self.pending.next_failed_write() {
+            eprintln!("{command:?}: {failure}");
         }
         Ok(())
     }

@@ -1,10 +1,11 @@
-//! The network: a gRPC service whose request type is the core's message.
+//! The network: a gRPC service whose request embeds the core's message.
+//!
+//! It doesn't authenticate peers. Add TLS with client certificates before you leave the loopback interface.
 
 use std::error::Error;
 use std::net::SocketAddr;
 
 use raft_core::Message;
-use raft_proto::wire::ProstMessage;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
@@ -12,6 +13,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
+use generated::Envelope;
 use generated::peer_client::PeerClient;
 use generated::peer_server::{Peer, PeerServer};
 
@@ -26,24 +28,32 @@ mod generated {
 }
 
 /// Passes incoming messages to the task that drives the node.
-struct Inbox(Sender<Message>);
+struct Inbox {
+    cluster: u64,
+    messages: Sender<Message>,
+}
 
 #[tonic::async_trait]
 impl Peer for Inbox {
-    async fn deliver(&self, request: Request<ProstMessage>) -> Result<Response<()>, Status> {
-        let message = Message::try_from(request.into_inner())
+    async fn deliver(&self, request: Request<Envelope>) -> Result<Response<()>, Status> {
+        let Envelope { cluster, message } = request.into_inner();
+        if cluster != self.cluster {
+            return Err(Status::failed_precondition("this node belongs to another cluster"));
+        }
+        let message = Message::try_from(message.unwrap_or_default())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.0.send(message).await.map_err(|_| Status::unavailable("the node has stopped"))?;
+        self.messages.send(message).await.map_err(|_| Status::unavailable("the node has stopped"))?;
         Ok(Response::new(()))
     }
 }
 
 /// Runs the gRPC server of a node.
 pub(crate) async fn serve(
+    cluster: u64,
     listener: TcpListener,
     inbox: Sender<Message>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let service = PeerServer::new(Inbox(inbox)).max_decoding_message_size(MAX_MESSAGE);
+    let service = PeerServer::new(Inbox { cluster, messages: inbox }).max_decoding_message_size(MAX_MESSAGE);
     // Disable Nagle's algorithm, which would delay the small responses.
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     Server::builder().add_service(service).serve_with_incoming(incoming).await?;
@@ -52,6 +62,7 @@ pub(crate) async fn serve(
 
 /// Starts a task that sends messages to a peer, and returns its queue.
 pub(crate) fn connect(
+    cluster: u64,
     address: SocketAddr,
     tasks: &mut JoinSet<Result<(), Box<dyn Error + Send + Sync>>>,
 ) -> Sender<Message> {
@@ -59,7 +70,7 @@ pub(crate) fn connect(
     tasks.spawn(async move {
         // Connects when the first message is sent, and reconnects after a failure.
         let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
-        send(PeerClient::new(channel), messages).await;
+        send(cluster, PeerClient::new(channel), messages).await;
         Ok(())
     });
     outbox
@@ -67,9 +78,9 @@ pub(crate) fn connect(
 
 /// Sends messages one by one, so that they arrive in order. Drops a message that can't be sent, because Raft
 /// repeats what matters.
-async fn send(mut client: PeerClient<Channel>, mut messages: Receiver<Message>) {
+async fn send(cluster: u64, mut client: PeerClient<Channel>, mut messages: Receiver<Message>) {
     while let Some(message) = messages.recv().await {
-        if let Err(status) = client.deliver(ProstMessage::from(&message)).await {
+        if let Err(status) = client.deliver(Envelope { cluster, message: Some((&message).into()) }).await {
             eprintln!("can't send a message to node {}: {}", message.to, status.message());
         }
     }
@@ -82,14 +93,23 @@ async fn a_large_entry_arrives() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut tasks) = (listener.local_addr().unwrap(), JoinSet::new());
     let (inbox, mut messages) = mpsc::channel(1);
-    tasks.spawn(serve(listener, inbox));
+    tasks.spawn(serve(7, listener, inbox));
     let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
     let payload = Payload::Normal(vec![7; 10 << 20].into());
     let entry = Entry { term: Term::new(1), index: Index::new(1), payload };
     let append =
         AppendEntries { prev: LogPosition::default(), entries: vec![entry].into(), commit: Index::ZERO };
     let message = Message { from, to, term: Term::new(1), body: Body::AppendEntries(append) };
-    connect(address, &mut tasks).send(message.clone()).await.unwrap();
+    connect(7, address, &mut tasks).send(message.clone()).await.unwrap();
     let arrived = tokio::time::timeout(std::time::Duration::from_secs(60), messages.recv()).await.unwrap();
     assert_eq!(arrived, Some(message));
+}
+
+#[tokio::test]
+async fn an_envelope_of_another_cluster_or_without_a_message_is_refused() {
+    let inbox = Inbox { cluster: 7, messages: mpsc::channel(1).0 };
+    for (cluster, code) in [(8, tonic::Code::FailedPrecondition), (7, tonic::Code::InvalidArgument)] {
+        let request = Request::new(Envelope { cluster, message: None });
+        assert_eq!(inbox.deliver(request).await.unwrap_err().code(), code);
+    }
 }

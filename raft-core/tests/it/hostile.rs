@@ -6,13 +6,10 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
-use raft_core::proto::{
-    AppendEntries, AppendEntriesReply, Heartbeat, HeartbeatReply, InstallSnapshot, Propose, ReadIndex,
-    ReadIndexReply, RequestVote, TransferLeader, VoteReply,
-};
+use raft_core::proto::strategy::hostile::{body, context, node_id, number};
 use raft_core::{
-    Body, ConfState, ConfStateError, Entries, Entry, Index, LogPosition, MemoryStorage, Message, NodeId,
-    Payload, RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Status, StepError, Term,
+    AppendEntriesReply, Body, ConfStateError, Entries, Entry, Index, MemoryStorage, Message, NodeId, Payload,
+    Propose, RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Status, StepError, Term,
 };
 
 use crate::cluster::{Cluster, Disk, disk_with, figure_2};
@@ -220,117 +217,6 @@ fn late_messages_and_those_for_another_role_are_dropped_and_counted() {
 
 // -- random messages and calls
 
-fn number() -> impl Strategy<Value = u64> {
-    let limit = Term::LIMIT.get();
-    prop_oneof![
-        20 => 0..12_u64,
-        1 => Just(limit - 1),
-        1 => Just(limit),
-        1 => Just(limit + 1),
-        1 => Just(u64::MAX - 1),
-        1 => Just(u64::MAX),
-    ]
-}
-
-fn node_id() -> impl Strategy<Value = NodeId> {
-    prop_oneof![12 => 1..=5_u64, 1 => Just(9_u64), 1 => Just(u64::MAX)].prop_map(id)
-}
-
-fn position() -> impl Strategy<Value = LogPosition> {
-    (number(), number()).prop_map(|(t, i)| at(t, i))
-}
-
-fn payload() -> impl Strategy<Value = Payload> {
-    prop_oneof![
-        4 => (0..40_usize).prop_map(|len| Payload::Normal(vec![7; len].into())),
-        1 => Just(Payload::ConfChange(Default::default())),
-        1 => Just(Payload::ConfChangeV2(Default::default())),
-    ]
-}
-
-/// Generates entries that usually continue after `prev`.
-fn entries_after(prev: LogPosition) -> impl Strategy<Value = Entries> {
-    let follow = vec((0..3_u64, payload()), 0..5).prop_map(move |made| {
-        let mut last = prev;
-        let next = |(up, payload)| {
-            last = LogPosition::new(last.term.plus(up), last.index.next());
-            Entry { term: last.term, index: last.index, payload }
-        };
-        made.into_iter().map(next).collect::<Entries>()
-    });
-    let wild = vec((position(), payload()), 0..4).prop_map(|made| {
-        let entry = |(at, payload): (LogPosition, Payload)| Entry { term: at.term, index: at.index, payload };
-        made.into_iter().map(entry).collect::<Entries>()
-    });
-    prop_oneof![6 => follow, 1 => wild]
-}
-
-fn any_conf_state() -> impl Strategy<Value = ConfState> {
-    let list = || vec(node_id(), 0..4);
-    let wild = (list(), list(), list(), list(), any::<bool>()).prop_map(
-        |(voters, learners, voters_outgoing, learners_next, auto_leave)| ConfState {
-            voters,
-            learners,
-            voters_outgoing,
-            learners_next,
-            auto_leave,
-        },
-    );
-    prop_oneof![3 => Just(conf_state(&[1, 2, 3, 4], &[5])), 1 => Just(conf_state(&[1, 2], &[])), 2 => wild]
-}
-
-fn context() -> impl Strategy<Value = Bytes> {
-    let round = (0..8_u64).prop_map(|round| Bytes::copy_from_slice(&round.to_be_bytes()));
-    prop_oneof![round, vec(any::<u8>(), 0..12).prop_map(Bytes::from)]
-}
-
-fn body() -> impl Strategy<Value = Body> {
-    let vote = || {
-        (position(), any::<bool>()).prop_map(|(last, by_transfer)| RequestVote {
-            last,
-            by_transfer,
-            priority: 0,
-        })
-    };
-    let reply = || prop_oneof![Just(VoteReply::Granted), Just(VoteReply::REFUSED)];
-    let append = position().prop_flat_map(|prev| (Just(prev), entries_after(prev), number()));
-    prop_oneof![
-        2 => vec((position(), payload()), 0..3).prop_map(|made| {
-            let entry = |(at, payload): (LogPosition, Payload)| match at.term.get() % 4 {
-                0 => Entry { term: at.term, index: at.index, payload },
-                _ => Entry { payload, ..Entry::default() },
-            };
-            Body::Propose(Propose { entries: made.into_iter().map(entry).collect() })
-        }),
-        8 => append.prop_map(|(prev, entries, commit)| {
-            Body::AppendEntries(AppendEntries { prev, entries, commit: index(commit) })
-        }),
-        4 => number().prop_map(|i| Body::AppendEntriesReply(AppendEntriesReply::Accepted { index: index(i) })),
-        4 => (number(), position()).prop_map(|(i, hint)| {
-            Body::AppendEntriesReply(AppendEntriesReply::Rejected { rejected: index(i), hint })
-        }),
-        2 => vote().prop_map(Body::RequestVote),
-        2 => vote().prop_map(Body::PreVote),
-        3 => reply().prop_map(Body::RequestVoteReply),
-        3 => reply().prop_map(Body::PreVoteReply),
-        2 => (position(), any_conf_state()).prop_map(|(at, conf_state)| {
-            Body::InstallSnapshot(InstallSnapshot { snapshot: snapshot(at, conf_state) }.into())
-        }),
-        3 => (number(), context()).prop_map(|(commit, context)| {
-            Body::Heartbeat(Heartbeat { commit: index(commit), match_position: LogPosition::ZERO, context })
-        }),
-        3 => context().prop_map(|context| Body::HeartbeatReply(HeartbeatReply { context })),
-        1 => node_id().prop_map(|transferee| Body::TransferLeader(TransferLeader { transferee })),
-        1 => Just(Body::TimeoutNow),
-        1 => (number(), context(), any::<bool>()).prop_map(|(id, context, lease)| {
-            Body::ReadIndex(ReadIndex { id, context, lease })
-        }),
-        1 => (number(), context(), number()).prop_map(|(id, context, i)| {
-            Body::ReadIndexReply(ReadIndexReply { id, context, index: index(i) })
-        }),
-    ]
-}
-
 /// A call to a node.
 #[derive(Clone, Debug)]
 enum Input {
@@ -481,6 +367,17 @@ fn no_message_or_call_causes_a_panic_or_a_partial_change() {
         for input in inputs {
             run_input(&mut node, input, &mut out);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_follower_accepts_every_generated_log() {
+    for_all(60, &raft_core::proto::strategy::log(at(0, 0), 1..9), |log| {
+        let mut cluster = Cluster::new(3);
+        let last = log.last().unwrap().position();
+        cluster.node_mut(1).step(message(2, 1, last.term.get(), append(at(0, 0), log, 0))).unwrap();
+        assert_eq!(cluster.node(1).inspect().last_position(), last);
         Ok(())
     });
 }

@@ -19,26 +19,31 @@ type Generator = fn(&Path) -> Result<(), Box<dyn Error>>;
 
 /// The generated files.
 const FILES: [(&str, Generator); 4] = [
-    ("raft-proto/tests/prost/raftpb.rs", messages),
+    ("raft-proto/src/raftpb/generated.rs", messages),
     ("examples/tonic/src/generated/peer.rs", service),
     ("examples/kv/etcd/src/messages/generated.rs", etcd::structs),
     ("examples/kv/etcd/src/json/generated.rs", etcd::tables),
 ];
 
-/// Generates the messages whose encoding the tests and the fuzzer compare with that of raft-proto.
+/// Generates the types of `raft_proto::raftpb`.
 fn messages(directory: &Path) -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(["raft.proto"], ["raft-proto/proto"])?;
-    prost_build::Config::new().bytes(["."]).btree_map(["."]).out_dir(directory).compile_fds(descriptors)?;
-    Ok(())
+    prost_build::Config::new()
+        .bytes(["."])
+        .btree_map(["."])
+        .type_attribute(".", "#[non_exhaustive]")
+        .out_dir(directory)
+        .compile_fds(descriptors)?;
+    Ok(fs::rename(directory.join("raftpb.rs"), directory.join("generated.rs"))?)
 }
 
-/// Generates the gRPC service of `examples/tonic`, with raft-proto's message type as the request. In a build
+/// Generates the gRPC service of `examples/tonic`, whose request embeds the types of `raftpb`. In a build
 /// script of your own, leave out `out_dir`.
 fn service(directory: &Path) -> Result<(), Box<dyn Error>> {
     // peer.proto imports `raft.proto`, which is part of raft-proto.
     let descriptors = protox::compile(["peer.proto"], ["examples/tonic/proto", "raft-proto/proto"])?;
     tonic_prost_build::configure()
-        .extern_path(".raftpb.Message", "::raft_proto::wire::ProstMessage")
+        .extern_path(".raftpb", "::raft_core::proto::raftpb")
         .out_dir(directory)
         .compile_fds(descriptors)?;
     Ok(())

@@ -39,7 +39,7 @@ pub fn encode_message(message: &Message, buf: &mut BytesMut) {
 /// Use it to write the length in front of the message, or to refuse one that is too large for a frame.
 ///
 /// ```
-/// use bytes::{BufMut, BytesMut};
+/// use raft_proto::bytes::{BufMut, BytesMut};
 /// use raft_proto::{Message, wire};
 ///
 /// /// Appends a frame: the length of the message in four bytes, then the message.

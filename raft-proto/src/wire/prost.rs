@@ -7,6 +7,9 @@ use crate::Message;
 
 /// Carries a [`Message`] through code that prost or tonic generates (feature `prost`).
 ///
+/// Unlike the types in [`raftpb`](crate::raftpb), it has no fields, and uses the faster encoding of this
+/// module.
+///
 /// It implements `prost::Message`, so it can be the request of a gRPC service or a field of your own
 /// messages. Tell the generator to use it for `raftpb.Message`, which is defined in this crate's
 /// `proto/raft.proto`:

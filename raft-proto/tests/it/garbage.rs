@@ -5,10 +5,10 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use raft_proto::strategy;
 use raft_proto::wire::{self, DecodeError};
 use raft_proto::{AppendEntries, Body, Entry, Message, Propose};
 
-use crate::any;
 use crate::prost::{self, Refusal};
 use crate::text::{bytes, encoded};
 
@@ -217,17 +217,17 @@ proptest! {
     }
 
     #[test]
-    fn damaged_messages(message in any::message(), damages in vec(damage(), 0..5)) {
+    fn damaged_messages(message in strategy::message(), damages in vec(damage(), 0..5)) {
         decode_as_everything(&damaged(encoded(&message, wire::encode_message), damages));
     }
 
     #[test]
-    fn damaged_entries(entry in any::entry(), damages in vec(damage(), 0..5)) {
+    fn damaged_entries(entry in strategy::entry(), damages in vec(damage(), 0..5)) {
         decode_as_everything(&damaged(encoded(&entry, wire::encode_entry), damages));
     }
 
     #[test]
-    fn damaged_snapshots(snapshot in any::snapshot(), damages in vec(damage(), 0..5)) {
+    fn damaged_snapshots(snapshot in strategy::snapshot(), damages in vec(damage(), 0..5)) {
         decode_as_everything(&damaged(encoded(&snapshot, wire::encode_snapshot), damages));
     }
 }

@@ -10,14 +10,12 @@
     clippy::arithmetic_side_effects
 )]
 
-mod any;
 mod by_hand;
 mod by_hand_stored;
 mod from_etcd;
 mod garbage;
 #[path = "../prost/mod.rs"]
 mod prost;
-#[cfg(feature = "prost")]
 mod prost_message;
 mod refusals;
 mod round_trip;

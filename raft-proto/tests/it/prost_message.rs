@@ -3,10 +3,10 @@
 use ::prost::Message as _;
 use bytes::Bytes;
 use proptest::prelude::*;
+use raft_proto::strategy;
 use raft_proto::wire::{self, DecodeError, Flaw, ProstMessage};
 use raft_proto::{Body, Message};
 
-use crate::any;
 use crate::text::{bytes, encoded, message};
 
 /// The code that prost generates for a message with such fields.
@@ -30,7 +30,7 @@ fn read_nested(text: &str) -> Result<Message, DecodeError> {
 
 proptest! {
     #[test]
-    fn a_message_survives_prost(message in any::message()) {
+    fn a_message_survives_prost(message in strategy::message()) {
         let sent = ProstMessage::from(&message);
         let bytes = Bytes::from(sent.encode_to_vec());
         prop_assert_eq!(sent.encoded_len(), bytes.len());
@@ -41,7 +41,7 @@ proptest! {
     }
 
     #[test]
-    fn nested_messages_survive_prost(messages in proptest::collection::vec(any::message(), 1..4)) {
+    fn nested_messages_survive_prost(messages in proptest::collection::vec(strategy::message(), 1..4)) {
         let mut wrapped = messages.iter().map(ProstMessage::from);
         let batch = Batch { group: 7, first: wrapped.next(), rest: wrapped.collect() };
         let received = Batch::decode(&batch.encode_to_vec()[..]).unwrap();

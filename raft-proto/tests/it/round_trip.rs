@@ -5,10 +5,10 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseResult;
+use raft_proto::strategy;
 use raft_proto::wire::{self, BufferTooSmall, DecodeError};
 use raft_proto::{Body, Payload};
 
-use crate::any;
 use crate::prost;
 use crate::text::encoded;
 
@@ -44,7 +44,7 @@ fn round_trip_with<T: PartialEq + Debug>(
 
 proptest! {
     #[test]
-    fn message(message in any::message()) {
+    fn message(message in strategy::message()) {
         // The length prefix of an entry takes at least one byte, and the estimate reserves at most four.
         let entries = if let Body::AppendEntries(append) = &message.body {
             append.entries.len()
@@ -58,12 +58,12 @@ proptest! {
     }
 
     #[test]
-    fn encoded_len_is_the_length_of_the_encoding(message in any::message()) {
+    fn encoded_len_is_the_length_of_the_encoding(message in strategy::message()) {
         prop_assert_eq!(wire::encoded_len(&message), encoded(&message, wire::encode_message).len());
     }
 
     #[test]
-    fn a_message_is_written_to_any_buffer_that_is_large_enough(message in any::message()) {
+    fn a_message_is_written_to_any_buffer_that_is_large_enough(message in strategy::message()) {
         let bytes = encoded(&message, wire::encode_message);
         let mut vec = vec![7];
         prop_assert_eq!(wire::encode_message_into(&message, &mut vec), Ok(()));
@@ -81,14 +81,14 @@ proptest! {
     }
 
     #[test]
-    fn entry(entry in any::entry()) {
+    fn entry(entry in strategy::entry()) {
         let bytes = encoded(&entry, wire::encode_entry);
         prop_assert_eq!(bytes.len() as u64, entry.encoded_len());
         round_trip(entry, wire::encode_entry, wire::decode_entry, prost::encode_entry)?;
     }
 
     #[test]
-    fn payload(payload in any::payload()) {
+    fn payload(payload in strategy::payload()) {
         let bytes = match &payload {
             Payload::Normal(data) => data.clone(),
             Payload::ConfChange(change) => encoded(&**change, wire::encode_conf_change),
@@ -99,33 +99,33 @@ proptest! {
     }
 
     #[test]
-    fn hard_state(state in any::hard_state()) {
+    fn hard_state(state in strategy::hard_state()) {
         round_trip(state, wire::encode_hard_state, wire::decode_hard_state, prost::encode_hard_state)?;
     }
 
     #[test]
-    fn conf_state(state in any::conf_state()) {
+    fn conf_state(state in strategy::conf_state()) {
         round_trip(state, wire::encode_conf_state, wire::decode_conf_state, prost::encode_conf_state)?;
     }
 
     #[test]
-    fn snapshot(snapshot in any::snapshot()) {
+    fn snapshot(snapshot in strategy::snapshot()) {
         round_trip(snapshot, wire::encode_snapshot, wire::decode_snapshot, prost::encode_snapshot)?;
     }
 
     #[test]
-    fn conf_change(change in any::conf_change()) {
+    fn conf_change(change in strategy::conf_change()) {
         round_trip(change, wire::encode_conf_change, wire::decode_conf_change, prost::encode_conf_change)?;
     }
 
     #[test]
-    fn conf_change_v2(change in any::conf_change_v2()) {
+    fn conf_change_v2(change in strategy::conf_change_v2()) {
         round_trip(change, wire::encode_conf_change_v2, wire::decode_conf_change_v2, prost::encode_conf_change_v2)?;
     }
 
     /// Encoders append to the buffer, so that frames can be written one after the other.
     #[test]
-    fn encoders_append(first in any::message(), second in any::message()) {
+    fn encoders_append(first in strategy::message(), second in strategy::message()) {
         let mut both = bytes::BytesMut::new();
         wire::encode_message(&first, &mut both);
         let middle = both.len();

@@ -3,25 +3,32 @@
 
 #![allow(missing_docs, unreachable_pub, dead_code, clippy::wildcard_enum_match_arm)]
 
-mod decode;
-mod encode;
-#[rustfmt::skip]
-#[allow(rustdoc::all, clippy::all)]
-mod raftpb;
-
-pub use decode::{
-    decode_conf_change, decode_conf_change_v2, decode_conf_state, decode_entry, decode_hard_state,
-    decode_message, decode_snapshot,
-};
-pub use encode::{
-    encode_conf_change, encode_conf_change_v2, encode_conf_state, encode_entry, encode_hard_state,
-    encode_message, encode_snapshot,
-};
-
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use raft_proto::raftpb;
 use raft_proto::wire::DecodeError;
 
-/// The context of a vote request if the leader asked for the campaign.
-const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
+/// Defines the functions of `wire` for a type.
+macro_rules! codec {
+    ($name:ident, $encode:ident, $decode:ident, $malformed:ident) => {
+        pub fn $encode(value: &raft_proto::$name, buf: &mut BytesMut) {
+            let raw: raftpb::$name = value.into();
+            buf.extend_from_slice(&raw.encode_to_vec());
+        }
+
+        pub fn $decode(bytes: Bytes) -> Result<raft_proto::$name, Refusal> {
+            Ok(raftpb::$name::decode(bytes).map_err(|_| Refusal::$malformed)?.try_into()?)
+        }
+    };
+}
+
+codec!(Message, encode_message, decode_message, Malformed);
+codec!(Entry, encode_entry, decode_entry, Malformed);
+codec!(HardState, encode_hard_state, decode_hard_state, Malformed);
+codec!(ConfState, encode_conf_state, decode_conf_state, Malformed);
+codec!(Snapshot, encode_snapshot, decode_snapshot, Malformed);
+codec!(ConfChange, encode_conf_change, decode_conf_change, MalformedConfChange);
+codec!(ConfChangeV2, encode_conf_change_v2, decode_conf_change_v2, MalformedConfChange);
 
 /// The reason why input is refused. For malformed protobuf, prost tells the details only as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

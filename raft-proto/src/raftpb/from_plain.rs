@@ -1,73 +1,39 @@
-//! Encoders.
+//! Conversions to the generated types, which encode to the same bytes as with `wire`.
 //!
 //! Most fields are left out if they are zero. Written even then are the fields that [`Entry::encoded_len`]
 //! counts, the type of a message, and all fields that go to disk (hard state, configuration, snapshot). The
 //! bytes on disk are thereby the ones that etcd would write.
 //!
-//! [`Entry::encoded_len`]: raft_proto::Entry::encoded_len
+//! [`Entry::encoded_len`]: crate::Entry::encoded_len
 
-use bytes::{Bytes, BytesMut};
+use alloc::vec::Vec;
 
-use super::CAMPAIGN_TRANSFER;
-use super::raftpb::{self, MessageType};
-use raft_proto::{
+use bytes::Bytes;
+
+use super::generated::{self as raftpb, MessageType};
+use crate::wire::CAMPAIGN_TRANSFER;
+use crate::{
     AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeTransition, ConfChangeV2, ConfState,
     Entry, HardState, LogPosition, Message, NodeId, Payload, RequestVote, Snapshot, VoteReply,
 };
 
-/// Appends a message to the buffer.
-///
-/// The sender of a [`Body::TransferLeader`] isn't encoded: the transferee takes its place, as in etcd.
-pub fn encode_message(message: &Message, buf: &mut BytesMut) {
+pub(super) fn message(message: &Message) -> raftpb::Message {
     let common = raftpb::Message {
         to: Some(message.to.get()),
         from: Some(message.from.get()),
         term: unless_zero(message.term.get()),
         ..raftpb::Message::default()
     };
-    put(&with_body(common, &message.body), buf);
+    with_body(common, &message.body)
 }
 
-/// Appends an entry to the buffer. It takes [`Entry::encoded_len`] bytes.
-pub fn encode_entry(entry: &Entry, buf: &mut BytesMut) {
-    put(&raw_entry(entry), buf);
-}
-
-/// Appends a hard state to the buffer.
-pub fn encode_hard_state(state: &HardState, buf: &mut BytesMut) {
-    let raw = raftpb::HardState {
+pub(super) fn hard_state(state: &HardState) -> raftpb::HardState {
+    raftpb::HardState {
         term: Some(state.term.get()),
         vote: Some(number(state.vote)),
         commit: Some(state.commit.get()),
         catching_up: state.catching_up.then_some(true),
-    };
-    put(&raw, buf);
-}
-
-/// Appends a configuration to the buffer.
-pub fn encode_conf_state(state: &ConfState, buf: &mut BytesMut) {
-    put(&raw_conf_state(state), buf);
-}
-
-/// Appends a snapshot to the buffer.
-pub fn encode_snapshot(snapshot: &Snapshot, buf: &mut BytesMut) {
-    put(&raw_snapshot(snapshot), buf);
-}
-
-/// Appends a membership change in the older format to the buffer.
-pub fn encode_conf_change(change: &ConfChange, buf: &mut BytesMut) {
-    put(&raw_conf_change(change), buf);
-}
-
-/// Appends a membership change in the newer format to the buffer.
-pub fn encode_conf_change_v2(change: &ConfChangeV2, buf: &mut BytesMut) {
-    put(&raw_conf_change_v2(change), buf);
-}
-
-fn put(raw: &impl prost::Message, buf: &mut BytesMut) {
-    buf.reserve(raw.encoded_len());
-    // Encoding fails only if the buffer is too short, and this one grows.
-    let _ = raw.encode(buf);
+    }
 }
 
 fn unless_zero(number: u64) -> Option<u64> {
@@ -87,14 +53,14 @@ fn with_body(common: raftpb::Message, body: &Body) -> raftpb::Message {
     match body {
         Body::Propose(propose) => raftpb::Message {
             r#type: kind(MessageType::MsgProp),
-            entries: raw_entries(&propose.entries),
+            entries: entries(&propose.entries),
             ..common
         },
         Body::AppendEntries(append) => raftpb::Message {
             r#type: kind(MessageType::MsgApp),
             log_term: unless_zero(append.prev.term.get()),
             index: unless_zero(append.prev.index.get()),
-            entries: raw_entries(&append.entries),
+            entries: entries(&append.entries),
             commit: unless_zero(append.commit.get()),
             ..common
         },
@@ -115,7 +81,7 @@ fn with_body(common: raftpb::Message, body: &Body) -> raftpb::Message {
         }
         Body::InstallSnapshot(install) => raftpb::Message {
             r#type: kind(MessageType::MsgSnap),
-            snapshot: Some(raw_snapshot(&install.snapshot)),
+            snapshot: Some(snapshot(&install.snapshot)),
             ..common
         },
         Body::Heartbeat(heartbeat) => raftpb::Message {
@@ -201,24 +167,24 @@ fn vote_reply(common: raftpb::Message, reply: VoteReply) -> raftpb::Message {
 /// The entry that carries the caller's bytes in a read request and in its reply. It is written even if they
 /// are empty, because etcd expects an entry.
 fn read_context(context: &Bytes) -> Vec<raftpb::Entry> {
-    Vec::from([raw_entry(&Entry { payload: Payload::Normal(context.clone()), ..Entry::default() })])
+    Vec::from([entry(&Entry { payload: Payload::Normal(context.clone()), ..Entry::default() })])
 }
 
-fn raw_entries(entries: &[Entry]) -> Vec<raftpb::Entry> {
-    entries.iter().map(raw_entry).collect()
+fn entries(entries: &[Entry]) -> Vec<raftpb::Entry> {
+    entries.iter().map(entry).collect()
 }
 
-fn raw_entry(entry: &Entry) -> raftpb::Entry {
+pub(super) fn entry(entry: &Entry) -> raftpb::Entry {
     let (kind, data) = match &entry.payload {
         Payload::Normal(data) => (None, Some(data.clone())),
         Payload::TermStart => (None, None),
         Payload::RefusedChange => (Some(raftpb::EntryType::EntryNormal), None),
         Payload::LeaveJoint => (Some(raftpb::EntryType::EntryConfChangeV2), None),
         Payload::ConfChange(change) => {
-            (Some(raftpb::EntryType::EntryConfChange), Some(to_bytes(&raw_conf_change(change))))
+            (Some(raftpb::EntryType::EntryConfChange), Some(to_bytes(&conf_change(change))))
         }
         Payload::ConfChangeV2(change) => {
-            (Some(raftpb::EntryType::EntryConfChangeV2), Some(to_bytes(&raw_conf_change_v2(change))))
+            (Some(raftpb::EntryType::EntryConfChangeV2), Some(to_bytes(&conf_change_v2(change))))
         }
     };
     raftpb::Entry {
@@ -230,12 +196,10 @@ fn raw_entry(entry: &Entry) -> raftpb::Entry {
 }
 
 fn to_bytes(raw: &impl prost::Message) -> Bytes {
-    let mut buf = BytesMut::new();
-    put(raw, &mut buf);
-    buf.freeze()
+    raw.encode_to_vec().into()
 }
 
-fn raw_conf_change(change: &ConfChange) -> raftpb::ConfChange {
+pub(super) fn conf_change(change: &ConfChange) -> raftpb::ConfChange {
     raftpb::ConfChange {
         id: unless_zero(change.id),
         r#type: Some(conf_change_type(change.kind)),
@@ -244,13 +208,13 @@ fn raw_conf_change(change: &ConfChange) -> raftpb::ConfChange {
     }
 }
 
-fn raw_conf_change_v2(change: &ConfChangeV2) -> raftpb::ConfChangeV2 {
+pub(super) fn conf_change_v2(change: &ConfChangeV2) -> raftpb::ConfChangeV2 {
     let transition = match change.transition {
         ConfChangeTransition::Auto => raftpb::ConfChangeTransition::Auto,
         ConfChangeTransition::JointImplicit => raftpb::ConfChangeTransition::JointImplicit,
         ConfChangeTransition::JointExplicit => raftpb::ConfChangeTransition::JointExplicit,
     };
-    let single = |single: &raft_proto::ConfChangeSingle| raftpb::ConfChangeSingle {
+    let single = |single: &crate::ConfChangeSingle| raftpb::ConfChangeSingle {
         r#type: Some(conf_change_type(single.kind)),
         node_id: Some(number(single.node)),
     };
@@ -270,7 +234,7 @@ fn conf_change_type(kind: ConfChangeKind) -> i32 {
     })
 }
 
-fn raw_conf_state(state: &ConfState) -> raftpb::ConfState {
+pub(super) fn conf_state(state: &ConfState) -> raftpb::ConfState {
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect();
     raftpb::ConfState {
         voters: numbers(&state.voters),
@@ -281,11 +245,11 @@ fn raw_conf_state(state: &ConfState) -> raftpb::ConfState {
     }
 }
 
-fn raw_snapshot(snapshot: &Snapshot) -> raftpb::Snapshot {
+pub(super) fn snapshot(snapshot: &Snapshot) -> raftpb::Snapshot {
     raftpb::Snapshot {
         data: unless_empty(&snapshot.data),
         metadata: Some(raftpb::SnapshotMetadata {
-            conf_state: Some(raw_conf_state(&snapshot.metadata.conf_state)),
+            conf_state: Some(conf_state(&snapshot.metadata.conf_state)),
             index: Some(snapshot.metadata.index.get()),
             term: Some(snapshot.metadata.term.get()),
         }),

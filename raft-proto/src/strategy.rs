@@ -1,11 +1,33 @@
-//! Proptest strategies for all values of the plain types. Each value survives encoding and decoding.
+//! Proptest strategies for messages, entries and stored data (feature `proptest`, which needs `std`).
+//!
+//! Use them to test a transport or a disk format. Each value survives the protobuf encoding, and shrinks
+//! towards small numbers and short lists. Its fields are independent, so a node may refuse it. [`log`]
+//! generates valid logs, and [`hostile`] has inputs for a running node.
+//!
+//! ```
+//! use proptest::prelude::*;
+//! use raft_proto::{bytes::BytesMut, strategy, wire};
+//!
+//! proptest!(|(message in strategy::message())| {
+//!     let mut frame = BytesMut::new();
+//!     wire::encode_message(&message, &mut frame);
+//!     prop_assert_eq!(wire::decode_message(frame.freeze()), Ok(message));
+//! });
+//! ```
 
-use std::sync::Arc;
+pub mod hostile;
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raft_proto::{
+
+use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
     ConfChangeTransition, ConfChangeV2, ConfState, Entries, Entry, HardState, Heartbeat, HeartbeatReply,
     Index, InstallSnapshot, LogPosition, Message, NodeId, Payload, Propose, ReadIndex, ReadIndexReply,
@@ -22,27 +44,32 @@ fn number() -> impl Strategy<Value = u64> {
     ]
 }
 
+/// Generates a term up to [`Term::LIMIT`].
 pub fn term() -> impl Strategy<Value = Term> {
     number().prop_map(Term::new)
 }
 
+/// Generates an index up to [`Index::LIMIT`].
 pub fn index() -> impl Strategy<Value = Index> {
     number().prop_map(Index::new)
 }
 
+/// Generates a term and an index.
 pub fn position() -> impl Strategy<Value = LogPosition> {
     (term(), index()).prop_map(|(term, index)| LogPosition { term, index })
 }
 
+/// Generates a node id, often a small one.
 pub fn node() -> impl Strategy<Value = NodeId> {
-    prop_oneof![1..=9_u64, 1..=u64::MAX].prop_map(|id| NodeId::new(id).unwrap())
+    prop_oneof![1..=9_u64, 1..=u64::MAX].prop_filter_map("zero is no node", NodeId::new)
 }
 
 /// A node, or `None`.
-pub fn maybe_node() -> impl Strategy<Value = Option<NodeId>> {
+fn maybe_node() -> impl Strategy<Value = Option<NodeId>> {
     proptest::option::of(node())
 }
 
+/// Generates fewer than 200 bytes, such as a command or a context.
 pub fn data() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         8 => vec(any::<u8>(), 0..20),
@@ -61,11 +88,13 @@ fn conf_change_kind() -> impl Strategy<Value = ConfChangeKind> {
     ]
 }
 
+/// Generates a membership change in the older format.
 pub fn conf_change() -> impl Strategy<Value = ConfChange> {
     (prop_oneof![Just(0), any::<u64>()], conf_change_kind(), maybe_node(), data())
         .prop_map(|(id, kind, node, context)| ConfChange { id, kind, node, context })
 }
 
+/// Generates a membership change of up to four steps.
 pub fn conf_change_v2() -> impl Strategy<Value = ConfChangeV2> {
     let transition = prop_oneof![
         Just(ConfChangeTransition::Auto),
@@ -89,6 +118,7 @@ fn proposed() -> impl Strategy<Value = Payload> {
     ]
 }
 
+/// Generates a payload of any kind.
 pub fn payload() -> impl Strategy<Value = Payload> {
     prop_oneof![
         3 => proposed(),
@@ -100,8 +130,15 @@ fn written_by_a_leader() -> impl Strategy<Value = Payload> {
     prop_oneof![Just(Payload::TermStart), Just(Payload::RefusedChange), Just(Payload::LeaveJoint),]
 }
 
+/// Generates an entry at any position.
 pub fn entry() -> impl Strategy<Value = Entry> {
     (term(), index(), payload()).prop_map(|(term, index, payload)| Entry { term, index, payload })
+}
+
+/// Generates a log that continues after `prev`: indexes are consecutive, and terms are at least 1 and never
+/// decrease. The range `length` must not be empty.
+pub fn log(prev: LogPosition, length: Range<usize>) -> impl Strategy<Value = Entries> {
+    hostile::consecutive(LogPosition { term: prev.term.max(Term::new(1)), ..prev }, payload(), length)
 }
 
 fn entries() -> impl Strategy<Value = Entries> {
@@ -109,7 +146,7 @@ fn entries() -> impl Strategy<Value = Entries> {
 }
 
 /// Consecutive commands, most of them of one size and term, as a leader sends them.
-pub fn batch() -> impl Strategy<Value = Vec<Entry>> {
+fn batch() -> impl Strategy<Value = Vec<Entry>> {
     let size = prop_oneof![0..3_usize, 100..300_usize];
     let odd = proptest::option::weighted(0.1, entry());
     (term(), number(), size, vec((odd, any::<u8>()), 0..20)).prop_map(|(term, first, size, kinds)| {
@@ -127,6 +164,7 @@ fn proposals() -> impl Strategy<Value = Entries> {
     vec(proposed().prop_map(|payload| Entry { payload, ..Entry::default() }), 0..5).prop_map(Entries::from)
 }
 
+/// Generates a hard state.
 pub fn hard_state() -> impl Strategy<Value = HardState> {
     (term(), maybe_node(), index(), any::<bool>()).prop_map(|(term, vote, commit, catching_up)| HardState {
         term,
@@ -136,6 +174,7 @@ pub fn hard_state() -> impl Strategy<Value = HardState> {
     })
 }
 
+/// Generates lists of members, which may overlap or be empty.
 pub fn conf_state() -> impl Strategy<Value = ConfState> {
     let nodes = || vec(node(), 0..4);
     (nodes(), nodes(), nodes(), nodes(), any::<bool>()).prop_map(
@@ -149,6 +188,7 @@ pub fn conf_state() -> impl Strategy<Value = ConfState> {
     )
 }
 
+/// Generates a small snapshot, whose index may be zero.
 pub fn snapshot() -> impl Strategy<Value = Snapshot> {
     (conf_state(), index(), term(), data()).prop_map(|(conf_state, index, term, data)| Snapshot {
         metadata: SnapshotMetadata { conf_state, index, term },
@@ -181,6 +221,7 @@ fn vote_reply() -> impl Strategy<Value = VoteReply> {
     ]
 }
 
+/// Generates the body of a message of any type.
 pub fn body() -> impl Strategy<Value = Body> {
     let append = (position(), entries(), index()).prop_map(|(prev, entries, commit)| AppendEntries {
         prev,
@@ -225,7 +266,7 @@ pub fn body() -> impl Strategy<Value = Body> {
     ]
 }
 
-/// A message that a node may send.
+/// Generates a message of any type. It has a term if its type needs one.
 pub fn message() -> impl Strategy<Value = Message> {
     (node(), node(), term(), body()).prop_map(|(from, to, term, body)| {
         let needed = term.max(Term::new(1));

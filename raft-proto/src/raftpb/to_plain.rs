@@ -1,30 +1,24 @@
-//! Decoders.
+//! Conversions from the generated types. They refuse the same values as the decoders in `wire`.
 
-use std::sync::Arc;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
-use prost::Message as _;
 
-use super::raftpb::{self, MessageType};
-use super::{CAMPAIGN_TRANSFER, Refusal};
-use raft_proto::wire::DecodeError;
-use raft_proto::{
+use super::generated::{self as raftpb, MessageType};
+use crate::wire::{CAMPAIGN_TRANSFER, DecodeError, decode_conf_change, decode_conf_change_v2};
+use crate::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeKind, ConfChangeSingle,
     ConfChangeTransition, ConfChangeV2, ConfState, Entries, Entry, HardState, Heartbeat, HeartbeatReply,
     Index, InstallSnapshot, LogPosition, Message, NodeId, Payload, Propose, ReadIndex, ReadIndexReply,
     RequestVote, Snapshot, SnapshotMetadata, Term, TransferLeader, VoteReply,
 };
 
-type Result<T> = std::result::Result<T, Refusal>;
+type Result<T> = core::result::Result<T, DecodeError>;
 
-/// Decodes a message that was received from the network.
-///
-/// In a [`Body::TransferLeader`], `from` is the transferee, because the encoding leaves out the sender, as in
-/// etcd. In a [`Body::Propose`], the terms and indexes of the entries are zero, whatever the sender wrote.
-pub fn decode_message(bytes: Bytes) -> Result<Message> {
-    let raw = raftpb::Message::decode(bytes).map_err(malformed)?;
+pub(super) fn message(raw: raftpb::Message) -> Result<Message> {
     if !raw.responses.is_empty() {
-        return refuse(DecodeError::Responses);
+        return Err(DecodeError::Responses);
     }
     let kind = message_type(raw.r#type)?;
     let from = raw.from.and_then(NodeId::new);
@@ -35,7 +29,7 @@ pub fn decode_message(bytes: Bytes) -> Result<Message> {
     let to = to.ok_or(DecodeError::NoReceiver)?;
     match body {
         Body::Propose(_) | Body::ReadIndex(_) if !term.is_zero() => {
-            return refuse(DecodeError::UnexpectedTerm);
+            return Err(DecodeError::UnexpectedTerm);
         }
         // A transfer has no term if an etcd application requests it from the leader directly.
         Body::Propose(_) | Body::ReadIndex(_) | Body::TransferLeader(_) => {}
@@ -51,21 +45,14 @@ pub fn decode_message(bytes: Bytes) -> Result<Message> {
         | Body::TimeoutNow
         | Body::ReadIndexReply(_) => {
             if term.is_zero() {
-                return refuse(DecodeError::NoTerm);
+                return Err(DecodeError::NoTerm);
             }
         }
     }
     Ok(Message { from, to, term, body })
 }
 
-/// Decodes an entry of the log.
-pub fn decode_entry(bytes: Bytes) -> Result<Entry> {
-    entry(raftpb::Entry::decode(bytes).map_err(malformed)?)
-}
-
-/// Decodes a hard state.
-pub fn decode_hard_state(bytes: Bytes) -> Result<HardState> {
-    let raw = raftpb::HardState::decode(bytes).map_err(malformed)?;
+pub(super) fn hard_state(raw: raftpb::HardState) -> Result<HardState> {
     Ok(HardState {
         term: term(raw.term)?,
         vote: raw.vote.and_then(NodeId::new),
@@ -74,20 +61,7 @@ pub fn decode_hard_state(bytes: Bytes) -> Result<HardState> {
     })
 }
 
-/// Decodes a configuration.
-pub fn decode_conf_state(bytes: Bytes) -> Result<ConfState> {
-    conf_state(raftpb::ConfState::decode(bytes).map_err(malformed)?)
-}
-
-/// Decodes a snapshot, which may be empty.
-pub fn decode_snapshot(bytes: Bytes) -> Result<Snapshot> {
-    snapshot(raftpb::Snapshot::decode(bytes).map_err(malformed)?)
-}
-
-/// Decodes a membership change in the older format: the data of an entry of that kind. Empty input is the
-/// default change.
-pub fn decode_conf_change(bytes: Bytes) -> Result<ConfChange> {
-    let raw = raftpb::ConfChange::decode(bytes).map_err(|_| Refusal::MalformedConfChange)?;
+pub(super) fn conf_change(raw: raftpb::ConfChange) -> Result<ConfChange> {
     Ok(ConfChange {
         id: raw.id.unwrap_or_default(),
         kind: conf_change_kind(raw.r#type)?,
@@ -96,10 +70,7 @@ pub fn decode_conf_change(bytes: Bytes) -> Result<ConfChange> {
     })
 }
 
-/// Decodes a membership change in the newer format: the data of an entry of that kind. Empty input is the
-/// default change, which leaves the joint configuration.
-pub fn decode_conf_change_v2(bytes: Bytes) -> Result<ConfChangeV2> {
-    let raw = raftpb::ConfChangeV2::decode(bytes).map_err(|_| Refusal::MalformedConfChange)?;
+pub(super) fn conf_change_v2(raw: raftpb::ConfChangeV2) -> Result<ConfChangeV2> {
     let transition = raw.transition.unwrap_or_default();
     let mut changes = Vec::with_capacity(raw.changes.len());
     for single in raw.changes {
@@ -113,25 +84,16 @@ pub fn decode_conf_change_v2(bytes: Bytes) -> Result<ConfChangeV2> {
             Ok(raftpb::ConfChangeTransition::Auto) => ConfChangeTransition::Auto,
             Ok(raftpb::ConfChangeTransition::JointImplicit) => ConfChangeTransition::JointImplicit,
             Ok(raftpb::ConfChangeTransition::JointExplicit) => ConfChangeTransition::JointExplicit,
-            Err(_) => return refuse(DecodeError::UnknownTransition(transition)),
+            Err(_) => return Err(DecodeError::UnknownTransition(transition)),
         },
         changes,
         context: raw.context.unwrap_or_default(),
     })
 }
 
-fn refuse<T>(error: DecodeError) -> Result<T> {
-    Err(Refusal::from(error))
-}
-
-/// Drops prost's error, which is only a string.
-fn malformed(_: prost::DecodeError) -> Refusal {
-    Refusal::Malformed
-}
-
 fn message_type(raw: Option<i32>) -> Result<MessageType> {
     let raw = raw.unwrap_or_default();
-    MessageType::try_from(raw).map_err(|_| DecodeError::UnknownMessageType(raw).into())
+    MessageType::try_from(raw).map_err(|_| DecodeError::UnknownMessageType(raw))
 }
 
 fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
@@ -150,7 +112,7 @@ fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
         MessageType::MsgSnap => {
             let snapshot = snapshot(raw.snapshot.unwrap_or_default())?;
             if snapshot.metadata.index.is_zero() {
-                return refuse(DecodeError::NoSnapshot);
+                return Err(DecodeError::NoSnapshot);
             }
             Body::InstallSnapshot(InstallSnapshot { snapshot }.into())
         }
@@ -185,18 +147,18 @@ fn body(kind: MessageType, raw: raftpb::Message) -> Result<Body> {
         | MessageType::MsgStorageAppendResp
         | MessageType::MsgStorageApply
         | MessageType::MsgStorageApplyResp
-        | MessageType::MsgForgetLeader => return refuse(DecodeError::LocalMessage(kind.into())),
+        | MessageType::MsgForgetLeader => return Err(DecodeError::LocalMessage(kind.into())),
     })
 }
 
 fn term(raw: Option<u64>) -> Result<Term> {
     let term = Term::new(raw.unwrap_or_default());
-    if term > Term::LIMIT { refuse(DecodeError::TermPastLimit(term.get())) } else { Ok(term) }
+    if term > Term::LIMIT { Err(DecodeError::TermPastLimit(term.get())) } else { Ok(term) }
 }
 
 fn index(raw: Option<u64>) -> Result<Index> {
     let index = Index::new(raw.unwrap_or_default());
-    if index > Index::LIMIT { refuse(DecodeError::IndexPastLimit(index.get())) } else { Ok(index) }
+    if index > Index::LIMIT { Err(DecodeError::IndexPastLimit(index.get())) } else { Ok(index) }
 }
 
 fn position(raw_term: Option<u64>, raw_index: Option<u64>) -> Result<LogPosition> {
@@ -239,7 +201,7 @@ fn vote_reply(raw: &raftpb::Message) -> Result<VoteReply> {
 fn payload(kind: Option<i32>, data: Option<Bytes>) -> Result<Payload> {
     let number = kind.unwrap_or_default();
     let Ok(known) = raftpb::EntryType::try_from(number) else {
-        return refuse(DecodeError::UnknownEntryType(number));
+        return Err(DecodeError::UnknownEntryType(number));
     };
     Ok(match (known, data) {
         (raftpb::EntryType::EntryNormal, Some(data)) => Payload::Normal(data),
@@ -255,7 +217,7 @@ fn payload(kind: Option<i32>, data: Option<Bytes>) -> Result<Payload> {
     })
 }
 
-fn entry(raw: raftpb::Entry) -> Result<Entry> {
+pub(super) fn entry(raw: raftpb::Entry) -> Result<Entry> {
     Ok(Entry { term: term(raw.term)?, index: index(raw.index)?, payload: payload(raw.r#type, raw.data)? })
 }
 
@@ -289,7 +251,7 @@ fn convert(raw: Vec<raftpb::Entry>, one: fn(raftpb::Entry) -> Result<Entry>) -> 
 fn read_context(raw: Vec<raftpb::Entry>) -> Result<Bytes> {
     match <[raftpb::Entry; 1]>::try_from(raw) {
         Ok([entry]) => Ok(entry.data.unwrap_or_default()),
-        Err(raw) => refuse(DecodeError::NotOneContext(raw.len())),
+        Err(raw) => Err(DecodeError::NotOneContext(raw.len())),
     }
 }
 
@@ -300,11 +262,11 @@ fn conf_change_kind(raw: Option<i32>) -> Result<ConfChangeKind> {
         Ok(raftpb::ConfChangeType::ConfChangeRemoveNode) => ConfChangeKind::Remove,
         Ok(raftpb::ConfChangeType::ConfChangeUpdateNode) => ConfChangeKind::Update,
         Ok(raftpb::ConfChangeType::ConfChangeAddLearnerNode) => ConfChangeKind::AddLearner,
-        Err(_) => return refuse(DecodeError::UnknownConfChangeType(raw)),
+        Err(_) => return Err(DecodeError::UnknownConfChangeType(raw)),
     })
 }
 
-fn snapshot(raw: raftpb::Snapshot) -> Result<Snapshot> {
+pub(super) fn snapshot(raw: raftpb::Snapshot) -> Result<Snapshot> {
     let metadata = raw.metadata.unwrap_or_default();
     Ok(Snapshot {
         metadata: SnapshotMetadata {
@@ -316,7 +278,7 @@ fn snapshot(raw: raftpb::Snapshot) -> Result<Snapshot> {
     })
 }
 
-fn conf_state(raw: raftpb::ConfState) -> Result<ConfState> {
+pub(super) fn conf_state(raw: raftpb::ConfState) -> Result<ConfState> {
     Ok(ConfState {
         voters: nodes(&raw.voters)?,
         learners: nodes(&raw.learners)?,
