@@ -7,6 +7,8 @@
 //! cargo run -p raft-example-async-writer DIR        use DIR; a second run continues where the first ended
 //! ```
 //!
+//! If you delete the file of one node between two runs, that node catches up from the others.
+//!
 //! ```text
 //!   the loop                                     a writer
 //!   ────────                                     ────────
@@ -27,16 +29,16 @@ mod writer;
 
 use std::collections::VecDeque;
 use std::error::Error;
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use raft_core::{
-    Config, Entry, Index, LogPosition, MemoryStorage, Message, NodeId, Proposal, RawNode, RoleKind,
+    Bytes, ConfState, Config, Index, LogPosition, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind,
+    Snapshot, Storage,
 };
 
 use file::LogFile;
@@ -73,12 +75,10 @@ type Outcome = (NodeId, Vec<Bytes>, Syncs);
 /// Starts the servers with the logs in `directory`, and runs until all of them have applied `commands` new
 /// commands.
 fn run(directory: &Path, commands: u32) -> Result<Vec<Outcome>, Box<dyn Error>> {
-    std::fs::create_dir_all(directory)?;
-    let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
     let (reporter, reports) = mpsc::channel();
     let mut servers = Vec::new();
-    for id in &ids {
-        servers.push(Server::start(*id, &ids, directory, reporter.clone())?);
+    for disk in open_disks(directory)? {
+        servers.push(Server::start(disk, reporter.clone())?);
     }
     drop(reporter);
     let mut client = Client::with(commands);
@@ -98,12 +98,16 @@ fn run(directory: &Path, commands: u32) -> Result<Vec<Outcome>, Box<dyn Error>> 
         let mut idle = network.is_empty();
         for message in std::mem::take(&mut network) {
             if let Some(server) = servers.iter_mut().find(|server| server.node.id() == message.to) {
-                server.node.step(message)?;
+                match server.node.step(message) {
+                    Err(error) if error.is_fatal() => return Err(error.into()),
+                    Err(error) => eprintln!("node {} rejected a message: {error}", server.node.id()),
+                    Ok(()) => {}
+                }
             }
         }
         let leaders = servers.iter_mut().filter(|server| server.node.role() == RoleKind::Leader);
         if let Some(leader) = leaders.max_by_key(|server| server.node.term()) {
-            idle &= !client.propose(&mut leader.node)?;
+            idle &= !client.propose(leader);
         }
         for server in &mut servers {
             server.work(&mut network, &mut client)?;
@@ -119,6 +123,41 @@ fn run(directory: &Path, commands: u32) -> Result<Vec<Outcome>, Box<dyn Error>> 
         }
     }
     servers.into_iter().map(Server::stop).collect()
+}
+
+/// A node's id, its file, and the contents of that file.
+type Disk = (NodeId, LogFile, MemoryStorage);
+
+/// Opens the files of all nodes, and bootstraps the cluster if all are new. Otherwise a node with a new file
+/// has lost its disk, and joins without members.
+///
+/// A node in a process of its own can't see the other disks. It must bootstrap only on an explicit command.
+fn open_disks(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
+    std::fs::create_dir_all(directory)?;
+    let voters = ConfState::of_voters((1..=3).filter_map(NodeId::new));
+    let mut disks = Vec::new();
+    for id in &voters.voters {
+        // A log without a record of its members belongs to an initial voter.
+        let mut storage = MemoryStorage::with_conf_state(voters.clone());
+        let path = directory.join(format!("node-{id}.log"));
+        let file =
+            LogFile::open(&path, &mut storage).map_err(|error| format!("{}: {error}", path.display()))?;
+        disks.push((*id, file, storage));
+    }
+    let members = match disks.iter().filter(|(_, file, _)| file.is_new).count() {
+        3 => voters,
+        2 => {
+            return Err(
+                "two of the three logs are lost, so no leader can be elected: use a new directory".into()
+            );
+        }
+        _ => ConfState::default(),
+    };
+    for (_, file, storage) in disks.iter_mut().filter(|(_, file, _)| file.is_new) {
+        file.initialize(&members)?;
+        storage.set_conf_state(members.clone());
+    }
+    Ok(disks)
 }
 
 /// Returns the next report of a writer, or `None` after `timeout`.
@@ -140,25 +179,26 @@ struct Server {
     jobs: SyncSender<Job>,
     writer: JoinHandle<Syncs>,
     applied: Vec<Bytes>,
+    /// The position of the last applied entry.
+    position: LogPosition,
+    /// The commands that were proposed here, and whose outcome isn't known yet.
+    pending: Pending<Bytes>,
 }
 
 impl Server {
     fn start(
-        id: NodeId,
-        voters: &[NodeId],
-        directory: &Path,
+        (id, file, storage): Disk,
         reports: Sender<io::Result<Report>>,
     ) -> Result<Server, Box<dyn Error>> {
-        let mut storage = MemoryStorage::new_cluster(voters.iter().copied());
-        let file = LogFile::open(&directory.join(format!("node-{id}.log")), &mut storage)?;
-        let config =
-            Config { async_writes: true, ..Config::new(id, RandomState::new().build_hasher().finish()) };
-        let node = RawNode::builder(config).start(storage)?;
+        let (applied, position) = storage.snapshot(Index::ZERO, id).as_ref().map(restore).unwrap_or_default();
+        let seed = RandomState::new().hash_one(id);
+        let config = Config { async_writes: true, applied: position.index, ..Config::new(id, seed) };
+        let node = RawNode::builder(config).verify_storage(true).start(storage)?;
         let (jobs, queue) = mpsc::sync_channel(QUEUE);
         let name = format!("writer {id}");
         let writer =
             thread::Builder::new().name(name).spawn(move || writer::run(id, file, &queue, &reports))?;
-        Ok(Server { node, jobs, writer, applied: Vec::new() })
+        Ok(Server { node, jobs, writer, applied, position, pending: Pending::new() })
     }
 
     fn work(&mut self, network: &mut Vec<Message>, client: &mut Client) -> Result<(), Box<dyn Error>> {
@@ -170,21 +210,35 @@ impl Server {
             }
             // 3. Send the messages that needn't wait for the disk.
             network.append(&mut ready.messages);
+            self.pending.on_ready(&ready);
+            if let Some(snapshot) = &ready.snapshot {
+                (self.applied, self.position) = restore(snapshot);
+            }
             // 6 and 7. Apply the committed entries and acknowledge them. With `async_writes` they are already
             // durable on this node, so there is nothing to wait for.
             for entry in &ready.committed_entries {
                 if let Some(command) = entry.data() {
                     self.applied.push(command.clone());
                 }
-                client.on_applied(entry);
+                self.position = entry.position();
+                if self.pending.on_entry(self.position).is_some() {
+                    client.in_flight -= 1;
+                    client.last = client.last.max(entry.index);
+                }
                 self.node.on_applied(entry.index)?;
             }
             // The node reads its log from memory, which may be ahead of the disk.
             self.node.storage_mut().persist(&ready)?;
+            if ready.snapshot_needed.is_some() {
+                // It is only for a peer. The log stays complete, so the snapshot needn't be durable.
+                let (members, lines) = (self.node.inspect().conf_state(), self.applied.join(&b'\n'));
+                self.node.storage_mut().set_snapshot(Snapshot::new(self.position, members, lines));
+            }
             // 4 and 5. Pass the rest to the writer, in order.
             if ready.needs_acknowledgement() {
                 let job = Job {
                     number: ready.number,
+                    snapshot: ready.snapshot,
                     entries: ready.entries,
                     hard_state: ready.hard_state,
                     must_sync: ready.must_sync,
@@ -192,6 +246,13 @@ impl Server {
                 };
                 self.jobs.send(job)?;
             }
+        }
+        while let Some((command, failure)) = self.pending.next_failed_write() {
+            if !failure.can_retry() {
+                return Err(failure.into());
+            }
+            client.in_flight -= 1;
+            client.to_propose.push_back(command);
         }
         Ok(())
     }
@@ -206,11 +267,17 @@ impl Server {
     }
 }
 
+/// Returns the commands and the position of a snapshot. Each command is one line of text.
+fn restore(snapshot: &Snapshot) -> (Vec<Bytes>, LogPosition) {
+    let lines = snapshot.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    (lines.map(Bytes::copy_from_slice).collect(), snapshot.position())
+}
+
 /// A client that replicates each of its commands exactly once.
 struct Client {
     to_propose: VecDeque<Bytes>,
-    /// Commands whose outcome isn't known yet, in log order.
-    in_flight: VecDeque<(LogPosition, Bytes)>,
+    /// The number of commands whose outcome isn't known yet.
+    in_flight: usize,
     /// The index of the last command that is known to be applied somewhere.
     last: Index,
 }
@@ -218,35 +285,21 @@ struct Client {
 impl Client {
     fn with(commands: u32) -> Client {
         let to_propose = (0..commands).map(|number| format!("command {number}").into()).collect();
-        Client { to_propose, in_flight: VecDeque::new(), last: Index::ZERO }
+        Client { to_propose, in_flight: 0, last: Index::ZERO }
     }
 
     fn is_done(&self) -> bool {
-        self.to_propose.is_empty() && self.in_flight.is_empty()
+        self.to_propose.is_empty() && self.in_flight == 0
     }
 
     /// Proposes the next command if there is one and the window isn't full. Returns whether it proposed one.
-    fn propose(&mut self, leader: &mut RawNode<MemoryStorage>) -> Result<bool, Box<dyn Error>> {
-        if self.in_flight.len() >= WINDOW {
-            return Ok(false);
+    fn propose(&mut self, leader: &mut Server) -> bool {
+        if self.in_flight >= WINDOW {
+            return false;
         }
-        let Some(command) = self.to_propose.pop_front() else { return Ok(false) };
-        if let Proposal::Appended { term, last, .. } = leader.propose(command.clone())? {
-            self.in_flight.push_back((LogPosition::new(term, last), command));
-        }
-        Ok(true)
-    }
-
-    /// Records that an entry was applied. This decides every command up to its position: the command was
-    /// applied, or entries of a later term replaced it, and it is proposed again.
-    fn on_applied(&mut self, entry: &Entry) {
-        let decided = self.in_flight.partition_point(|(position, _)| *position <= entry.position());
-        for (position, command) in self.in_flight.drain(..decided) {
-            if position == entry.position() {
-                self.last = entry.index;
-            } else {
-                self.to_propose.push_back(command);
-            }
-        }
+        let Some(command) = self.to_propose.pop_front() else { return false };
+        leader.pending.propose(&mut leader.node, command.clone(), command);
+        self.in_flight += 1;
+        true
     }
 }

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use raft_core::{HardState, Storage, Term};
+use raft_core::{Entry, HardState, Term};
 
 use super::*;
 
@@ -18,6 +18,7 @@ fn job(number: u64, index: u64) -> Job {
     let (term, index) = (Term::new(1), Index::new(index));
     Job {
         number,
+        snapshot: None,
         entries: vec![Entry::normal(term, index, format!("command {index}").into())].into(),
         hard_state: Some(HardState { term, vote: Some(node(2)), commit: index.prev(), catching_up: false }),
         must_sync: true,
@@ -47,6 +48,25 @@ fn a_restarted_cluster_continues_from_its_files() {
             let commands = stored.all_entries().filter_map(Entry::data);
             assert!(commands.eq(first), "node {id}");
         }
+    }
+}
+
+#[test]
+fn a_damaged_file_is_refused_and_its_node_rejoins_without_bootstrapping() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("node-2.log");
+    run(directory.path(), 20).unwrap();
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[50] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    assert!(run(directory.path(), 20).unwrap_err().to_string().contains("node-2.log: the log is damaged"));
+
+    std::fs::remove_file(&path).unwrap();
+    drop(open_disks(directory.path()).unwrap());
+    assert_eq!(read(&path).initial_state().unwrap().conf_state, ConfState::default());
+    for total in [40, 60] {
+        let outcome = run(directory.path(), 20).unwrap();
+        assert!(outcome.iter().all(|(_, applied, _)| applied.len() == total && *applied == outcome[0].1));
     }
 }
 
@@ -80,7 +100,7 @@ fn a_torn_tail_is_cut_off() {
     let mut ends = vec![0];
     for number in 1..=3 {
         let Job { entries, hard_state, .. } = job(number, number);
-        file.add(&entries, hard_state).unwrap();
+        file.add(None, &entries, hard_state).unwrap();
         file.write(false).unwrap();
         ends.push(std::fs::metadata(&path).unwrap().len());
     }

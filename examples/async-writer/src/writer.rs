@@ -4,15 +4,15 @@ use std::fmt;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender};
 
-use raft_core::{EntryBatches, HardState, Message, NodeId};
+use raft_core::{EntryBatches, HardState, Message, NodeId, Snapshot};
 
 use crate::QUEUE;
 use crate::file::LogFile;
 
-/// The part of a `Ready` that waits for the disk. It has no snapshot, because this example never compacts a
-/// log.
+/// The part of a `Ready` that waits for the disk.
 pub(crate) struct Job {
     pub(crate) number: u64,
+    pub(crate) snapshot: Option<Snapshot>,
     pub(crate) entries: EntryBatches,
     pub(crate) hard_state: Option<HardState>,
     pub(crate) must_sync: bool,
@@ -45,7 +45,7 @@ pub(crate) fn run(
         let mut written = Ok(());
         // This sync covers all jobs that queued up during the last one.
         for job in std::iter::once(first).chain(queue.try_iter().take(QUEUE)) {
-            written = written.and_then(|()| file.add(&job.entries, job.hard_state));
+            written = written.and_then(|()| file.add(job.snapshot.as_ref(), &job.entries, job.hard_state));
             report.number = job.number;
             report.messages.extend(job.messages);
             must_sync |= job.must_sync;

@@ -1,11 +1,11 @@
 //! A simulated node: the real core with a disk, a small key-value store, and the requests that it answers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use crate::view::{self, EventKind, NodeState};
 use bytes::Bytes;
-use raft_core::{Config, MemoryStorage, Proposal, RawNode, ReadMode, Ready, RoleKind, Storage};
-use raft_proto::{Entry, Index, Message, NodeId, Term};
+use raft_core::{Config, MemoryStorage, Pending, RawNode, ReadMode, Ready, RoleKind, Storage, WriteFailure};
+use raft_proto::{Entry, Index, Message, NodeId};
 use raft_status::Status;
 
 use super::clients::Answer;
@@ -58,10 +58,8 @@ pub(super) struct Node {
     machine: Machine,
     /// The disk writes in progress, oldest first.
     writing: VecDeque<Ready>,
-    /// The clients' writes that wait for an entry.
-    writes: BTreeMap<Index, (Term, u64)>,
-    /// The clients' reads that wait for a confirmation, and confirmed ones that wait for an entry.
-    reads: BTreeMap<u64, (String, Option<Index>)>,
+    /// The numbers of the clients' requests that wait, and the keys of the reads.
+    pending: Pending<u64, (u64, String)>,
     /// The latest `Ready`s, newest first.
     readies: VecDeque<Described>,
 }
@@ -84,8 +82,7 @@ impl Node {
             incarnation: 0,
             machine: Machine::default(),
             writing: VecDeque::new(),
-            writes: BTreeMap::new(),
-            reads: BTreeMap::new(),
+            pending: Pending::new(),
             readies: VecDeque::new(),
         }
     }
@@ -115,8 +112,7 @@ impl Node {
         let Some(raw) = self.raw.take() else { return };
         self.disk = raw.storage().clone();
         self.writing.clear();
-        self.writes.clear();
-        self.reads.clear();
+        self.pending = Pending::new();
         self.held.clear();
         self.readies.clear();
         (self.paused, self.held_writes) = (false, 0);
@@ -145,7 +141,7 @@ impl Node {
             (None, _, true) => NodeState::Wiped,
             (None, _, false) => NodeState::Stopped,
         };
-        let (waiting_writes, waiting_reads) = (self.writes.len(), self.reads.len());
+        let (waiting_writes, waiting_reads) = (self.pending.write_count(), self.pending.reads().count());
         let status = self.raw.as_ref().map_or_else(|| self.left.clone(), Status::of);
         let status = Status { id: self.id.get(), waiting_writes, waiting_reads, ..status };
         view::Node { state, status }
@@ -210,36 +206,15 @@ impl Node {
     /// Handles a client's request.
     pub(super) fn ask(&mut self, number: u64, request: &Request, effects: &mut Effects) {
         let Some(raw) = &mut self.raw else { return };
-        let read = |raw: &mut RawNode<MemoryStorage>, mode| {
-            raw.read_index(Bytes::copy_from_slice(&number.to_be_bytes()), mode)
-                .map_err(|error| error.to_string())
-        };
-        let result = match request {
-            Request::Write(key, value) => match raw.propose(Bytes::from(format!("{key}={value}"))) {
-                Ok(Proposal::Appended { term, last, .. }) => {
-                    self.writes.insert(last, (term, number));
-                    Ok(())
-                }
-                Ok(Proposal::Forwarded { .. }) => Ok(()),
-                Err(error) => Err(error.to_string()),
-            },
-            Request::StaleRead(key) => {
-                effects.answers.push((number, Answer::Done(self.machine.read(key))));
-                Ok(())
+        match request {
+            Request::Write(key, value) => {
+                self.pending.propose(raw, Bytes::from(format!("{key}={value}")), number)
             }
-            Request::Read(key) => {
-                self.reads.insert(number, (key.clone(), None));
-                read(raw, ReadMode::Quorum)
-            }
-            Request::LeaseRead(key) => {
-                self.reads.insert(number, (key.clone(), None));
-                read(raw, ReadMode::Lease)
-            }
-        };
-        if let Err(why) = result {
-            self.reads.remove(&number);
-            effects.answers.push((number, Answer::Refused(why)));
+            Request::StaleRead(key) => effects.answers.push((number, Answer::Done(self.machine.read(key)))),
+            Request::Read(key) => self.pending.read(raw, ReadMode::Quorum, (number, key.clone())),
+            Request::LeaseRead(key) => self.pending.read(raw, ReadMode::Lease, (number, key.clone())),
         }
+        self.reply(effects);
         self.work(effects);
     }
 
@@ -250,7 +225,8 @@ impl Node {
             let mut ready = raw.ready();
             self.readies.push_front(Described::new(&ready, effects.now));
             self.readies.truncate(READIES);
-            self.note_reads(&ready, effects);
+            self.pending.on_reads(&ready);
+            self.reply(effects);
             effects.messages.append(&mut ready.messages);
             let must_wait = ready.needs_acknowledgement();
             if self.config.async_writes || !must_wait {
@@ -273,6 +249,7 @@ impl Node {
         }
         if let Some(snapshot) = &write.snapshot {
             self.machine = Machine::restore(snapshot);
+            self.pending.on_snapshot(snapshot.position());
         }
         effects.messages.append(&mut write.persisted_messages);
         if let Err(error) = raw.on_persisted(write.number) {
@@ -280,35 +257,27 @@ impl Node {
         }
         self.apply(&write.committed_entries, effects);
         self.work(effects);
-        self.serve_reads(effects);
+        self.reply(effects);
     }
 
-    /// Notes which reads are confirmed, and refuses those that the core has dropped.
-    fn note_reads(&mut self, ready: &Ready, effects: &mut Effects) {
-        let number = |context: &Bytes| context.first_chunk().copied().map(u64::from_be_bytes);
-        for read in &ready.read_states {
-            if let Some((_, index)) = number(&read.context).and_then(|number| self.reads.get_mut(&number)) {
-                *index = Some(read.index);
-            }
+    /// Replies to the failed requests, and to the confirmed reads whose entry is applied.
+    fn reply(&mut self, effects: &mut Effects) {
+        while let Some((number, failure)) = self.pending.next_failed_write() {
+            let why = match failure {
+                WriteFailure::Refused(error) => error.to_string(),
+                WriteFailure::Superseded { .. } => "another leader has replaced the entry".to_owned(),
+                // The client's timeout reports that the outcome is unknown.
+                _ => continue,
+            };
+            effects.answers.push((number, Answer::Refused(why)));
         }
-        for read in &ready.dropped_reads {
-            if let Some(number) = number(&read.context).filter(|number| self.reads.remove(number).is_some()) {
-                effects.answers.push((number, Answer::Refused(read.reason.to_string())));
-            }
+        while let Some(((number, key), result)) = self.pending.next_read(self.machine.applied.index) {
+            let answer = match result {
+                Ok(()) => Answer::Done(self.machine.read(&key)),
+                Err(error) => Answer::Refused(error.to_string()),
+            };
+            effects.answers.push((number, answer));
         }
-        self.serve_reads(effects);
-    }
-
-    /// Answers the confirmed reads whose entry is applied.
-    fn serve_reads(&mut self, effects: &mut Effects) {
-        let Node { reads, machine, .. } = self;
-        reads.retain(|number, (key, index)| {
-            let served = index.is_some_and(|index| index <= machine.applied.index);
-            if served {
-                effects.answers.push((*number, Answer::Done(machine.read(key))));
-            }
-            !served
-        });
     }
 
     fn apply(&mut self, committed: &[Entry], effects: &mut Effects) {
@@ -321,19 +290,14 @@ impl Node {
                 let text = format!("ignores a membership change: {error}");
                 effects.events.push((EventKind::Membership, text));
             }
-            if let Some((term, number)) = self.writes.remove(&entry.index) {
-                let answer = if term == entry.term {
-                    Answer::Done(format!("entry {}", entry.index))
-                } else {
-                    Answer::Refused("another leader has replaced the entry".to_owned())
-                };
-                effects.answers.push((number, answer));
+            if let Some(number) = self.pending.on_entry(entry.position()) {
+                effects.answers.push((number, Answer::Done(format!("entry {}", entry.index))));
             }
         }
         if let Err(error) = raw.on_applied(last.index) {
             effects.events.push((EventKind::Fault, error.to_string()));
         }
-        self.serve_reads(effects);
+        self.reply(effects);
     }
 
     /// Makes a snapshot and removes the entries that it covers, if `every` entries were applied since the

@@ -2,17 +2,21 @@
 //! steps in raft-core's documentation.
 //!
 //! ```text
-//! cargo run -p raft-example-the-loop --bin three
+//! cargo run --example three
 //! ```
 
+use std::collections::VecDeque;
 use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
 
-use raft_core::{Config, MemoryStorage, Message, NodeId, RawNode, RoleKind};
+use raft_core::{Config, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind};
 
 /// A node and the state machine it replicates: a list of commands.
 struct Server {
     node: RawNode<MemoryStorage>,
     applied: Vec<String>,
+    /// The commands that wait for their outcome. A real server would keep a channel to each client here.
+    pending: Pending<&'static str>,
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -24,11 +28,15 @@ fn run() -> Result<Vec<Server>, Box<dyn Error>> {
     let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
     let mut servers = Vec::new();
     for id in &ids {
-        let node = RawNode::builder(Config::new(*id, 0)).start(MemoryStorage::new_cluster(ids.clone()))?;
-        servers.push(Server { node, applied: Vec::new() });
+        // Safety depends on a new random seed at each start.
+        let config = Config::new(*id, RandomState::new().hash_one(id));
+        // Bootstrap only once. A restart needs the stored log, or `MemoryStorage::joining` if it is lost.
+        let storage = MemoryStorage::new_cluster(ids.clone());
+        let node = RawNode::builder(config).verify_storage(true).start(storage)?;
+        servers.push(Server { node, applied: Vec::new(), pending: Pending::new() });
     }
     let mut network: Vec<Message> = Vec::new();
-    let mut commands = ["set x = 1", "set y = 2"].into_iter();
+    let mut commands = VecDeque::from(["set x = 1", "set y = 2"]);
 
     while servers.iter().any(|server| server.applied.len() < 2) {
         // 1. Inputs: time, the messages in flight, and client commands, which go to the leader.
@@ -37,17 +45,29 @@ fn run() -> Result<Vec<Server>, Box<dyn Error>> {
         }
         for message in std::mem::take(&mut network) {
             if let Some(server) = servers.iter_mut().find(|server| server.node.id() == message.to) {
-                server.node.step(message)?;
+                match server.node.step(message) {
+                    Err(error) if error.is_fatal() => return Err(error.into()),
+                    Err(error) => eprintln!("node {} rejected a message: {error}", server.node.id()),
+                    Ok(()) => {}
+                }
             }
         }
-        if let Some(leader) = servers.iter_mut().find(|server| server.node.role() == RoleKind::Leader)
-            && let Some(command) = commands.next()
+        // The client waits for each outcome, so that a retry keeps the order.
+        if servers.iter().all(|server| server.pending.is_empty())
+            && let Some(leader) = servers.iter_mut().find(|server| server.node.role() == RoleKind::Leader)
+            && let Some(command) = commands.pop_front()
         {
-            let proposal = leader.node.propose(command.into())?;
-            println!("node {}: propose \"{command}\": {proposal:?}", leader.node.id());
+            println!("node {}: propose {command:?}", leader.node.id());
+            leader.pending.propose(&mut leader.node, command.into(), command);
         }
         for server in &mut servers {
             server.work(&mut network)?;
+            while let Some((command, failure)) = server.pending.next_failed_write() {
+                if !failure.can_retry() {
+                    return Err(failure.into());
+                }
+                commands.push_front(command);
+            }
         }
     }
     Ok(servers)
@@ -69,13 +89,17 @@ impl Server {
             // 5. Send the messages that had to wait for the disk: votes and acknowledgements.
             network.append(&mut ready.persisted_messages);
             // 6. Apply the committed entries. Some have no data: a leader starts its term with such an entry.
+            self.pending.on_ready(&ready);
             for entry in &ready.committed_entries {
                 if let Some(data) = entry.data() {
                     println!("node {id}: apply {data:?} at index {} of term {}", entry.index, entry.term);
                     self.applied.push(String::from_utf8_lossy(data).into_owned());
                 }
+                if let Some(command) = self.pending.on_entry(entry.position()) {
+                    println!("node {id}: reply that {command:?} is done");
+                }
             }
-            // A new node applies nothing until it gets a snapshot. The guide's first service restores one.
+            // A new node applies nothing until it gets a snapshot. The example `four` has snapshots.
             if ready.snapshot_needed.is_some() || ready.snapshot.is_some() {
                 return Err("this program has no snapshots".into());
             }

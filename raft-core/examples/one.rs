@@ -1,12 +1,13 @@
 //! Runs a cluster of one node. The numbered comments refer to the seven steps in raft-core's documentation.
 //!
 //! ```text
-//! cargo run -p raft-example-the-loop --bin one
+//! cargo run --example one
 //! ```
 
 use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
 
-use raft_core::{Config, MemoryStorage, NodeId, RawNode, ReadMode};
+use raft_core::{Config, MemoryStorage, NodeId, Pending, RawNode, ReadMode};
 
 fn main() -> Result<(), Box<dyn Error>> {
     run().map(drop)
@@ -15,10 +16,15 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Runs until a read is answered, then returns the commands applied so far.
 fn run() -> Result<Vec<String>, Box<dyn Error>> {
     let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    let mut node = RawNode::builder(Config::new(id, 0)).start(MemoryStorage::new_cluster([id]))?;
+    // Safety depends on a new random seed at each start.
+    let config = Config::new(id, RandomState::new().hash_one(id));
+    // Bootstrap only once. A restart needs the stored log, or `MemoryStorage::joining` if it is lost.
+    let storage = MemoryStorage::new_cluster([id]);
+    let mut node = RawNode::builder(config).verify_storage(true).start(storage)?;
     let mut commands = ["set x = 1", "set y = 2", "set x = 3"].into_iter();
     let mut applied = Vec::new();
-    let mut reads = Vec::new();
+    // The requests that wait for their outcome. A server would keep a channel to each client here.
+    let mut pending = Pending::new();
 
     loop {
         // 1. Inputs: time and a client's requests. There are no peers that could send messages. A real
@@ -26,13 +32,13 @@ fn run() -> Result<Vec<String>, Box<dyn Error>> {
         node.tick();
         if node.leader() == Some(id) {
             match commands.next() {
-                Some(command) => println!("propose \"{command}\": {:?}", node.propose(command.into())?),
-                None => node.read_index("all".into(), ReadMode::Quorum)?,
+                Some(command) => pending.propose(&mut node, command.into(), command),
+                None => pending.read(&mut node, ReadMode::Quorum, "all"),
             }
         }
         // 2. Outputs: take one `Ready` after another until there are none left.
         while node.has_ready() {
-            let mut ready = node.ready();
+            let ready = node.ready();
             if let Some(now) = ready.soft_state {
                 println!("this node is a {} in term {}", now.role, node.term());
             }
@@ -43,22 +49,27 @@ fn run() -> Result<Vec<String>, Box<dyn Error>> {
             // 5. Send the messages that had to wait for the disk. Again, there are none.
             assert!(ready.persisted_messages.is_empty());
             // 6. Apply the committed entries. Some have no data: a leader starts its term with such an entry.
-            //    Then answer the reads whose index is applied.
+            pending.on_ready(&ready);
             for entry in &ready.committed_entries {
                 if let Some(data) = entry.data() {
                     println!("apply {data:?} at index {} of term {}", entry.index, entry.term);
                     applied.push(String::from_utf8_lossy(data).into_owned());
                 }
-            }
-            let applied_index =
-                ready.committed_entries.last().map_or(node.applied_index(), |last| last.index);
-            reads.append(&mut ready.read_states);
-            if let Some(read) = reads.iter().find(|read| read.index <= applied_index) {
-                println!("read {:?} as of index {}: {applied:?}", read.context, read.index);
-                return Ok(applied);
+                if let Some(command) = pending.on_entry(entry.position()) {
+                    println!("reply: {command:?} is done");
+                }
             }
             // 7. Acknowledge the `Ready`: it is durable and applied.
             node.advance(ready)?;
+        }
+        // Reply to the writes that have failed, and to the reads whose index is applied.
+        while let Some((command, failure)) = pending.next_failed_write() {
+            println!("reply: {command:?} failed: {failure}");
+        }
+        if let Some((query, result)) = pending.next_read(node.applied_index()) {
+            result?;
+            println!("read {query:?} as of index {}: {applied:?}", node.applied_index());
+            return Ok(applied);
         }
     }
 }
