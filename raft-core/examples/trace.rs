@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
 use raft_core::{Config, MemoryStorage, NodeId, Pending, RawNode};
@@ -86,8 +86,8 @@ impl Drain for Print {
 
     fn log(&self, record: &Record<'_>, context: &OwnedKVList) -> slog::Result {
         let mut fields = Fields(String::new());
-        context.serialize(record, &mut fields)?;
         record.kv().serialize(record, &mut fields)?;
+        context.serialize(record, &mut fields)?;
         println!("    {} {}:{}", record.level().as_str(), record.msg(), fields.0);
         Ok(())
     }
@@ -97,7 +97,9 @@ struct Fields(String);
 
 impl Serializer for Fields {
     fn emit_arguments(&mut self, key: Key, value: &fmt::Arguments<'_>) -> slog::Result {
-        Ok(write!(self.0, " {key}={value}")?)
+        // slog passes the last field first.
+        self.0.insert_str(0, &format!(" {key}={value}"));
+        Ok(())
     }
 }
 

@@ -10,6 +10,7 @@
 //! | [`network`] | what the transport must do, and what it needn't |
 //! | [`reads`] | linearizable reads, leases, stale reads |
 //! | [`membership`] | adding, removing and replacing machines; lost disks |
+//! | [`logging`] | slog and tracing; an election and a write, step by step |
 //! | [`many_groups`] | many Raft groups in one process |
 //! | [`testing`] | your storage and your state machine in a simulated cluster |
 //! | [`no_std`] | programs without an operating system |
@@ -23,11 +24,19 @@
 //! `examples/counter` in the repository puts the first three chapters together: three processes that survive
 //! `kill -9`, in about 400 lines.
 
+// The text is in `guide/NAME.md`, with links for a repository browser. A chapter's module defines the same
+// links for rustdoc first, because the first definition wins.
+
+// Its blocks are the parts of `examples/four.rs`. `tests/it/guide.rs` compares them.
+#[cfg(not(doctest))]
 pub mod first_service;
 pub mod from_etcd;
 pub mod from_raft_rs;
+#[cfg(any(not(doctest), feature = "slog"))]
+pub mod logging;
 pub mod many_groups;
 pub mod membership;
+#[cfg(any(not(doctest), feature = "wire"))]
 pub mod network;
 pub mod no_std;
 pub mod reads;

@@ -5,7 +5,7 @@
 //! core therefore runs under tokio, in an epoll loop, on plain threads, in a browser or on a microcontroller,
 //! and a whole cluster runs reproducibly inside one test.
 //!
-//! Start with the [`guide`] if you are new here.
+//! Start with the [`guide`] if you are new here. In a clone, `cargo run --example three` runs a cluster.
 //!
 //! # The one rule
 //!
@@ -18,7 +18,7 @@
 //!
 //! 1. Pass all inputs to the node: call [`tick`](RawNode::tick) at a steady pace, [`step`](RawNode::step) for
 //!    each message that arrives, and [`propose`](RawNode::propose) and [`read_index`](RawNode::read_index)
-//!    for client requests.
+//!    for client requests. Stop the node if an error of `step` [is fatal](StepError::is_fatal).
 //! 2. While [`has_ready`](RawNode::has_ready) returns true, take the next [`ready`](RawNode::ready).
 //! 3. Send its `messages`.
 //! 4. Write its `snapshot`, then `entries`, then `hard_state`, so that a crash leaves all of them or none.
@@ -32,12 +32,15 @@
 //! 7. Call [`advance`](RawNode::advance).
 //!
 //! ```
+//! use std::hash::{BuildHasher, RandomState};
+//!
 //! use raft_core::{Config, MemoryStorage, NodeId, Payload, RawNode};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let id = NodeId::new(1).ok_or("node ids start at 1")?;
-//! let seed = 42; // use a random number instead
-//! let mut node = RawNode::builder(Config::new(id, seed)).start(MemoryStorage::new_cluster([id]))?;
+//! let seed = RandomState::new().hash_one(id); // a new one at each start
+//! let storage = MemoryStorage::new_cluster([id]); // only at the cluster's first start
+//! let mut node = RawNode::builder(Config::new(id, seed)).verify_storage(true).start(storage)?;
 //! let mut applied = Vec::new();
 //!
 //! node.campaign()?; // or call tick() until the node campaigns
@@ -89,10 +92,12 @@
 //! # Outcome of a proposal
 //!
 //! On the leader, [`propose`](RawNode::propose) returns the term and index at which a command was appended.
-//! Once an entry is applied at that index, the outcome is known: same term, committed; different term, lost.
-//! Until then, and after a timeout or a crash, the outcome is unknown, and the command may still be
-//! committed. If a client then proposes it again, it can be committed twice. Let your state machine recognise
-//! repeated commands, for example by a client id and a serial number.
+//! The command is committed when that entry is applied. It is lost when another entry is applied at its
+//! index, or an earlier one of a later term. [`Pending`] does this matching for you, and that of reads.
+//!
+//! After a timeout, a crash, or a snapshot that covers the index, the outcome is unknown. If a client then
+//! proposes the command again, it can be committed twice. Let your state machine recognise repeated commands,
+//! for example by a client id and a serial number.
 //!
 //! # Writing in the background
 //!
@@ -113,11 +118,13 @@
 //!
 //! # Features
 //!
-//! All are off by default.
+//! All are off by default. Commands are [`Bytes`], and the crate [`bytes`] is always re-exported.
 //!
 //! * `wire`: the protobuf encoding of messages, as `raft_core::proto::wire`.
+//! * `prost`: prost's types with conversions, for your own `.proto` files, as `raft_core::proto::raftpb`.
+//! * `proptest`: strategies for messages and entries, as `raft_core::proto::strategy`. Needs `std`.
 //! * `tracing`: structured logs as events with the target `raft_core`.
-//! * `slog`: structured logs to the logger that you pass to `NodeBuilder::logger`.
+//! * `slog`: structured logs to the logger that you pass to `NodeBuilder::logger`. See [`guide::logging`].
 //! * `serde`: serialization of [`Status`].
 //! * `testing`: methods of [`RawNode`] for tests and tools, such as `check_invariants`.
 //!
@@ -173,6 +180,7 @@ pub use status::{
 };
 pub use storage::{Inconsistency, InitialState, MemoryStorage, Storage, StorageError};
 
+#[doc(no_inline)]
 pub use bytes::{self, Bytes};
 pub use raft_proto as proto;
 pub use raft_proto::{

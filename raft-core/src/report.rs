@@ -123,8 +123,8 @@ pub enum SnapshotStatus {
 /// The immediate result of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proposal {
-    /// This node leads and has appended the commands to its log. Once an entry is applied at their index, the
-    /// outcome is known: same term, committed; different term, lost.
+    /// This node leads and has appended the commands to its log. Their position determines [the
+    /// outcome](crate#outcome-of-a-proposal).
     Appended {
         /// The term of the entries.
         term: Term,

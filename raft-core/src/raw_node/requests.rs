@@ -14,8 +14,8 @@ use crate::storage::Storage;
 impl<S: Storage> RawNode<S> {
     /// Proposes a command for replication to all nodes (§5.3).
     ///
-    /// The leader appends the command to its log and returns its position. Once an entry is applied at that
-    /// index, the outcome is known: same term, committed; different term, lost.
+    /// The leader appends the command to its log and returns its position. The position determines [the
+    /// outcome](crate#outcome-of-a-proposal), which [`Pending`](crate::Pending) can track for you.
     ///
     /// ```
     /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};

@@ -8,8 +8,8 @@ use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use raft_core::proto::strategy::hostile::{body, context, node_id, number};
 use raft_core::{
-    AppendEntriesReply, Body, ConfStateError, Entries, Entry, Index, MemoryStorage, Message, NodeId, Payload,
-    Propose, RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Status, StepError, Term,
+    AppendEntriesReply, Body, ConfState, ConfStateError, Index, MemoryStorage, Message, NodeId, Propose,
+    RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Status, StepError, Term,
 };
 
 use crate::cluster::{Cluster, Disk, disk_with, figure_2};

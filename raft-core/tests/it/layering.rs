@@ -237,8 +237,11 @@ fn the_core_does_not_use_the_encoding() {
         }
     }
     let manifest = fs::read_to_string(crate_root().join("Cargo.toml")).unwrap();
+    let (features, dependencies) = manifest.split_once("[dependencies]").unwrap();
     assert!(
-        !manifest.contains("prost") && !manifest.contains("\"wire\""),
+        features.contains("\ndefault = []\n")
+            && !dependencies.contains("prost")
+            && !dependencies.contains("\"wire\""),
         "raft-core/Cargo.toml must not enable the encoding by default"
     );
 }

@@ -32,6 +32,7 @@ mod forgotten_steps;
 mod founders;
 mod gray_failures;
 mod guards;
+mod guide;
 mod hash_state;
 mod heartbeats;
 mod hostile;
