@@ -43,8 +43,9 @@ impl Ready {
     /// first, its commit index can cover entries that are about to be replaced. If it comes last, a node that
     /// has lost its disk can restart with a snapshot, and take itself for one that has forgotten nothing.
     ///
-    /// A snapshot that you [requested](crate::RawNode::request_snapshot) may remove entries that the next step
-    /// writes again. After a crash in between, the node has to [catch up](crate::Standing::CatchingUp).
+    /// A [requested snapshot](crate::RawNode::request_snapshot) may remove entries that the next step writes
+    /// again. After a crash in between, the node has to [catch up](crate::Standing::CatchingUp). If you vouch
+    /// for nodes, use [`request_covering_snapshot`](crate::RawNode::request_covering_snapshot) instead.
     pub fn steps(&self) -> Vec<Ready> {
         if self.snapshot.is_none() && self.entries.is_empty() {
             return self.hard_state.map(|state| state_step(state, self.must_sync)).into_iter().collect();
