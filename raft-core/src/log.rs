@@ -10,6 +10,7 @@
 //! caller has acknowledged those up to `applied`.
 
 mod apply_window;
+mod applying;
 mod changes;
 mod check;
 mod conflict;
@@ -17,6 +18,7 @@ mod in_flight;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod writing;
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -26,8 +28,7 @@ use raft_proto::{Entries, Entry, HardState, Heartbeat, Index, LogPosition, Snaps
 
 use crate::batches::extended;
 use crate::config::Config;
-use crate::entry_batches::EntryBatches;
-use crate::error::{AckError, StartError};
+use crate::error::StartError;
 use crate::storage::{Inconsistency, Storage, StorageError};
 
 pub(crate) use in_flight::Write;
@@ -445,179 +446,5 @@ impl<S: Storage> RaftLog<S> {
     /// Returns the received snapshot that isn't durable yet, if there is one.
     pub(crate) fn pending_snapshot(&self) -> Option<&Snapshot> {
         self.tail.snapshot()
-    }
-
-    // -- writing
-
-    /// Returns whether some entries aren't known to be durable.
-    pub(crate) fn has_unstable(&self) -> bool {
-        !self.tail.is_empty()
-    }
-
-    /// Returns whether there is anything to write that wasn't handed out yet.
-    pub(crate) fn has_unwritten(&self) -> bool {
-        self.tail.has_work()
-    }
-
-    /// Hands out the snapshot and the entries to write.
-    pub(crate) fn hand_out_unwritten(&mut self, into: &mut EntryBatches) -> Option<&Snapshot> {
-        self.tail.hand_out(into)
-    }
-
-    /// Returns whether the write of the pending snapshot repeats entries that may have been acknowledged.
-    pub(crate) fn rewrites_entries(&self) -> bool {
-        self.tail.keeps_entries()
-    }
-
-    /// Records a write that is handed out now. `self_acks` is the number of the node's replies to itself that
-    /// depend on it.
-    pub(crate) fn on_write_handed_out(&mut self, number: u64, term: Term, snapshot: bool, self_acks: u32) {
-        let covers = if self.has_unstable() { self.last().index } else { Index::ZERO };
-        self.in_flight.push(Write { number, term, covers, snapshot, self_acks, commit: false });
-    }
-
-    /// Records that the write which was just handed out syncs the commit index of a membership change.
-    pub(crate) fn on_commit_handed_out(&mut self, number: u64) {
-        self.in_flight.mark_commit(number);
-    }
-
-    /// Removes the oldest write in flight, if its number is at most `number`. The caller then passes it to
-    /// [`on_written`](RaftLog::on_written).
-    pub(crate) fn acknowledge_write(&mut self, number: u64) -> Option<Write> {
-        self.in_flight.acknowledge(number)
-    }
-
-    /// Notes that a write is durable. `term` is the node's current term.
-    pub(crate) fn on_written(&mut self, write: &Write, term: Term) {
-        if !write.covers.is_zero() && write.term == term {
-            self.tail.stable_to(write.covers);
-            self.tail.forget(self.delivered, self.max_kept_bytes);
-        }
-        if write.snapshot
-            && let Some(index) = self.tail.stable_snapshot()
-            && index > self.applied
-        {
-            self.applied = index;
-            self.apply_window.on_applied(index);
-        }
-        if write.commit {
-            self.apply_window.on_commit_synced();
-        }
-    }
-
-    /// Returns which of the node's replies to itself depend on this write.
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn self_acks(&self, number: u64) -> Range<usize> {
-        self.in_flight.self_acks(number)
-    }
-
-    pub(crate) fn writes_in_flight(&self) -> usize {
-        self.in_flight.len()
-    }
-
-    // -- applying
-
-    /// Makes membership changes wait until their commit index is durable. Only for a newly opened log.
-    pub(crate) fn sync_changes(&mut self) {
-        self.apply_window.sync_changes((self.committed > self.applied).then_some(self.committed));
-    }
-
-    /// Returns the range of committed entries that may be handed out to apply now.
-    pub(crate) fn to_apply(&self) -> Range<Index> {
-        let waits_for_snapshot = self.tail.snapshot().is_some() || !self.snapshot_request.is_zero();
-        let blocked = self.apply_window.is_paused() || self.apply_window.read_failed || waits_for_snapshot;
-        let limit = match self.apply_window.max_ahead() {
-            Some(ahead) => self.committed.min(self.durable().plus(ahead)),
-            None => self.committed,
-        };
-        let end = if blocked { self.delivered } else { limit.max(self.delivered) };
-        self.delivered.next()..end.next()
-    }
-
-    /// Hands out a batch of committed entries to apply, if there are any. Returns whether the commit index
-    /// must be synced now, because of a membership change.
-    pub(crate) fn hand_out_committed(&mut self, into: &mut Entries) -> Result<bool, StorageError> {
-        let range = self.to_apply();
-        if range.is_empty() {
-            return Ok(false);
-        }
-        let end = range.end;
-        *into = match self.take_committed(range, self.apply_window.allowance()) {
-            Ok(page) => page,
-            Err(error) => {
-                self.apply_window.read_failed = true;
-                return Err(error);
-            }
-        };
-        let must_sync = into.has_conf_change() && self.apply_window.require_sync(into, self.committed);
-        if let Some(last) = into.last().map(|entry| entry.index) {
-            // A change that waits for its commit index needn't also wait until this batch is applied.
-            let complete = last.next() == end || (must_sync && self.apply_window.is_paused());
-            self.apply_window.hand_out(into, last, complete);
-            self.delivered = last;
-            self.tail.forget(last, self.max_kept_bytes);
-        }
-        Ok(must_sync)
-    }
-
-    /// Returns entries to apply. Nearly always they are the first batch in memory, which was kept only for
-    /// this.
-    fn take_committed(&mut self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
-        let is_first = self.tail.begins_with(&range, max_bytes);
-        if is_first && range.start >= self.storage.first_index()? {
-            return Ok(self.tail.take_first());
-        }
-        self.read(range, max_bytes)
-    }
-
-    /// Allows committed entries to be read again after a failure.
-    pub(crate) fn retry_reads(&mut self) {
-        self.apply_window.read_failed = false;
-    }
-
-    /// Returns whether committed entries couldn't be read, so that the next tick must retry.
-    pub(crate) fn waits_to_retry(&self) -> bool {
-        self.apply_window.read_failed
-    }
-
-    /// Checks that the caller can have applied everything up to `index`.
-    pub(crate) fn check_applied(&self, index: Index) -> Result<(), AckError> {
-        if index > self.delivered {
-            return Err(AckError::NotHandedOutForApply { last: self.delivered });
-        }
-        match self.apply_window.next_change().filter(|change| *change <= index) {
-            Some(index) => Err(AckError::ConfChangeNotApplied { index }),
-            None => Ok(()),
-        }
-    }
-
-    /// Notes that the caller applies the next membership change that was handed out. Returns whether there
-    /// was one.
-    pub(crate) fn on_change_applied(&mut self) -> bool {
-        self.apply_window.on_change_applied()
-    }
-
-    /// Checks that the storage holds everything that the writes up to this number should have made durable.
-    /// If the storage can't be read now, the caller is trusted.
-    pub(crate) fn check_written(&self, number: u64) -> Result<(), AckError> {
-        let index = self.in_flight.covered_by(number);
-        if index.is_zero() {
-            return Ok(());
-        }
-        match self.storage.term(index) {
-            Ok(term) if self.tail.term(index).is_none_or(|expected| term == expected) => Ok(()),
-            Ok(_) | Err(StorageError::Unavailable) => Err(AckError::NotStored { index }),
-            Err(_) => Ok(()),
-        }
-    }
-
-    /// Notes that everything up to `index` is applied. Returns the payload bytes of the batches that this
-    /// completes.
-    pub(crate) fn on_applied(&mut self, index: Index) -> Result<u64, AckError> {
-        self.check_applied(index)?;
-        if index > self.applied {
-            self.applied = index;
-        }
-        Ok(self.apply_window.on_applied(index))
     }
 }
