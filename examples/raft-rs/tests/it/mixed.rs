@@ -155,8 +155,10 @@ impl Cluster {
                 return;
             }
             0..600 => return self.work(id, Pace::Slow),
-            600..650 => return self.work(id, Pace::Quick),
-            650..750 => return self.work(id, Pace::Fragile(writes)),
+            600..620 => return self.work(id, Pace::Quick),
+            // Mostly right after a snapshot or a truncation.
+            620..690 => return self.work(id, Pace::Fragile(1)),
+            690..750 => return self.work(id, Pace::Fragile(writes)),
             750..915 => Input::Tick,
             915..945 => {
                 let context = vec![id as u8; self.rng.usize(0..2)];
