@@ -1,205 +1,133 @@
-//! Runs three replicated counters on plain threads, with the driver and the log files of raft-host, but
-//! without an async runtime.
+//! Runs a replicated counter on plain threads, with the driver and the log files of raft-host, but without
+//! tokio. The state is on disk, any node takes writes, and a repeated write takes effect once.
 //!
 //! ```text
-//! cargo run -p raft-host --example threads
+//! cargo run -p raft-example-threads
 //! ```
 //!
-//! Each node has one thread and an inbox. Between machines, encode the messages with `raft_proto::wire` and
-//! send them over sockets. This program makes no snapshots, so the log grows with each command.
+//! `threads/node.rs` is the runtime. This file starts three nodes, and is their client.
+
+#[path = "threads/counter.rs"]
+mod counter;
+#[path = "threads/node.rs"]
+mod node;
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::io;
-use std::path::Path;
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread::{self, JoinHandle};
+use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use raft_core::Config;
-use raft_host::disk::{Disk, Identity, LogReader, LogWriter, Options};
-use raft_host::driver::{Driver, DriverOptions, Read, Shared, State, Write, oneshot};
-use raft_host::{Index, NodeId, ReadMode, StateMachine, WriteError, WriteSnapshot};
-use raft_proto::{ConfState, Message};
+use raft_driver::driver::{Read, Status, Write, oneshot};
+use raft_driver::{Bytes, NodeId, ReadMode, RequestId};
 
-const TICK: Duration = Duration::from_millis(10);
+use node::{Failure, Input, Network, Running, TICK};
 
-type Failure = Box<dyn Error + Send + Sync>;
+/// The time after which the client stops retrying.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
-struct Counter(u64);
-
-impl StateMachine for Counter {
-    type Output = u64;
-
-    fn apply(&mut self, _: Index, _: &Bytes) -> u64 {
-        self.0 += 1;
-        self.0
-    }
-
-    fn snapshot(&mut self) -> WriteSnapshot {
-        let count = self.0;
-        Box::new(move |to| to.write_all(&count.to_be_bytes()))
-    }
-
-    fn restore(from: &mut dyn io::Read) -> io::Result<Counter> {
-        let mut count = [0; 8];
-        from.read_exact(&mut count)?;
-        Ok(Counter(u64::from_be_bytes(count)))
-    }
-}
-
-enum Input {
-    Message(Message),
-    Write(Write<u64>),
-    Read(Read),
-    Stop,
-}
-
-/// A node, owned by its thread.
-struct Node {
-    driver: Driver<Counter, LogReader>,
-    log: LogWriter,
-    inbox: Receiver<Input>,
-    peers: BTreeMap<NodeId, Sender<Input>>,
-}
-
-impl Node {
-    fn open(
-        id: NodeId,
-        dir: &Path,
-        inbox: Receiver<Input>,
-        peers: BTreeMap<NodeId, Sender<Input>>,
-    ) -> Result<Node, Failure> {
-        let identity = Identity { node: id, cluster: "threads".to_owned() };
-        let bootstrap = ConfState::of_voters(peers.keys().copied());
-        let disk = Disk::open(dir, &identity, Options { bootstrap, ..Options::default() })?;
-        let state = State::load(&disk.reader, &disk.snapshots, Counter::default())?;
-        // The seed must differ at each start.
-        let options = DriverOptions::new(Config::new(id, fastrand::u64(..)), disk.uid());
-        Ok(Node { driver: Driver::new(options, disk.reader, state)?, log: disk.writer, inbox, peers })
-    }
-
-    fn run(mut self) -> Result<(), Failure> {
-        let mut next_tick = Instant::now() + TICK;
-        loop {
-            // 1. Wait for an input or the next tick, and pass on everything that has arrived.
-            let first = self.inbox.recv_timeout(next_tick.saturating_duration_since(Instant::now())).ok();
-            for input in first.into_iter().chain(self.inbox.try_iter()) {
-                match input {
-                    Input::Message(message) => self.driver.step(message),
-                    Input::Write(write) => self.driver.write(vec![write]),
-                    Input::Read(read) => self.driver.read(vec![read]),
-                    Input::Stop => return Ok(self.log.close()?),
-                }
-            }
-            if Instant::now() >= next_tick {
-                self.driver.tick();
-                next_tick = Instant::now() + TICK;
-            }
-            // 2. Do the work that results. The driver applies the commands and answers their callers.
-            while let Some(work) = self.driver.work()? {
-                self.send(work.messages);
-                if let Some(write) = work.write {
-                    // 3. Store the data before you send the messages that promise it.
-                    self.log.write(&[write.batch], write.sync)?;
-                    self.send(write.messages);
-                    self.driver.persisted(write.number, None)?;
-                }
-            }
-        }
-    }
-
-    fn send(&mut self, messages: Vec<Message>) {
-        for message in messages {
-            let to = message.to;
-            if self.peers.get(&to).is_none_or(|peer| peer.send(Input::Message(message)).is_err()) {
-                self.driver.unreachable(to);
-            }
-        }
-    }
-}
-
-/// The running nodes.
-struct Cluster(BTreeMap<NodeId, Handle>);
-
-struct Handle {
-    inbox: Sender<Input>,
-    counter: Shared<Counter>,
-    thread: JoinHandle<Result<(), Failure>>,
+struct Cluster {
+    dir: PathBuf,
+    network: Network,
+    nodes: BTreeMap<NodeId, Running>,
 }
 
 impl Cluster {
-    /// Starts nodes 1 to 3, each with a directory of its own.
-    fn start(dir: &Path) -> Result<Cluster, Failure> {
-        let ids = (1..=3).filter_map(NodeId::new);
-        let (peers, inboxes): (BTreeMap<_, _>, Vec<_>) = ids
-            .map(|id| {
-                let (sender, inbox) = mpsc::channel();
-                ((id, sender), (id, inbox))
-            })
-            .unzip();
-        let mut nodes = BTreeMap::new();
-        for (id, inbox) in inboxes {
-            let node = Node::open(id, &dir.join(id.to_string()), inbox, peers.clone())?;
-            let (inbox, counter) = (peers[&id].clone(), node.driver.machine());
-            nodes.insert(id, Handle { inbox, counter, thread: thread::spawn(|| node.run()) });
+    /// Bootstraps a cluster of nodes 1 to 3, and waits until it can lose one.
+    fn create(dir: &Path) -> Result<Cluster, Failure> {
+        let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
+        let mut cluster =
+            Cluster { dir: dir.to_owned(), network: Network::default(), nodes: BTreeMap::new() };
+        for id in &ids {
+            node::bootstrap(*id, &cluster.dir(*id), &ids)?;
+            cluster.start(*id)?;
         }
-        Ok(Cluster(nodes))
+        ids.into_iter().try_for_each(|id| cluster.catch_up(id))?;
+        Ok(cluster)
     }
 
-    /// Adds one to the counter. Only the leader accepts writes, so this asks one node after the other.
-    fn increment(&self) -> Result<(NodeId, u64), Failure> {
-        for (id, node) in self.0.iter().cycle() {
-            let (answer, answered) = oneshot::channel();
-            node.inbox.send(Input::Write(Write { number: 0, command: "+1".into(), answer }))?;
-            match answered.blocking_recv()? {
-                Ok(applied) => return Ok((*id, applied.output)),
-                Err(WriteError::Unknown(why)) => return Err(why.into()),
-                // The command has no effect, so it is safe to try again.
-                Err(_) => thread::sleep(TICK),
-            }
-        }
-        Err("all nodes have stopped".into())
-    }
-
-    /// Reads the counter on any node. The result includes every write that was acknowledged before.
-    fn read(&self, id: NodeId) -> Result<u64, Failure> {
-        let node = self.0.get(&id).ok_or("the node has stopped")?;
-        loop {
-            let (answer, answered) = oneshot::channel();
-            node.inbox.send(Input::Read(Read { mode: ReadMode::Quorum, answer }))?;
-            match answered.blocking_recv()? {
-                Ok(()) => return Ok(node.counter.read().0),
-                Err(_) => thread::sleep(TICK),
-            }
-        }
+    fn dir(&self, id: NodeId) -> PathBuf {
+        self.dir.join(id.to_string())
     }
 
     fn ids(&self) -> Vec<NodeId> {
-        self.0.keys().copied().collect()
+        self.nodes.keys().copied().collect()
+    }
+
+    fn start(&mut self, id: NodeId) -> Result<(), Failure> {
+        self.nodes.insert(id, node::start(id, &self.dir(id), self.network.clone())?);
+        Ok(())
     }
 
     fn stop(&mut self, id: NodeId) -> Result<(), Failure> {
-        let node = self.0.remove(&id).ok_or("the node has stopped")?;
-        node.inbox.send(Input::Stop)?;
+        let node = self.nodes.remove(&id).ok_or("the node has stopped")?;
+        self.network.send(id, Input::Stop);
         node.thread.join().map_err(|_| "the node's thread panicked")?
     }
 
     fn stop_all(&mut self) -> Result<(), Failure> {
         self.ids().into_iter().try_for_each(|id| self.stop(id))
     }
+
+    /// Sends a request to a node, and waits for the response.
+    fn ask<T>(&self, id: NodeId, request: impl FnOnce(oneshot::Sender<T>) -> Input) -> Result<T, Failure> {
+        let (answer, answered) = oneshot::channel();
+        self.network.send(id, request(answer));
+        Ok(answered.blocking_recv()?)
+    }
+
+    fn status(&self, id: NodeId) -> Result<Status, Failure> {
+        self.ask(id, |answer| Input::With(Box::new(|driver| drop(answer.send(driver.status(0))))))
+    }
+
+    /// Waits until a node has the data, and its vote counts.
+    fn catch_up(&self, id: NodeId) -> Result<(), Failure> {
+        self.read(id)?;
+        retry(|| if self.status(id)?.standing == "full" { Ok(()) } else { Err("it is catching up".into()) })
+    }
+
+    /// Returns the leader and one of its followers.
+    fn roles(&self) -> Result<(NodeId, NodeId), Failure> {
+        let find = |role| self.ids().into_iter().find(|id| self.status(*id).is_ok_and(|it| it.role == role));
+        retry(|| Ok(find("leader").zip(find("follower")).ok_or("there is no leader")?))
+    }
+
+    /// Adds one to the counter, through any node. The serial number makes each retry safe.
+    fn increment(&self, id: NodeId, serial: u64) -> Result<u64, Failure> {
+        let command = Bytes::from("+1");
+        self.nodes[&id].counter.check(&command)?;
+        let command = RequestId { client: 1, serial }.wrap(&command);
+        let write = |answer| Input::Write(Write { number: serial, command: command.clone(), answer });
+        retry(|| Ok(self.ask(id, write)??.output))
+    }
+
+    /// Reads the counter on any node. The result includes every write that was acknowledged before.
+    fn read(&self, id: NodeId) -> Result<u64, Failure> {
+        retry(|| Ok(self.ask(id, |answer| Input::Read(Read { mode: ReadMode::Quorum, answer }))??))?;
+        Ok(self.nodes[&id].counter.with_state(|counter| counter.count))
+    }
+}
+
+fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if start.elapsed() < TIMEOUT => thread::sleep(TICK),
+            result => return result,
+        }
+    }
 }
 
 fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
-    let mut cluster = Cluster::start(dir.path())?;
-    let (leader, count) = cluster.increment()?;
-    println!("node {leader} leads and counts {count}");
-    cluster.stop(leader)?;
-    let (leader, count) = cluster.increment()?;
-    println!("without it, node {leader} leads and counts {count}");
+    let mut cluster = Cluster::create(dir.path())?;
+    let (first, follower) = cluster.roles()?;
+    println!("node {first} leads and counts {}", cluster.increment(follower, 1)?);
+    cluster.stop(first)?;
+    let (leader, follower) = cluster.roles()?;
+    println!("without it, node {leader} leads and counts {}", cluster.increment(follower, 2)?);
+    std::fs::remove_dir_all(cluster.dir(first))?;
+    cluster.start(first)?;
+    println!("node {first} returns with an empty disk");
     for id in cluster.ids() {
         println!("node {id} reads {}", cluster.read(id)?);
     }
@@ -211,22 +139,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_increment_is_lost_when_the_leader_stops_or_all_nodes_restart() {
+    fn no_increment_is_lost_or_repeated_when_the_leader_stops_or_all_nodes_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let mut cluster = Cluster::start(dir.path()).unwrap();
-        let mut leader = None;
-        for expected in 1..=50 {
-            let (id, count) = cluster.increment().unwrap();
-            assert_eq!(count, expected);
-            leader = Some(id);
+        let mut cluster = Cluster::create(dir.path()).unwrap();
+        let (ids, last) = (cluster.ids(), 3 * node::LOG_LENGTH);
+        for (serial, id) in (1..last).zip(ids.iter().cycle()) {
+            assert_eq!(cluster.increment(*id, serial).unwrap(), serial);
         }
-        cluster.stop(leader.unwrap()).unwrap();
-        assert_eq!(cluster.increment().unwrap().1, 51);
+        let (leader, follower) = cluster.roles().unwrap();
+        cluster.stop(leader).unwrap();
+        assert_eq!(cluster.increment(follower, last).unwrap(), last);
+        assert!(cluster.status(follower).unwrap().first > 1, "the log isn't compacted");
         cluster.stop_all().unwrap();
+        assert_eq!(counter::Counter::open(cluster.dir(follower)).unwrap().count, last);
 
-        let mut cluster = Cluster::start(dir.path()).unwrap();
-        for id in cluster.ids() {
-            assert_eq!(cluster.read(id).unwrap(), 51);
+        ids.iter().for_each(|id| cluster.start(*id).unwrap());
+        for id in ids {
+            assert_eq!(cluster.increment(id, last).unwrap(), last);
+            assert_eq!(cluster.read(id).unwrap(), last);
+        }
+        cluster.stop_all().unwrap();
+    }
+
+    #[test]
+    fn a_wiped_node_gets_a_snapshot_and_never_bootstraps() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut cluster = Cluster::create(dir.path()).unwrap();
+        let ids = cluster.ids();
+        for (serial, id) in (1..).zip(ids.clone()) {
+            assert_eq!(cluster.increment(id, serial).unwrap(), serial);
+            cluster.stop_all().unwrap();
+            std::fs::remove_dir_all(cluster.dir(id)).unwrap();
+            cluster.start(id).unwrap();
+            assert!(cluster.status(id).unwrap().conf_state.voters.is_empty());
+            ids.iter().filter(|other| **other != id).for_each(|other| cluster.start(*other).unwrap());
+            cluster.catch_up(id).unwrap();
+            assert_eq!(cluster.increment(id, serial).unwrap(), serial);
         }
         cluster.stop_all().unwrap();
     }

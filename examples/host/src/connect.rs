@@ -7,11 +7,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use raft_driver::internal::needs_open_files;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::disk::needs_open_files;
 use names::{Found, SYSTEM};
 
 /// The time after which the next address is tried as well. RFC 8305 recommends this value.

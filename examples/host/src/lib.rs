@@ -74,7 +74,7 @@
 //! | divide the data among many logs | [`Host::group`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | rescue the data after most disks are lost | [`Survivor`] |
-//! | use your own threads and network | [`driver`], and [`disk`] for the data directory |
+//! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` has without tokio |
 //!
 //! Your state machine runs on threads of its own. A slow command or query delays its own group on that node,
 //! but no heartbeat, vote or other group.
@@ -95,40 +95,31 @@
 //! | `faults` | yes | lets tests partition nodes, delay messages and record them |
 //! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
 
-mod address_book;
-mod applier;
 mod connect;
-pub mod disk;
-pub mod driver;
-mod fatal;
 pub mod files;
-mod group;
 mod host;
-mod machine;
 mod recovery;
-mod relay;
-#[cfg(feature = "simulation")]
-pub mod simulation;
 mod transport;
-mod write;
 
-pub use address_book::{AddressBook, Uid};
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use connect::{connect, resolve};
 #[doc(inline)]
 pub use driver::{AdminError, Changed, Member, Status, View};
-pub use fatal::Fatal;
 #[doc(inline)]
 pub use files::TlsFiles;
-pub use group::GroupId;
 pub use host::{
     Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Inspection, Options, StartError,
 };
-pub use machine::{
-    Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
-};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
+#[cfg(feature = "simulation")]
+#[doc(inline)]
+pub use raft_driver::simulation;
+#[doc(inline)]
+pub use raft_driver::{
+    AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, MAX_COMMAND, Machine, OnDisk, Record,
+    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver,
+};
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use recovery::Survivor;
 pub use transport::PeerLink;
@@ -136,7 +127,6 @@ pub use transport::PeerLink;
 pub use transport::crypto_provider;
 #[cfg(feature = "faults")]
 pub use transport::{LinkFault, LinkFaults, Recording, Sent, Traffic};
-pub use write::{Applied, MAX_COMMAND, WriteError};
 
 /// The earlier name of [`AddressBook`].
 #[deprecated(note = "renamed to `AddressBook`")]

@@ -8,17 +8,14 @@ use std::io;
 use std::path::Path;
 
 use raft_core::Configuration;
+use raft_driver::disk::{self, Disk, DiskError, Identity, ReadError, WriteBatch};
+use raft_driver::driver::Applier;
+use raft_driver::internal::change_of;
+use raft_driver::{AddressBook, Fatal, GroupId, StateMachine};
 use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
 use slog::{Discard, Logger, o};
 
-use crate::address_book::AddressBook;
-use crate::applier::Applier;
-use crate::disk::{self, Disk, DiskError, Identity, ReadError, WriteBatch};
-use crate::driver::change_of;
-use crate::fatal::Fatal;
-use crate::group::GroupId;
-use crate::host::{self, StartError};
-use crate::machine::{Command, StateMachine};
+use crate::host::{StartError, not_opened};
 
 /// The number of bytes of entries to read at once.
 const AT_ONCE: u64 = 8 << 20;
@@ -99,11 +96,10 @@ impl Survivor {
     /// Returns an error if the data can't be read, or has a command of a later version of the program.
     pub fn state_machine<M: StateMachine>(&self, machine: M) -> Result<M, StartError> {
         let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
-        host::open(&mut applier, &self.disk.reader, &self.disk.snapshots)?;
+        applier.load(&self.disk.reader, &self.disk.snapshots).map_err(not_opened)?;
         self.for_each_entry(|entry| {
             let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
-            let command = Command { position: entry.position(), bytes: bytes.clone(), caller: None };
-            applier.apply(vec![command]).map_err(|error| match error {
+            applier.replay(entry.position(), bytes.clone()).map_err(|error| match error {
                 Fatal::UnknownCommand { reason, .. } => StartError::Restore(reason),
                 error => StartError::Restore(error.to_string()),
             })

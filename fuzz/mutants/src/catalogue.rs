@@ -41,7 +41,7 @@ impl fmt::Display for Severity {
 pub enum Package {
     /// raft-core. The scripts and the simulator test it, too.
     Core,
-    /// raft-host, the runtime.
+    /// raft-host, the runtime, together with raft-driver.
     Host,
     /// raft-kv-store, the state machine of raft-kv.
     Store,

@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_driver::disk::Disk;
+use raft_driver::driver::ReceivedCall;
+use raft_driver::internal::new_uid;
+use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -20,10 +24,6 @@ use super::pool::Pool;
 use super::shared_group::SharedGroup;
 use super::starter::Starter;
 use super::ticks::{Ticks, uptime};
-use crate::disk::{Disk, new_uid};
-use crate::driver::ReceivedCall;
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::hello::Identity;
 use crate::transport::{self, Transport};
 
@@ -54,7 +54,6 @@ pub(super) fn assemble<M: Machine>(
 ) -> Result<Assembled<M>, StartError> {
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
-    snapshots.quarantine().check().map_err(StartError::Disk)?;
     let starter =
         Starter { options: options.clone(), settings, node, directory, reader, snapshots: snapshots.clone() };
     // Its configuration was set when the directory was created.

@@ -2,10 +2,10 @@
 
 use std::marker::PhantomData;
 
+use raft_driver::disk::Disk;
 use tokio::net::TcpListener;
 
 use super::options::Options;
-use crate::disk::Disk;
 
 /// Sets up a node with the state machine `M`. [`Host::builder`](crate::Host::builder) creates it.
 ///

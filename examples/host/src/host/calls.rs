@@ -3,6 +3,8 @@
 use std::sync::PoisonError;
 
 use bytes::Bytes;
+use raft_driver::Machine;
+use raft_driver::driver::AdminError;
 use raft_proto::NodeId;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
@@ -11,8 +13,6 @@ use tokio::time::{Instant, timeout_at};
 use super::handle::Host;
 use super::remote::{self, Operation};
 use super::request::Call;
-use crate::driver::AdminError;
-use crate::machine::Machine;
 
 /// The maximum size of a service's request and of its reply, in bytes.
 const MAX_CALL: usize = 1 << 20;

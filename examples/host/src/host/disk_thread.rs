@@ -9,19 +9,15 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use raft_driver::disk::{DiskError, LogWriter, SnapshotStore, WriteBatch};
+use raft_driver::driver::{DiskWrite, StoredSnapshot};
+use raft_driver::{GroupId, Machine};
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 use tokio::sync::mpsc;
 
 use super::input::{Input, Persisted};
 use super::metrics::Measured;
-use crate::address_book::AddressBook;
-use crate::applier::Stored;
-use crate::disk::snapshot::SnapshotDescriptor;
-use crate::disk::{DiskError, LogWriter, SnapshotStore, WriteBatch};
-use crate::driver::DiskWrite;
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::{PeerEvent, Transport};
 
 /// A job for the disk thread.
@@ -206,15 +202,12 @@ impl<M: Machine> DiskThread<M> {
     }
 
     /// Opens a received snapshot for the state machine. It stays readable even if a later one replaces it.
-    fn open(&self, group: GroupId, snapshot: &Snapshot) -> Result<Stored, String> {
+    fn open(&self, group: GroupId, snapshot: &Snapshot) -> Result<StoredSnapshot, String> {
         let snapshots = self.snapshots.group(group);
         loop {
-            match SnapshotDescriptor::of(snapshot).and_then(|descriptor| snapshots.open(&descriptor)) {
-                Ok(file) => {
-                    let (metadata, book) = (file.metadata().clone(), AddressBook::decode(file.attachment()));
-                    return Ok(Stored { metadata, book, state: Box::new(file) });
-                }
-                Err(error) => self.wait(snapshots.explain(snapshot, error))?,
+            match StoredSnapshot::open(&snapshots, snapshot) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => self.wait(error)?,
             }
         }
     }

@@ -3,7 +3,8 @@
 use std::panic::AssertUnwindSafe;
 use std::{fmt, io};
 
-use crate::disk::DiskError;
+use raft_driver::disk::DiskError;
+use raft_driver::driver::OpenError;
 
 /// The reason why a node can't start.
 #[derive(Debug)]
@@ -41,6 +42,17 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+/// Returns the error for a group that can't start.
+pub(crate) fn not_opened(error: OpenError) -> StartError {
+    match error {
+        OpenError::Disk(error) => StartError::Disk(error),
+        OpenError::Core(error) => StartError::Core(error),
+        OpenError::Snapshot(error) => StartError::Restore(error.to_string()),
+        OpenError::Files(why) => StartError::Machine(why),
+        other => StartError::Machine(other.to_string()),
+    }
+}
 
 /// Runs a part of the node. The state machine is the program's own code, so it may panic.
 ///

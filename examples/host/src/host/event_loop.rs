@@ -19,6 +19,9 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use raft_driver::disk::SnapshotStore;
+use raft_driver::driver::{Fatal, ReceivedCall, SnapshotJob};
+use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
 use slog::{Logger, debug, info};
 use tokio::runtime::Runtime;
@@ -36,10 +39,6 @@ use super::pool::Pool;
 use super::remote;
 use super::shared_group::SharedGroup;
 use super::ticks::{Ticks, uptime};
-use crate::disk::SnapshotStore;
-use crate::driver::{Fatal, ReceivedCall, SnapshotJob};
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::{Packet, PeerEvent, Transport};
 
 /// The maximum number of inputs of each kind in one turn.
@@ -313,7 +312,7 @@ impl<M: Machine> EventLoop<M> {
         for (id, number, received) in writes {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.installing =
-                    received.as_ref().map(|snapshot| snapshot.metadata.index).or(group.installing);
+                    received.as_ref().map(|snapshot| snapshot.metadata().index).or(group.installing);
                 group.driver.written(number, received).map_err(|error| error.to_string())?;
                 mark(group, &mut self.due);
             }
@@ -389,7 +388,7 @@ impl<M: Machine> EventLoop<M> {
             if group.shared.mailbox.await_applied(group.driver.awaited()) {
                 mark(group, &mut self.due);
             }
-            if group.shared.mailbox.is_unclaimed() {
+            if group.driver.has_tasks() {
                 self.to_apply.push(group.shared.clone());
             }
         }

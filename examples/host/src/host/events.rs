@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use raft_core::ReadMode;
+use raft_driver::Machine;
+use raft_driver::driver::View;
+use raft_driver::internal::Progress;
 use raft_proto::{ConfState, Index, NodeId, Term};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -11,9 +14,6 @@ use tokio::time::{Instant, sleep};
 use super::handle::Host;
 use super::request::HostedDriver;
 use super::shared_group::Published;
-use crate::applier::Progress;
-use crate::driver::View;
-use crate::machine::Machine;
 
 /// How often [`Host::ready`] polls the voters for the same index. While clients write, a follower is always a
 /// little behind the latest one.
@@ -154,8 +154,7 @@ impl<M: Machine> Host<M> {
     /// The node never waits for you and queues nothing: if you are slow, you get only the latest event of
     /// each kind.
     pub fn events(&self) -> Events {
-        let (published, progress) =
-            (self.group.published.subscribe(), self.group.mailbox.progress.subscribe());
+        let (published, progress) = (self.group.published.subscribe(), self.group.progress.subscribe());
         let restored = progress.borrow().restored;
         Events {
             published,

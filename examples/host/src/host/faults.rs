@@ -1,9 +1,9 @@
 //! Faults of the links between nodes, and a record of their messages, for tests and demonstrations.
 
+use raft_driver::Machine;
 use raft_proto::NodeId;
 
 use super::handle::Host;
-use crate::machine::Machine;
 use crate::transport::{LinkFaults, Recording};
 
 /// # Injecting faults

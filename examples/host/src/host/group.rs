@@ -3,14 +3,12 @@
 use std::sync::{Arc, PoisonError};
 
 use raft_core::RoleKind;
+use raft_driver::driver::{Applier, Read, View, Write};
+use raft_driver::{GroupId, Machine};
 use raft_proto::{Index, NodeId, Term};
 
 use super::request::{HostedDriver, Request};
 use super::shared_group::SharedGroup;
-use crate::applier::Applier;
-use crate::driver::{Read, View, Write};
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::Transport;
 
 pub(super) struct Group<M: Machine> {

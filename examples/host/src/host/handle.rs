@@ -5,6 +5,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use raft_driver::Machine;
+use raft_driver::driver::{AdminError, View};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -14,8 +16,6 @@ use super::pool::Pool;
 use super::request::{HostedDriver, Request};
 use super::shared_group::{Published, SharedGroup};
 use super::starter::Starter;
-use crate::driver::{AdminError, View};
-use crate::machine::Machine;
 use crate::transport::{PeerLink, Transport};
 
 /// The longest pause before a request is retried, unless the leader changes earlier.

@@ -1,17 +1,16 @@
 //! The events for the event loop, except for those from other nodes.
 
+use raft_driver::driver::StoredSnapshot;
+use raft_driver::{GroupId, Machine};
 use raft_proto::Snapshot;
 use tokio::sync::oneshot;
 
 use super::group::Group;
 use super::request::Request;
-use crate::applier::Stored;
-use crate::group::GroupId;
-use crate::machine::Machine;
 
 /// A group's data is durable up to the write with this number. Includes a received snapshot, if there was
 /// one.
-pub(super) type Persisted = (GroupId, u64, Option<Stored>);
+pub(super) type Persisted = (GroupId, u64, Option<StoredSnapshot>);
 
 /// An event for the node.
 pub(super) enum Input<M: Machine> {

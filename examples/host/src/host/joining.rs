@@ -5,6 +5,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use raft_core::PeerState;
+use raft_driver::Machine;
+use raft_driver::driver::{AdminError, Changed, Member};
 use raft_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 use slog::info;
@@ -12,8 +14,6 @@ use tokio::time::timeout;
 
 use super::handle::Host;
 use super::remote::Operation;
-use crate::driver::{AdminError, Changed, Member};
-use crate::machine::Machine;
 
 /// The longest time between two reports.
 const REPORT: Duration = Duration::from_secs(1);
@@ -100,7 +100,8 @@ impl<M: Machine> Host<M> {
         addr: impl Into<String>,
         mut report: impl FnMut(&CatchUp),
     ) -> Result<Changed, AdminError> {
-        let member = Member { addr: Some(addr.into()), ..Member::new(id, true) };
+        let mut member = Member::new(id, true);
+        member.addr = Some(addr.into());
         let pause = REPORT.min(self.node.starter.options.timeout / 4);
         let mut furthest = Furthest::default();
         loop {

@@ -14,8 +14,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use raft_driver::driver::Status;
 
-use crate::driver::Status;
 use crate::transport::PeerLink;
 
 /// The metrics that the node collects while it runs. All others come from its status. Clones share the

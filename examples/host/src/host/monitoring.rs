@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use raft_driver::driver::Status;
+use raft_driver::{Machine, Uid};
 use raft_proto::NodeId;
 
 use super::handle::Host;
-use crate::address_book::Uid;
-use crate::driver::Status;
-use crate::machine::Machine;
 use crate::transport::PeerLink;
 
 /// Timeout for [`Host::status`].
@@ -48,7 +47,7 @@ impl<M: Machine> Host<M> {
 
     /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
     pub async fn status(&self) -> Option<Status> {
-        let asked = self.query(|driver| driver.status(driver.raft().storage().log.last_write()));
+        let asked = self.query(|driver| driver.status(driver.raft().storage().log().last_write()));
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
     }
 
@@ -56,7 +55,7 @@ impl<M: Machine> Host<M> {
     /// cluster that is rebuilt or recovered gets another one. `None` until this node has applied the first
     /// leader's record.
     pub fn cluster_uid(&self) -> Option<Uid> {
-        self.group.machine.cluster.get().copied()
+        self.group.machine.cluster()
     }
 
     /// Returns the age of the disk write in progress, if it takes longer than an election timeout. The disk

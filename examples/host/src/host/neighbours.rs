@@ -5,9 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use raft_driver::Uid;
 use raft_proto::NodeId;
-
-use crate::address_book::Uid;
 
 /// Another node.
 #[derive(Debug)]

@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use raft_driver::GroupId;
 use raft_proto::{Body, Index, Message, NodeId};
 use tokio::time::Instant;
-
-use crate::group::GroupId;
 
 /// The longest time for which a notice waits.
 const MOMENT: Duration = Duration::from_millis(1);

@@ -2,16 +2,14 @@
 
 use std::sync::PoisonError;
 
+use raft_driver::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
+use raft_driver::{AddressBook, GroupId, Machine};
 use raft_proto::{ConfChangeSingle, ConfChangeV2, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::Host;
 use super::remote::Operation;
 use super::request::{HostedDriver, Request};
-use crate::address_book::AddressBook;
-use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::PeerLink;
 use crate::transport::hello::NotGreeted;
 

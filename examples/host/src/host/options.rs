@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::Config;
+use raft_driver::disk::{self, Disk, Identity};
 use raft_proto::{ConfState, NodeId};
 use slog::{Discard, Logger, o};
 use tokio::net::TcpListener;
 
 use super::error::StartError;
-use crate::disk::{self, Disk, Identity};
 use crate::files::TlsFiles;
 use crate::transport::Tls;
 

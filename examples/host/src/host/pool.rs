@@ -10,12 +10,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use raft_driver::Machine;
 use tokio::sync::mpsc;
 
 use super::error::caught;
 use super::input::Input;
 use super::shared_group::SharedGroup;
-use crate::machine::Machine;
 
 /// The time without progress after which more threads start.
 const STALLED: Duration = Duration::from_millis(10);

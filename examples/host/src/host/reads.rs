@@ -1,13 +1,13 @@
 //! Reads of the state machine.
 
 use raft_core::{ReadError, ReadMode};
+use raft_driver::driver::Read;
+use raft_driver::{Machine, WriteSnapshot};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::Host;
 use super::request::Request;
-use crate::driver::Read;
-use crate::machine::{Machine, WriteSnapshot};
 
 /// How a read is confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl<M: Machine> Host<M> {
     /// Reads the state that this node has applied, which may be old. The same rules apply as for
     /// [`read`](Host::read).
     pub fn read_stale<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
-        M::lend_state(&self.group.machine.read(), read)
+        self.group.machine.with_state(read)
     }
 
     /// Takes a snapshot of the state that this node has applied, for example for a backup. Call

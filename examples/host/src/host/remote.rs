@@ -8,12 +8,11 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use raft_driver::AddressBook;
+use raft_driver::driver::{AdminError, Changed, Member};
 use raft_proto::{ConfChangeSingle, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::address_book::AddressBook;
-use crate::driver::{AdminError, Changed, Member};
 
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -85,7 +84,7 @@ pub(super) fn encode_reply(result: Result<Bytes, AdminError>) -> Bytes {
             Failure::StillLearner { id, changed, responds, why }
         }
         Err(AdminError::TakenBy(id)) => Failure::TakenBy(id),
-        Err(AdminError::Unknown(_)) => Failure::Unknown,
+        Err(_) => Failure::Unknown,
     };
     [&[1], &to_json(&failure)[..]].concat().into()
 }

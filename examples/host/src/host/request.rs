@@ -1,12 +1,11 @@
 //! The requests to a group.
 
 use bytes::Bytes;
+use raft_driver::Machine;
+use raft_driver::disk::LogReader;
+use raft_driver::driver::{Driver, Offering, Read, Write};
 use raft_proto::NodeId;
 use tokio::sync::oneshot;
-
-use crate::disk::LogReader;
-use crate::driver::{Driver, Offering, Read, Write};
-use crate::machine::Machine;
 
 /// A group's driver.
 pub(super) type HostedDriver<M> = Driver<M, Offering<LogReader>>;

@@ -1,5 +1,6 @@
 //! Stops a node, and changes one that runs.
 
+use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
 use tokio::sync::oneshot;
 
@@ -7,8 +8,6 @@ use super::error::StartError;
 use super::handle::Host;
 use super::input::Input;
 use crate::files::TlsFiles;
-use crate::group::GroupId;
-use crate::machine::Machine;
 use crate::transport::Tls;
 
 /// # Stopping, groups and certificates

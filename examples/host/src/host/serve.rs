@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raft_driver::Machine;
+use raft_driver::driver::{AdminError, ReceivedCall};
 use raft_proto::NodeId;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -11,8 +13,6 @@ use super::handle::{Host, Node};
 use super::remote::{self, Operation, to_json};
 use super::request::Request;
 use super::shared_group::SharedGroup;
-use crate::driver::{AdminError, ReceivedCall};
-use crate::machine::Machine;
 
 /// The maximum number of calls in progress.
 const AT_ONCE: usize = 8192;
@@ -23,7 +23,7 @@ pub(super) async fn calls<M: Machine>(
     mut calls: mpsc::Receiver<(Arc<SharedGroup<M>>, ReceivedCall)>,
 ) {
     let slots = Arc::new(Semaphore::new(AT_ONCE));
-    while let Some((group, ReceivedCall { from, id, request })) = calls.recv().await {
+    while let Some((group, ReceivedCall { from, id, request, .. })) = calls.recv().await {
         let host = Host { node: node.clone(), group, forwards: false, stop_guard: None };
         let slot = slots.clone().acquire_owned().await;
         node.transport.spawn(async move {

@@ -3,14 +3,13 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
+use raft_driver::driver::{Applier, Shared, View};
+use raft_driver::internal::{Mailbox, Progress};
+use raft_driver::{GroupId, Machine};
 use raft_proto::ConfState;
 use tokio::sync::{mpsc, watch};
 
 use super::request::Call;
-use crate::applier::{Applier, Mailbox, Shared};
-use crate::driver::View;
-use crate::group::GroupId;
-use crate::machine::Machine;
 
 /// The state of a group that changes rarely.
 #[derive(Clone, Debug)]
@@ -25,6 +24,7 @@ pub(super) struct Published {
 pub(super) struct SharedGroup<M: Machine> {
     pub(super) id: GroupId,
     pub(super) published: watch::Sender<Published>,
+    pub(super) progress: watch::Sender<Progress>,
     pub(super) machine: Shared<M>,
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
@@ -39,8 +39,19 @@ impl<M: Machine> SharedGroup<M> {
     pub(super) fn new(id: GroupId, view: View, applier: Applier<M>) -> SharedGroup<M> {
         let published =
             Published { view, members: ConfState::default(), is_established: false, has_ended: false };
+        let progress = watch::Sender::<Progress>::default();
+        let observed = progress.clone();
+        applier.mailbox.observe(move |new| {
+            observed.send_modify(|now| {
+                *now = Progress {
+                    applied: now.applied.max(new.applied),
+                    restored: now.restored.max(new.restored),
+                };
+            });
+        });
         SharedGroup {
             id,
+            progress,
             published: watch::Sender::new(published),
             machine: applier.machine.clone(),
             mailbox: applier.mailbox.clone(),

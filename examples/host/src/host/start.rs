@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use raft_driver::Machine;
+use raft_driver::disk::Disk;
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
@@ -17,8 +19,6 @@ use super::handle::{Host, Node};
 use super::input::Input;
 use super::options::Options;
 use super::serve;
-use crate::disk::Disk;
-use crate::machine::Machine;
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.

@@ -1,24 +1,19 @@
 //! Starts the groups of a node from their stored data.
 
-use std::io::Read;
 use std::panic::resume_unwind;
 use std::thread;
 
 use raft_core::Config;
-use raft_proto::{ConfState, NodeId, SnapshotMetadata};
+use raft_driver::disk::{LogReader, SnapshotStore};
+use raft_driver::driver::{Driver, DriverOptions};
+use raft_driver::{GroupId, Machine, Uid};
+use raft_proto::{ConfState, NodeId};
 use slog::o;
 
 use super::builder::Settings;
-use super::error::StartError;
+use super::error::{StartError, not_opened};
 use super::group::Group;
 use super::options::Options;
-use crate::address_book::{AddressBook, Uid};
-use crate::applier::{Applier, OpenError, Stored};
-use crate::disk::snapshot::SnapshotDescriptor;
-use crate::disk::{LogReader, SnapshotStore};
-use crate::driver::{Driver, DriverOptions};
-use crate::group::GroupId;
-use crate::machine::Machine;
 
 /// Starts the groups of a node.
 #[derive(Debug)]
@@ -49,9 +44,6 @@ impl Starter {
             GroupId::FIRST => (config, log.clone()),
             _ => (shared(config), log.new(o!("group" => id.0))),
         };
-        let mut applier = Applier::new(machine, self.directory, id, log.clone());
-        let mut opening = || open(&mut applier, &reader, &self.snapshots.group(id));
-        let (metadata, book) = if M::IS_ON_DISK { on_own_thread(opening)? } else { opening() }?;
         let options = DriverOptions {
             group: id,
             config,
@@ -59,8 +51,9 @@ impl Starter {
             snapshot_every: self.options.snapshot_every,
             log,
         };
-        let mut driver =
-            Driver::beside(&applier, options, reader, metadata, book).map_err(StartError::Core)?;
+        let open = || Driver::open(options, reader, &self.snapshots.group(id), machine);
+        let (mut driver, applier) =
+            if M::IS_ON_DISK { on_own_thread(open)? } else { open() }.map_err(not_opened)?;
         if self.options.vouch {
             driver.vouch_for_storage();
         }
@@ -78,42 +71,6 @@ fn on_own_thread<T: Send>(run: impl FnOnce() -> T + Send) -> Result<T, StartErro
         let thread = thread::Builder::new().name("apply".to_owned()).spawn_scoped(scope, run);
         Ok(thread.map_err(StartError::Thread)?.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
-}
-
-/// Brings a state machine to the latest snapshot of its group. Returns the position and the members there.
-///
-/// # Errors
-/// Returns an error that says what to do if the machine can't continue with the log.
-pub(crate) fn open<M: Machine>(
-    applier: &mut Applier<M>,
-    log: &LogReader,
-    snapshots: &SnapshotStore,
-) -> Result<(SnapshotMetadata, AddressBook), StartError> {
-    let snapshot = log.latest_snapshot();
-    let explain = |error| StartError::Disk(snapshots.explain(&snapshot.clone().unwrap_or_default(), error));
-    let mut file = snapshot
-        .as_ref()
-        .map(|it| snapshots.open(&SnapshotDescriptor::of(it)?))
-        .transpose()
-        .map_err(explain)?;
-    let (metadata, book) = match &file {
-        Some(file) => (file.metadata().clone(), AddressBook::decode(file.attachment())),
-        None => (
-            SnapshotMetadata { conf_state: log.initial_state().1, ..Default::default() },
-            AddressBook::default(),
-        ),
-    };
-    let stored = file.as_mut().map(|file| Stored {
-        metadata: metadata.clone(),
-        book: book.clone(),
-        state: file as &mut dyn Read,
-    });
-    match (applier.open(stored, |index| log.term(index).ok()), file) {
-        (Ok(()), _) => Ok((metadata, book)),
-        (Err(OpenError::Files(why)), _) => Err(StartError::Machine(why)),
-        (Err(OpenError::Snapshot(error)), Some(file)) => Err(explain(file.why_refused(error))),
-        (Err(OpenError::Snapshot(error)), None) => Err(StartError::Restore(error.to_string())),
-    }
 }
 
 /// Adapts the settings to a group that shares its node with others.

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
+use raft_driver::disk::DiskError;
+use raft_driver::driver::{Applied, Read, Write, WriteError};
+use raft_driver::{GroupId, StateMachine, WriteSnapshot};
 use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, Entries, Entry, Heartbeat, HeartbeatReply, Index, LogPosition,
     Message, NodeId, Payload, Term, VoteReply,
@@ -23,10 +26,6 @@ use super::notices::Notices;
 use super::options::Options;
 use super::request::{HostedDriver, Request};
 use super::ticks::uptime;
-use crate::disk::DiskError;
-use crate::driver::{Applied, Read, Write, WriteError};
-use crate::group::GroupId;
-use crate::machine::{StateMachine, WriteSnapshot};
 use crate::transport::{Packet, PeerEvent};
 
 type Answer = oneshot::Receiver<Result<Applied<()>, WriteError>>;
@@ -113,7 +112,7 @@ impl Leader {
 
     /// Returns the number of flushes so far.
     fn flushes(&self) -> u64 {
-        self.event_loop.groups[&GroupId::FIRST].driver.raft().storage().log.last_write()
+        self.event_loop.groups[&GroupId::FIRST].driver.raft().storage().log().last_write()
     }
 
     /// Runs one turn of the event loop.

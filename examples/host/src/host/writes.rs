@@ -4,15 +4,15 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use raft_core::ProposeError;
+use raft_driver::driver::Write;
+use raft_driver::internal::Answer;
+use raft_driver::{Applied, MAX_COMMAND, Machine, RequestId, WriteError};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::Host;
 use super::input::Input;
 use super::request::Request;
-use crate::applier::Task;
-use crate::machine::{Machine, RequestId};
-use crate::write::{Answer, Applied, MAX_COMMAND, Write, WriteError};
 
 /// The number of bytes of a group's writes that may wait for a busy state machine to check them.
 const UNCHECKED_BYTES: usize = 256 << 20;
@@ -211,7 +211,7 @@ impl<M: Machine> Host<M> {
         let bytes = attempt.command.len() + OVERHEAD;
         self.group.unchecked.fetch_add(bytes, Ordering::AcqRel);
         let (group, inputs) = (self.group.clone(), self.node.inputs.clone());
-        self.group.mailbox.push(Task::Run(Box::new(move || {
+        self.group.mailbox.push_run(move || {
             match group.machine.check(&attempt.command) {
                 Err(refusal) => drop(answer.send(Err(refusal))),
                 Ok(()) if answer.is_closed() => {}
@@ -219,7 +219,7 @@ impl<M: Machine> Host<M> {
                 Ok(()) => drop(inputs.blocking_send(Input::Request(group.id, attempt.into_request(answer)))),
             }
             group.unchecked.fetch_sub(bytes, Ordering::AcqRel);
-        })));
+        });
         self.node.pool.schedule(&self.group);
         Ok(())
     }

@@ -1,10 +1,9 @@
 //! The events that the transport reports to the node.
 
+use raft_driver::{GroupId, Uid};
 use raft_proto::NodeId;
 
 use super::packet::Packet;
-use crate::address_book::Uid;
-use crate::group::GroupId;
 
 /// An event from another node, or about the connection to it.
 #[derive(Debug)]

@@ -13,11 +13,10 @@ use std::fmt;
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
+use raft_driver::Uid;
 use raft_proto::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::address_book::Uid;
 
 pub(crate) use identity::Identity;
 pub(crate) use known::Known;
@@ -184,7 +183,7 @@ impl Identity {
             let (own, other) = ((self.id, self.cluster.clone()), (other.id, other.cluster.clone()));
             return Err(Refusal::OtherCluster { own, other });
         }
-        if let (Some(own), Some(theirs)) = (known.book.cluster, other.cluster_uid)
+        if let (Some(own), Some(theirs)) = (known.cluster, other.cluster_uid)
             && own != theirs
         {
             return Err(Refusal::OtherData { own: (self.id, own), other: (other.id, theirs) });
@@ -195,7 +194,7 @@ impl Identity {
         }
         // This node may not know yet that the other one has a new directory, so refuse only what was
         // replaced.
-        if known.book.retired.contains(&other.directory) {
+        if known.book.is_retired(other.directory) {
             return Err(Refusal::OtherDirectory(other.id));
         }
         Ok(())
@@ -209,7 +208,7 @@ impl Identity {
             return Err(Refusal::Outdated(other.id));
         }
         // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
-        if other.founding && known.book.cluster.is_some() && !known.has_member(other) {
+        if other.founding && known.cluster.is_some() && !known.has_member(other) {
             return Err(Refusal::OwnHistory { founder: other.id, other: self.id });
         }
         Ok(())
@@ -258,10 +257,10 @@ impl Welcome {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use raft_driver::AddressBook;
     use raft_proto::ConfState;
 
     use super::*;
-    use crate::address_book::AddressBook;
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()
@@ -288,8 +287,8 @@ mod tests {
 
     /// Node 3 had another data directory before.
     fn known() -> Known {
-        let (retired, directories) = (BTreeSet::from([Uid(9)]), BTreeMap::from([(5, Uid(5))]));
-        let book = AddressBook { cluster: Some(Uid(7)), retired, directories, ..AddressBook::default() };
+        let book = br#"{"cluster":7,"addrs":{},"directories":{"5":5},"retired":[9],"renewed":[]}"#;
+        let book = AddressBook::decode(book);
         let state =
             ConfState { learners: vec![node(4), node(5)], ..ConfState::of_voters([1, 2, 3].map(node)) };
         let mut known = Known::default();

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Instant;
 
+use raft_driver::GroupId;
+use raft_driver::disk::snapshot::SnapshotReceiver;
 use tokio::sync::Mutex;
-
-use crate::disk::snapshot::SnapshotReceiver;
-use crate::group::GroupId;
 
 /// The snapshots that this node receives.
 #[derive(Default)]

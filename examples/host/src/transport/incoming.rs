@@ -221,14 +221,14 @@ mod tests {
     use std::collections::BTreeMap;
     use std::path::Path;
 
+    use raft_driver::disk::{self, Disk};
+    use raft_driver::{AddressBook, Uid};
     use raft_proto::ConfState;
     use slog::{Discard, Logger};
     use tokio::sync::mpsc;
 
     use super::super::Settings;
     use super::*;
-    use crate::address_book::{AddressBook, Uid};
-    use crate::disk::{self, Disk};
 
     fn identity(id: u64, cluster_uid: Option<Uid>) -> Identity {
         Identity {
@@ -288,7 +288,7 @@ mod tests {
         let welcome = read_frame(&mut sender, MAX_HELLO).await.unwrap().unwrap();
         assert!(matches!(hello::decode(welcome), Ok(Welcome::Accepted(_))));
 
-        let book = AddressBook { cluster: Some(Uid(8)), ..AddressBook::default() };
+        let book = AddressBook::decode(br#"{"cluster":8,"addrs":{},"directories":{},"renewed":[]}"#);
         transport.set_members(&ConfState::default(), &book);
         let closed = timeout(HELLO, read_frame(&mut sender, MAX_HELLO)).await;
         assert_eq!(closed.expect("the transfer goes on").unwrap(), None);

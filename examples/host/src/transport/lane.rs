@@ -221,13 +221,13 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::Wake;
 
+    use raft_driver::GroupId;
+    use raft_driver::driver::Sleep;
     use slog::{Discard, o};
     use tokio::io::{AsyncReadExt, DuplexStream, duplex};
 
     use super::super::frame::{MAX_FRAME, read_frame};
     use super::*;
-    use crate::driver::Sleep;
-    use crate::group::GroupId;
 
     fn packet(number: u64) -> Packet {
         Packet::Sleep(GroupId(number), Sleep { term: Default::default(), last: Default::default() })

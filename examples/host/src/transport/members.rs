@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raft_driver::AddressBook;
+use raft_driver::internal::members;
 use raft_proto::{ConfState, NodeId};
 use slog::{info, o};
 
@@ -10,7 +12,6 @@ use super::hello::{Identity, Purpose};
 use super::outgoing;
 use super::peer::{Peer, Peers};
 use super::state::Transport;
-use crate::address_book::{AddressBook, members};
 
 /// The maximum number of non-members that are connected at the same time.
 const GUESTS: usize = 16;

@@ -1,11 +1,11 @@
 //! Takes the place of `faults` in a build without this feature.
 
+use raft_driver::GroupId;
 use raft_proto::{Message, NodeId};
 use tokio::sync::mpsc;
 
 use super::event::PeerEvent;
 use super::packet::Packet;
-use crate::group::GroupId;
 
 /// Links without faults.
 #[derive(Default)]

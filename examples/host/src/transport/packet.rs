@@ -12,12 +12,11 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft_driver::GroupId;
+use raft_driver::driver::{Relay, Sleep};
 use raft_proto::{Message, wire};
 
 use super::frame::invalid;
-use crate::driver::Sleep;
-use crate::group::GroupId;
-use crate::relay::Relay;
 
 const MESSAGE: u8 = 0;
 const SLEEP: u8 = 1;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use raft_driver::{GroupId, Uid};
 use raft_proto::{Body, NodeId, Term};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -12,8 +13,6 @@ use super::addresses::Addresses;
 use super::hello::{Identity, Purpose};
 use super::lane::Lane;
 use super::packet::Packet;
-use crate::address_book::Uid;
-use crate::group::GroupId;
 
 /// Another node.
 pub(crate) struct Peer {

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use raft_driver::GroupId;
 use raft_proto::{Body, Message, NodeId, Term};
-
-use crate::group::GroupId;
 
 /// The time between two measurements. Reads cause heartbeats too, and must not outweigh quiet times.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use raft_driver::driver::{Relay, SnapshotJob};
+use raft_driver::{GroupId, WriteSnapshot};
 use raft_proto::{Body, Message, NodeId};
 use slog::o;
 
@@ -11,10 +13,6 @@ use super::packet::Packet;
 use super::peer::{Peer, Transfers};
 use super::state::Transport;
 use super::{snapshots, streamed};
-use crate::applier::SnapshotJob;
-use crate::group::GroupId;
-use crate::machine::WriteSnapshot;
-use crate::relay::Relay;
 
 impl Transport {
     /// Queues each message of a group until the next [`flush`](Transport::flush), or drops it if the queue is

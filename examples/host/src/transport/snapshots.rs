@@ -28,6 +28,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft_driver::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
+use raft_driver::{GroupId, WriteSnapshot};
 use raft_proto::{Body, Message, Snapshot};
 use slog::{Logger, info, warn};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -44,9 +46,6 @@ use super::signs::{self, Signs};
 use super::state::Transport;
 use super::stream::Stream;
 use super::streamed::{self, Spool};
-use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
-use crate::group::GroupId;
-use crate::machine::WriteSnapshot;
 
 /// The size of the chunks.
 const CHUNK: usize = 256 << 10;

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use crate::disk::needs_open_files;
+use raft_driver::internal::needs_open_files;
 
 /// The number of spare files: enough to replace the connections of four peers at once.
 const FILES: usize = 16;

@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use raft_driver::disk::SnapshotStore;
 use raft_proto::NodeId;
 use slog::{Logger, o};
 use socket2::Socket;
@@ -22,7 +23,6 @@ use super::spare::Spare;
 use super::state::Transport;
 use super::tasks::Tasks;
 use super::tls::{self, Tls};
-use crate::disk::SnapshotStore;
 
 /// The settings of the connections.
 pub(crate) struct Settings {

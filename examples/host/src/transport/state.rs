@@ -5,6 +5,8 @@ use std::panic::RefUnwindSafe;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use raft_driver::GroupId;
+use raft_driver::disk::SnapshotStore;
 use raft_proto::NodeId;
 use slog::Logger;
 use tokio::runtime::Handle;
@@ -20,8 +22,6 @@ use super::round_trips::RoundTrips;
 use super::spare::Spare;
 use super::tasks::Tasks;
 use super::tls::Tls;
-use crate::disk::SnapshotStore;
-use crate::group::GroupId;
 
 /// The connections to all other nodes.
 pub(crate) struct Transport {

@@ -8,13 +8,11 @@
 use std::io::{self, BufWriter, Write};
 
 use bytes::Bytes;
+use raft_driver::disk::SnapshotStore;
+use raft_driver::disk::snapshot::{SnapshotError, SnapshotWriter};
+use raft_driver::{AddressBook, WriteSnapshot};
 use raft_proto::Snapshot;
 use xxhash_rust::xxh3::Xxh3;
-
-use crate::address_book::AddressBook;
-use crate::disk::SnapshotStore;
-use crate::disk::snapshot::{SnapshotError, SnapshotWriter};
-use crate::machine::WriteSnapshot;
 
 const MARK: &[u8; 4] = b"KVS2";
 
@@ -96,11 +94,11 @@ impl Spool {
 mod tests {
     use std::io::Read;
 
+    use raft_driver::disk::snapshot::SnapshotDescriptor;
+    use raft_driver::disk::{Disk, Identity, Options};
     use raft_proto::{Index, NodeId, SnapshotMetadata, Term};
 
     use super::*;
-    use crate::disk::snapshot::SnapshotDescriptor;
-    use crate::disk::{Disk, Identity, Options};
 
     #[test]
     fn only_the_complete_state_becomes_a_file() {

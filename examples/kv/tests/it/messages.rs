@@ -51,6 +51,7 @@ fn the_handbook_explains_every_message() {
     let mut sources = Vec::new();
     add_sources(&root.join("src"), &mut sources);
     add_sources(&root.join("../host/src"), &mut sources);
+    add_sources(&root.join("../host/driver/src"), &mut sources);
     add_sources(&root.join("../../raft-core/src"), &mut sources);
     let mut messages = Vec::new();
     for path in sources {

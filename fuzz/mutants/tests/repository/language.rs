@@ -42,7 +42,7 @@ const OPENINGS: &[&str] =
 /// Phrases that belong to a file format, with the files that contain them.
 const FORMATS: &[(&str, &str)] = &[
     ("fuzz/sim/src/simulation/script.rs", "spoil"),
-    ("examples/host/src/disk/data_dir/earlier.rs", "folder"),
+    ("examples/host/driver/src/disk/data_dir/earlier.rs", "folder"),
     ("examples/kv/examples/redb_to_backup/directory.rs", "folder"),
 ];
 

@@ -8,11 +8,11 @@ use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
+use raft_driver::disk::SnapshotStore;
+use raft_driver::disk::snapshot::SnapshotError;
+use raft_driver::driver::SnapshotJob;
 use raft_proto::Snapshot;
 
-use crate::disk::SnapshotStore;
-use crate::disk::snapshot::SnapshotError;
-use crate::driver::SnapshotJob;
 use crate::host::metrics::Measured;
 
 /// The time that a part of the snapshot takes, at least.

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
+use raft_driver::GroupId;
 use raft_proto::{Body, Message, NodeId};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::group::GroupId;
 use crate::transport::event::PeerEvent;
 use crate::transport::packet::Packet;
 

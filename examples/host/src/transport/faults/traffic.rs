@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use raft_driver::GroupId;
 use raft_proto::{AppendEntriesReply, Body, LogPosition, Message, NodeId, VoteReply};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::links::Links;
-use crate::group::GroupId;
 
 /// The maximum number of sent messages between two calls of [`Recorder::take`].
 const SENT: usize = 16;

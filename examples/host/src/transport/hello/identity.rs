@@ -1,9 +1,8 @@
 //! The identity with which a node introduces itself.
 
+use raft_driver::Uid;
 use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::address_book::Uid;
 
 /// The identity that a node sends in the handshake.
 ///

@@ -15,14 +15,15 @@
 
 use std::collections::BTreeSet;
 
+use raft_driver::{AddressBook, Uid};
 use raft_proto::{ConfState, NodeId};
 
 use super::identity::Identity;
-use crate::address_book::AddressBook;
 
 /// The facts about the cluster, as far as this node knows. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Known {
+    pub(super) cluster: Option<Uid>,
     pub(super) book: AddressBook,
     voters: BTreeSet<NodeId>,
     /// The nodes from which the first entries can have come. Empty while there are no entries.
@@ -35,9 +36,8 @@ impl Known {
         let voters: BTreeSet<NodeId> = state.voters.iter().chain(&state.voters_outgoing).copied().collect();
         // A single voter will be the first leader, whose data directory gives the cluster its identity.
         let foreseen = voters.iter().eq([&own.id]).then_some(own.directory);
-        let book = AddressBook { cluster: book.cluster.or(foreseen), ..book.clone() };
-        let modified = self.book != book || self.voters != voters;
-        (self.book, self.voters) = (book, voters);
+        let modified = self.book != *book || self.voters != voters;
+        (self.cluster, self.book, self.voters) = (book.cluster().or(foreseen), book.clone(), voters);
         modified
     }
 
@@ -50,7 +50,7 @@ impl Known {
 
     /// Returns whether this node has entries, but doesn't know the identity of their cluster.
     pub(crate) fn is_founding(&self) -> bool {
-        self.book.cluster.is_none() && !self.founders.is_empty()
+        self.cluster.is_none() && !self.founders.is_empty()
     }
 
     pub(super) fn has_founder(&self, id: NodeId) -> bool {
@@ -60,16 +60,15 @@ impl Known {
     /// Returns whether the entries of a node can be those of this cluster. A node that is added is a learner
     /// first, and its data directory is recorded only after it has connected.
     pub(super) fn has_member(&self, other: &Identity) -> bool {
-        self.voters.contains(&other.id)
-            || self.book.directories.get(&other.id.get()) == Some(&other.directory)
+        self.voters.contains(&other.id) || self.book.directory(other.id) == Some(other.directory)
     }
 
     /// Completes the identity that this node sends to another one.
     pub(crate) fn introduce(&self, own: &Identity, other: NodeId) -> Identity {
         Identity {
-            cluster_uid: self.book.cluster,
+            cluster_uid: self.cluster,
             founding: self.is_founding(),
-            your_directory: self.book.directories.get(&other.get()).copied(),
+            your_directory: self.book.directory(other),
             ..own.clone()
         }
     }

@@ -1,0 +1,262 @@
+//! Runs the service's own code: applies commands, and takes and installs snapshots.
+//!
+//! ```text
+//!   Driver ── tasks ──► Mailbox ──► Applier ──► state machine
+//!          ◄─ reports ──        ◄──         ──► outputs, to the callers
+//! ```
+//!
+//! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never
+//! waits for it. [`Driver::new`](crate::driver::Driver::new) runs it within `work`.
+
+mod error;
+mod mailbox;
+mod pairing;
+mod shared;
+mod stored;
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_proto::{Index, LogPosition, SnapshotMetadata, Term};
+use slog::{Logger, debug, info};
+
+use crate::address_book::{AddressBook, Layout, Uid};
+use crate::disk::{LogReader, SnapshotStore};
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::machine::{Batch, Bookmark, Command, Machine, Sessions};
+use crate::write::{Applied, WriteError};
+pub use error::OpenError;
+pub(crate) use mailbox::Task;
+pub use mailbox::{Mailbox, Progress, SnapshotJob};
+use pairing::Start;
+pub use shared::Shared;
+pub use stored::StoredSnapshot;
+
+/// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,
+/// and takes and installs snapshots. Give it a thread of its own if a slow command must delay no heartbeat.
+pub struct Applier<M: Machine> {
+    #[doc(hidden)]
+    pub machine: Shared<M>,
+    #[doc(hidden)]
+    pub mailbox: Arc<Mailbox<M::Output>>,
+    sessions: Sessions,
+    /// This node's log, and the last entry that the machine includes. After a start, a machine on disk is
+    /// usually ahead of the driver.
+    bookmark: Bookmark,
+    /// Whether a machine on disk has the bookmark of the node whose snapshot it has installed.
+    is_foreign: bool,
+    /// Whether a machine on disk has shown that it stores its records.
+    stores_records: bool,
+    log: Logger,
+}
+
+impl<M: Machine> Applier<M> {
+    /// Creates an applier for a machine that has applied nothing.
+    #[doc(hidden)]
+    pub fn new(machine: M, directory: Uid, group: GroupId, log: Logger) -> Applier<M> {
+        Applier {
+            machine: Shared::new(machine),
+            mailbox: Arc::new(Mailbox::new()),
+            sessions: Sessions::default(),
+            bookmark: Bookmark { directory, group, position: LogPosition::ZERO },
+            is_foreign: false,
+            stores_records: !M::IS_ON_DISK,
+            log,
+        }
+    }
+
+    /// Brings the machine to the group's latest snapshot, unless it is on disk and includes that already.
+    /// `term` returns the term of an entry in the log.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] if the machine can't continue with the entries after that snapshot.
+    pub(crate) fn open(
+        &mut self,
+        snapshot: Option<&mut StoredSnapshot<dyn Read>>,
+        term: impl Fn(Index) -> Option<Term>,
+    ) -> Result<(), OpenError> {
+        if M::IS_ON_DISK {
+            let unread = |error| OpenError::Files(format!("its records can't be read: {error}"));
+            let found = self.load_records().map_err(unread)?;
+            let log = pairing::Log {
+                directory: self.bookmark.directory,
+                group: self.bookmark.group,
+                snapshot: snapshot
+                    .as_ref()
+                    .map_or(LogPosition::ZERO, |snapshot| position(&snapshot.metadata)),
+                has_state: snapshot.as_ref().is_some_and(|snapshot| snapshot.book.layout != Layout::Empty),
+                term,
+            };
+            if pairing::decide(found, &log).map_err(OpenError::Files)? == Start::Continue {
+                return Ok(());
+            }
+        }
+        snapshot.map_or(Ok(()), |snapshot| self.install(snapshot).map_err(OpenError::Snapshot))
+    }
+
+    /// Like `open`, from a data directory. Returns the description of the latest snapshot.
+    #[doc(hidden)]
+    pub fn load(
+        &mut self,
+        log: &LogReader,
+        snapshots: &SnapshotStore,
+    ) -> Result<Option<(SnapshotMetadata, AddressBook)>, OpenError> {
+        let term = |index| log.term(index).ok();
+        let Some(snapshot) = log.latest_snapshot() else { return self.open(None, term).map(|()| None) };
+        let mut file = stored::open_file(snapshots, &snapshot).map_err(OpenError::Disk)?;
+        match self.open(Some(&mut file), term) {
+            Err(OpenError::Snapshot(error)) => {
+                Err(OpenError::Disk(snapshots.explain(&snapshot, file.state.why_refused(error))))
+            }
+            opened => opened.map(|()| Some((file.metadata, file.book))),
+        }
+    }
+
+    /// Applies a command without a driver.
+    #[doc(hidden)]
+    pub fn replay(&mut self, position: LogPosition, bytes: Bytes) -> Result<(), Fatal> {
+        self.apply(vec![Command { position, bytes, caller: None }])
+    }
+
+    /// Returns the index of the last entry that the machine includes.
+    pub(crate) fn applied(&self) -> Index {
+        self.bookmark.position.index
+    }
+
+    /// Runs the next task. Returns whether there was one. If so, run the driver's loop again, because it may
+    /// wait for the result.
+    ///
+    /// After a failure all tasks are dropped, and [`work`](crate::driver::Driver::work) returns the error.
+    pub fn run_next(&mut self) -> bool {
+        let Some(task) = self.mailbox.pop() else { return false };
+        if let Err(failure) = self.run(task) {
+            self.mailbox.close();
+            self.mailbox.reports(|reports| reports.failure = Some(failure));
+        }
+        true
+    }
+
+    fn run(&mut self, task: Task<M::Output>) -> Result<(), Fatal> {
+        match task {
+            Task::Apply(commands) => self.apply(commands)?,
+            Task::Snapshot(metadata, book) => {
+                let job = self.snapshot(metadata, book)?;
+                self.mailbox.reports(|reports| reports.snapshot = Some(job));
+            }
+            Task::Offer(metadata, book) => {
+                self.store_bookmark(position(&metadata))?;
+                let write = M::freeze_state(&mut self.machine.write()).map_err(|error| error.to_string());
+                let offer = write.map(|write| SnapshotJob { metadata, book, write });
+                self.mailbox.reports(|reports| reports.offer = Some(offer));
+            }
+            Task::Install(mut snapshot) => {
+                let index = snapshot.metadata.index;
+                self.install(&mut snapshot).map_err(Fatal::machine("restore a snapshot"))?;
+                info!(self.log, "restored a snapshot"; "index" => index.get());
+                self.mailbox.reports(|reports| reports.restored = index);
+                self.mailbox.set_applied(index);
+            }
+            Task::Run(run) => run(),
+        }
+        Ok(())
+    }
+
+    /// Applies the commands that the machine doesn't include yet, and answers their callers.
+    fn apply(&mut self, mut commands: Vec<Command<M::Output>>) -> Result<(), Fatal> {
+        let Some(last) = commands.last().map(|command| command.position) else { return Ok(()) };
+        commands.retain(|command| command.position.index > self.applied());
+        let outputs = if commands.is_empty() { Vec::new() } else { self.run_batch(&commands, last)? };
+        for Command { position, bytes, .. } in &commands {
+            debug!(self.log, "entry applied"; "term" => position.term.get(), "index" => position.index.get(),
+                "bytes" => bytes.len());
+        }
+        // A caller that has its output must find the write in the node's status.
+        self.mailbox.set_applied(last.index);
+        for (Command { position: LogPosition { term, index }, caller, .. }, output) in
+            commands.into_iter().zip(outputs)
+        {
+            let Some((number, answer)) = caller else { continue };
+            let outcome: Result<_, WriteError> = output.map(|output| Applied { term, index, output });
+            // A client that no longer waits was already told that the outcome is unknown.
+            let result = if answer.is_closed() { "client gone" } else { "applied" };
+            debug!(self.log, "write answered"; "write" => number, "index" => index.get(), "result" => result);
+            let _ = answer.send(outcome);
+        }
+        Ok(())
+    }
+
+    fn run_batch(
+        &mut self,
+        commands: &[Command<M::Output>],
+        position: LogPosition,
+    ) -> Result<Vec<Result<M::Output, WriteError>>, Fatal> {
+        let bookmark = Bookmark { position, ..self.bookmark };
+        let mut batch = Batch::new(commands, &mut self.sessions, M::OUTPUTS, bookmark);
+        let mut machine = self.machine.write();
+        M::apply_batch(&mut machine, &mut batch)?;
+        let broken = Fatal::machine::<&str>("apply commands");
+        let Some(outputs) = batch.finish() else {
+            return Err(broken("`apply` must call `Batch::run`, and return its error"));
+        };
+        // Without its records, the machine would get the same commands again after a restart.
+        if !std::mem::replace(&mut self.stores_records, true) {
+            let records = M::stored_records(&mut machine).map_err(Fatal::machine("read its records"))?;
+            if Bookmark::find(&records) != Ok(Some(bookmark)) {
+                return Err(broken("`records` doesn't return the records of the last `Batch::run`"));
+            }
+        }
+        (self.bookmark, self.is_foreign) = (bookmark, false);
+        Ok(outputs)
+    }
+
+    /// Makes a machine on disk store that it includes this node's log up to this position, at least.
+    fn store_bookmark(&mut self, position: LogPosition) -> Result<(), Fatal> {
+        if position.index > self.applied() || self.is_foreign {
+            self.run_batch(&[], position)?;
+        }
+        Ok(())
+    }
+
+    fn snapshot(&mut self, metadata: SnapshotMetadata, book: AddressBook) -> Result<SnapshotJob, Fatal> {
+        debug!(self.log, "making a snapshot"; "index" => metadata.index.get());
+        if M::IS_ON_DISK {
+            self.store_bookmark(position(&metadata))?;
+            M::sync_state(&mut self.machine.write()).map_err(Fatal::machine("sync its files"))?;
+            let book = AddressBook { layout: Layout::Empty, ..book };
+            return Ok(SnapshotJob { metadata, book, write: Box::new(|_| Ok(())) });
+        }
+        let state = M::freeze_state(&mut self.machine.write()).map_err(Fatal::machine("take a snapshot"))?;
+        let Some(sessions) = self.sessions.freeze() else {
+            return Ok(SnapshotJob { metadata, book, write: state });
+        };
+        let book = AddressBook { layout: Layout::SessionsAndState, ..book };
+        Ok(SnapshotJob { metadata, book, write: Box::new(|to| sessions(to).and_then(|()| state(to))) })
+    }
+
+    fn install(&mut self, snapshot: &mut StoredSnapshot<dyn Read>) -> io::Result<()> {
+        let position = position(&snapshot.metadata);
+        self.sessions = Sessions::read_before(snapshot.book.layout, &mut snapshot.state)?;
+        M::replace_state(&self.machine.machine, &mut snapshot.state)?;
+        if M::IS_ON_DISK && self.load_records()?.map(|found| found.position) != Some(position) {
+            return Err(io::Error::other("`snapshot` and `install` must include the records of that moment"));
+        }
+        self.bookmark.position = position;
+        Ok(())
+    }
+
+    /// Takes over the records of a machine on disk. Returns the bookmark in them.
+    fn load_records(&mut self) -> io::Result<Option<Bookmark>> {
+        let records = M::stored_records(&mut self.machine.write())?;
+        let found = Bookmark::find(&records).map_err(io::Error::other)?;
+        self.sessions = Sessions::from_records(&records)?;
+        self.bookmark.position = found.map_or(LogPosition::ZERO, |found| found.position);
+        self.is_foreign = found.is_some_and(|found| found != self.bookmark);
+        Ok(found)
+    }
+}
+
+fn position(metadata: &SnapshotMetadata) -> LogPosition {
+    LogPosition::new(metadata.term, metadata.index)
+}

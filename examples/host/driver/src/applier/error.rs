@@ -1,0 +1,32 @@
+//! The reasons why a group can't start.
+
+use std::{fmt, io};
+
+use crate::disk::DiskError;
+
+/// The reason why a group can't start from its stored data.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The data directory can't be used.
+    Disk(DiskError),
+    /// The core refuses its settings or the stored data.
+    Core(raft_core::StartError),
+    /// The state machine can't read the latest snapshot.
+    Snapshot(io::Error),
+    /// The files of a machine on disk can't be read, or don't belong to the log. The text says what to do.
+    Files(String),
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            OpenError::Disk(error) => error.fmt(f),
+            OpenError::Core(error) => write!(f, "the node can't start: {error}"),
+            OpenError::Snapshot(error) => write!(f, "can't restore the state machine: {error}"),
+            OpenError::Files(why) => write!(f, "can't start the state machine: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for OpenError {}

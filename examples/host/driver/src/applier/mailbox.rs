@@ -1,0 +1,179 @@
+//! The tasks of an applier, and its reports.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use raft_proto::{Index, SnapshotMetadata};
+
+use super::stored::StoredSnapshot;
+use crate::address_book::AddressBook;
+use crate::fatal::Fatal;
+use crate::machine::{Command, WriteSnapshot};
+
+/// A snapshot to write to a file, before [`Driver::snapshot_made`](crate::driver::Driver::snapshot_made).
+pub struct SnapshotJob {
+    /// The position and the configuration.
+    pub metadata: SnapshotMetadata,
+    /// The addresses of the members.
+    pub book: AddressBook,
+    /// Writes the state.
+    pub write: WriteSnapshot,
+}
+
+/// Work that calls the state machine.
+pub(crate) enum Task<T> {
+    /// Apply these commands as one batch.
+    Apply(Vec<Command<T>>),
+    /// Prepare a snapshot after which the log can be discarded. A machine on disk only syncs its files.
+    Snapshot(SnapshotMetadata, AddressBook),
+    /// Prepare a snapshot of a machine on disk for a peer.
+    Offer(SnapshotMetadata, AddressBook),
+    /// Replace the state with a received snapshot.
+    Install(StoredSnapshot),
+    /// Run other code that may have to wait for the state machine.
+    Run(Box<dyn FnOnce() + Send>),
+}
+
+/// The results of tasks that the driver hasn't taken yet.
+#[derive(Default)]
+pub(crate) struct Reports {
+    /// The index up to which the state machine includes the log.
+    pub(crate) applied: Index,
+    /// The index of the last snapshot from another node, or zero.
+    pub(crate) restored: Index,
+    /// The outcome of a [`Task::Offer`].
+    pub(crate) offer: Option<Result<SnapshotJob, String>>,
+    /// The outcome of a [`Task::Snapshot`].
+    pub(crate) snapshot: Option<SnapshotJob>,
+    /// The reason why the applier has stopped.
+    pub(crate) failure: Option<Fatal>,
+}
+
+/// The progress of a state machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The index up to which it includes the log.
+    pub applied: Index,
+    /// The index of the last snapshot from another node, or zero.
+    pub restored: Index,
+}
+
+/// Connects a driver with its applier, which may run on another thread. Its lock is never held while the
+/// state machine runs.
+pub struct Mailbox<T> {
+    contents: Mutex<Contents<T>>,
+    observer: OnceLock<Box<dyn Fn(Progress) + Send + Sync>>,
+}
+
+struct Contents<T> {
+    tasks: VecDeque<Task<T>>,
+    reports: Reports,
+    /// Whether a thread runs the tasks, or is about to.
+    is_claimed: bool,
+    /// The driver has something to do once this index is applied. Waking it for each batch would cost a
+    /// thread switch.
+    awaited: Option<Index>,
+    is_closed: bool,
+}
+
+impl<T> Mailbox<T> {
+    pub(super) fn new() -> Mailbox<T> {
+        let contents = Contents {
+            tasks: VecDeque::new(),
+            reports: Reports::default(),
+            is_claimed: false,
+            awaited: None,
+            is_closed: false,
+        };
+        Mailbox { contents: Mutex::new(contents), observer: OnceLock::new() }
+    }
+
+    fn contents(&self) -> MutexGuard<'_, Contents<T>> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues a task. Commands join those that wait already, so a slow machine gets larger batches.
+    pub(crate) fn push(&self, task: Task<T>) {
+        let mut contents = self.contents();
+        if contents.is_closed {
+            return;
+        }
+        match (contents.tasks.back_mut(), task) {
+            (Some(Task::Apply(waiting)), Task::Apply(commands)) => waiting.extend(commands),
+            (_, task) => contents.tasks.push_back(task),
+        }
+    }
+
+    /// Queues code that may have to wait for the state machine.
+    pub fn push_run(&self, run: impl FnOnce() + Send + 'static) {
+        self.push(Task::Run(Box::new(run)));
+    }
+
+    /// Returns whether tasks wait and no thread runs them.
+    pub(crate) fn is_unclaimed(&self) -> bool {
+        let contents = self.contents();
+        !contents.tasks.is_empty() && !contents.is_claimed
+    }
+
+    /// Like `is_unclaimed`. The caller must then have the tasks run.
+    pub fn claim(&self) -> bool {
+        let mut contents = self.contents();
+        !contents.tasks.is_empty() && !std::mem::replace(&mut contents.is_claimed, true)
+    }
+
+    /// Gives up the claim, unless more tasks wait. Returns whether they do.
+    pub fn keep_claim(&self) -> bool {
+        let mut contents = self.contents();
+        contents.is_claimed = !contents.tasks.is_empty();
+        contents.is_claimed
+    }
+
+    pub(super) fn pop(&self) -> Option<Task<T>> {
+        self.contents().tasks.pop_front()
+    }
+
+    /// Drops all present and future tasks.
+    pub fn close(&self) {
+        let mut contents = self.contents();
+        contents.is_closed = true;
+        let _dropped_without_lock = std::mem::take(&mut contents.tasks);
+        drop(contents);
+    }
+
+    /// Reads or changes the reports.
+    pub(crate) fn reports<R>(&self, access: impl FnOnce(&mut Reports) -> R) -> R {
+        access(&mut self.contents().reports)
+    }
+
+    /// Reports that the state machine includes the log up to this index.
+    pub(crate) fn set_applied(&self, index: Index) {
+        let restored = self.reports(|reports| {
+            reports.applied = index;
+            reports.restored
+        });
+        if let Some(observer) = self.observer.get() {
+            observer(Progress { applied: index, restored });
+        }
+    }
+
+    /// Sets the only observer, and calls it now and after each change. Calls from the driver and the applier
+    /// can overtake each other.
+    pub fn observe(&self, observer: impl Fn(Progress) + Send + Sync + 'static) {
+        let now = self.reports(|reports| Progress { applied: reports.applied, restored: reports.restored });
+        self.observer.get_or_init(|| Box::new(observer))(now);
+    }
+
+    /// Sets the index after which the driver has something to do. Returns whether it has already.
+    pub fn await_applied(&self, index: Option<Index>) -> bool {
+        let mut contents = self.contents();
+        contents.awaited = index;
+        index.is_some_and(|index| contents.reports.applied >= index)
+    }
+
+    /// Returns whether the driver must look at the reports now.
+    pub fn must_wake(&self) -> bool {
+        let Contents { reports, awaited, .. } = &mut *self.contents();
+        let is_applied = awaited.take_if(|index| reports.applied >= *index).is_some();
+        is_applied || reports.offer.is_some() || reports.snapshot.is_some() || reports.failure.is_some()
+    }
+}

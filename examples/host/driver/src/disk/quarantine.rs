@@ -1,0 +1,32 @@
+//! Keeps a node from starting again whose data has diverged from its cluster's.
+
+use std::sync::Arc;
+
+use super::data_dir::DataDir;
+use super::error::DiskError;
+
+const DIVERGED: &str = "DIVERGED";
+
+/// The mark of a data directory that must not take part in its cluster again. Its data can still be read.
+#[derive(Debug)]
+pub struct Quarantine(pub(super) Arc<DataDir>);
+
+impl Quarantine {
+    /// Marks the directory, durably. Call this after [`Fatal::Diverged`](crate::Fatal::Diverged), so that
+    /// [`Driver::open`](crate::driver::Driver::open) refuses it.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn impose(&self, reason: &str) -> Result<(), DiskError> {
+        self.0.write_whole(DIVERGED, format!("{reason}\n").as_bytes())
+    }
+
+    /// Checks that the directory has no mark.
+    pub(crate) fn check(&self) -> Result<(), DiskError> {
+        match self.0.path(DIVERGED).try_exists() {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(DiskError::Diverged { dir: self.0.dir().to_path_buf() }),
+            Err(error) => Err(self.0.failed("examining", DIVERGED, error)),
+        }
+    }
+}

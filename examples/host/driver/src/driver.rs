@@ -1,0 +1,503 @@
+//! Everything that decides around the core, without threads, sockets, files or clocks.
+//!
+//! ```text
+//!   ticks, messages, finished disk writes ──┐               ┌──► messages to send
+//!                                           ├──► Driver ────┼──► data to store
+//!   commands, reads, membership changes ────┘       │       └──► answers to the callers
+//!                                                   ▼
+//!                                             state machine
+//! ```
+//!
+//! raft-host's `Host` runs a driver on tokio. Its example `threads` is a complete runtime on plain threads.
+//!
+//! # The loop
+//!
+//! [`Driver::open`] returns a driver and its [`Applier`]. Then repeat these steps:
+//!
+//! 1. Pass on the inputs: [`tick`](Driver::tick), [`step`](Driver::step), [`on_relay`](Driver::on_relay),
+//!    [`submit`](Driver::submit) and [`read`](Driver::read).
+//! 2. Send the [`relays`](Driver::relays), which forward writes to the leader.
+//! 3. Call [`work`](Driver::work) until it returns `None`, and send its messages. **Store each [`DiskWrite`]
+//!    before you send the messages in it**, then call [`written`](Driver::written).
+//! 4. Write a [`due_snapshot`](Driver::due_snapshot), call [`snapshot_made`](Driver::snapshot_made), and
+//!    [record](crate::disk::LogWriter::record_snapshot) it. For a machine on disk, also call
+//!    [`make_offers`](Driver::make_offers).
+//! 5. If the driver [`has_tasks`](Driver::has_tasks), run the applier.
+//!
+//! # The network
+//!
+//! - An `InstallSnapshot` message contains no state. Transfer its [file](crate::disk::snapshot), or the
+//!   [offer](Driver::take_offer) of a machine on disk, before the receiver steps the message. Then call
+//!   [`snapshot_sent`](Driver::snapshot_sent).
+//! - Report connections with [`on_connected`](Driver::on_connected),
+//!   [`knows_commands`](Driver::knows_commands) and [`on_disconnected`](Driver::on_disconnected).
+//! - The driver trusts each message. Refuse the nodes of [another cluster](AddressBook::cluster), and
+//!   [replaced data directories](AddressBook::is_retired).
+//! - The driver has no deadline for writes and reads. A caller gives up by dropping its receiver.
+
+pub(crate) mod admin;
+mod barrier;
+mod catch_up;
+mod delivery;
+mod disk_health;
+mod divergence;
+mod forwarding;
+mod founding;
+mod late_snapshot;
+mod membership;
+mod offers;
+mod opening;
+mod peers;
+mod proposing;
+mod requested;
+mod roster;
+mod sleep;
+mod snapshots;
+mod status;
+mod succession;
+#[cfg(test)]
+mod tests;
+mod types;
+mod versions;
+mod waiting;
+mod write_trace;
+
+use std::sync::Arc;
+
+use raft_core::{AckError, Config, RawNode, Ready, RoleKind, SnapshotStatus, Standing, StartError, Storage};
+use raft_proto::{Body, ConfState, Index, LogPosition, Message, NodeId, Snapshot, SnapshotMetadata};
+use slog::{Logger, debug, error, info, warn};
+
+use crate::address_book::{AddressBook, Layout};
+use crate::applier::{Mailbox, Task};
+use crate::disk::WriteBatch;
+use crate::group::GroupId;
+use crate::machine::{Machine, StateMachine};
+use catch_up::CatchUp;
+use delivery::Delivery;
+use disk_health::DiskHealth;
+use divergence::Divergence;
+use forwarding::Forwarding;
+use late_snapshot::LateSnapshot;
+use peers::Peers;
+use roster::Roster;
+use sleep::Clock;
+use snapshots::Snapshots;
+use succession::Succession;
+use waiting::{Reads, Writes};
+use write_trace::WriteTrace;
+
+/// The channels for answers. They need no async runtime: see [`oneshot::Receiver::blocking_recv`].
+pub mod oneshot {
+    pub use crate::oneshot::{Receiver, Sender, channel, error};
+}
+
+pub use crate::applier::{Applier, OpenError, Shared, SnapshotJob, StoredSnapshot};
+pub use crate::fatal::Fatal;
+pub use crate::relay::{Refusal, Relay};
+pub use crate::write::{Applied, Write, WriteError};
+pub use admin::{AdminError, Change, Changed, Transfer};
+pub use forwarding::ReceivedCall;
+pub use membership::{Member, SetMember};
+pub use offers::Offering;
+pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name};
+pub use sleep::Sleep;
+pub use types::{DiskWrite, DriverOptions, Read, State, View, Work};
+
+/// The most by which a message may raise the term. Each election raises it by one, so even a node that missed
+/// a thousand elections per second for a month accepts the current term. A term near the largest number would
+/// prevent all further elections.
+const LONGEST_LEAP: u64 = 1 << 32;
+
+/// The core, the state machine, and the callers that wait. See the [module](self).
+pub struct Driver<M: Machine, S> {
+    group: GroupId,
+    raft: RawNode<S>,
+    ticks: u64,
+    clock: Clock,
+
+    // The other nodes.
+    roster: Roster,
+    peers: Peers,
+    succession: Succession,
+    divergence: Divergence,
+    late_snapshot: LateSnapshot,
+
+    // The callers.
+    writes: Writes<M::Output>,
+    reads: Reads,
+    forwarding: Forwarding<M::Output>,
+    admin: admin::Admin,
+
+    // The disk.
+    disk: DiskHealth,
+    catch_up: CatchUp,
+    snapshots: Snapshots,
+
+    // The state machine.
+    delivery: Delivery,
+    machine: Shared<M>,
+    mailbox: Arc<Mailbox<M::Output>>,
+    /// `None` if the caller runs the applier.
+    applier: Option<Box<Applier<M>>>,
+
+    trace: WriteTrace,
+    log: Logger,
+}
+
+impl<M: StateMachine, S: Storage> Driver<M, S> {
+    /// Creates a driver that applies commands within [`work`](Driver::work). For a machine on disk or for
+    /// request ids, use [`open`](Driver::open) instead.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] if the core refuses its settings or the stored data.
+    pub fn new(options: DriverOptions, storage: S, state: State<M>) -> Result<Driver<M, S>, StartError> {
+        let applier = Applier::new(state.machine, options.directory, options.group, options.log.clone());
+        let driver = Driver::start(options, storage, state.metadata, state.book, &applier)?;
+        Ok(Driver { applier: Some(Box::new(applier)), ..driver })
+    }
+
+    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass the state
+    /// that was restored from it. A driver with an [`Applier`] needs [`written`](Driver::written) instead.
+    ///
+    /// # Errors
+    /// Returns an [`AckError`] if the number is wrong.
+    pub fn persisted(&mut self, number: u64, restored: Option<State<M>>) -> Result<(), AckError> {
+        if let Some(State { metadata, book, machine }) = restored {
+            *self.machine.write() = machine;
+            self.skip_to(&metadata, &book);
+            self.mailbox.set_applied(metadata.index);
+            self.delivery.on_applied(metadata.index);
+            self.reads.applied(metadata.index);
+        }
+        self.written(number, None)
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, S> {
+    fn start(
+        options: DriverOptions,
+        storage: S,
+        metadata: SnapshotMetadata,
+        book: AddressBook,
+        applier: &Applier<M>,
+    ) -> Result<Driver<M, S>, StartError> {
+        let DriverOptions { group, config, directory, snapshot_every, log } = options;
+        let SnapshotMetadata { conf_state, index, term } = metadata;
+        let (id, seed) = (config.id, config.seed);
+        // Committed entries are applied without waiting for the disk, so they must be durable before.
+        let config = Config { applied: index, async_writes: true, ..config };
+        let raft = RawNode::builder(config).logger(&log).sync_changes(true).start(storage)?;
+        let snapshots = if M::IS_ON_DISK {
+            Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
+        } else {
+            // Without a snapshot, this would request one.
+            let snapshot = (!index.is_zero()).then(|| raft.storage().snapshot(index, id).ok()).flatten();
+            Snapshots::new(snapshot_every, index, snapshot.as_ref().map_or(0, snapshots::size))
+        };
+        let mut roster = Roster::default();
+        roster.replace(conf_state, AddressBook { layout: Layout::State, ..book });
+        let driver = Driver {
+            group,
+            ticks: 0,
+            clock: Clock::new(!raft.config().lease_reads),
+            roster,
+            peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
+            succession: Succession::default(),
+            divergence: Divergence::default(),
+            late_snapshot: LateSnapshot::default(),
+            writes: Writes::default(),
+            reads: Reads::default(),
+            forwarding: Forwarding::new(seed),
+            admin: admin::Admin::default(),
+            disk: DiskHealth::default(),
+            catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
+            snapshots,
+            delivery: Delivery::new(LogPosition::new(term, index)),
+            machine: applier.machine.clone(),
+            mailbox: applier.mailbox.clone(),
+            applier: None,
+            trace: WriteTrace::new(log.clone(), raft.commit_index()),
+            raft,
+            log,
+        };
+        driver.mailbox.set_applied(index);
+        driver.note_command_version();
+        Ok(driver)
+    }
+
+    // -- inputs
+
+    /// Counts a tick. Not needed while the group [is asleep](Driver::is_asleep).
+    pub fn tick(&mut self) {
+        self.raft.tick();
+        self.ticks = self.ticks.saturating_add(1);
+        self.replace_leader();
+        if self.ticks.is_multiple_of(u64::from(self.election_ticks())) {
+            self.writes.prune();
+            self.reads.prune();
+            self.forwarding.prune();
+            self.admin.prune();
+            self.log_why_not_begun();
+        }
+        self.avoid_leading_without_disk();
+        self.complete_address_book();
+        if self.raft.leader().is_some()
+            && let Some(snapshot) = self.late_snapshot.take()
+        {
+            self.step(snapshot);
+        }
+        std::mem::take(&mut self.admin.delayed).into_iter().for_each(|transfer| self.transfer(transfer));
+    }
+
+    /// Returns how many ticks to count at once after the process was suspended.
+    ///
+    /// A leader counts them all, so that its lease expires in time. So does a candidate: its campaign must
+    /// end before it counts a vote that a node has since forgotten with its disk. Other nodes count only one,
+    /// because campaigning late is better than overlooking a leader whose messages are still waiting.
+    pub fn max_missed_ticks(&self) -> u32 {
+        match self.raft.role() {
+            // Every timeout has passed after this many.
+            RoleKind::Leader | RoleKind::Candidate => self.election_ticks().saturating_mul(3),
+            RoleKind::Follower | RoleKind::PreCandidate => 1,
+        }
+    }
+
+    /// Notes whether the disk is full. While it is, the node refuses the commands of clients, and transfers
+    /// leadership if another node can take over.
+    pub fn disk_full(&mut self, full: bool) {
+        self.wake();
+        self.disk.set_full(full);
+    }
+
+    /// Transfers leadership if another node has a better disk.
+    fn avoid_leading_without_disk(&mut self) {
+        if self.raft.role() != RoleKind::Leader {
+            return;
+        }
+        let (me, durable) = (self.raft.id(), self.raft.basic_status().durable);
+        let (now, timeout) = (self.ticks, u64::from(self.election_ticks()));
+        let successors = self.disk.successors(|| self.raft.progress(), me, durable, now, timeout);
+        if let Some(to) = successors.into_iter().find(|id| self.raft.transfer_leader(*id).is_ok()) {
+            self.disk.on_transfer(now, timeout);
+            warn!(self.log, "transferring leadership because of the disk"; "to" => to.get(),
+                "full" => self.disk.is_full());
+        }
+    }
+
+    /// Handles a message from another node.
+    ///
+    /// A snapshot is also valid if its sender has been replaced as leader while it sent it, because it holds
+    /// only committed entries. The new leader gets the answer.
+    pub fn step(&mut self, message: Message) {
+        let adopted = self.late_snapshot.adopt(message, self.raft.term(), self.raft.leader());
+        let Some(message) = adopted.filter(|message| !self.exceeds_backlog(message)) else { return };
+        self.trace.receiving(&message);
+        // This answers a heartbeat from before the leader fell asleep.
+        if !matches!(message.body, Body::HeartbeatReply(_)) {
+            self.wake();
+        }
+        if self.raft.role() == RoleKind::Leader && self.divergence.challenges(&message, self.raft.term()) {
+            return;
+        }
+        let from = message.from;
+        self.peers.last_active.insert(from, self.ticks);
+        let (now, new) = (self.raft.term().get(), message.term.get());
+        let refused = if new.saturating_sub(now) > LONGEST_LEAP {
+            Err(format!("it has term {new}, which can't follow term {now}"))
+        } else {
+            let result = self.raft.step(message);
+            result
+                .inspect_err(|error| self.divergence.on_refusal(from, error))
+                .map_err(|error| error.to_string())
+        };
+        // The answer had consequences after all.
+        if self.is_asleep() && self.raft.has_ready() {
+            self.wake();
+        }
+        let Err(reason) = refused else { return };
+        let last = self.peers.refusals.entry(from).or_default();
+        // Such a peer usually keeps sending, so repetitions are logged at debug level.
+        if *last == reason {
+            debug!(self.log, "refused a message again"; "peer" => from.get(), "reason" => reason);
+        } else {
+            warn!(self.log, "refused a message"; "peer" => from.get(), "reason" => &reason);
+            *last = reason;
+        }
+    }
+
+    /// Lets the service use the version of commands and the identity that the address book names.
+    fn note_command_version(&self) {
+        if let Some(cluster) = self.roster.book.cluster {
+            self.machine.cluster.get_or_init(|| cluster);
+        }
+        self.machine.set_command_version(self.roster.book.command_version().min(M::KNOWN_COMMANDS));
+    }
+
+    /// Handles that the latest snapshot can't be sent, because its file is damaged. The next one is made at
+    /// once.
+    pub fn snapshot_damaged(&mut self) {
+        self.snapshots.on_damage();
+    }
+
+    /// Handles the end of a snapshot transfer.
+    pub fn snapshot_sent(&mut self, to: NodeId, ok: bool) {
+        self.raft.report_snapshot(to, if ok { SnapshotStatus::Finished } else { SnapshotStatus::Failed });
+    }
+
+    /// Starts an election now, as if the election timeout had passed.
+    ///
+    /// # Errors
+    /// Returns an [`AdminError`] if this node leads already or may not campaign.
+    pub fn campaign(&mut self) -> Result<(), AdminError> {
+        self.wake();
+        self.raft.campaign().map_err(|error| AdminError::Refused(error.to_string()))
+    }
+
+    /// Handles that everything up to this [`DiskWrite`] is durable. If it included a snapshot, pass that for
+    /// the [`Applier`] to install.
+    ///
+    /// # Errors
+    /// Returns an [`AckError`] if the number is wrong.
+    pub fn written(&mut self, number: u64, snapshot: Option<StoredSnapshot>) -> Result<(), AckError> {
+        if let Some(snapshot) = snapshot {
+            self.skip_to(&snapshot.metadata, &snapshot.book);
+            self.mailbox.push(Task::Install(snapshot));
+        }
+        let done = self.disk.on_persisted(number, self.ticks);
+        self.catch_up.on_persisted(number);
+        self.raft.on_persisted(done)
+    }
+
+    /// Handles the result of a [`SnapshotJob`].
+    pub fn snapshot_made(&mut self, made: Result<&Snapshot, &str>) {
+        match made {
+            // A machine on disk has only synced its files.
+            Ok(_) if M::IS_ON_DISK => {}
+            Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
+            Err(reason) => error!(self.log, "can't make a snapshot"; "reason" => reason),
+        }
+        self.snapshots.end(made.ok(), self.ticks, self.election_ticks());
+    }
+
+    /// Asserts that the storage has lost nothing. See [`RawNode::vouch_for_storage`].
+    pub fn vouch_for_storage(&mut self) {
+        self.raft.vouch_for_storage();
+    }
+
+    // -- outputs
+
+    /// Returns what to do next, or `None` until the next input. Also applies committed commands, and answers
+    /// their callers.
+    ///
+    /// # Errors
+    /// Returns the reason if the node can't continue.
+    pub fn work(&mut self) -> Result<Option<Work>, Fatal> {
+        if let Some(messages) = self.divergence.work()? {
+            return Ok(Some(Work { messages, write: None }));
+        }
+        self.deliver()?;
+        self.continue_members();
+        if !self.raft.has_ready() {
+            if let Some(leader) = self.raft.leader() {
+                self.admin.led_by(leader);
+            }
+            return Ok(None);
+        }
+        let mut ready = self.raft.ready();
+        self.withhold_acknowledgements(&mut ready);
+        self.report(&ready);
+        self.disk.on_ready(ready.number);
+        self.delivery.on_appended(&ready.entries);
+        self.delivery.committed.extend(ready.committed_entries.iter().cloned());
+        if ready.snapshot_needed.is_some() && !M::IS_ON_DISK {
+            self.snapshots.want();
+        }
+        if let Some(snapshot) = &ready.snapshot {
+            self.snapshots.on_received(snapshot);
+        }
+        self.trace.sending(&ready.messages);
+        let batch = WriteBatch {
+            group: self.group,
+            snapshot: ready.snapshot,
+            entries: ready.entries,
+            hard_state: ready.hard_state,
+        };
+        let mut write = None;
+        if !batch.is_empty() || !ready.persisted_messages.is_empty() {
+            self.disk.on_write(ready.number, self.ticks);
+            batch.hard_state.iter().for_each(|state| self.catch_up.on_write(ready.number, state));
+            let messages = ready.persisted_messages;
+            write = Some(DiskWrite { number: ready.number, batch, sync: ready.must_sync, messages });
+        } else if self.disk.is_idle() {
+            self.raft.on_persisted(ready.number)?;
+        }
+        Ok(Some(Work { messages: ready.messages, write }))
+    }
+
+    /// Passes on the events in a `Ready`.
+    fn report(&mut self, ready: &Ready) {
+        self.trace.committed(self.raft.commit_index(), self.raft.term());
+        if let Some(error) = &ready.storage_error {
+            error!(self.log, "the log can't be read"; "reason" => %error);
+        }
+        for dropped in &ready.dropped_reads {
+            debug!(self.log, "read dropped"; "reason" => %dropped.reason);
+            self.reads.drop_batch(&dropped.context, dropped.reason);
+        }
+        if let Some(lost) = ready.data_loss {
+            error!(self.log, "this node has lost acknowledged data; the leader sends it again";
+                "acknowledged" => lost.acknowledged.get(), "last" => lost.last.get());
+        }
+        for outcome in &ready.transfers {
+            info!(self.log, "leadership transfer ended"; "to" => outcome.to.get(), "end" => %outcome.end);
+            self.admin.transferred(*outcome);
+        }
+        for state in &ready.read_states {
+            self.reads.confirm(&state.context, state.index);
+        }
+    }
+
+    /// Returns the index after which the log must be kept when a new snapshot is recorded, because a peer
+    /// still receives an earlier one.
+    pub fn kept_after(&mut self) -> Option<Index> {
+        self.snapshots.kept_after(&self.raft.progress())
+    }
+
+    /// Returns the members and their addresses, if they changed since the last call.
+    pub fn changed_members(&mut self) -> Option<(&ConfState, &AddressBook)> {
+        std::mem::take(&mut self.roster.has_changed).then_some((&self.roster.conf_state, &self.roster.book))
+    }
+
+    // -- state
+
+    /// Returns the current role, term and leader.
+    pub fn view(&self) -> View {
+        View { role: self.raft.role(), term: self.raft.term(), leader: self.raft.leader() }
+    }
+
+    /// Returns the core.
+    pub fn raft(&self) -> &RawNode<S> {
+        &self.raft
+    }
+
+    /// Returns the storage. Change it only as a [`DiskWrite`] says, or to record a snapshot and compact the
+    /// log.
+    pub fn storage_mut(&mut self) -> &mut S {
+        self.raft.storage_mut()
+    }
+
+    /// Returns a handle for reading the state machine.
+    pub fn machine(&self) -> Shared<M> {
+        self.machine.clone()
+    }
+
+    fn election_ticks(&self) -> u32 {
+        self.raft.config().election_ticks
+    }
+
+    /// Returns the number of waiting writes and reads.
+    pub fn waiting(&self) -> usize {
+        self.writes.len() + self.forwarding.len() + self.reads.len()
+    }
+}

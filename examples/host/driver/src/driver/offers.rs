@@ -1,0 +1,140 @@
+//! Snapshots of a state machine on disk, which exist only while a peer needs one.
+//!
+//! The core asks its storage for a snapshot and gets none. The applier then freezes the state, and the
+//! storage offers it when the core asks again. The frozen state goes directly to that one peer.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use raft_core::{InitialState, RoleKind, Storage, StorageError};
+use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
+use slog::error;
+
+use super::Driver;
+use crate::applier::{SnapshotJob, Task};
+use crate::machine::Machine;
+
+/// The number of election timeouts for which an offer lasts, and after which a failed one is retried.
+const PATIENCE: u64 = 3;
+
+/// A group's storage. For a state machine on disk, it serves offers instead of its own snapshots, which are
+/// empty.
+pub struct Offering<S> {
+    log: S,
+    offers: Option<Box<RefCell<Offers>>>,
+}
+
+#[derive(Default)]
+struct Offers {
+    /// The index that the machine had applied at the start. It has no state for an earlier one.
+    earliest: Index,
+    is_wanted: bool,
+    in_progress: bool,
+    /// The tick at which the last offer or failure expires.
+    expires: Option<u64>,
+    has_failed: bool,
+    open: Option<SnapshotJob>,
+    /// The offers that the core has taken for a message.
+    taken: BTreeMap<NodeId, SnapshotJob>,
+}
+
+impl<S> Offering<S> {
+    /// Wraps the storage. `on_disk` is the applied index of a state machine on disk.
+    pub(super) fn new(log: S, on_disk: Option<Index>) -> Offering<S> {
+        let offers = |earliest| Box::new(RefCell::new(Offers { earliest, ..Offers::default() }));
+        Offering { log, offers: on_disk.map(offers) }
+    }
+
+    /// Returns the wrapped storage.
+    pub fn log(&self) -> &S {
+        &self.log
+    }
+
+    /// Returns the wrapped storage: see [`Driver::storage_mut`].
+    pub fn log_mut(&mut self) -> &mut S {
+        &mut self.log
+    }
+}
+
+impl<S: Storage> Storage for Offering<S> {
+    fn initial_state(&self) -> Result<InitialState, StorageError> {
+        self.log.initial_state()
+    }
+
+    fn first_index(&self) -> Result<Index, StorageError> {
+        self.log.first_index()
+    }
+
+    fn last_index(&self) -> Result<Index, StorageError> {
+        self.log.last_index()
+    }
+
+    fn term(&self, index: Index) -> Result<Term, StorageError> {
+        self.log.term(index)
+    }
+
+    fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
+        self.log.entries(range, max_bytes)
+    }
+
+    fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
+        let Some(offers) = &self.offers else { return self.log.snapshot(at_least, to) };
+        let mut offers = offers.borrow_mut();
+        let Some(job) = offers.open.take_if(|job| job.metadata.index >= at_least) else {
+            offers.is_wanted = true;
+            return Err(StorageError::SnapshotTemporarilyUnavailable);
+        };
+        let metadata = job.metadata.clone();
+        offers.taken.insert(to, job);
+        Ok(Snapshot { metadata, data: Bytes::new() })
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
+    /// Returns the state that belongs to an `InstallSnapshot` message for this peer, if the machine is on
+    /// disk. The receiver [creates](crate::disk::SnapshotStore::create) a file from it, and puts the result
+    /// in place of the message's snapshot. If the offer has expired, report a failed transfer.
+    pub fn take_offer(&mut self, to: NodeId) -> Option<SnapshotJob> {
+        self.raft.storage().offers.as_ref()?.borrow_mut().taken.remove(&to)
+    }
+
+    /// Asks the applier for a snapshot if a peer needs one, and takes over the result. Call this after
+    /// `work`.
+    ///
+    /// Returns the offers that no peer has taken. Dropping them runs the service's code, and its next
+    /// `install` may wait for that, so neither the driver's thread nor the applier may do it.
+    pub fn make_offers(&mut self) -> Vec<SnapshotJob> {
+        let mut unused = Vec::new();
+        let Some(offers) = &self.raft.storage().offers else { return unused };
+        let mut offers = offers.borrow_mut();
+        if offers.in_progress
+            && let Some(offer) = self.mailbox.reports(|reports| reports.offer.take())
+        {
+            if let Err(reason) = &offer {
+                error!(self.log, "can't make a snapshot"; "reason" => reason);
+            }
+            (offers.in_progress, offers.is_wanted, offers.has_failed) = (false, false, offer.is_err());
+            offers.expires = Some(self.ticks + PATIENCE * u64::from(self.election_ticks()));
+            unused.extend(std::mem::replace(&mut offers.open, offer.ok()));
+        }
+        let leads = self.raft.role() == RoleKind::Leader;
+        if offers.expires.take_if(|tick| *tick <= self.ticks || !leads).is_some() {
+            offers.has_failed = false;
+            unused.extend(
+                offers.open.take().into_iter().chain(std::mem::take(&mut offers.taken).into_values()),
+            );
+        }
+        offers.is_wanted &= leads;
+        let index = self.delivery.handed.index;
+        if offers.is_wanted && !offers.in_progress && !offers.has_failed && index >= offers.earliest {
+            offers.in_progress = true;
+            self.push_at_position(Task::Offer);
+            self.snapshots.hold(Some(index));
+        } else if !offers.in_progress && offers.expires.is_none() {
+            self.snapshots.hold(None);
+        }
+        unused
+    }
+}

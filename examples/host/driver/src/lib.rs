@@ -1,0 +1,60 @@
+//! The decisions and the log files of raft-host, for a runtime with your own threads, timers and network.
+//!
+//! | to … | use |
+//! |---|---|
+//! | store the log and the snapshots of a bare `RawNode` | [`disk`] |
+//! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
+//! | keep the state in memory | [`StateMachine`] |
+//! | keep it in a database or in files | [`DurableMachine`] |
+//!
+//! raft-host adds `Host` and its `Options`, which run all of this on tokio. It exports the items of this
+//! crate under the same paths, so in an example you can replace `raft_host` with `raft_driver`.
+//!
+//! # Features
+//!
+//! | feature | default | effect |
+//! |---|---|---|
+//! | `tokio` | no | makes [`driver::oneshot`] tokio's module of that name; raft-host enables it |
+//! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
+
+mod address_book;
+mod applier;
+#[cfg(not(feature = "tokio"))]
+mod channel;
+pub mod disk;
+pub mod driver;
+mod fatal;
+mod group;
+mod machine;
+mod relay;
+#[cfg(feature = "simulation")]
+pub mod simulation;
+mod write;
+
+#[cfg(not(feature = "tokio"))]
+use channel as oneshot;
+#[cfg(feature = "tokio")]
+use tokio::sync::oneshot;
+
+pub use address_book::{AddressBook, Uid};
+#[doc(no_inline)]
+pub use bytes::Bytes;
+pub use fatal::Fatal;
+pub use group::GroupId;
+pub use machine::{
+    Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
+};
+pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
+pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
+pub use write::{Applied, MAX_COMMAND, WriteError};
+
+/// Items for raft-host alone. They can change in any version, like the hidden methods of this crate.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::address_book::members;
+    pub use crate::applier::{Mailbox, Progress};
+    pub use crate::disk::files::needs_open_files;
+    pub use crate::disk::identity::new_uid;
+    pub use crate::driver::admin::change_of;
+    pub use crate::write::Answer;
+}

@@ -1,0 +1,57 @@
+//! The records that a state machine on disk stores for its node.
+
+use bytes::{Buf, BufMut};
+use raft_proto::LogPosition;
+
+use crate::address_book::Uid;
+use crate::group::GroupId;
+
+/// A value that a [`DurableMachine`](crate::DurableMachine) stores for its node, in the same transaction as
+/// a batch of commands. It replaces an earlier record with the same key.
+///
+/// One record says up to which index the machine has applied the log, and whose log that is. If you use
+/// `Host::write_once`, there is one more for each client, up to 65,536.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The key.
+    pub key: u32,
+    /// The value. Store it unchanged.
+    pub value: Vec<u8>,
+}
+
+/// The last entry that a state machine has applied, and the log that it came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bookmark {
+    pub(crate) directory: Uid,
+    pub(crate) group: GroupId,
+    pub(crate) position: LogPosition,
+}
+
+impl Bookmark {
+    /// The key of its record. All other keys belong to clients.
+    pub(super) const KEY: u32 = 0;
+
+    /// Encodes the bookmark as four big-endian numbers of eight bytes. Later versions may append more.
+    pub(super) fn encode(&self) -> Record {
+        let mut value = Vec::with_capacity(32);
+        for number in [self.position.index.get(), self.position.term.get(), self.directory.0, self.group.0] {
+            value.put_u64(number);
+        }
+        Record { key: Bookmark::KEY, value }
+    }
+
+    /// Returns the bookmark among these records, or `None` if there are no records.
+    ///
+    /// # Errors
+    /// Returns the reason if the bookmark is missing or damaged.
+    pub(crate) fn find(records: &[Record]) -> Result<Option<Bookmark>, &'static str> {
+        if records.is_empty() {
+            return Ok(None);
+        }
+        let record = records.iter().find(|record| record.key == Bookmark::KEY);
+        let mut value = &record.ok_or("the record with the key 0 is missing")?.value[..];
+        let mut number = || value.try_get_u64().map_err(|_| "the record with the key 0 is damaged");
+        let position = LogPosition { index: number()?.into(), term: number()?.into() };
+        Ok(Some(Bookmark { position, directory: Uid(number()?), group: GroupId(number()?) }))
+    }
+}

@@ -1,0 +1,204 @@
+//! The calls that clients wait for, and the checks of their outcomes.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use raft_core::{ReadError, ReadMode};
+use raft_proto::{Index, LogPosition, NodeId};
+
+use super::ledger::Ledger;
+use super::outcome::{Check, Report};
+use super::reference::{Effect, Reference};
+use super::subject::Comparable;
+use crate::driver::Read;
+use crate::machine::Machine;
+use crate::oneshot::{self, Receiver, error::TryRecvError};
+use crate::write::{Applied, Write, WriteError};
+
+struct WriteCall<T> {
+    number: u64,
+    node: NodeId,
+    /// The command as it goes into the log.
+    command: Bytes,
+    /// The last index that was committed before the call.
+    after: Index,
+    is_forwarded: bool,
+    outcome: Receiver<Result<Applied<T>, WriteError>>,
+}
+
+struct ReadCall {
+    node: NodeId,
+    /// The index of the last command that took effect before the call.
+    least: Index,
+    outcome: Receiver<Result<(), ReadError>>,
+}
+
+/// A call that has ended.
+pub(super) enum Ended {
+    /// The write with this number and this command was acknowledged or has failed.
+    Write(u64, Bytes, Result<Index, WriteError>),
+    Read(Result<(), ReadError>),
+}
+
+/// The unfinished calls. `T` is the output of a command.
+pub(super) struct Clients<T> {
+    writes: Vec<WriteCall<T>>,
+    reads: Vec<ReadCall>,
+    written: u64,
+    ledger: Ledger,
+}
+
+impl<T: Debug> Clients<T> {
+    pub(super) fn new() -> Clients<T> {
+        Clients { writes: Vec::new(), reads: Vec::new(), written: 0, ledger: Ledger::default() }
+    }
+
+    /// Begins a write on a node, when the log is committed up to `after`.
+    pub(super) fn write(
+        &mut self,
+        node: NodeId,
+        command: Bytes,
+        after: Index,
+        is_forwarded: bool,
+    ) -> Write<T> {
+        self.written += 1;
+        self.ledger.on_sent(&command);
+        let (number, (answer, outcome)) = (self.written, oneshot::channel());
+        self.writes.push(WriteCall { number, node, command: command.clone(), after, is_forwarded, outcome });
+        Write { number, command, answer }
+    }
+
+    /// Begins a read on a node, which must see the command at index `least`.
+    pub(super) fn read(&mut self, node: NodeId, mode: ReadMode, least: Index) -> Read {
+        let (answer, outcome) = oneshot::channel();
+        self.reads.push(ReadCall { node, least, outcome });
+        Read { mode, answer }
+    }
+
+    /// Stops waiting for a node. Its writes may still take effect.
+    pub(super) fn abandon(&mut self, node: NodeId) {
+        self.writes.retain(|call| call.node != node);
+        self.reads.retain(|call| call.node != node);
+    }
+
+    /// Describes a call that waits on this node, if there is one.
+    pub(super) fn waiting_on(&self, node: NodeId) -> Option<String> {
+        let write = self.writes.iter().find(|call| call.node == node);
+        let read = || self.reads.iter().any(|call| call.node == node).then(|| "a read".to_owned());
+        write.map(|call| format!("write {}", call.number)).or_else(read)
+    }
+
+    /// Checks that a caller must expect this command in the log.
+    pub(super) fn on_committed(&mut self, command: &Bytes) -> Check {
+        self.ledger.on_committed(command)
+    }
+
+    /// Checks and returns the calls that have ended on a node, whose machine has applied this index.
+    pub(super) fn collect<M: Machine<Output = T>, V: Comparable>(
+        &mut self,
+        (node, applied): (NodeId, Index),
+        reference: &Reference<'_, M, V>,
+        report: &mut Report,
+    ) -> Check<Vec<Ended>> {
+        let mut ended = Vec::new();
+        for mut call in std::mem::take(&mut self.writes) {
+            let outcome = match (call.node == node).then(|| call.outcome.try_recv()) {
+                Some(Ok(outcome)) => outcome,
+                Some(Err(TryRecvError::Closed)) => {
+                    return Err(format!("node {node} drops write {} without an outcome", call.number));
+                }
+                Some(Err(TryRecvError::Empty)) | None => {
+                    self.writes.push(call);
+                    continue;
+                }
+            };
+            match &outcome {
+                Ok(done) => {
+                    self.check_applied(&call, done, applied, reference, report).map_err(|problem| {
+                        let (number, index) = (call.number, done.index);
+                        format!("node {node} acknowledges write {number} at index {index}, but {problem}")
+                    })?
+                }
+                Err(error) => self.check_error(&call, error, reference, report)?,
+            }
+            ended.push(Ended::Write(call.number, call.command, outcome.map(|done| done.index)));
+        }
+        for mut call in std::mem::take(&mut self.reads) {
+            match (call.node == node).then(|| call.outcome.try_recv()) {
+                Some(Ok(Ok(()))) if applied < call.least => {
+                    return Err(format!(
+                        "node {node} serves a read at index {applied}, but the command at index {} was \
+                         committed before the read began",
+                        call.least
+                    ));
+                }
+                Some(Ok(outcome)) => {
+                    report.reads += u64::from(outcome.is_ok());
+                    ended.push(Ended::Read(outcome));
+                }
+                Some(Err(TryRecvError::Closed)) => {
+                    return Err(format!("node {node} drops a read without an outcome"));
+                }
+                Some(Err(TryRecvError::Empty)) | None => self.reads.push(call),
+            }
+        }
+        Ok(ended)
+    }
+
+    fn check_applied<M: Machine<Output = T>, V: Comparable>(
+        &mut self,
+        call: &WriteCall<T>,
+        &Applied { term, index, ref output }: &Applied<T>,
+        applied: Index,
+        reference: &Reference<'_, M, V>,
+        report: &mut Report,
+    ) -> Check {
+        let committed = reference.command_at(index).filter(|committed| {
+            committed.bytes == call.command && committed.position == LogPosition::new(term, index)
+        });
+        let Some(committed) = committed.filter(|_| index > call.after && self.ledger.claim(index)) else {
+            return Err("that entry isn't this write's".to_owned());
+        };
+        if applied < index {
+            return Err(format!("its machine has applied only index {applied}"));
+        }
+        let output = format!("{output:?}");
+        report.acknowledged += 1;
+        report.forwarded += u64::from(call.is_forwarded);
+        report.repeated += u64::from(matches!(committed.effect, Effect::Repeated(_)));
+        match &committed.effect {
+            Effect::Applied(right) | Effect::Repeated(right) if *right == output => Ok(()),
+            Effect::Applied(right) => {
+                Err(format!("its output is {output}, and applying each command once gives {right}"))
+            }
+            Effect::Repeated(right) => {
+                Err(format!("it repeats a `write_once` whose output was {right}, and now returns {output}"))
+            }
+            Effect::Outdated => Err("a later `write_once` of its client came before it".to_owned()),
+        }
+    }
+
+    fn check_error<M: Machine<Output = T>, V: Comparable>(
+        &mut self,
+        call: &WriteCall<T>,
+        error: &WriteError,
+        reference: &Reference<'_, M, V>,
+        report: &mut Report,
+    ) -> Check {
+        let told = format!("write {} on node {} failed with \"{error}\"", call.number, call.node);
+        match error {
+            WriteError::Unknown(_) => report.unknown += 1,
+            WriteError::Expired(_) => {
+                let mut own = reference.commands_after(call.after).filter(|it| it.bytes == call.command);
+                if !own.any(|committed| matches!(committed.effect, Effect::Outdated)) {
+                    return Err(format!("{told}, but it is its client's latest `write_once`"));
+                }
+            }
+            _ => {
+                report.never_applied += 1;
+                self.ledger.on_denied(&call.command, told)?;
+            }
+        }
+        Ok(())
+    }
+}

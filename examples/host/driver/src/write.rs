@@ -1,0 +1,94 @@
+//! A command to replicate, and its possible outcomes.
+
+use std::fmt;
+
+use bytes::Bytes;
+use raft_core::ProposeError;
+use raft_proto::{Index, Term};
+
+use crate::oneshot;
+
+/// The maximum size of a command, in bytes. Larger ones don't fit into a message to the other nodes.
+pub const MAX_COMMAND: usize = 32 << 20;
+
+/// Receives the outcome of a write.
+pub type Answer<T> = oneshot::Sender<Result<Applied<T>, WriteError>>;
+
+/// A command to replicate.
+#[derive(Debug)]
+pub struct Write<T> {
+    /// The write's number in this node's log lines.
+    pub number: u64,
+    /// The command.
+    pub command: Bytes,
+    /// Receives the outcome.
+    pub answer: oneshot::Sender<Result<Applied<T>, WriteError>>,
+}
+
+/// A command that was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Applied<T> {
+    /// The term of its entry.
+    pub term: Term,
+    /// The index of its entry.
+    pub index: Index,
+    /// The state machine's answer.
+    pub output: T,
+}
+
+/// The reason why a write wasn't applied, or may not have been.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// The write was not proposed. It has no effect and never will.
+    NotProposed(ProposeError),
+    /// The write was not proposed, because too many requests are waiting.
+    Overloaded,
+    /// The write was not proposed, because the leader's disk is full.
+    DiskFull,
+    /// The write was not proposed, because the command is too large.
+    TooLarge {
+        /// The size of the command.
+        bytes: usize,
+        /// The maximum size.
+        limit: usize,
+    },
+    /// The write was not proposed, because the state machine's `check` refused it for this reason.
+    Refused(String),
+    /// The write was proposed, but another entry took its place in the log. It has no effect and never will.
+    Superseded {
+        /// The term of the other entry.
+        term: Term,
+        /// The index of the other entry. The write had the same or a later one.
+        index: Index,
+    },
+    /// The write was proposed, but its outcome is unknown. It may still take effect.
+    Unknown(&'static str),
+    /// This call of [`write_once`](crate::Host::write_once) had no effect, and the cluster no longer knows
+    /// the result of an earlier call with the same id.
+    Expired(&'static str),
+}
+
+impl fmt::Display for WriteError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            WriteError::NotProposed(error) => error.fmt(f),
+            WriteError::Overloaded => f.write_str("too many requests are waiting"),
+            WriteError::DiskFull => {
+                f.write_str("the leader's disk is full; free some space there, and writes work again")
+            }
+            WriteError::TooLarge { bytes, limit } => {
+                write!(f, "the command has {bytes} bytes, which is too many (limit {limit})")
+            }
+            WriteError::Superseded { term, index } => write!(
+                f,
+                "not committed: the leader changed, and another entry took its place in the log \
+                 (term {term}, index {index})"
+            ),
+            WriteError::Refused(why) => write!(f, "the command was refused: {why}"),
+            WriteError::Unknown(why) | WriteError::Expired(why) => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for WriteError {}

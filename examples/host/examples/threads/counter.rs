@@ -1,0 +1,70 @@
+//! A counter that keeps its state in a file.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::PathBuf;
+
+use raft_driver::{Batch, Codec, DurableMachine, Record, WriteSnapshot};
+
+/// Replaces its file for each batch. A database would use a transaction.
+pub(crate) struct Counter {
+    dir: PathBuf,
+    pub(crate) count: u64,
+    /// The driver's own data: the applied index, and each client's last result.
+    records: BTreeMap<u32, Vec<u8>>,
+}
+
+impl Counter {
+    pub(crate) fn open(dir: PathBuf) -> io::Result<Counter> {
+        let (count, records) = match fs::read(dir.join("count.json")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
+            contents => serde_json::from_slice(&contents?)?,
+        };
+        Ok(Counter { dir, count, records })
+    }
+
+    fn encode(&self) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&(self.count, &self.records))?)
+    }
+
+    fn store(&self) -> io::Result<()> {
+        let new = self.dir.join("count.new");
+        fs::write(&new, self.encode()?)?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(new, self.dir.join("count.json"))
+    }
+}
+
+impl DurableMachine for Counter {
+    type Output = u64;
+
+    const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
+
+    fn records(&mut self) -> io::Result<Vec<Record>> {
+        Ok(self.records.iter().map(|(key, value)| Record { key: *key, value: value.clone() }).collect())
+    }
+
+    fn apply(&mut self, batch: &mut Batch<'_, u64>) -> io::Result<()> {
+        let changed = batch.run(|_, _| {
+            self.count += 1;
+            Ok(self.count)
+        })?;
+        self.records.extend(changed.into_iter().map(|record| (record.key, record.value)));
+        self.store()
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        File::open(&self.dir)?.sync_all()
+    }
+
+    fn snapshot(&mut self) -> io::Result<WriteSnapshot> {
+        let contents = self.encode()?;
+        Ok(Box::new(move |to| to.write_all(&contents)))
+    }
+
+    fn install(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        (self.count, self.records) = serde_json::from_reader(from)?;
+        self.store()
+    }
+}
