@@ -28,8 +28,9 @@ fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index>
         ProgressState::Replicate(_) => peer.match_index(),
         ProgressState::Probe | ProgressState::Snapshot { .. } => peer.next_index().prev(),
     };
-    // A snapshot can block the peer's connection while it travels, and its loop while it is restored.
-    let may_be_blocked = peer.awaits_snapshot() || index > peer.match_index();
+    // A snapshot can block the peer's connection while it travels, and its loop while it is restored. A peer
+    // that has never responded to this leader has got none.
+    let may_be_blocked = peer.awaits_snapshot() || (index > peer.match_index() && peer.last_active() > 0);
     let extra = if may_be_blocked { config.snapshot_retry_ticks } else { 0 };
     let timeout = u64::from(config.election_ticks).saturating_add(u64::from(extra));
     (raft.common.clock.now().saturating_sub(peer.last_active()) <= timeout).then_some(index)

@@ -84,7 +84,7 @@ use roster::Roster;
 use sleep::Clock;
 use snapshots::Snapshots;
 use succession::Succession;
-use waiting::{Reads, Writes};
+use waiting::Callers;
 use write_trace::WriteTrace;
 
 /// The channels for answers. They need no async runtime: see [`oneshot::Receiver::blocking_recv`].
@@ -124,8 +124,7 @@ pub struct Driver<M: Machine, S> {
     late_snapshot: LateSnapshot,
 
     // The callers.
-    writes: Writes<M::Output>,
-    reads: Reads,
+    callers: Callers<M::Output>,
     forwarding: Forwarding<M::Output>,
     admin: admin::Admin,
 
@@ -168,7 +167,7 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
             self.skip_to(&metadata, &book);
             self.mailbox.set_applied(metadata.index);
             self.delivery.on_applied(metadata.index);
-            self.reads.applied(metadata.index);
+            self.answer_reads();
         }
         self.written(number, None)
     }
@@ -206,8 +205,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             succession: Succession::default(),
             divergence: Divergence::default(),
             late_snapshot: LateSnapshot::default(),
-            writes: Writes::default(),
-            reads: Reads::default(),
+            callers: Callers::new(),
             forwarding: Forwarding::new(seed),
             admin: admin::Admin::default(),
             disk: DiskHealth::default(),
@@ -234,10 +232,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.ticks = self.ticks.saturating_add(1);
         self.replace_leader();
         if self.ticks.is_multiple_of(u64::from(self.election_ticks())) {
-            self.writes.prune();
-            self.reads.prune();
-            self.forwarding.prune();
-            self.admin.prune();
+            self.prune_callers();
             self.log_why_not_begun();
         }
         self.avoid_leading_without_disk();
@@ -443,7 +438,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         for dropped in &ready.dropped_reads {
             debug!(self.log, "read dropped"; "reason" => %dropped.reason);
-            self.reads.drop_batch(&dropped.context, dropped.reason);
         }
         if let Some(lost) = ready.data_loss {
             error!(self.log, "this node has lost acknowledged data; the leader sends it again";
@@ -453,15 +447,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             info!(self.log, "leadership transfer ended"; "to" => outcome.to.get(), "end" => %outcome.end);
             self.admin.transferred(*outcome);
         }
-        for state in &ready.read_states {
-            self.reads.confirm(&state.context, state.index);
-        }
+        self.callers.on_reads(ready);
+        self.answer_reads();
     }
 
     /// Returns the index after which the log must be kept when a new snapshot is recorded, because a peer
     /// still receives an earlier one.
     pub fn kept_after(&mut self) -> Option<Index> {
-        self.snapshots.kept_after(&self.raft.progress())
+        let (oldest, applied) = (self.snapshots.oldest_kept()?, self.raft.applied_index());
+        let for_peers = self.raft.inspect().compaction_index(applied, applied.since(oldest));
+        let for_peers = for_peers.or_else(|| Some(self.raft.storage().first_index().ok()?.prev()));
+        let for_offer = self.snapshots.held().filter(|index| *index >= oldest);
+        for_peers.filter(|index| *index < applied).into_iter().chain(for_offer).min()
     }
 
     /// Returns the members and their addresses, if they changed since the last call.
@@ -494,10 +491,5 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     fn election_ticks(&self) -> u32 {
         self.raft.config().election_ticks
-    }
-
-    /// Returns the number of waiting writes and reads.
-    pub fn waiting(&self) -> usize {
-        self.writes.len() + self.forwarding.len() + self.reads.len()
     }
 }

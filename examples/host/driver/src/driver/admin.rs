@@ -1,15 +1,12 @@
 //! Membership changes and leadership transfers.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use raft_core::{
-    ConfChangeError, ConfChangeProposal, ConfChangeRefusal, ProposeError, RawNode, Storage, TransferEnd,
-    TransferError, TransferOutcome,
+    ConfChangeError, ConfChangeProposal, ConfChangeRefusal, Pending, ProposeError, RawNode, Storage,
+    TransferEnd, TransferError, TransferOutcome,
 };
-use raft_proto::{
-    ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, LogPosition, NodeId, Payload, Term,
-};
+use raft_proto::{ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, LogPosition, NodeId, Payload};
 use serde::{Deserialize, Serialize};
 
 use super::Members;
@@ -106,7 +103,7 @@ struct Waiting {
 /// Requests that wait for a change or transfer to finish.
 #[derive(Default)]
 pub(super) struct Admin {
-    changes: BTreeMap<(Index, Term), oneshot::Sender<Result<Changed, AdminError>>>,
+    changes: Pending<oneshot::Sender<Result<Changed, AdminError>>>,
     transfers: Vec<Waiting>,
     /// Transfers for which this node has stepped down, but the new leader isn't known yet.
     handed_over: Vec<Waiting>,
@@ -131,7 +128,7 @@ impl Admin {
         let entry = ConfChangeV2 { changes: change.changes, context, ..ConfChangeV2::default() };
         let error = match raft.propose_conf_change(entry) {
             Ok(ConfChangeProposal::Appended { term, index }) => {
-                self.changes.insert((index, term), change.answer);
+                self.changes.add_write(LogPosition::new(term, index), change.answer);
                 return Some(index);
             }
             Ok(ConfChangeProposal::Refused { reason, .. }) => refused(reason),
@@ -201,44 +198,44 @@ impl Admin {
         entry: LogPosition,
         changed: Option<Result<ConfState, ConfChangeError>>,
     ) {
-        while let Some(first) = self.changes.first_entry() {
-            let (index, term) = *first.key();
-            if index > entry.index {
-                return;
-            }
-            let answer = first.remove();
-            let result = match &changed {
-                _ if index < entry.index => Err(AdminError::Unknown(COVERED)),
-                Some(Ok(now)) if term == entry.term => Ok(Changed { index, now: now.clone() }),
-                Some(Err(reason)) if term == entry.term => Err(AdminError::Refused(reason.to_string())),
-                _ => Err(AdminError::NotDone(
-                    "the leader changed, and another entry took the change's place in the log".to_string(),
-                )),
-            };
-            let _ = answer.send(result);
+        if self.changes.write_count() == 0 {
+            return;
+        }
+        if let Some((answer, changed)) = self.changes.on_entry(entry).zip(changed) {
+            let changed = changed.map_err(|reason| AdminError::Refused(reason.to_string()));
+            let _ = answer.send(changed.map(|now| Changed { index: entry.index, now }));
+        }
+        self.answer_failed();
+    }
+
+    fn answer_failed(&mut self) {
+        while let Some((answer, failure)) = self.changes.next_failed_write() {
+            let _ = answer.send(Err(if failure.can_retry() {
+                AdminError::NotDone(SUPERSEDED.to_owned())
+            } else {
+                AdminError::Unknown(COVERED)
+            }));
         }
     }
 
     /// Handles that this node no longer leads when it applies a change of the voters, and so can't tell
     /// whether enough of them have stored it.
     pub(super) fn unconfirmed(&mut self, entry: LogPosition) {
-        let change = self.changes.remove(&(entry.index, entry.term));
+        let change = self.changes.on_entry(entry);
         for answer in change.into_iter().chain(self.members.drain(..).map(|request| request.answer)) {
             let _ = answer.send(Err(AdminError::Unknown(UNCONFIRMED)));
         }
     }
 
-    /// Handles that a snapshot up to this index replaced the state machine.
-    pub(super) fn covered(&mut self, index: Index) {
-        let after = self.changes.split_off(&(index.next(), Term::ZERO));
-        for answer in std::mem::replace(&mut self.changes, after).into_values() {
-            let _ = answer.send(Err(AdminError::Unknown(COVERED)));
-        }
+    /// Handles that a snapshot up to this position replaced the state machine.
+    pub(super) fn covered(&mut self, position: LogPosition) {
+        self.changes.on_snapshot(position);
+        self.answer_failed();
     }
 
     /// Forgets requests whose clients no longer wait.
     pub(super) fn prune(&mut self) {
-        self.changes.retain(|_, answer| !answer.is_closed());
+        self.changes.retain_writes(|answer| !answer.is_closed());
         self.transfers.retain(|transfer| !transfer.answer.is_closed());
         self.handed_over.retain(|transfer| !transfer.answer.is_closed());
         self.members.retain(|request| !request.is_abandoned());
@@ -247,6 +244,7 @@ impl Admin {
 
 const UNCONFIRMED: &str = "the leader changed before the voters confirmed the change; keep all nodes running \
     until the next leader lists the new members";
+const SUPERSEDED: &str = "the leader changed, and another entry took the change's place in the log";
 const COVERED: &str = "a snapshot from the leader replaced the log at the change's index";
 
 fn refused(reason: ConfChangeRefusal) -> AdminError {

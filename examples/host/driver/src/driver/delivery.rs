@@ -92,7 +92,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     #[doc(hidden)]
     pub fn take_reports(&mut self) -> Result<(), Fatal> {
         if !self.uses_applier() {
-            self.reads.applied(self.delivery.applied);
+            self.answer_reads();
             return Ok(());
         }
         if let Some(applier) = &mut self.applier {
@@ -106,7 +106,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.delivery.on_applied(applied);
             self.raft.on_applied(applied)?;
         }
-        self.reads.applied(self.delivery.applied);
+        self.answer_reads();
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             && let Some(entry) = self.delivery.committed.pop_front()
         {
             let position = entry.position();
-            let caller = self.writes.committed(position, |answered| self.trace.answered(&answered));
+            let caller = self.callers.on_entry(position);
             self.note_handed(position);
             self.snapshots.on_applied(entry.encoded_len());
             if let Payload::Normal(bytes) = entry.payload {
@@ -136,6 +136,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             }
         }
         self.push_commands(commands);
+        self.answer_failed_writes();
         Ok(self.delivery.handed != before)
     }
 
@@ -153,10 +154,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     /// Notes the latest committed entry. If it begins a term, no later entry can have an earlier term, which
-    /// decides the writes that still wait for one.
+    /// decides the forwarded writes that still wait for one.
     fn note_handed(&mut self, position: LogPosition) {
         if std::mem::replace(&mut self.delivery.handed, position).term < position.term {
-            self.writes.outdated(position);
             self.forwarding.outdated(position, self.raft.storage());
         }
     }
@@ -193,9 +193,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             .replace(metadata.conf_state.clone(), AddressBook { layout: Layout::State, ..book.clone() });
         self.note_command_version();
         self.snapshots.on_restored(index);
-        self.admin.covered(index);
-        self.writes.covered(index);
-        self.note_handed(LogPosition::new(metadata.term, index));
+        let position = LogPosition::new(metadata.term, index);
+        self.admin.covered(position);
+        self.callers.on_snapshot(position);
+        self.answer_failed_writes();
+        self.note_handed(position);
     }
 
     /// Returns a snapshot to make, if enough was applied since the last one or a peer needs one.
@@ -218,7 +220,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             || self.raft.commit_index() > handed.index
             || is_new_leader
             || self.admin.is_waiting();
-        let index = if waits { Some(applied.next()) } else { self.reads.first_unapplied() };
+        let index = if waits { Some(applied.next()) } else { self.callers.awaited_index() };
         index.filter(|_| *applied < handed.index)
     }
 

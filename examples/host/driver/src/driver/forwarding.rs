@@ -302,7 +302,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let mut index = first;
         for write in batch.writes {
             if index > self.delivery.handed.index {
-                self.writes.add(index, batch.term, write.number, write.answer);
+                self.callers.add_write(LogPosition::new(batch.term, index), (write.number, write.answer));
             } else {
                 let _ = write.answer.send(Err(WriteError::Unknown(NO_REPLY)));
             }

@@ -53,7 +53,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Ok(LogPosition { term, mut index }) => {
                 for write in batch {
                     self.trace.appended(write.number, term, index);
-                    self.writes.add(index, term, write.number, write.answer);
+                    self.callers.add_write(LogPosition::new(term, index), (write.number, write.answer));
                     index = index.next();
                 }
             }
@@ -85,10 +85,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         for (lease, batch) in by_mode {
             let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
-            let context = self.reads.ask(batch);
-            if let Err(reason) = self.raft.read_index(context.clone(), mode) {
-                self.reads.drop_batch(&context, reason);
-            }
+            self.callers.read(&mut self.raft, mode, batch);
         }
+        self.answer_reads();
     }
 }

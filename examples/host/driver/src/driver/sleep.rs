@@ -96,6 +96,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.clock.stop();
         // Most groups of a process may be asleep.
         self.raft.shrink_to_fit();
+        self.callers.shrink_to_fit();
         self.delivery.shrink_to_fit();
     }
 

@@ -7,7 +7,6 @@
 //!
 //! For a state machine on disk, a snapshot is empty and only marks how far the machine has synced its files.
 
-use raft_core::{PeerState, PeerStatus};
 use raft_proto::{Index, Snapshot};
 
 use crate::disk::snapshot::SnapshotDescriptor;
@@ -82,6 +81,10 @@ impl Snapshots {
     /// Keeps the log after this index, for a snapshot that the core hasn't sent yet.
     pub(super) fn hold(&mut self, index: Option<Index>) {
         self.held = index;
+    }
+
+    pub(super) fn held(&self) -> Option<Index> {
+        self.held
     }
 
     pub(super) fn latest(&self) -> Index {
@@ -183,22 +186,14 @@ impl Snapshots {
         is_cheap && (entries >= self.every || bytes >= BYTES)
     }
 
-    /// Returns the index after which the log must be kept when a new snapshot is recorded. A peer that
-    /// receives an earlier snapshot needs the entries after it, or it would need the next snapshot before it
-    /// has stored this one. If the log becomes too long, the peer has to start again.
-    pub(super) fn kept_after(&mut self, peers: &[PeerStatus]) -> Option<Index> {
+    /// Returns the earliest index after which the log is kept for a peer. This bounds the bytes in the log: a
+    /// peer that is further behind has to start again with a later snapshot.
+    pub(super) fn oldest_kept(&mut self) -> Option<Index> {
         let (bytes, most) = (self.bytes, KEPT_BYTES.max(self.size.saturating_mul(2)));
         self.begun.retain(|(_, before)| bytes.saturating_sub(*before) <= most);
         // An offer can be older than all snapshots of this process.
         let is_young = self.is_on_disk && bytes <= most;
-        let oldest = if is_young { Index::new(1) } else { self.begun.first()?.0 };
-        let needed = peers.iter().filter(|peer| peer.recently_active).map(|peer| match peer.state {
-            PeerState::Snapshot { pending } => pending,
-            // It may be restoring the snapshot that it has received.
-            PeerState::Probe => peer.next_index.prev(),
-            PeerState::Replicate => peer.match_index,
-        });
-        needed.chain(self.held).filter(|index| *index >= oldest).min()
+        if is_young { Some(Index::new(1)) } else { self.begun.first().map(|(index, _)| *index) }
     }
 }
 
@@ -209,8 +204,7 @@ pub(super) fn size(snapshot: &Snapshot) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Config, MemoryStorage, RawNode};
-    use raft_proto::{NodeId, SnapshotMetadata, Term};
+    use raft_proto::{SnapshotMetadata, Term};
 
     use super::*;
 
@@ -290,36 +284,14 @@ mod tests {
         assert!(snapshots.begin(index(1_501), 0));
     }
 
-    /// A follower of the leader, with this state.
-    fn peer(state: PeerState, match_index: u64) -> PeerStatus {
-        let id = NodeId::new(1).unwrap();
-        let mut alone = RawNode::new(Config::new(id, 1), MemoryStorage::new_cluster([id])).unwrap();
-        alone.campaign().unwrap();
-        while alone.has_ready() {
-            let ready = alone.ready();
-            alone.storage_mut().persist(&ready).unwrap();
-            alone.advance(ready).unwrap();
-        }
-        PeerStatus {
-            state,
-            match_index: index(match_index),
-            recently_active: true,
-            ..alone.peer(id).unwrap()
-        }
-    }
-
     #[test]
-    fn the_log_is_kept_for_a_peer_that_receives_an_earlier_snapshot() {
+    fn the_bytes_that_are_kept_for_peers_are_bounded() {
         let mut snapshots = Snapshots::new(100, Index::ZERO, 0);
         for made in [100, 200, 300] {
             assert!(snapshots.begin(index(made), 0));
             snapshots.end(Some(&snapshot(made, 1)), 0, 10);
             snapshots.on_applied(KEPT_BYTES / 2);
         }
-        let receives = |pending| peer(PeerState::Snapshot { pending: index(pending) }, 0);
-        let restores = PeerStatus { next_index: index(201), ..peer(PeerState::Probe, 0) };
-        assert_eq!(snapshots.kept_after(&[peer(PeerState::Replicate, 310), restores]), Some(index(200)));
-        assert_eq!(snapshots.kept_after(&[peer(PeerState::Replicate, 310), receives(200)]), Some(index(200)));
-        assert_eq!(snapshots.kept_after(&[peer(PeerState::Replicate, 310), receives(100)]), Some(index(310)));
+        assert_eq!(snapshots.oldest_kept(), Some(index(200)));
     }
 }

@@ -5,7 +5,6 @@ use raft_proto::Index;
 use raft_status::{Members, Status};
 
 use super::Driver;
-use super::waiting::Waits;
 use crate::machine::Machine;
 
 impl<M: Machine, S: Storage> Driver<M, S> {
@@ -21,12 +20,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Explains why the oldest waiting read isn't answered.
     fn why_read_waits(&self) -> Option<String> {
-        match self.reads.oldest()? {
-            Waits::Unconfirmed(context) => self.raft.why_read_waits(&context).map(|why| why.to_string()),
-            Waits::Unapplied(index) => {
-                Some(format!("confirmed, but index {index} isn't applied on this node yet"))
-            }
+        if let Some(index) = self.callers.awaited_index() {
+            return Some(format!("confirmed, but index {index} isn't applied on this node yet"));
         }
+        self.raft.why_read_waits(&self.callers.oldest_unconfirmed()?).map(|why| why.to_string())
     }
 
     /// Returns the node's status. `disk_writes` is the number of writes to the data directory.
@@ -41,8 +38,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             disk_full: self.disk.is_full(),
             conf_state: Members::of(&self.roster.conf_state),
             why_read_waits: self.why_read_waits(),
-            waiting_writes: self.writes.len() + self.forwarding.len(),
-            waiting_reads: self.reads.len(),
+            waiting_writes: self.waiting_writes(),
+            waiting_reads: self.waiting_reads(),
             why_not_leader: self.why_not_begun().or(status.why_not_leader),
             standing: if self.catch_up.is_over() {
                 status.standing

@@ -22,6 +22,7 @@ mod channel;
 mod copies;
 mod membership;
 mod succession;
+mod waiting;
 
 const NODES: u64 = 3;
 

@@ -25,8 +25,6 @@ use std::collections::BTreeMap;
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, NodeId, Term};
 use slog::{Drain, Logger, debug};
 
-use super::waiting::Answered;
-
 /// Traces writes on this node.
 pub(super) struct WriteTrace {
     log: Logger,
@@ -117,8 +115,7 @@ impl WriteTrace {
             "bytes" => entry.payload.len());
     }
 
-    pub(super) fn answered(&self, answered: &Answered) {
-        debug!(self.log, "write answered"; "write" => answered.number, "index" => answered.index.get(),
-            "result" => answered.result);
+    pub(super) fn answered(&self, number: u64, index: Index, result: &str) {
+        debug!(self.log, "write answered"; "write" => number, "index" => index.get(), "result" => result);
     }
 }
