@@ -65,8 +65,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three nodes with this many groups each. Their data is in `dir`. Each group makes a snapshot
-    /// after `snapshot_every` entries.
+    /// Bootstraps a cluster of three nodes with this many groups each. Their data is in `dir`. Each group
+    /// makes a snapshot after `snapshot_every` entries.
     ///
     /// # Errors
     /// Returns an error if there is no free port, or if a node can't start.
@@ -101,20 +101,27 @@ impl Cluster {
         let (program, dir) = (program.into(), dir.to_path_buf());
         let mut cluster =
             Cluster { program, dir, groups, snapshot_every, tick_ms, addrs, nodes: BTreeMap::new() };
-        (1..=3).try_for_each(|id| cluster.start_node(id))?;
+        (1..=3).try_for_each(|id| cluster.spawn(id, &[]))?;
         for node in cluster.nodes.values_mut() {
             node.answer()?;
         }
         Ok(cluster)
     }
 
-    /// Starts a node. Its first answer says that all of its groups have started.
+    /// Starts a node again. Its first answer says that all of its groups have started. If it has lost its
+    /// disk, it gets the data from the others.
     ///
     /// # Errors
     /// Returns an error if the program can't be started.
     pub fn start_node(&mut self, id: u64) -> io::Result<()> {
+        self.spawn(id, &["--join"])
+    }
+
+    fn spawn(&mut self, id: u64, options: &[&str]) -> io::Result<()> {
         let mut process = Command::new(&self.program)
-            .args(["node", &id.to_string(), &self.groups.to_string(), &self.snapshot_every.to_string()])
+            .arg("node")
+            .args(options)
+            .args([id, self.groups, self.snapshot_every].map(|number| number.to_string()))
             .arg(self.dir.join(id.to_string()))
             .args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")))
             .envs(self.tick_ms.map(|tick| ("TICK_MS", tick.to_string())))

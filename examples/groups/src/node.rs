@@ -42,8 +42,10 @@ struct Counters {
 
 impl Counters {
     async fn start(options: Options, groups: u64) -> Result<Counters, Box<dyn Error>> {
+        // A node that joins learns the voters of each group from its leader, or has them on its disk.
+        let initial = options.members.keys().filter(|_| !options.join);
         let (id, voters): (_, Vec<NodeId>) =
-            (options.id, options.members.keys().filter_map(|id| NodeId::new(*id)).collect());
+            (options.id, initial.filter_map(|id| NodeId::new(*id)).collect());
         let first = Host::builder(options).start(Counter::default()).await?;
         let (mut all, memory_before) = (vec![first.clone()], memory());
         // At the same time, because each waits for its turn on the node's thread.
@@ -135,9 +137,15 @@ fn memory() -> Option<u64> {
 }
 
 /// Runs a node until its standard input ends. The variable `TICK_MS` sets the length of its ticks.
+///
+/// **Pass `--join` at every start except the first one of a new cluster**, or nodes that have lost their
+/// disks could bootstrap a second cluster.
 pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
-    let [id, groups, snapshot_every, directory, members @ ..] = arguments else {
-        return Err("usage: raft-example-groups node ID GROUPS ENTRIES DIRECTORY ID=ADDRESS...".into());
+    let joins = arguments.first().is_some_and(|first| first == "--join");
+    let [id, groups, snapshot_every, directory, members @ ..] = &arguments[usize::from(joins)..] else {
+        return Err(
+            "usage: raft-example-groups node [--join] ID GROUPS ENTRIES DIRECTORY ID=ADDRESS...".into()
+        );
     };
     let mut nodes = Vec::new();
     for member in members {
@@ -146,7 +154,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     }
     let id = id.parse()?;
     let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?.1;
-    let options = Options::new(id, directory).listen(own).new_cluster(nodes);
+    let options = Options::new(id, directory).listen(own);
+    let options = if joins { options.join(nodes) } else { options.new_cluster(nodes) };
     let mut options = Options { snapshot_every: snapshot_every.parse()?, ..options };
     if let Ok(tick) = std::env::var("TICK_MS") {
         options.tick = Duration::from_millis(tick.parse().map_err(|_| "TICK_MS must be a number")?);

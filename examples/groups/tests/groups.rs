@@ -14,7 +14,7 @@ struct Test {
     cluster: Cluster,
     /// The count of each group.
     counts: Vec<u64>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 fn wait(what: &str, mut is_done: impl FnMut() -> bool) {
@@ -30,7 +30,7 @@ impl Test {
         let dir = tempfile::tempdir().unwrap();
         let program = env!("CARGO_BIN_EXE_raft-example-groups");
         let cluster = Cluster::start_with_tick(program, dir.path(), GROUPS, 100, Some(40)).unwrap();
-        Test { cluster, counts: vec![0; GROUPS as usize + 1], _dir: dir }
+        Test { cluster, counts: vec![0; GROUPS as usize + 1], dir }
     }
 
     /// Increments the counter of a group through its leader. A write with an unknown outcome ends the test.
@@ -131,5 +131,23 @@ fn each_group_has_its_own_log_and_snapshots() {
     for node in test.cluster.nodes.values_mut() {
         assert_eq!(node.answer().unwrap(), "started");
     }
+    test.check();
+}
+
+#[test]
+fn a_wiped_node_bootstraps_no_group_and_gets_its_data_back() {
+    let mut test = Test::start();
+    (0..=GROUPS).for_each(|group| test.increment(group));
+    test.check();
+    for (node, group) in (1..=2).flat_map(|node| (0..=GROUPS).map(move |group| (node, group))) {
+        wait("a node is catching up", || test.status(node, group)["standing"] == "full");
+    }
+    (1..=3).for_each(|id| test.kill(id));
+    std::fs::remove_dir_all(test.dir.path().join("3")).unwrap();
+    test.restart(3);
+    for group in 0..=GROUPS {
+        assert_eq!(test.status(3, group)["conf_state"]["voters"], Value::Array(Vec::new()));
+    }
+    (1..=2).for_each(|id| test.restart(id));
     test.check();
 }

@@ -42,6 +42,7 @@
 //! #   std::env::set_current_dir(&dir)?;
 //!     let mut nodes = Vec::new();
 //!     for (id, addr) in members {
+//!         // At later starts, call `join` in place of `new_cluster`.
 //!         let options = Options::new(id, format!("data/{id}")).listen(addr).new_cluster(members);
 //!         nodes.push(Host::builder(options).forwarding(true).start(Counter::default()).await?);
 //!     }
@@ -83,7 +84,8 @@
 //!
 //! * A new cluster elects its first leader once all of its initial members run. It can lose a node once
 //!   [`Host::ready`] has returned.
-//! * Start every other node with [`Options::join`], and so a node that has lost its disk.
+//! * Use [`Options::new_cluster`] only at their first start. Use [`Options::join`] at every other start of any
+//!   node, so that lost disks never bootstrap a second cluster.
 //! * Never restore a data directory from a copy, because the node would forget its votes.
 //!
 //! # Features

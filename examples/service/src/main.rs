@@ -6,6 +6,9 @@
 //! cargo run -p raft-example-service -- 3 data/3 1=127.0.0.1:7301 2=127.0.0.1:7302 3=127.0.0.1:7303
 //! ```
 //!
+//! **Add `--join` after the id at every later start.** Without it, an empty directory bootstraps a cluster,
+//! which a node that has lost its disk must never do.
+//!
 //! Type `+1`, `get` or `status`. To replace a machine, start the new node with `--join` after its id, then
 //! type `add 4 127.0.0.1:7304` and `remove 2`. Every command works on any node.
 

@@ -120,7 +120,7 @@ fn the_count_survives_the_kill_of_any_node() {
         service.kill(id);
         // More than the entries that a node keeps before its snapshot, so the killed one needs a snapshot.
         service.increment(200);
-        service.start_node(id, &[]);
+        service.start_node(id, &["--join"]);
         service.check();
     }
 }

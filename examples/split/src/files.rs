@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, btree_map};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_core::{HardState, MemoryStorage, NodeId, Ready};
-use raft_example_split::{FIRST, Failure, GroupId};
+use raft_core::{HardState, MemoryStorage, Ready};
+use raft_example_split::{Failure, GroupId};
 
 use counter::log::LogFile;
 
@@ -21,20 +21,17 @@ pub(crate) struct Files {
 
 impl Files {
     /// Opens the files in a directory. Also returns what they contain.
-    pub(crate) fn open(
-        directory: &Path,
-        voters: &[NodeId],
-    ) -> Result<(Files, BTreeMap<GroupId, MemoryStorage>), Failure> {
+    pub(crate) fn open(directory: &Path) -> Result<(Files, BTreeMap<GroupId, MemoryStorage>), Failure> {
         fs::create_dir_all(directory)?;
         let mut files = Files { directory: directory.to_owned(), files: BTreeMap::new() };
-        let mut storages = BTreeMap::from([(FIRST, MemoryStorage::new_cluster(voters.iter().copied()))]);
+        let mut storages = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             if let Some(Ok(group)) = file?.path().file_stem().and_then(|name| name.to_str()).map(str::parse) {
                 files.file(group, storages.entry(group).or_insert_with(MemoryStorage::joining))?;
             }
         }
         // A crash can leave the empty file of a new group. The machine then repeats the split.
-        storages.retain(|group, storage| *group == FIRST || storage.hard_state() != HardState::default());
+        storages.retain(|_, storage| storage.hard_state() != HardState::default());
         Ok((files, storages))
     }
 

@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use raft_core::{
-    Config, Entry, HardState, Index, LogPosition, MemoryStorage, Message, NodeId, Proposal, RawNode, Ready,
-    RoleKind, Snapshot, Storage, Term,
+    ConfState, Config, Entry, HardState, Index, LogPosition, MemoryStorage, Message, NodeId, Pending,
+    RawNode, Ready, RoleKind, Snapshot, Standing, StepError, Storage, Term,
 };
 
-use crate::{Answer, Command, GroupId, State};
+use crate::{Answer, Command, FIRST, GroupId, State};
 
 /// The error that stops a machine.
 pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// The number of log entries after which a replica makes a snapshot.
 const LOG_LENGTH: u64 = 100;
+
+/// The maximum number of entries to keep for a peer that lags.
+const MAX_LAG: u64 = 100_000;
 
 /// The position of a new group's first snapshot. Its log continues after it.
 const FIRST_POSITION: LogPosition = LogPosition::new(Term::new(1), Index::new(1));
@@ -25,6 +28,7 @@ pub struct Machine {
     seed: u64,
     replicas: BTreeMap<GroupId, Replica>,
     answers: Vec<(u64, Answer)>,
+    fatal: Option<StepError>,
 }
 
 struct Replica {
@@ -32,8 +36,10 @@ struct Replica {
     state: State,
     /// The position of the last entry that is applied to `state`.
     applied: LogPosition,
-    /// The numbers of the requests whose commands aren't applied yet, by index.
-    requests: BTreeMap<Index, (Term, u64)>,
+    /// The numbers of the requests whose commands aren't applied yet.
+    requests: Pending<u64>,
+    /// Whether the replica started empty and hasn't caught up yet. It bootstraps no group meanwhile.
+    is_recovering: bool,
 }
 
 /// The work that results from the inputs: first write, then send.
@@ -49,7 +55,17 @@ pub struct Work {
 }
 
 impl Machine {
-    /// Starts a machine from the storages of its groups. The seed must differ at each start.
+    /// Returns the write that creates the first group on one of its voters. **Store it once for a new
+    /// cluster, never at each start**, or machines that have lost their disks would bootstrap a second one.
+    ///
+    /// # Errors
+    /// Returns an error if the state can't be encoded.
+    pub fn bootstrap(voters: &[NodeId]) -> Result<Ready, Failure> {
+        first_write(ConfState::of_voters(voters.iter().copied()), &State::default())
+    }
+
+    /// Starts a machine from the storages of its groups. The seed must differ at each start. Without any
+    /// storage, it gets all groups from the other machines.
     ///
     /// # Errors
     /// Returns an error if a storage is damaged.
@@ -58,8 +74,11 @@ impl Machine {
         seed: u64,
         storages: impl IntoIterator<Item = (GroupId, MemoryStorage)>,
     ) -> Result<Machine, Failure> {
-        let mut machine = Machine { id, seed, replicas: BTreeMap::new(), answers: Vec::new() };
+        let mut machine = Machine { id, seed, replicas: BTreeMap::new(), answers: Vec::new(), fatal: None };
         storages.into_iter().try_for_each(|(group, storage)| machine.open(group, storage))?;
+        if !machine.replicas.contains_key(&FIRST) {
+            machine.open(FIRST, MemoryStorage::joining())?;
+        }
         let groups: Vec<GroupId> = machine.replicas.keys().copied().collect();
         groups.into_iter().try_for_each(|group| machine.join_next(group))?;
         Ok(machine)
@@ -79,23 +98,21 @@ impl Machine {
     pub fn step(&mut self, group: GroupId, message: Message) {
         // A message can arrive before this machine has applied the split that makes the group. Never start
         // an empty replica for it, because the group doesn't begin empty. The sender will try again.
-        if let Some(replica) = self.replicas.get_mut(&group) {
-            // A message that is refused counts as lost.
-            let _ = replica.node.step(message);
+        if let Some(replica) = self.replicas.get_mut(&group)
+            && let Err(error) = replica.node.step(message)
+            // After any other error, the message counts as lost.
+            && error.is_fatal()
+        {
+            self.fatal = Some(error);
         }
     }
 
     /// Handles a client's request, which has this number.
     pub fn request(&mut self, number: u64, group: GroupId, command: &Command) -> Result<(), Failure> {
         let command = serde_json::to_vec(command)?;
-        let replica = self.replicas.get_mut(&group);
-        match replica.map(|replica| (replica.node.propose(command.into()), &mut replica.requests)) {
-            Some((Ok(Proposal::Appended { term, first, .. }), requests)) => {
-                // Another leader may have replaced the command that was at this index.
-                let replaced = requests.insert(first, (term, number));
-                self.answers.extend(replaced.map(|(_, number)| (number, Answer::Again)));
-            }
-            _ => self.answers.push((number, Answer::Again)),
+        match self.replicas.get_mut(&group) {
+            Some(replica) => replica.requests.propose(&mut replica.node, command.into(), number),
+            None => self.answers.push((number, Answer::Again)),
         }
         Ok(())
     }
@@ -105,6 +122,9 @@ impl Machine {
     /// # Errors
     /// Returns an error if the machine can't continue.
     pub fn work(&mut self) -> Result<Work, Failure> {
+        if let Some(error) = &self.fatal {
+            return Err(error.to_string().into());
+        }
         let mut work = Work { answers: std::mem::take(&mut self.answers), ..Work::default() };
         while let Some((&group, replica)) = self.replicas.iter_mut().find(|(_, it)| it.node.has_ready()) {
             let mut ready = replica.node.ready();
@@ -113,9 +133,8 @@ impl Machine {
             replica.node.storage_mut().persist(&ready)?;
             if let Some(snapshot) = &ready.snapshot {
                 (replica.state, replica.applied) = decode(snapshot)?;
-                let requests = std::mem::take(&mut replica.requests);
-                work.answers.extend(requests.into_values().map(|(_, number)| (number, Answer::Again)));
             }
+            replica.requests.on_ready(&ready);
             let mut splits = Vec::new();
             for entry in &ready.committed_entries {
                 splits.extend(replica.apply(entry, &mut work.answers)?);
@@ -133,7 +152,33 @@ impl Machine {
             }
             work.writes.extend(self.make_snapshot(group, snapshot_needed)?.map(|ready| (group, ready)));
         }
+        for replica in self.replicas.values_mut() {
+            while let Some((number, _)) = replica.requests.next_failed_write() {
+                work.answers.push((number, Answer::Again));
+            }
+        }
+        let recovering = self.replicas.iter().filter(|(_, replica)| replica.is_recovering);
+        for group in recovering.map(|(group, _)| *group).collect::<Vec<_>>() {
+            self.recover(group, &mut work.writes)?;
+        }
         Ok(work)
+    }
+
+    /// Stores that a replica has caught up only after a snapshot that covers all splits so far. Otherwise it
+    /// would apply them again after a crash, and bootstrap their groups.
+    fn recover(&mut self, group: GroupId, writes: &mut Vec<(GroupId, Ready)>) -> Result<(), Failure> {
+        for (_, ready) in writes.iter_mut().filter(|(of, _)| *of == group) {
+            ready.hard_state.iter_mut().for_each(|state| state.catching_up = true);
+        }
+        if let Some(replica) = self.replicas.get_mut(&group)
+            && replica.node.basic_status().standing == Standing::Full
+        {
+            replica.is_recovering = false;
+            let mut ready = Ready::default();
+            (ready.hard_state, ready.must_sync) = (Some(replica.node.storage().hard_state()), true);
+            writes.push((group, self.make_snapshot(group, true)?.unwrap_or(ready)));
+        }
+        Ok(())
     }
 
     /// Starts the replica of a new group, whose first snapshot is part of another group's state. Returns the
@@ -143,11 +188,12 @@ impl Machine {
         let Some(replica) = self.replicas.get(&from).filter(|_| !self.replicas.contains_key(&new)) else {
             return Ok(None);
         };
+        if replica.is_recovering {
+            // This machine may have voted in the new group before it lost its disk.
+            return self.open(new, MemoryStorage::joining()).map(|()| None);
+        }
         let leads = replica.node.role() == RoleKind::Leader;
-        let snapshot = Snapshot::new(FIRST_POSITION, replica.node.conf_state(), serde_json::to_vec(state)?);
-        let LogPosition { term, index } = FIRST_POSITION;
-        let first =
-            replacement(snapshot, Vec::new(), HardState { term, commit: index, ..HardState::default() });
+        let first = first_write(replica.node.conf_state(), state)?;
         let mut storage = MemoryStorage::joining();
         storage.persist(&first)?;
         self.open(new, storage)?;
@@ -174,8 +220,11 @@ impl Machine {
             Err(_) => Default::default(),
         };
         let config = Config { applied: applied.index, ..Config::new(self.id, self.seed ^ group) };
+        let initial = storage.initial_state()?;
+        let is_recovering = initial.hard_state.catching_up || initial.conf_state.voters.is_empty();
         let node = RawNode::builder(config).start(storage)?;
-        self.replicas.insert(group, Replica { node, state, applied, requests: BTreeMap::new() });
+        self.replicas
+            .insert(group, Replica { node, state, applied, requests: Pending::new(), is_recovering });
         Ok(())
     }
 
@@ -184,16 +233,20 @@ impl Machine {
         let Some(Replica { node, state, applied, .. }) = self.replicas.get_mut(&group) else {
             return Ok(None);
         };
-        let new = applied.index.next().since(node.storage().first_index()?);
+        let latest =
+            node.storage().snapshot(Index::ZERO, self.id).map_or(Index::ZERO, |it| it.metadata.index);
+        let new = applied.index.since(latest);
         if new < LOG_LENGTH && !(is_needed && new > 0) {
             return Ok(None);
         }
         let snapshot = Snapshot::new(*applied, node.conf_state(), serde_json::to_vec(state)?);
+        // The entries that a peer still needs stay in memory.
+        let unneeded = node.inspect().compaction_index(applied.index, MAX_LAG);
         let storage = node.storage_mut();
         let rest = storage.all_entries().filter(|entry| entry.index > applied.index).cloned().collect();
-        let ready = replacement(snapshot, rest, storage.hard_state());
-        storage.persist(&ready)?;
-        Ok(Some(ready))
+        storage.set_snapshot(snapshot.clone());
+        unneeded.map_or(Ok(()), |index| storage.compact(index))?;
+        Ok(Some(replacement(snapshot, rest, storage.hard_state())))
     }
 }
 
@@ -209,12 +262,16 @@ impl Replica {
             Some(command) => self.state.apply(serde_json::from_slice(command)?),
             None => (Answer::Again, None),
         };
-        if let Some((term, number)) = self.requests.remove(&entry.index) {
-            // If the term differs, another leader has replaced the command.
-            answers.push((number, if term == entry.term { answer } else { Answer::Again }));
-        }
+        answers.extend(self.requests.on_entry(entry.position()).map(|number| (number, answer)));
         Ok(split)
     }
+}
+
+/// Returns the write that bootstraps a group with this state.
+fn first_write(members: ConfState, state: &State) -> Result<Ready, Failure> {
+    let snapshot = Snapshot::new(FIRST_POSITION, members, serde_json::to_vec(state)?);
+    let LogPosition { term, index } = FIRST_POSITION;
+    Ok(replacement(snapshot, Vec::new(), HardState { term, commit: index, ..HardState::default() }))
 }
 
 /// Returns the write that replaces everything that a group has stored.

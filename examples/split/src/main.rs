@@ -77,13 +77,24 @@ struct Cluster {
     threads: Vec<JoinHandle<Result<(), Failure>>>,
 }
 
+fn ids() -> Vec<NodeId> {
+    (1..=3).filter_map(NodeId::new).collect()
+}
+
 impl Cluster {
+    /// Creates the files of a new cluster. A start never does that, because it can't tell a new machine from
+    /// one that has lost its disk.
+    fn bootstrap(directory: &Path) -> Result<(), Failure> {
+        let first = Machine::bootstrap(&ids())?;
+        ids().iter().try_for_each(|id| Files::open(&directory.join(id.to_string()))?.0.write(FIRST, &first))
+    }
+
     fn start(directory: &Path) -> Result<Cluster, Failure> {
-        let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
+        let ids = ids();
         let (machines, inboxes): (Vec<_>, Vec<_>) = ids.iter().map(|_| mpsc::channel()).unzip();
         let mut threads = Vec::new();
         for (id, inbox) in ids.iter().zip(inboxes) {
-            let (files, storages) = Files::open(&directory.join(id.to_string()), &ids)?;
+            let (files, storages) = Files::open(&directory.join(id.to_string()))?;
             let machine = Machine::start(*id, fastrand::u64(..), storages)?;
             let peers = ids.iter().copied().zip(machines.iter().cloned()).collect();
             threads.push(thread::spawn(|| Server { machine, files, inbox, peers }.run()));
@@ -128,6 +139,7 @@ impl Client {
 
 fn main() -> Result<(), Failure> {
     let directory = tempfile::tempdir()?;
+    Cluster::bootstrap(directory.path())?;
     let cluster = Cluster::start(directory.path())?;
     let end = Instant::now() + Duration::from_secs(2);
     let mut writers = Vec::new();

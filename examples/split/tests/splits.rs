@@ -1,5 +1,8 @@
 //! Splits groups in simulated clusters, while clients write, machines crash and messages are lost.
 
+#[path = "splits/wiped.rs"]
+mod wiped;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

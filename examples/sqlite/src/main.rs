@@ -6,6 +6,9 @@
 //! cargo run -p raft-example-sqlite -- 2 sqlite-data/2 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
 //! cargo run -p raft-example-sqlite -- 3 sqlite-data/3 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
 //! ```
+//!
+//! **Add `--join` after the id at every later start.** Without it, an empty directory bootstraps a cluster,
+//! which a node that has lost its disk must never do.
 
 mod database;
 mod sql;

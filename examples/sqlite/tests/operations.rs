@@ -72,6 +72,16 @@ fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
 }
 
 #[test]
+fn a_wiped_node_gets_the_database_back() {
+    let mut cluster = start();
+    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7");
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.directory(3)).unwrap();
+    cluster.start_node(3);
+    assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[7]]");
+}
+
+#[test]
 fn the_benchmark_runs() {
     let report = measure::run(tempfile::tempdir().unwrap(), 200, 2, Duration::from_millis(100));
     assert!(report.contains("writes per second"), "{report}");

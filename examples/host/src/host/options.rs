@@ -111,6 +111,9 @@ impl Options {
     /// Begins a new cluster with these members and their addresses, of which this node is one. All of them
     /// must be started with the same list, and the first leader is elected once all of them run. If the data
     /// directory exists, only the addresses are used.
+    ///
+    /// **Use [`join`](Options::join) at all later starts.** Otherwise nodes that have lost their disks could
+    /// bootstrap a second cluster.
     pub fn new_cluster<A: Into<String>>(self, members: impl IntoIterator<Item = (u64, A)>) -> Options {
         let members = members.into_iter().map(|(id, addr)| (id, addr.into())).collect();
         Options { members, join: false, ..self }

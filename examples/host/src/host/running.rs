@@ -41,8 +41,10 @@ impl<M: Machine> Host<M> {
     ///
     /// Call this at each start, for each group of this node. If the group isn't in the data directory yet, it
     /// begins with these voters, and with `machine` as the state before the first command. Pass the same
-    /// voters on all of them, and none on a node that will be added to the group. All of them must be members
-    /// of the cluster, which is what the first group's members are.
+    /// voters on all of them, which must be members of the first group.
+    ///
+    /// **Pass voters only when you create the group.** Pass none at later starts, and on a node that will be
+    /// added. Otherwise nodes that have lost their disks could bootstrap the group a second time.
     ///
     /// # Errors
     /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used.

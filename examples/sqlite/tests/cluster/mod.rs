@@ -56,6 +56,7 @@ pub(crate) struct Cluster {
     /// The longest time to wait for anything.
     patience: Duration,
     clients: Vec<Client>,
+    is_bootstrapped: bool,
     sent: usize,
     responses: (Sender<Response>, Receiver<Response>),
 }
@@ -65,10 +66,20 @@ impl Cluster {
     pub(crate) fn start(directory: TempDir, memory_kib: Option<u64>, patience: Duration) -> Cluster {
         let (nodes, clients, responses) = (BTreeMap::new(), Vec::new(), mpsc::channel());
         let addrs = addresses::free(4).into_iter().collect();
-        let mut cluster =
-            Cluster { nodes, addrs, directory, memory_kib, patience, clients, sent: 0, responses };
+        let mut cluster = Cluster {
+            nodes,
+            addrs,
+            directory,
+            memory_kib,
+            patience,
+            clients,
+            is_bootstrapped: false,
+            sent: 0,
+            responses,
+        };
         (1..=3).for_each(|id| cluster.start_node(id));
         cluster.ask(1, "ready");
+        cluster.is_bootstrapped = true;
         cluster
     }
 
@@ -76,14 +87,14 @@ impl Cluster {
         self.directory.path().join(id.to_string())
     }
 
-    /// Starts a node, and waits until it has opened its files. Node 4 joins the others.
+    /// Starts a node, and waits until it has opened its files.
     pub(crate) fn start_node(&mut self, id: u64) {
         let members = self.addrs.range(..=id.max(3)).map(|(id, addr)| format!("{id}={addr}"));
         let limit = self.memory_kib.map(|kib| format!("ulimit -d {kib} && ")).unwrap_or_default();
         let mut process = Command::new("sh")
             .args(["-c", &format!(r#"{limit}exec "$0" "$@""#)])
             .args([env!("CARGO_BIN_EXE_raft-example-sqlite"), &id.to_string()])
-            .args((id == 4).then_some("--join"))
+            .args(self.is_bootstrapped.then_some("--join"))
             .arg(self.directory(id))
             .args(members)
             // Each thread's stack counts towards the limit, so their number must not depend on the machine.
