@@ -84,8 +84,8 @@
 //!
 //! * A new cluster elects its first leader once all of its initial members run. It can lose a node once
 //!   [`Host::ready`] has returned.
-//! * Use [`Options::new_cluster`] only at their first start. Use [`Options::join`] at every other start of any
-//!   node, so that lost disks never bootstrap a second cluster.
+//! * Use [`Options::new_cluster`] only at their first start. Use [`Options::join`] at every other start of
+//!   any node, so that lost disks never bootstrap a second cluster.
 //! * Never restore a data directory from a copy, because the node would forget its votes.
 //!
 //! # Features

@@ -5,8 +5,8 @@
 //!          ◄─ reports ──        ◄──         ──► outputs, to the callers
 //! ```
 //!
-//! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never
-//! waits for it. [`Driver::new`](crate::driver::Driver::new) runs it within `work`.
+//! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never waits for it.
+//! [`Driver::new`](crate::driver::Driver::new) runs it within `work`.
 
 mod error;
 mod mailbox;

@@ -1,8 +1,8 @@
 //! Tests your own state machine in a simulated cluster. Needs the feature `simulation`.
 //!
 //! [`simulate`] runs the type that you ship, a [`StateMachine`](crate::StateMachine) or a
-//! [`DurableMachine`](crate::DurableMachine), on the code that makes a `Host`'s decisions. The
-//! network, the clocks and the log are simulated, and your machine's files are real. Give it three functions:
+//! [`DurableMachine`](crate::DurableMachine), on the code that makes a `Host`'s decisions. The network, the
+//! clocks and the log are simulated, and your machine's files are real. Give it three functions:
 //!
 //! ```
 //! # extern crate raft_driver as raft_host;

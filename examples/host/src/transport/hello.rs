@@ -255,8 +255,6 @@ impl Welcome {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
     use raft_driver::AddressBook;
     use raft_proto::ConfState;
 

@@ -5,8 +5,8 @@ use std::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Encodes the outputs of a state machine, so that `Host::write_once` can repeat
-/// them after a restart or on another node.
+/// Encodes the outputs of a state machine, so that `Host::write_once` can repeat them after a restart or on
+/// another node.
 ///
 /// The bytes are stored in snapshots, so later versions of your program must be able to decode them.
 pub struct Codec<T> {

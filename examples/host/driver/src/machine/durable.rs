@@ -18,8 +18,8 @@ use super::record::Record;
 /// discards the log up to there.
 ///
 /// The rules of [`StateMachine`](crate::StateMachine) apply too: all nodes must come to the same result. Any
-/// error stops the node, and `Host::ended` returns it. The node calls
-/// the methods on threads of its own, where they may block. Only `check` can run within the caller's task.
+/// error stops the node, and `Host::ended` returns it. The node calls the methods on threads of its own,
+/// where they may block. Only `check` can run within the caller's task.
 ///
 /// This counter replaces one file for each batch. A database would use a transaction, and a table for the
 /// records.
@@ -85,10 +85,10 @@ use super::record::Record;
 ///
 /// # The two directories
 ///
-/// Keep the machine's files outside `Options::data_dir`. At each start the node
-/// checks that the two belong together. If the machine's files are lost or old, and the log still has the
-/// missing commands, it applies them. In all other cases it refuses to start, and the error names the remedy:
-/// delete both, and start the node with `Options::join`.
+/// Keep the machine's files outside `Options::data_dir`. At each start the node checks that the two belong
+/// together. If the machine's files are lost or old, and the log still has the missing commands, it applies
+/// them. In all other cases it refuses to start, and the error names the remedy: delete both, and start the
+/// node with `Options::join`.
 ///
 /// A node that receives a snapshot stores it in its data directory until it is installed, so for that time it
 /// needs space for the snapshot and for what `install` writes. The sender needs no extra space.
@@ -100,8 +100,7 @@ pub trait DurableMachine: Send + 'static {
     /// [`StateMachine::COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION).
     const COMMAND_VERSION: u32 = 1;
 
-    /// The encoding in which the records hold each client's last output. Set it to use
-    /// `Host::write_once`.
+    /// The encoding in which the records hold each client's last output. Set it to use `Host::write_once`.
     const OUTPUT_CODEC: Option<Codec<Self::Output>> = None;
 
     /// Checks that this version of the program can apply a command: see
@@ -159,8 +158,8 @@ pub trait DurableMachine: Send + 'static {
 
 /// A [`DurableMachine`], as `Host::start` and [`Driver::open`](crate::driver::Driver::open) take it.
 ///
-/// The machine needn't be `Sync`, so reads take turns. For parallel queries, call
-/// `Host::confirm`, then read the database through a connection of your own.
+/// The machine needn't be `Sync`, so reads take turns. For parallel queries, call `Host::confirm`, then read
+/// the database through a connection of your own.
 #[derive(Debug)]
 pub struct OnDisk<D>(pub(super) Mutex<D>);
 

@@ -16,8 +16,8 @@ mod sealed {
     pub trait Sealed {}
 }
 
-/// A state machine that a `Host` can run: any [`StateMachine`], or a [`DurableMachine`] in
-/// [`OnDisk`]. Implement one of those traits, not this one.
+/// A state machine that a `Host` can run: any [`StateMachine`], or a [`DurableMachine`] in [`OnDisk`].
+/// Implement one of those traits, not this one.
 // The hidden items take no `self` and have names of their own, so that they can't be confused with those of
 // the other traits.
 pub trait Machine: sealed::Sealed + Sized + Send + Sync + 'static {

@@ -57,10 +57,9 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// command, or change the effect of one.
     ///
     /// While a cluster is updated node by node, its nodes know different versions, and a node stops at a
-    /// command that it doesn't know. So encode a new command only if
-    /// `Host::command_version` has reached its version. That happens soon
-    /// after the last member was updated, and stays so. Until then, commands of earlier versions must leave a
-    /// state whose snapshot the earlier program can read.
+    /// command that it doesn't know. So encode a new command only if `Host::command_version` has reached its
+    /// version. That happens soon after the last member was updated, and stays so. Until then, commands of
+    /// earlier versions must leave a state whose snapshot the earlier program can read.
     ///
     /// ```
     /// # extern crate raft_driver as raft_host;
@@ -88,8 +87,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// ```
     const COMMAND_VERSION: u32 = 1;
 
-    /// The encoding in which the node stores each client's last output. Set it to use
-    /// `Host::write_once`.
+    /// The encoding in which the node stores each client's last output. Set it to use `Host::write_once`.
     const OUTPUT_CODEC: Option<Codec<Self::Output>> = None;
 
     /// Checks that this version of the program can apply a command. The result must not depend on the state.
@@ -109,8 +107,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
 
     /// Applies a committed command. `index` is its position in the log and grows with each command.
     ///
-    /// A `Host` calls this on a separate thread. A slow command delays the later commands and
-    /// the reads of its group, but no heartbeat or vote.
+    /// A `Host` calls this on a separate thread. A slow command delays the later commands and the reads of
+    /// its group, but no heartbeat or vote.
     ///
     /// Every node must come to the same result, so an invalid command is a result like any other. If the node
     /// itself can't continue, end the process.

@@ -65,8 +65,8 @@ impl<M: Machine<Output: Debug>> Node<M> {
         }
     }
 
-    /// Opens the machine and starts the driver, as `Host::start` does. Returns whether
-    /// the machine is ahead of the stored commit index.
+    /// Opens the machine and starts the driver, as `Host::start` does. Returns whether the machine is ahead
+    /// of the stored commit index.
     pub(super) fn start<V: Comparable>(
         &mut self,
         options: DriverOptions,
