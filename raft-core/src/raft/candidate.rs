@@ -254,7 +254,9 @@ fn keeps_vote<S: Storage>(common: &mut Common<S>) -> bool {
 /// membership change. It may be a promoted learner with the longest log, which is the only node that can win.
 fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, term: Term, known: LogPosition) {
     if known.index < common.membership.changed_at() {
-        let context = Note::Commit(common.last_committed(), common.term()).encode();
+        let note = Note::Commit(common.last_committed(), common.term());
+        // etcd's refusals name no commit index.
+        let context = if known.index.is_zero() { note.encode_for_any() } else { note.encode() };
         // In the voter's own term, so that a node that knows no notes ignores it.
         common.send_in_term(to, term, Body::HeartbeatReply(HeartbeatReply { context }));
     }

@@ -1,11 +1,11 @@
 //! The notes that nodes exchange around an election, besides requests and votes.
 //!
 //! A note travels as the context of a heartbeat or of its reply, because every Raft library repeats such a
-//! context, or ignores one that it didn't send. It is six big-endian words:
+//! context. It is six big-endian words:
 //!
 //! | word | contents |
 //! |---|---|
-//! | 0 | all bits set, which is no round of heartbeats and asks for no lease |
+//! | 0 | all bits set, which is no round of heartbeats and asks for no lease; or [zero](Note::encode_for_any) |
 //! | 1 | the text `RAFTNOT`, then the kind in the upper half of a byte and its flags in the lower half |
 //! | 2, 3 | the incarnations of the candidate and of the voter, or zero; with a commit, the term and zero |
 //! | 4, 5 | the term and the index of a log position, or zero |
@@ -91,7 +91,7 @@ impl Note {
     fn decode(context: &[u8]) -> Option<Note> {
         let (words, _) = context.as_chunks::<8>();
         let [first, kind, candidate, voter, term, index] = words.first_chunk()?.map(u64::from_be_bytes);
-        if first != u64::MAX || kind & !0xff != MARK {
+        if !matches!(first, 0 | u64::MAX) || kind & !0xff != MARK {
             return None;
         }
         let position = LogPosition::new(Term::new(term), Index::new(index));
@@ -114,6 +114,17 @@ impl Note {
     }
 
     pub(crate) fn encode(self) -> Bytes {
+        self.encode_after(u64::MAX)
+    }
+
+    /// Encodes a note for a heartbeat reply that a leader of another library may get. etcd's raft 3.7 takes
+    /// the first word for the number of reads that the sender confirms, so it must be zero. Nodes of commit
+    /// 59cd4ac8 ignore this form.
+    pub(crate) fn encode_for_any(self) -> Bytes {
+        self.encode_after(0)
+    }
+
+    fn encode_after(self, first: u64) -> Bytes {
         let (kind, [one, two, three], candidate, voter, position) = match self {
             Note::Call(Call { candidate, last, voter, founds }) => {
                 (CALL, [voter.is_some(), founds, false], candidate, voter.unwrap_or(0), last)
@@ -125,7 +136,7 @@ impl Note {
             Note::Reachable => (REACHABLE, [false; 3], 0, 0, LogPosition::ZERO),
         };
         let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;
-        let words = [u64::MAX, kind, candidate, voter, position.term.get(), position.index.get()];
+        let words = [first, kind, candidate, voter, position.term.get(), position.index.get()];
         Bytes::copy_from_slice(words.map(u64::to_be_bytes).as_flattened())
     }
 }

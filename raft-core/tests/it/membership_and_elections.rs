@@ -172,3 +172,41 @@ fn a_learner_that_missed_its_promotion_learns_of_it_from_a_candidate() {
         }
     }
 }
+
+/// A leader of etcd's raft 3.7 reads the first eight bytes of every heartbeat reply as the number of reads
+/// that its sender confirms. A large number makes it serve stale reads, or panic.
+#[test]
+fn a_commit_index_for_a_voter_that_named_none_confirms_no_read() {
+    let mut cluster = Cluster::of(&[1, 2, 3], &[4], figure_2);
+    cluster.elect(1);
+    cluster.propose_change(1, change(&[(AddVoter, 4)]));
+    cluster.deliver_if(is_append);
+    cluster.deliver_if(is_append_reply);
+    cluster.deliver_if(|message| message.to == id(2));
+    cluster.node_mut(2).campaign().unwrap();
+    cluster.pump(2);
+    cluster.take_all();
+    cluster.deliver(message(3, 2, cluster.term(2), refused()));
+
+    let note = cluster.take_if(is_heartbeat_reply).remove(0);
+    assert!(
+        matches!(&note.body, Body::HeartbeatReply(reply) if reply.context.starts_with(&[0; 8])),
+        "{note}"
+    );
+    assert!(cluster.commit(3) < cluster.commit(2));
+    cluster.deliver(note);
+    assert_eq!(cluster.commit(3), cluster.commit(2), "a node of this library still understands the note");
+}
+
+#[test]
+fn the_report_of_a_reachable_commit_group_confirms_no_read_either() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.node_mut(2).set_commit_groups(Some([(id(1), 1), (id(2), 1), (id(3), 2)].into()));
+    cluster.deliver(message(3, 2, cluster.term(2) + 1, pre_vote(at(0, 0))));
+    let note = cluster.take_if(is_heartbeat_reply).remove(0);
+    assert!(
+        matches!(&note.body, Body::HeartbeatReply(reply) if reply.context.starts_with(&[0; 8])),
+        "{note}"
+    );
+}

@@ -72,8 +72,8 @@ impl Flow {
         let Some(unanswered) = sender.unanswered.get_mut(from) else { return };
         *unanswered = 0;
         let is_reply = match &message.body {
-            // The notes of an election begin like this.
-            Body::HeartbeatReply(reply) => !reply.context.starts_with(&[0xff; 8]),
+            // Longer contexts are notes.
+            Body::HeartbeatReply(reply) => reply.context.len() <= 16,
             body => matches!(body, Body::AppendEntriesReply(_)),
         };
         if is_reply && message.term == term {
@@ -258,8 +258,9 @@ impl Flow {
     /// unresponsive (`UncommittedBytes`, `LeadershipTransfer`).
     pub(super) fn check_admission(&self, raw: &RawNode<impl Storage>, bytes: u64) -> Check {
         let is_unresponsive = |to| {
-            let silent = self.0.get(position(raw.id())).and_then(|sender| sender.silent.get(position(to)));
-            raw.config().check_quorum_each_tick && silent >= Some(&raw.config().election_ticks)
+            let Some(sender) = self.0.get(position(raw.id())) else { return false };
+            let limit = raw.config().heartbeat_ticks + sender.transferring;
+            raw.config().check_quorum_each_tick && sender.silent.get(position(to)) > Some(&limit)
         };
         if let Some(to) = raw.transferee().filter(|to| !is_unresponsive(*to)) {
             return broken(

@@ -78,7 +78,10 @@ impl Votes {
             | Body::TransferLeader(_) => false,
             // It is a promise only if leases are enabled and the leader asked for it. The first bit marks a
             // round of heartbeats on which no lease depends.
-            Body::HeartbeatReply(reply) => leased && reply.context.first().is_some_and(|byte| *byte < 0x80),
+            Body::HeartbeatReply(reply) => {
+                let round = reply.context.first_chunk().map_or(0, |word| i64::from_be_bytes(*word));
+                leased && round > 0
+            }
             Body::AppendEntries(_)
             | Body::AppendEntriesReply(_)
             | Body::RequestVote(_)

@@ -52,6 +52,6 @@ impl<S: Storage> Common<S> {
     }
 
     fn send_reachable(&mut self, to: NodeId) {
-        self.send(to, Body::HeartbeatReply(HeartbeatReply { context: Note::Reachable.encode() }));
+        self.send(to, Body::HeartbeatReply(HeartbeatReply { context: Note::Reachable.encode_for_any() }));
     }
 }
