@@ -89,6 +89,20 @@ def proof_names_the_code() -> Results:
             yield f"the mutant {condition.mutant}", (ROOT / f"fuzz/mutants/patches/{condition.mutant}.patch").exists()
             reads = re.findall(r"\((\w+)", condition.formula.sexpr())
             yield f"{name} / {condition.mutant} reads no history", hidden.isdisjoint(reads)
+    yield from simulator_checks_the_invariant()
+
+
+def simulator_checks_the_invariant() -> Results:
+    """Looks up each clause in simulated.txt. Only a clause that reads nothing real may be listed as history."""
+    lines = re.findall(r"^(\w+): (.*)", (HERE / "simulated.txt").read_text(), re.MULTILINE)
+    checks = {name: check for check, names in lines for name in names.split(", ")}
+    invariants = re.findall(r'^    (\w+), "', (ROOT / "fuzz/sim/src/invariant.rs").read_text(), re.MULTILINE)
+    clauses = rule.invariant(BEFORE) | nodes.invariant(BEFORE)
+    yield "simulated.txt lists only clauses", checks.keys() <= clauses.keys()
+    for name, clause in clauses.items():
+        is_history = {"tip", *rule.DISK, *nodes.VARIABLES}.isdisjoint(re.findall(r"\((\w+)", clause.sexpr()))
+        allowed = ["checked", "definition", *invariants, *(["history"] if is_history else [])]
+        yield f"simulated.txt has a check for {name}", checks.get(name) in allowed
 
 
 PARTS: dict[str, Callable[[], Results]] = dict(

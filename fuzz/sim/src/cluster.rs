@@ -59,6 +59,33 @@ impl CrashPoint {
         [CrashPoint::Taken, CrashPoint::Sent, CrashPoint::Written, CrashPoint::Released, CrashPoint::Applied];
 }
 
+/// A kind of write during which a node that writes in steps crashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    Any,
+    NewTerm,
+    /// The node starts or stops catching up.
+    Standing,
+    /// Stored entries are written again, or replaced.
+    Replacement,
+    Snapshot,
+    Change,
+    TwoChanges,
+}
+
+impl Occasion {
+    /// All occasions, with their names in schedules.
+    pub(crate) const ALL: &[(Occasion, &str)] = &[
+        (Occasion::Any, "any"),
+        (Occasion::NewTerm, "term"),
+        (Occasion::Standing, "standing"),
+        (Occasion::Replacement, "replacement"),
+        (Occasion::Snapshot, "snapshot"),
+        (Occasion::Change, "change"),
+        (Occasion::TwoChanges, "changes"),
+    ];
+}
+
 /// The core of a node.
 pub type Raw<P> = RawNode<Disk<<P as Parts>::Storage>>;
 
@@ -80,7 +107,7 @@ pub struct Node<P: Parts = Own> {
     pub to_apply: VecDeque<Entries>,
     /// The number of starts and crashes. Pending writes and timers of an earlier incarnation are void.
     pub incarnation: u32,
-    /// The number of times that its disk was replaced.
+    /// The number of times that its disk was replaced, or lost entries while a requested snapshot was written.
     pub disks: u32,
     /// The point in the handling of the next `Ready` at which the node crashes.
     pub crash_point: Option<CrashPoint>,
@@ -103,6 +130,10 @@ pub struct Node<P: Parts = Own> {
     pub last_hard_state: HardState,
     /// The nodes of the second commit group, as a bit set. The other nodes form the first group.
     pub second_group: Option<u16>,
+    /// Whether it writes [`Ready::steps`](raft_core::Ready::steps) instead of whole `Ready`s.
+    pub(crate) writes_in_steps: bool,
+    /// The writes during which it will crash, each with a number that decides the point.
+    pub(crate) tears: Vec<(Occasion, usize)>,
     at_first: ConfState,
 }
 
@@ -139,6 +170,8 @@ impl<P: Parts> Node<P> {
             windows: (0, 0),
             last_hard_state: HardState::default(),
             second_group: None,
+            writes_in_steps: false,
+            tears: Vec::new(),
             options,
             at_first: conf_state,
         })
@@ -168,6 +201,9 @@ impl<P: Parts> Node<P> {
         self.to_apply.clear();
         self.disk.fail_reads(0, ReadFault::Fetching);
         self.disk.give_at_most(self.options.page);
+        if self.writes_in_steps {
+            self.disk.write_in_steps();
+        }
         if self.incarnation == 1 || !self.keeps_machine() {
             self.tested = parts.machine(self.id);
             match self.disk.newest_snapshot() {

@@ -4,21 +4,21 @@
 use std::cell::Cell;
 
 macro_rules! marks {
-    ($($name:ident: $text:literal,)*) => {
-        /// A situation that the runs should cover.
+    ($(#[$meta:meta])* enum $type:ident; $($name:ident: $text:literal,)*) => {
+        $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Mark {
+        pub enum $type {
             $(#[doc = $text] $name,)*
         }
 
-        impl Mark {
+        impl $type {
             /// All marks.
-            pub const ALL: &[Mark] = &[$(Mark::$name),*];
+            pub const ALL: &[$type] = &[$($type::$name),*];
 
             /// Returns the description.
             pub fn text(self) -> &'static str {
                 match self {
-                    $(Mark::$name => $text,)*
+                    $($type::$name => $text,)*
                 }
             }
         }
@@ -26,6 +26,8 @@ macro_rules! marks {
 }
 
 marks! {
+    /// A situation that the runs should cover.
+    enum Mark;
     // Elections
     CandidateTriesAgain: "a candidate campaigns again because no candidate won",
     PreVoteLost: "a pre-candidate is refused by a quorum",
@@ -136,13 +138,37 @@ marks! {
     Reconfigured: "settings are changed while a node runs",
 }
 
+marks! {
+    /// A crash between the [steps](raft_core::Ready::steps) of a write that the runs should cover. Only the
+    /// simulator's own storage writes in steps.
+    #[non_exhaustive]
+    enum StepMark;
+    AfterHardState: "a write in steps ends after a hard state",
+    AfterSnapshot: "a write in steps ends after the snapshot",
+    AfterTruncation: "a write in steps ends after the log is truncated",
+    AfterPrefix: "a write in steps ends amid its entries",
+    AfterEntries: "a write in steps ends after entries",
+    Synchronous: "a synchronous node crashes between two steps",
+    WritesQueued: "an asynchronous node crashes between two steps, with more writes queued",
+    Leader: "a leader crashes between two steps",
+    Bootstrap: "an initial member crashes between the steps of its first entries",
+    Joining: "a joining node crashes between two steps",
+    LostDisk: "a node that lost its disk crashes between two steps",
+    NewTerm: "a node crashes between the steps of a write with a new term",
+    CaughtUp: "a node crashes between the steps of the write that gives it full standing",
+    TwoChanges: "a node crashes between the steps of a write with two membership changes",
+    RequestedSnapshot: "a node crashes between the steps of a requested snapshot and the entries after it",
+    CoveringSnapshot: "a node crashes between the steps of a requested snapshot that covers its log",
+    Lease: "a node crashes between two steps while a leader holds a lease",
+}
+
 /// How often each mark was hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage(Vec<Cell<u64>>);
 
 impl Default for Coverage {
     fn default() -> Coverage {
-        Coverage(vec![Cell::new(0); Mark::ALL.len()])
+        Coverage(vec![Cell::new(0); Mark::ALL.len() + StepMark::ALL.len()])
     }
 }
 
@@ -159,6 +185,15 @@ impl Coverage {
         if hit {
             self.hit(mark);
         }
+    }
+
+    pub(crate) fn hit_step(&self, mark: StepMark) {
+        self.0[Mark::ALL.len() + mark as usize].update(|count| count + 1);
+    }
+
+    /// Returns the marks of writes in steps with their counts.
+    pub fn step_counts(&self) -> impl Iterator<Item = (StepMark, u64)> {
+        StepMark::ALL.iter().copied().zip(self.0[Mark::ALL.len()..].iter().map(Cell::get))
     }
 
     /// Adds the counts of another run.

@@ -1,5 +1,7 @@
 //! A node's simulated disk: pending writes, the contents that survive a crash, and failing reads.
 
+mod pieces;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,6 +16,8 @@ use crate::invariant::Invariant;
 use crate::storage_suite::Expected;
 use crate::store::Store;
 use crate::violation::{Check, broken};
+
+pub(crate) use pieces::Piece;
 
 /// The ways in which reads fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +38,7 @@ struct DiskState<S> {
     /// The storage to test. It must hold the same as `stored`, and the core reads it instead.
     store: S,
     node: NodeId,
+    writes_in_steps: bool,
     /// The configuration that the disk was made with.
     at_first: ConfState,
     /// Pending writes, in order. A crash loses any suffix of them.
@@ -72,6 +77,9 @@ impl<S: Store> DiskState<S> {
     }
 
     fn write(&mut self, ready: &Ready) -> Check {
+        if self.writes_in_steps {
+            return ready.steps().iter().try_for_each(|step| self.write_step(step));
+        }
         let result = self.stored.persist(ready);
         self.fits(result)?;
         let result = self.store.write(ready);
@@ -193,6 +201,7 @@ impl<S: Store> Disk<S> {
             synced: HardState::default(),
             store,
             node,
+            writes_in_steps: false,
             at_first: conf_state,
             queue: VecDeque::new(),
             page: usize::MAX,
@@ -245,6 +254,11 @@ impl<S: Store> Disk<S> {
     /// As [`write_now`](Disk::write_now).
     pub fn complete_one(&self) -> Check<Option<Ready>> {
         self.0.borrow_mut().complete_one()
+    }
+
+    /// Takes the oldest pending write without writing it.
+    pub(crate) fn take_oldest(&self) -> Option<Ready> {
+        self.0.borrow_mut().queue.pop_front()
     }
 
     /// Simulates a crash. The first `survive` pending writes reach the disk, and the others are lost. If

@@ -112,7 +112,7 @@ impl Members {
     }
 
     /// Returns whether there are exactly two voters, and the configuration isn't joint.
-    pub(crate) fn is_pair(&self) -> bool {
+    pub fn is_pair(&self) -> bool {
         self.voters.len() == 2 && !self.is_joint()
     }
 

@@ -13,7 +13,6 @@ mod logs;
 mod losses;
 mod outcomes;
 mod proof;
-mod terms;
 mod votes;
 
 use raft_core::{
@@ -98,6 +97,23 @@ impl Seen {
     }
 }
 
+fn memory_of(raw: &RawNode<impl Storage>) -> proof::Memory {
+    let role = raw.role();
+    proof::Memory {
+        hard: raw.hard_state(),
+        log: raw.last_position(),
+        role,
+        is_full: raw.basic_status().standing == Standing::Full,
+        members: (role != RoleKind::Follower).then(|| Members::of(raw.membership())),
+    }
+}
+
+fn stored_by<P: Parts>(node: &Node<P>) -> proof::Stored {
+    let compacted = node.disk.look(|log| log.first_index().unwrap_or_default().prev());
+    let applied = node.applied_after_restart().max(compacted);
+    proof::Stored { hard: node.disk.synced(), log: node.disk.last_position(), applied }
+}
+
 /// Checks everything that happens in a simulated cluster.
 #[derive(Debug)]
 pub struct Oracle {
@@ -107,7 +123,8 @@ pub struct Oracle {
     configurations: configurations::Configurations,
     elections: elections::Elections,
     votes: votes::Votes,
-    proof: proof::Proof,
+    /// `None` once a node has started in a state that the proof doesn't have.
+    proof: Option<proof::Proof>,
     outcomes: outcomes::Outcomes,
     flow: flow::Flow,
     logs: Vec<LogModel>,
@@ -132,7 +149,7 @@ impl Oracle {
             configurations: configurations::Configurations::new(base.0, members),
             elections: elections::Elections::new(nodes),
             votes: votes::Votes::new(nodes),
-            proof: proof::Proof::new(nodes, (LogPosition::new(base.1.term, base.0), members)),
+            proof: Some(proof::Proof::new(nodes, (LogPosition::new(base.1.term, base.0), members))),
             outcomes: outcomes::Outcomes::default(),
             flow: flow::Flow::new(nodes),
             logs: vec![LogModel::default(); nodes],
@@ -212,15 +229,36 @@ impl Oracle {
         self.seen[cx.at] = Seen::of(raw);
         self.elections.on_start(cx.at);
         self.flow.on_start(cx.at);
-        self.proof.on_start(cx);
-        Ok(())
+        let node = cx.node();
+        let is_refounded =
+            node.disks > 0 && node.disk.last().is_zero() && !node.machine.conf_state.voters.is_empty();
+        self.proof.take_if(|proof| {
+            is_refounded || node.is_async() && !proof.covers_start(node.id, raw.applied_index())
+        });
+        self.prove(|proof| {
+            proof.on_start(node.id);
+            proof.on_call(node.id, memory_of(raw))
+        })
+    }
+
+    fn prove(&mut self, check: impl FnOnce(&mut proof::Proof) -> Check) -> Check {
+        self.proof.as_mut().map_or(Ok(()), check)
     }
 
     /// Forgets the durable votes and the log of a node whose disk was replaced.
     pub fn on_replaced(&mut self, at: usize) {
         self.votes.on_replaced(at);
-        self.proof.on_replaced(at);
+        if let (Some(proof), Some(id)) = (&mut self.proof, NodeId::new(at as u64 + 1)) {
+            proof.on_replaced(id);
+        }
         self.logs[at] = LogModel::default();
+    }
+
+    /// Notes that a crash may have cost a node entries that it had acknowledged.
+    pub(crate) fn on_entries_lost(&mut self, id: NodeId) {
+        if let Some(proof) = &mut self.proof {
+            proof.on_loss(id);
+        }
     }
 
     /// Notes that a node's clock has ticked, before the core's reaction is checked.
@@ -249,10 +287,8 @@ impl Oracle {
         if let Body::Heartbeat(heartbeat) = &message.body {
             self.missing = losses::missing(message.term, heartbeat, &self.logs[cx.at]);
         }
-        if let Body::RequestVote(request) = &message.body
-            && (raw.term(), raw.hard_state().vote.is_some()) < (message.term, true)
-        {
-            self.proof.on_request(cx.at, message.term, message.from, request.last);
+        if let Some(proof) = &mut self.proof {
+            proof.on_arrival(message);
         }
         self.flow.on_arrival(cx.at, raw.term(), message);
         if summary.kind == Kind::TransferLeader {
@@ -315,16 +351,15 @@ impl Oracle {
         }
         let now = Seen::of(raw);
         let before = std::mem::replace(&mut self.seen[cx.at], now);
-        if before == now {
+        if before == now && cause != Cause::Configured {
             return Ok(());
         }
         cursors::check_monotonic(cx, &before, &now)?;
         losses::check_stillness(cx, raw, &before, &now)?;
         if (before.role, before.hard.term) != (now.role, now.hard.term) {
-            let Oracle { elections, history, votes, logs, proof, .. } = self;
+            let Oracle { elections, history, votes, logs, .. } = self;
             elections.on_role(cx, raw, cause, (&before, &now), history, votes, &logs[cx.at])?;
             if now.role == Some(RoleKind::Leader) {
-                proof.on_elected(cx, now.hard.term, logs[cx.at].last())?;
                 // Late votes may elect a leader of an earlier term than the lease's. It can't do any harm,
                 // because a quorum ignores its messages.
                 leases::check_others(cx, "is elected", false)?;
@@ -338,13 +373,7 @@ impl Oracle {
         } else if now.hard.commit > before.hard.commit && cause == Cause::Message(Kind::VoteReply) {
             cx.hit(Mark::CommitLearned);
         }
-        if now.hard.commit > before.hard.commit
-            && let Some(committed) = self.history.committed(now.hard.commit)
-        {
-            let entry = LogPosition::new(committed.record.term, now.hard.commit);
-            self.proof.on_commit(cx.node().id, now.hard.term, entry)?;
-        }
-        Ok(())
+        self.prove(|proof| proof.on_call(raw.id(), memory_of(raw)))
     }
 
     /// Checks a `Ready` (`LeaderAppendOnly`, `LogMatching`, `ContiguousLog`).
@@ -365,7 +394,7 @@ impl Oracle {
         }
         let Oracle { elections, history, logs, .. } = self;
         logs::on_entries(cx, raw, &ready.entries, elections, history, &mut logs[cx.at])?;
-        self.proof.on_entries(&ready.entries);
+        self.prove(|proof| ready.entries.iter().try_for_each(|entry| proof.on_entry(raw.id(), entry)))?;
         if raw.role() == RoleKind::Leader && ready.entries.iter().any(|entry| entry.payload.is_conf_change())
         {
             self.configurations.on_appended(Members::of(raw.membership()), &ready.entries);
@@ -440,7 +469,7 @@ impl Oracle {
             | Body::ReadIndex(_)
             | Body::ReadIndexReply(_) => {}
         }
-        Ok(())
+        self.prove(|proof| proof.on_send(raw.id(), message))
     }
 
     /// Checks a completed write (`VoteOnce`, `MatchAccuracy`). `entries` says whether it contained entries.
@@ -449,7 +478,7 @@ impl Oracle {
     /// Returns the first violation.
     pub fn on_durable<P: Parts>(&mut self, cx: &Context<P>, entries: bool) -> Check {
         self.votes.on_durable(cx)?;
-        self.proof.on_durable(cx)?;
+        self.prove(|proof| proof.on_durable(cx.node().id, stored_by(cx.node())))?;
         match self.elections.last_leader() {
             Some(leader) if entries && leader != cx.at => {
                 let there = Context { at: leader, ..*cx };

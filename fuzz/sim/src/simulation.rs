@@ -21,6 +21,7 @@ mod requests;
 mod run;
 mod script;
 mod setup;
+mod tears;
 mod trail;
 mod triggers;
 mod world;

@@ -3,7 +3,7 @@
 
 use raft_core::{ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2, Message, NodeId};
 
-use crate::cluster::CrashPoint;
+use crate::cluster::{CrashPoint, Occasion};
 use crate::disk::ReadFault;
 use crate::network::Kind;
 
@@ -72,7 +72,7 @@ pub struct Limits {
 
 /// An event in a run. Nodes and clients are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(super) enum Action {
     /// Ticks a node's clock.
     Tick(usize),
     /// Delivers a message.
@@ -86,6 +86,8 @@ pub enum Action {
     Crash { at: usize, keep: usize, torn: bool },
     /// Makes a node crash at this point of handling its next `Ready`.
     SetCrashPoint { at: usize, point: CrashPoint },
+    /// Makes a node that writes in steps crash during its next write of this kind. `cut` decides the point.
+    SetTear { at: usize, occasion: Occasion, cut: usize },
     /// Starts a node.
     Start(usize),
     /// Corrupts a node's disk and stops the node.
@@ -180,6 +182,7 @@ impl Action {
             | Action::Complete { at, .. }
             | Action::Crash { at, .. }
             | Action::SetCrashPoint { at, .. }
+            | Action::SetTear { at, .. }
             | Action::FailReads { at, .. }
             | Action::Write { at, .. }
             | Action::Read { at, .. }

@@ -227,6 +227,11 @@ impl Driver {
                 format!("more than {MAX_IN_FLIGHT} messages are in flight"),
             );
         }
+        if let Some(at) = world.torn.take() {
+            let longest = [10_000, 500_000, self.plan.down][self.rng.index(0..3)];
+            let after = self.rng.u64(0..longest);
+            self.schedule(world.now + after, Due::Start(at));
+        }
         if let Some(at) = action.node() {
             self.schedule_work(world, at);
         }
@@ -546,7 +551,7 @@ impl Driver {
         }
         self.perform(world, Action::Start(at))?;
         self.start_clock(world, at);
-        Ok(())
+        self.set_tears(world, at)
     }
 
     /// Starts a node with an empty disk in place of a corrupt one once it is removed, or tries again later.

@@ -6,7 +6,7 @@ use super::fault::Fault;
 use super::random::AnyIndex;
 use super::triggers::Trigger;
 use super::world::World;
-use crate::cluster::CrashPoint;
+use crate::cluster::{CrashPoint, Occasion};
 use crate::coverage::Mark;
 use crate::disk::ReadFault;
 use crate::members::Set;
@@ -255,6 +255,26 @@ impl Driver {
         self.perform(world, Action::Crash { at, keep: 0, torn: true })?;
         let after = self.rng.u64(10_000..500_000);
         self.schedule(world.now + after, Due::Start(at));
+        Ok(())
+    }
+
+    /// Draws the kinds of write during which a node that writes in steps will crash. The rare kinds are drawn
+    /// most often.
+    pub(super) fn set_tears<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
+        if !(self.chaos && self.plan.has(Fault::Crash) && world.nodes[at].writes_in_steps) {
+            return Ok(());
+        }
+        for &(occasion, _) in Occasion::ALL {
+            let one_in = match occasion {
+                Occasion::Replacement | Occasion::TwoChanges => 2,
+                Occasion::NewTerm | Occasion::Standing | Occasion::Snapshot => 4,
+                Occasion::Any | Occasion::Change => 8,
+            };
+            if self.rng.u32(0..one_in) == 0 {
+                let cut = self.rng.index(0..1024);
+                self.perform(world, Action::SetTear { at, occasion, cut })?;
+            }
+        }
         Ok(())
     }
 

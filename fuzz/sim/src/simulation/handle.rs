@@ -92,7 +92,7 @@ impl<P: Parts> World<P> {
             node.disk.submit(std::mem::take(ready));
             return Ok(());
         }
-        if needs_write && self.crash_if_set(at, CrashPoint::Sent)? {
+        if needs_write && self.crash_if_set(at, CrashPoint::Sent)? || self.tear_if_set(at, ready)? {
             return Ok(());
         }
         self.finish(at, ready, needs_write)
@@ -237,7 +237,11 @@ impl<P: Parts> World<P> {
 
     /// Completes the oldest pending write and tells the core.
     pub(super) fn complete_one(&mut self, at: usize) -> Check {
-        let Some(write) = self.nodes[at].disk.complete_one()? else { return Ok(()) };
+        let Some(write) = self.nodes[at].disk.take_oldest() else { return Ok(()) };
+        if self.tear_if_set(at, &write)? {
+            return Ok(());
+        }
+        self.nodes[at].disk.write_now(&write)?;
         if let Some(snapshot) = &write.snapshot {
             self.restore(at, snapshot)?;
         }

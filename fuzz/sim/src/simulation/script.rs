@@ -26,7 +26,7 @@ use raft_core::{ConfChangeKind, ConfChangeTransition, NodeId};
 use super::action::{Action, Change, Limits, MessageId};
 use super::fault::Fault;
 use super::report::Options;
-use crate::cluster::CrashPoint;
+use crate::cluster::{CrashPoint, Occasion};
 use crate::disk::ReadFault;
 use crate::network::Kind;
 
@@ -165,6 +165,9 @@ impl fmt::Display for Action {
             Action::SetCrashPoint { at, point } => {
                 write!(f, "fuse {} {}", at + 1, name(CRASH_POINTS, &point))
             }
+            Action::SetTear { at, occasion, cut } => {
+                write!(f, "tear {} {} {cut}", at + 1, name(Occasion::ALL, &occasion))
+            }
             Action::Start(at) => write!(f, "start {}", at + 1),
             Action::CorruptDisk(at) => write!(f, "spoil {}", at + 1),
             Action::Replace(at) => write!(f, "replace {}", at + 1),
@@ -280,6 +283,10 @@ impl<'a> Words<'a> {
             "apply" => Action::Apply(self.at()?),
             "crash" => Action::Crash { at: self.at()?, keep: self.amount()?, torn: self.number()? },
             "fuse" => Action::SetCrashPoint { at: self.at()?, point: value(CRASH_POINTS, self.word()?)? },
+            "tear" => {
+                let (at, occasion) = (self.at()?, value(Occasion::ALL, self.word()?)?);
+                Action::SetTear { at, occasion, cut: self.number()? }
+            }
             "start" => Action::Start(self.at()?),
             "spoil" => Action::CorruptDisk(self.at()?),
             "replace" => Action::Replace(self.at()?),

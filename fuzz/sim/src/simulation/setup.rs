@@ -12,6 +12,7 @@ use crate::machine::Machine;
 use crate::members::Members;
 use crate::oracle::Oracle;
 use crate::parts::{CLIENTS, Parts};
+use crate::store::Store;
 use crate::violation::Check;
 
 /// The number of nodes in a cluster whose membership changes. Some of them aren't members at first.
@@ -185,6 +186,10 @@ fn any_world<P: Parts>(
         if let Some(node) = nodes.last_mut() {
             node.vouched = vouched && members.contains(&id);
         }
+    }
+    // This draws no number, so that a seed gives the same cluster with any storage.
+    if P::Storage::NONE && nodes.first().is_some_and(|node| node.options.config.seed % 5 < 2) {
+        nodes.iter_mut().for_each(|node| node.writes_in_steps = node.options.config.seed % 8 > 0);
     }
     let base = (founded.index, LogRecord { term: founded.term, ..LogRecord::default() });
     let oracle = Oracle::new(nodes.len(), Members::of_state(&conf_state), base);

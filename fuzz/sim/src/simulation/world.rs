@@ -30,6 +30,8 @@ pub(super) struct World<P: Parts> {
     pub(super) sent: Vec<Sent>,
     /// The messages that are still in flight when the faults end.
     pub(super) lingering: Vec<Sent>,
+    /// The node that has just crashed between the steps of a write, until the driver schedules its start.
+    pub(super) torn: Option<usize>,
     /// Whether a node that lost its disk was given the storage of a new cluster.
     is_refounded: bool,
     /// The record of what happened, if it is wanted.
@@ -52,6 +54,7 @@ impl<P: Parts> World<P> {
             report: Report::default(),
             sent: Vec::new(),
             lingering: Vec::new(),
+            torn: None,
             is_refounded: false,
             trail: None,
             observer: None,
@@ -105,6 +108,12 @@ impl<P: Parts> World<P> {
             Action::Crash { at, keep, torn } => self.crash(at, keep, torn),
             Action::SetCrashPoint { at, point } => {
                 self.nodes[at].crash_point = Some(point);
+                Ok(())
+            }
+            Action::SetTear { at, occasion, cut } => {
+                let node = &mut self.nodes[at];
+                node.tears.retain(|(other, _)| *other != occasion);
+                node.tears.extend(node.writes_in_steps.then_some((occasion, cut)));
                 Ok(())
             }
             Action::Start(at) => self.start(at),
@@ -190,7 +199,11 @@ impl<P: Parts> World<P> {
                 self.lingering.extend(sent.take());
                 Ok(())
             }
-            Action::Heal => Ok(()),
+            Action::Heal => {
+                self.nodes.iter_mut().for_each(|node| node.tears.clear());
+                self.torn = None;
+                Ok(())
+            }
         }
     }
 
@@ -345,9 +358,14 @@ impl<P: Parts> World<P> {
         self.start(at)
     }
 
-    /// Stops a node and wipes its disk. Only [`may_found_again`](World::may_found_again) sets a limit.
+    /// Returns whether a node may lose data. Only [`may_found_again`](World::may_found_again) sets a limit.
+    pub(super) fn may_lose_data(&self, at: usize) -> bool {
+        !self.is_refounded || self.half_remembers_without(at)
+    }
+
+    /// Stops a node and wipes its disk.
     fn wipe(&mut self, at: usize, as_founder: bool) -> Check {
-        if self.is_refounded && !self.half_remembers_without(at) {
+        if !self.may_lose_data(at) {
             return Ok(());
         }
         self.coverage.hit_if(self.oracle.newest_members().is_voter(self.nodes[at].id), Mark::VoterWiped);
@@ -382,7 +400,10 @@ impl<P: Parts> World<P> {
     fn damage(&mut self, at: usize) -> Check {
         let node = &mut self.nodes[at];
         let Some(raw) = &mut node.raw else { return Ok(()) };
-        if raw.request_snapshot().is_ok() {
+        // Vouching at the next start would hide that a crash has lost the entries after the snapshot.
+        let must_cover = node.writes_in_steps && node.vouched;
+        let result = if must_cover { raw.request_covering_snapshot() } else { raw.request_snapshot() };
+        if result.is_ok() {
             node.damaged = true;
             self.coverage.hit(Mark::SnapshotWanted);
             self.coverage.hit_if(node.disk.queued_snapshot().is_some(), Mark::SnapshotTwice);
@@ -445,8 +466,6 @@ impl<P: Parts> World<P> {
     /// Checks an outgoing message and hands it to the network.
     pub(super) fn send(&mut self, at: usize, mut message: Message) -> Check {
         self.nodes[at].pack(&mut message)?;
-        let (oracle, cx) = self.look(at);
-        oracle.on_send(&cx, &message)?;
         let kind = Kind::of(&message.body);
         let to = usize::try_from(message.to.get() - 1).unwrap_or(usize::MAX);
         if to >= self.nodes.len() {
@@ -458,6 +477,8 @@ impl<P: Parts> World<P> {
                 ),
             );
         }
+        let (oracle, cx) = self.look(at);
+        oracle.on_send(&cx, &message)?;
         let slot = (at * self.nodes.len() + to) * Kind::ALL.len() + kind as usize;
         let number = self.numbers[slot];
         self.numbers[slot] += 1;

@@ -1,5 +1,6 @@
 //! The tests of raft-sim. They are one program, so that they are linked once and run side by side.
 
+mod clauses;
 mod course;
 mod explore;
 mod histories;
@@ -10,3 +11,12 @@ mod seeds;
 mod state_machine;
 mod storage_suite;
 mod units;
+
+/// The private module that `clauses` tests.
+#[path = "../../../src/oracle"]
+mod oracle {
+    pub mod proof;
+}
+
+// That module names these through `crate`.
+use raft_sim::{invariant, members, violation};

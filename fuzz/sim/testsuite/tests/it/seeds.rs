@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use raft_sim::coverage::Mark;
+use raft_sim::coverage::{Mark, StepMark};
 use raft_sim::invariant::Invariant;
-use raft_sim::simulation::{Moment, Schedule, observe, replay, with_remarks};
+use raft_sim::simulation::{Moment, Schedule, TITLE, observe, replay, with_remarks};
 use raft_sim::{Fault, Options, Report, run};
 
 /// Runs `count` seeds, starting with `from`, and returns their combined report.
@@ -42,6 +42,8 @@ fn membership_changes_violate_no_invariant_and_reach_most_coverage_marks() {
     assert!(sum.changes > 200 && sum.transfers > 50, "{sum:?}");
     let missing: Vec<_> = sum.coverage.missing().map(|mark| mark.text()).collect();
     assert!(missing.len() < Mark::ALL.len() / 5, "not reached: {missing:#?}");
+    let missing: Vec<_> = sum.coverage.step_counts().filter(|(_, count)| *count == 0).collect();
+    assert!(missing.len() < StepMark::ALL.len() / 2, "not reached: {missing:?}");
 }
 
 /// The guide sets no conditions for a lost disk, so the simulator must not keep any either.
@@ -84,6 +86,13 @@ fn a_seed_determines_the_whole_run() {
         let other = run(seed + 1, &options).map(|report| report.fingerprint);
         assert_ne!(other.ok(), Some(first.fingerprint));
     }
+}
+
+#[test]
+fn a_schedule_keeps_a_crash_between_the_steps_of_a_write() {
+    let action = "1200 tear 2 snapshot 5";
+    let schedule: Schedule = format!("{TITLE}\nseed 17\n----\n{action}\n").parse().unwrap();
+    assert!(schedule.to_string().contains(action), "{schedule}");
 }
 
 /// Uses disks that lose votes, so that a node can vote twice.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use raft_sim::coverage::Mark;
+use raft_sim::coverage::{Mark, StepMark};
 use raft_sim::simulation::with_remarks;
 use raft_sim::{Failure, Fault, Options, Report, run};
 
@@ -136,10 +136,12 @@ fn main() -> ExitCode {
     });
     bar.finish_and_clear();
     println!("{}", summary(runs, failed, &sum, start.elapsed()));
-    let missing: Vec<_> = sum.coverage.missing().map(|mark| mark.text()).collect();
-    println!("{:<10} {} of {} marks reached", "coverage", Mark::ALL.len() - missing.len(), Mark::ALL.len());
+    let mut missing: Vec<_> = sum.coverage.missing().map(|mark| mark.text()).collect();
+    missing.extend(sum.coverage.step_counts().filter(|(_, count)| *count == 0).map(|(mark, _)| mark.text()));
+    let marks = Mark::ALL.len() + StepMark::ALL.len();
+    println!("{:<10} {} of {marks} marks reached", "coverage", marks - missing.len());
     // After only a few runs, the list would be long.
-    if args.all_met || missing.len() < Mark::ALL.len() / 5 {
+    if args.all_met || missing.len() < marks / 5 {
         missing.iter().for_each(|text| println!("not reached: {text}"));
     }
     if failed == 0 && (missing.is_empty() || !args.all_met) { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -1,0 +1,40 @@
+//! Reads the fields that the core puts into the contexts of messages. The core's own decoder isn't used, so
+//! a change of the format, which would break a rolling upgrade, fails the simulation.
+
+use raft_core::{Index, LogPosition, Term};
+
+/// The contents of the context of a heartbeat or of its reply.
+pub(super) enum Content {
+    /// A round of heartbeats, or zero.
+    Round { number: u64, is_provisional: bool },
+    /// A roll call, with the candidate's incarnation and log.
+    Call(u64, LogPosition),
+    /// The reply to the roll call of an incarnation.
+    Confirmation { candidate: u64, counts: bool },
+    /// An entry, and a term by which it was committed.
+    Commit(LogPosition, Term),
+    /// A note that only affects progress.
+    Other,
+}
+
+pub(super) fn read(context: &[u8]) -> Content {
+    let (words, rest) = context.as_chunks::<8>();
+    let Some(note) = words.first_chunk() else {
+        let number = words.first().map_or(0, |word| u64::from_be_bytes(*word) & u64::MAX >> 1);
+        return Content::Round { number, is_provisional: rest.len() % 2 == 1 };
+    };
+    let [_, kind, candidate, _, term, index] = note.map(u64::from_be_bytes);
+    let position = LogPosition::new(Term::new(term), Index::new(index));
+    let [is_second, is_full, is_founder] = [1, 2, 4].map(|bit| kind & bit != 0);
+    match kind & 0xf0 {
+        0x10 => Content::Call(candidate, position),
+        0x20 => Content::Confirmation { candidate, counts: is_full || is_second && is_founder },
+        0x30 => Content::Commit(position, Term::new(candidate)),
+        _ => Content::Other,
+    }
+}
+
+/// Returns whether a request for a read index, or its reply, serves to catch up.
+pub(super) fn is_catch_up(number: u64, context: &[u8]) -> bool {
+    number != 0 && context.starts_with(&number.to_be_bytes())
+}

@@ -1,0 +1,172 @@
+//! Breaks each clause of the proof's invariant with forged observations, to show that its check can fail.
+
+mod forge;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use raft_core::ConfChangeKind::{AddVoter, Remove};
+use raft_core::RoleKind::{Candidate, Follower, Leader};
+use raft_core::{
+    AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, InstallSnapshot, LogPosition,
+    RequestVote, VoteReply,
+};
+use raft_sim::violation::Check;
+
+use forge::{Forge, at, id, words};
+
+/// A clause, and steps that break it in the cluster of [`Forge::new`] with three voters. Some clauses follow
+/// from others, so their steps ignore an earlier violation.
+type Case = (&'static str, fn(&mut Forge) -> Check);
+
+const DISKS: &[Case] = &[
+    ("log", |f| f.copy(2, 1, at(1, 3))),
+    ("stored", |f| f.write(1, |disk| disk.hard.commit = Index::new(2))),
+    ("sound", |f| f.wipe(2).and(f.copy(2, 1, at(1, 2))).and(f.write(2, |it| it.hard.catching_up = false))),
+    ("keeps its fence", |f| {
+        f.wipe(3).and(f.append(1)).and(f.copy(2, 1, at(1, 3))).and(f.copy(3, 1, at(1, 3)))?;
+        f.write(3, |disk| disk.hard.catching_up = false)?;
+        f.copy(3, 1, at(1, 2))
+    }),
+    ("keeps its entries", |f| f.copy(1, 1, at(1, 1))),
+    ("keeps its vote", |f| f.campaign(2, 2).and(f.campaign(3, 2)).and(f.pledge(2, 3))),
+    ("LEADERS HAVE WHAT IS COMMITTED", |f| f.elect(2, 2, 3).and(f.copy(3, 1, at(1, 2)))),
+    ("ONE HISTORY", |f| {
+        f.elect(2, 2, 3).and(f.append(2)).and(f.copy(3, 2, at(2, 2)))?;
+        f.copy(3, 1, at(1, 2))
+    }),
+    ("voters outlast their leader", |f| {
+        f.elect(2, 2, 3).and(f.wipe(2)).and(f.append(1))?;
+        f.copy(3, 1, at(1, 3))
+    }),
+];
+
+const ROLES: &[Case] = &[
+    ("NODES APPLY THE HISTORY", |f| f.copy(4, 1, at(1, 2)).and(f.run(4, Follower, 2))),
+    ("LEADERS APPLY THE HISTORY", |f| f.run(1, Leader, 2)),
+    ("begun", |f| f.campaign(3, 1)),
+    ("live", |f| f.wipe(2).and(f.campaign(2, 2))),
+    ("one campaign", |f| f.wipe(1).and(f.campaign(1, 1))),
+    ("pledged", |f| f.write(3, |disk| disk.hard.vote = Some(id(2)))),
+    ("running", |f| f.wipe(2).and(f.run(2, Candidate, 0))),
+    ("candidate", |f| f.run(2, Candidate, 0)),
+    ("leader", |f| f.copy(2, 1, at(1, 2)).and(f.campaign(3, 2)).and(f.run(3, Leader, 0))),
+    ("won", |f| f.elect(2, 2, 4)),
+    ("voters", |f| f.campaign(2, 2).and(f.pledge(3, 2)).and(f.run(2, Leader, 0))),
+    ("not on both sides", |f| f.elect(2, 2, 1)),
+    ("holders refuse", |f| f.copy(2, 1, at(1, 2)).and(f.elect(3, 2, 2))),
+    ("votes once", |f| {
+        f.campaign(2, 2)?;
+        f.elect(3, 2, 2).unwrap_err();
+        f.elect(3, 2, 2)
+    }),
+];
+
+const CHANGES: &[Case] = &[
+    ("changes", |f| f.change(3, AddVoter, 4).and(f.change(4, Remove, 3))),
+    ("leader's configuration", |f| add_fourth_voter(f).and(f.change(4, Remove, 3))),
+    ("one change at a time", |f| {
+        add_fourth_voter(f)?;
+        f.members.voters = f.members.voters.with(id(4));
+        f.run(1, Leader, 3).and(f.change(4, Remove, 3))?;
+        f.copy(3, 1, at(1, 4))
+    }),
+    ("a pair votes", |f| f.change(3, Remove, 3).and(f.copy(1, 1, at(1, 3))).and(f.elect(1, 2, 3))),
+    ("held growth", store_growth_late),
+    ("inherited growth", |f| {
+        store_growth_late(f).and(f.campaign(1, 3)).unwrap_err();
+        f.elect(1, 3, 2)
+    }),
+];
+
+const MESSAGES: &[Case] = &[
+    ("RequestVote", |f| f.campaign(2, 2).and(f.send(2, 3, Body::RequestVote(RequestVote::default())))),
+    ("vote", |f| f.send(3, 1, Body::RequestVoteReply(VoteReply::Provisional))),
+    ("full vote", |f| f.wipe(3).and(f.elect(2, 2, 3))),
+    ("Call", |f| f.campaign(2, 2).and(f.send(2, 3, heartbeat(0, at(0, 0), note(0x10))))),
+    ("Confirmation", |f| f.send(2, 1, reply(note(0x20)))),
+    ("Commit", |f| f.send(2, 3, reply(note(0x30)))),
+    ("Refused", |f| f.send(1, 2, Body::PreVoteReply(VoteReply::Refused { commit: at(1, 2) }))),
+    ("AppendEntries", |f| f.send(1, 2, append(at(1, 3), 1))),
+    ("commit index", |f| f.send(1, 2, append(at(1, 2), 2))),
+    ("commit index", |f| {
+        add_fourth_voter(f)?;
+        f.members.voters = f.members.voters.with(id(4));
+        f.run(1, Leader, 3).and(f.change(4, Remove, 3))?;
+        f.send(1, 2, append(at(1, 4), 2))
+    }),
+    ("InstallSnapshot", |f| {
+        let mut install = Box::<InstallSnapshot>::default();
+        let metadata = &mut install.snapshot.metadata;
+        LogPosition { term: metadata.term, index: metadata.index } = at(1, 2);
+        f.send(1, 2, Body::InstallSnapshot(install))
+    }),
+    ("acceptance", |f| f.send(2, 1, accepted(3))),
+    ("accepted is held", |f| f.send(2, 1, accepted(2))),
+    ("Accepted", |f| f.wipe(2).and(f.copy(2, 1, at(1, 2))).and(f.send(2, 1, accepted(2)))),
+    ("Heartbeat", |f| f.send(1, 4, heartbeat(1, at(0, 0), Bytes::new()))),
+    ("counted is held", |f| f.send(1, 2, heartbeat(1, at(1, 2), Bytes::new()))),
+    ("HeartbeatReply", |f| f.send(2, 1, reply(words(&[1])))),
+    ("the heir's voters refuse", |f| {
+        f.elect(2, 2, 3).and(f.send(1, 3, heartbeat(1, at(1, 1), words(&[1]))))?;
+        f.send_in(1, 3, 1, reply(words(&[1])))
+    }),
+    ("ReadIndex", |f| f.ask(true)),
+    ("seed", |f| f.ask(false).and(f.ask(false))),
+    ("fence", |f| f.ask(false).and(f.answer(1))),
+    ("ReadIndexReply", |f| f.ask(false).and(f.append(1)).and(f.answer(3))),
+];
+
+/// Commits the promotion of the learner as entry 3.
+fn add_fourth_voter(f: &mut Forge) -> Check {
+    f.change(3, AddVoter, 4).and(f.copy(1, 1, at(1, 3))).and(f.copy(2, 1, at(1, 3)))
+}
+
+/// Lets a single voter store the addition of a second one only in the next term.
+fn store_growth_late(f: &mut Forge) -> Check {
+    *f = Forge::new(1)?;
+    f.change(3, AddVoter, 2).and(f.copy(1, 2, at(1, 3)))
+}
+
+/// Returns a note that names entry 2 of term 1.
+fn note(kind: u64) -> Bytes {
+    words(&[u64::MAX, kind, 1, 0, 1, 2])
+}
+
+fn heartbeat(commit: u64, match_position: LogPosition, context: Bytes) -> Body {
+    Body::Heartbeat(Heartbeat { commit: Index::new(commit), match_position, context })
+}
+
+fn reply(context: Bytes) -> Body {
+    Body::HeartbeatReply(HeartbeatReply { context })
+}
+
+fn append(prev: LogPosition, commit: u64) -> Body {
+    Body::AppendEntries(AppendEntries { prev, commit: Index::new(commit), ..AppendEntries::default() })
+}
+
+fn accepted(index: u64) -> Body {
+    Body::AppendEntriesReply(AppendEntriesReply::Accepted { index: Index::new(index) })
+}
+
+#[test]
+fn each_clause_that_is_listed_as_checked_can_fail() {
+    let cases = [DISKS, ROLES, CHANGES, MESSAGES].concat();
+    for (clause, steps) in &cases {
+        let violation = steps(&mut Forge::new(3).unwrap()).expect_err(clause);
+        assert!(violation.what.ends_with(&format!("(`{clause}` in the proof)")), "{clause}: {violation}");
+    }
+    let list = include_str!("../../../../proof/simulated.txt").lines();
+    let listed = list.filter_map(|line| line.strip_prefix("checked: ")).flat_map(|names| names.split(", "));
+    assert_eq!(listed.collect::<BTreeSet<_>>(), cases.iter().map(|(clause, _)| *clause).collect());
+}
+
+#[test]
+fn the_proof_has_no_node_that_starts_with_a_commit_of_a_later_term() -> Check {
+    let mut f = Forge::new(3)?;
+    f.copy(4, 1, at(1, 2)).and(f.elect(1, 2, 2)).and(f.append(1)).and(f.copy(2, 2, at(2, 3)))?;
+    assert!(!f.proof.covers_start(id(4), Index::new(2)));
+    f.copy(4, 2, at(1, 2))?;
+    assert!(f.proof.covers_start(id(4), Index::new(2)));
+    Ok(())
+}
