@@ -1,5 +1,17 @@
 //! Turns a fuzzer's bytes into decisions.
 
+use fastrand::Rng;
+
+use crate::hash::mix;
+
+/// Continues an input to at least `length` bytes, with random ones that depend on all of it. A fuzzer begins
+/// with inputs of a few bytes, in which a cluster wouldn't even elect a leader.
+pub(crate) fn padded(data: &[u8], length: usize) -> Vec<u8> {
+    let mut rng =
+        Rng::with_seed(data.iter().fold(data.len() as u64, |hash, byte| mix(hash, u64::from(*byte))));
+    data.iter().copied().chain((data.len()..length).map(|_| rng.u8(..))).collect()
+}
+
 /// Reads bytes as decisions, from the first to the last. When they run out, each decision is the first
 /// choice.
 ///

@@ -1,5 +1,102 @@
 //! Simulates clusters of whole programs: a node's event loop, with the core and everything around it.
 //!
+//! # A blocking loop
+//!
+//! Implement [`EventLoop`] for your server. The kit lends it files and a network ([`Io`]), runs a [`Plan`] of
+//! requests and faults, and names each [`Duty`] that the loop neglects. The chapter `raft_core::guide::fuzzing`
+//! has the instructions, and `examples/counter` is the template to copy. This is the README's loop, which has
+//! no files, snapshots or clients:
+//!
+//! ```
+//! use std::error::Error;
+//!
+//! use raft_core::{Bytes, Config, MemoryStorage, RawNode};
+//! use raft_sim::parts::Command;
+//! use raft_sim::program::{self, EventLoop, Input, Io, Plan, Reply};
+//!
+//! struct Server {
+//!     node: RawNode<MemoryStorage>,
+//!     applied: Vec<String>,
+//!     io: Io,
+//! }
+//!
+//! impl EventLoop for Server {
+//!     type Storage = MemoryStorage;
+//!     type State = Vec<String>;
+//!
+//!     const DURABLE: bool = false;
+//!     const SNAPSHOTS: bool = false;
+//!     const SESSIONS: bool = false;
+//!
+//!     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
+//!         let storage = MemoryStorage::new_cluster(io.initial_voters());
+//!         let node = RawNode::builder(Config::new(io.id(), io.seed())).start(storage)?;
+//!         Ok(Server { node, applied: Vec::new(), io })
+//!     }
+//!     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
+//!         match input {
+//!             Input::Tick => self.node.tick(),
+//!             Input::Message(message) => match self.node.step(message) {
+//!                 Err(error) if error.is_fatal() => return Err(error.into()),
+//!                 _ => {}
+//!             },
+//!             Input::Write(request, command) => {
+//!                 let proposal = self.node.propose(command);
+//!                 self.io.reply(request, if proposal.is_ok() { Reply::Unknown } else { Reply::Failed });
+//!             }
+//!             Input::Read(request) => self.io.reply(request, Reply::Failed),
+//!             _ => {}
+//!         }
+//!         Ok(())
+//!     }
+//!     fn work(&mut self) -> Result<(), Box<dyn Error>> {
+//!         let mut network = Vec::new();
+//!         while self.node.has_ready() {
+//!             let mut ready = self.node.ready();
+//!             network.append(&mut ready.messages);
+//!             self.node.storage_mut().persist(&ready)?;
+//!             network.append(&mut ready.persisted_messages);
+//!             for entry in &ready.committed_entries {
+//!                 if let Some(data) = entry.data() {
+//!                     self.applied.push(String::from_utf8_lossy(data).into_owned());
+//!                 }
+//!             }
+//!             self.node.advance(ready)?;
+//!         }
+//!         network.into_iter().for_each(|message| self.io.send(message));
+//!         Ok(())
+//!     }
+//!     fn node(&self) -> &RawNode<MemoryStorage> {
+//!         &self.node
+//!     }
+//!     fn state(&self) -> Vec<String> {
+//!         self.applied.clone()
+//!     }
+//!     fn command(command: Command) -> Bytes {
+//!         format!("{} {}", command.client, command.sequence).into()
+//!     }
+//!     fn apply(state: &mut Vec<String>, command: &Bytes) {
+//!         state.push(String::from_utf8_lossy(command).into_owned());
+//!     }
+//!     fn query(state: &Vec<String>) -> String {
+//!         state.len().to_string()
+//!     }
+//! }
+//!
+//! // In a fuzz target:
+//! program::fuzz::<Server>(b"any bytes");
+//! // In tests:
+//! program::replay::<Server>("seed 7, elect, write leader, isolate leader, elect, write leader");
+//! Plan::from_seed(1).run::<Server>().unwrap();
+//! // With the feature `proptest`:
+//! # #[cfg(feature = "proptest")]
+//! proptest::proptest!(proptest::test_runner::Config::with_cases(3), |(plan in program::plans())| {
+//!     plan.run::<Server>()?;
+//! });
+//! ```
+//!
+//! # A loop that writes in the background
+//!
 //! ```text
 //!   ticks, messages, finished disk writes ──► Program ──► messages to send, data to store, applied commands
 //! ```
@@ -12,11 +109,15 @@
 //! the answers. [`run_bytes`] lets a fuzzer choose the requests and the faults.
 //! `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
 
+mod blocking;
 mod cluster;
 mod from_bytes;
 mod hardware;
 mod service;
 
+#[cfg(feature = "proptest")]
+pub use blocking::plans;
+pub use blocking::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Summary, fuzz, replay};
 pub use cluster::{Cluster, Traffic};
 pub use from_bytes::run_bytes;
 pub use hardware::{Event, Flight, Hardware};

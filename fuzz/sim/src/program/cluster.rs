@@ -335,12 +335,12 @@ impl<P: Program> Cluster<P> {
 }
 
 /// Returns the id of a node.
-fn id(at: usize) -> NodeId {
+pub(super) fn id(at: usize) -> NodeId {
     NonZeroU64::MIN.saturating_add(at as u64).into()
 }
 
 /// Returns the number of the node with this id.
-fn place(id: NodeId) -> usize {
+pub(super) fn place(id: NodeId) -> usize {
     usize::try_from(id.get() - 1).unwrap_or(usize::MAX)
 }
 

@@ -2,15 +2,18 @@
 
 use super::service::{Run, Service, run_through};
 use crate::Failure;
-use crate::choices::Choices;
+use crate::choices::{Choices, padded};
 use crate::network::NetworkConditions;
 use crate::parts::{CLIENTS, StateMachine};
 use crate::violation::Check;
 
+/// The length to which a shorter input is continued.
+const MIN_BYTES: usize = 500;
+
 /// Runs a cluster in which `data` decides which node a client calls, which nodes crash, start or lose their
 /// links, how the network and the disks behave, and how much time passes in between. When the bytes run out,
 /// everything is repaired. Returns the number of answers. Call it from a fuzz target to fuzz your own event
-/// loop.
+/// loop. An input of less than 500 bytes is continued with random ones that depend on it.
 ///
 /// The first two bytes are the seed for the nodes and for the fate of single messages. `disks` and `machine`
 /// are those of [`run`](super::run), and so are the checks.
@@ -23,7 +26,8 @@ pub fn run_bytes<P: Service, M: StateMachine>(
     disks: impl Fn() -> Vec<P::Disk>,
     machine: impl Fn() -> M,
 ) -> Result<u64, Box<Failure>> {
-    let mut choices = Choices::new(data);
+    let data = padded(data, MIN_BYTES);
+    let mut choices = Choices::new(&data);
     let seed = choices.below(1 << 16) as u64;
     run_through::<P, M>(seed, disks, machine, |run| {
         let mut choices = choices.clone();

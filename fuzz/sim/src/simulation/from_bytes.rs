@@ -8,7 +8,7 @@ use super::action::{Action, Change, MessageId};
 use super::failure::Failure;
 use super::replay;
 use super::report::{Options, Report};
-use crate::choices::Choices;
+use crate::choices::{Choices, padded};
 use crate::cluster::CrashPoint;
 use crate::disk::ReadFault;
 use crate::oracle::{Clients, Request};
@@ -17,11 +17,15 @@ use crate::parts::{CLIENTS, Own, Parts};
 /// The number of nodes. Some of them aren't members if the membership changes.
 const NODES: usize = 7;
 
+/// The length to which a shorter input is continued.
+const MIN_BYTES: usize = 1_000;
+
 /// The time between two ticks, in simulated microseconds.
 const TICK: u64 = 100_000;
 
-/// Runs a cluster in which `data` decides when messages arrive, clocks tick, writes complete, nodes crash and
-/// clients call. The first bytes choose the nodes and their settings. Returns what happened.
+/// Runs a cluster in which `data` decides when messages arrive, clocks tick, writes complete, nodes crash,
+/// disks are wiped and clients call. The first bytes choose the nodes and their settings. An input of less
+/// than 1,000 bytes is continued with random ones that depend on it. Returns what happened.
 ///
 /// # Errors
 /// Returns the first violation of an invariant, with the schedule that led to it.
@@ -36,7 +40,8 @@ pub fn run_bytes(data: &[u8]) -> Result<Report, Box<Failure>> {
 /// Returns the first violation of an invariant, with the last events and the schedule that led to it. The
 /// same bytes always fail in the same way, if the parts are deterministic.
 pub fn run_bytes_with<P: Parts>(data: &[u8], parts: &P) -> Result<Report, Box<Failure>> {
-    let mut choices = Choices::new(data);
+    let data = padded(data, MIN_BYTES);
+    let mut choices = Choices::new(&data);
     let changes = choices.flag();
     let options = Options { changes: Some(changes), ..Options::default() };
     let seed = choices.below(1 << 16) as u64;
@@ -121,7 +126,7 @@ impl Choices<'_> {
 
     fn rare(&mut self, at: usize) -> Action {
         let peer = self.below(NODES);
-        match self.below(12) {
+        match self.below(13) {
             0 => Action::Campaign(at),
             1 => Action::Ping(at),
             2 => Action::Unreachable { at, peer },
@@ -137,6 +142,7 @@ impl Choices<'_> {
                 count: self.pick([1, 5]),
                 fault: self.pick([ReadFault::Fetching, ReadFault::Error]),
             },
+            12 => Action::Wipe { at, as_founder: false },
             _ => Action::SetCrashPoint { at, point: self.pick(CrashPoint::ALL) },
         }
     }

@@ -1,0 +1,165 @@
+//! The clients' requests, and the checks of their replies.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{Index, NodeId};
+
+use super::duty::{Duty, Verdict, require};
+use super::event_loop::{EventLoop, Input};
+use super::history::History;
+use super::io::Reply;
+use crate::parts::Command;
+
+/// The events of a run that found nothing. Check it once, because a loop that refuses all reads passes too.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The number of writes that were reported as done.
+    pub writes: u64,
+    /// The number of reads that returned a value.
+    pub reads: u64,
+    /// The number of committed membership changes.
+    pub changes: u64,
+    /// The number of snapshots that nodes received.
+    pub snapshots: u64,
+    /// The number of crashes.
+    pub crashes: u64,
+    /// The number of wiped disks.
+    pub wipes: u64,
+}
+
+enum Request {
+    Write(Bytes),
+    /// A read, with the commit index when it began.
+    Read(Index),
+}
+
+/// The requests with one command.
+#[derive(Default)]
+struct Attempts {
+    /// The number of those that weren't reported as failed.
+    possible: u32,
+    is_written: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Clients {
+    /// The sequence number and the bytes of each client's last command.
+    last: Vec<(u32, Bytes)>,
+    attempts: BTreeMap<Bytes, Attempts>,
+    waiting: BTreeMap<u64, (NodeId, Request)>,
+    requests: u64,
+    pub(super) summary: Summary,
+}
+
+impl Clients {
+    /// Begins a new write, of a client that knows the outcome of its last one. `None` if all clients wait.
+    pub(super) fn write<L: EventLoop>(&mut self, node: NodeId) -> Verdict<Option<Input>> {
+        let is_decided = |attempts: &Attempts| attempts.is_written || attempts.possible == 0;
+        let at = self.last.iter().take_while(|(_, command)| !is_decided(&self.attempts[command])).count();
+        let Ok(client) = u8::try_from(at) else { return Ok(None) };
+        self.last.resize(self.last.len().max(at + 1), Default::default());
+        let sequence = self.last[at].0 + 1;
+        let command = L::command(Command { client, sequence });
+        require!(
+            !self.attempts.contains_key(&command),
+            None,
+            "`EventLoop::command` returns {command:?} twice: include the client and the sequence number"
+        );
+        self.last[at] = (sequence, command.clone());
+        Ok(Some(self.attempt(node, command)))
+    }
+
+    /// Repeats a client's last command, as after a lost reply.
+    pub(super) fn repeat(&mut self, node: NodeId) -> Option<Input> {
+        let commands = self.last.iter().rev().map(|(_, command)| command);
+        let possible = commands.filter(|command| self.attempts[*command].possible > 0);
+        let command = possible.min_by_key(|command| self.attempts[*command].possible)?.clone();
+        Some(self.attempt(node, command))
+    }
+
+    fn attempt(&mut self, node: NodeId, command: Bytes) -> Input {
+        self.attempts.entry(command.clone()).or_default().possible += 1;
+        Input::Write(self.begin(node, Request::Write(command.clone())), command)
+    }
+
+    pub(super) fn read(&mut self, node: NodeId, committed: Index) -> Input {
+        Input::Read(self.begin(node, Request::Read(committed)))
+    }
+
+    fn begin(&mut self, node: NodeId, request: Request) -> u64 {
+        self.requests += 1;
+        self.waiting.insert(self.requests, (node, request));
+        self.requests
+    }
+
+    pub(super) fn on_crash(&mut self, node: NodeId) {
+        self.waiting.retain(|_, (asked, _)| *asked != node);
+    }
+
+    pub(super) fn on_reply<L: EventLoop>(
+        &mut self,
+        number: u64,
+        reply: &Reply,
+        history: &History<L>,
+    ) -> Verdict {
+        match (self.waiting.remove(&number).map(|(_, request)| request), reply) {
+            (Some(Request::Write(command)), Reply::Written | Reply::Value(_)) => {
+                require!(
+                    history.commands.contains_key(&command),
+                    Duty::MatchWrites,
+                    "reports request {number} as done, but no committed entry consists of {command:?}"
+                );
+                self.attempts.entry(command).or_default().is_written = true;
+                self.summary.writes += 1;
+            }
+            (Some(Request::Write(command)), Reply::Failed) => {
+                self.attempts.entry(command).or_default().possible -= 1
+            }
+            (Some(Request::Read(index)), Reply::Value(value)) => {
+                require!(
+                    history.since(index).iter().any(|point| L::query(&point.state) == *value),
+                    Duty::ConfirmReads,
+                    "replies {value:?} to request {number}, but {:?} was committed at index {index} before the read began",
+                    L::query(&history.at(index).state)
+                );
+                self.summary.reads += 1;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks that no command has had more effect than its client expects.
+    pub(super) fn check_effects<L: EventLoop>(&self, history: &History<L>) -> Verdict {
+        for (command, index) in &history.doubled {
+            require!(
+                !self.attempts.contains_key(command),
+                Duty::RecogniseRepeats,
+                "The command {command:?} takes effect at index {} and again at {index}. If your clients never \
+                 repeat a command, set `EventLoop::SESSIONS` to false",
+                history.commands[command]
+            );
+        }
+        for (command, _) in self.attempts.iter().filter(|(_, attempts)| attempts.possible == 0) {
+            require!(
+                !history.commands.contains_key(command),
+                Duty::MatchWrites,
+                "The command {command:?} was reported as failed, but is committed at index {}",
+                history.commands[command]
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that no request to one of these nodes waits.
+    pub(super) fn check_answered(&self, is_member: impl Fn(NodeId) -> bool) -> Verdict {
+        for (number, (node, request)) in &self.waiting {
+            let duty =
+                if matches!(request, Request::Write(_)) { Duty::AnswerWrites } else { Duty::AnswerReads };
+            require!(!is_member(*node), duty, "node {node} hasn't replied to request {number}");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! The report of a failed run.
+
+use std::error::Error;
+use std::fmt;
+
+use raft_core::{NodeId, RawNode, Storage};
+
+use super::duty::{Duty, Neglect};
+use super::event_loop::Input;
+use super::io::Effect;
+use super::plan::Plan;
+use crate::members::Members;
+
+/// The number of events that a report shows.
+const EVENTS: usize = 30;
+
+/// The events of a run that matter to a reader: requests, faults, elections and snapshots.
+#[derive(Clone, Default)]
+pub(super) struct Journal {
+    pub(super) tick: u64,
+    events: Vec<(u64, String)>,
+    turn: Vec<String>,
+    pub(super) neglect: Option<Neglect>,
+}
+
+impl Journal {
+    pub(super) fn note(&mut self, event: String) {
+        self.events.push((self.tick, event));
+    }
+
+    /// Keeps the evidence, and returns it as the error that ends the run.
+    pub(super) fn fail(&mut self, neglect: Neglect) -> String {
+        self.neglect.insert(neglect).what.clone()
+    }
+
+    pub(super) fn set_turn(&mut self, id: NodeId, inputs: &[Input], effects: &[Effect]) {
+        self.turn = vec![format!("\nThe last turn of node {id}:")];
+        self.turn.extend(inputs.iter().map(|input| format!("      gets {}", describe(input))));
+        self.turn.extend(effects.iter().zip(1..).map(|(effect, number)| format!("{number:4}. {effect}")));
+    }
+}
+
+pub(super) fn describe(input: &Input) -> String {
+    match input {
+        Input::Tick => "a tick".to_owned(),
+        Input::Message(message) => message.to_string(),
+        Input::Write(number, command) => format!("request {number}, the write {command:?}"),
+        Input::Read(number) => format!("request {number}, a read"),
+        Input::Change(change) => {
+            let parts = change.changes.iter().filter_map(|it| Some(format!("{:?} {}", it.kind, it.node?)));
+            format!("the membership change {}", parts.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+/// Returns a node's status as one line.
+pub(super) fn status<S: Storage>(node: &RawNode<S>) -> String {
+    let (it, members) = (node.inspect().basic_status(), Members::of(node.membership()));
+    let members = if members.all().is_empty() { "no members".to_owned() } else { members.to_string() };
+    format!(
+        "{:?} in term {}, last index {}, commit {}, applied {}, standing {:?}, {members}",
+        it.role, it.term, it.last, it.commit, it.applied, it.standing
+    )
+}
+
+/// A run in which a loop failed. It displays the duty, the evidence, the last events, each node's status and
+/// a test that repeats the run.
+#[derive(Clone)]
+pub struct Finding {
+    pub(super) neglect: Neglect,
+    pub(super) plan: Plan,
+    pub(super) journal: Journal,
+    pub(super) statuses: Vec<String>,
+    pub(super) type_name: &'static str,
+}
+
+impl Finding {
+    /// Returns the neglected duty. `None` if the loop fails for another reason, such as a panic of its own.
+    pub fn duty(&self) -> Option<Duty> {
+        self.neglect.duty
+    }
+
+    /// Returns the plan, up to the step that failed.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.duty() {
+            Some(duty) => writeln!(f, "neglected duty `{duty}`: {}", duty.rule())?,
+            None => writeln!(f, "the loop fails, for a reason that isn't on the checklist of duties")?,
+        }
+        writeln!(f, "\n{}.", self.neglect.what)?;
+        let Journal { events, turn, tick, .. } = &self.journal;
+        if !events.is_empty() {
+            writeln!(f, "\nThe last events, by tick:")?;
+        }
+        for (tick, event) in &events[events.len().saturating_sub(EVENTS)..] {
+            writeln!(f, "{tick:4}  {event}")?;
+        }
+        turn.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        if !self.statuses.is_empty() {
+            writeln!(f, "\nThe nodes at tick {tick}:")?;
+        }
+        self.statuses.iter().zip(1..).try_for_each(|(status, id)| writeln!(f, "{id:4}  {status}"))?;
+        let path = self.type_name.split('<').next().and_then(|path| path.rfind(':'));
+        let name = &self.type_name[path.map_or(0, |end| end + 1)..];
+        writeln!(f, "\nRepeat it in a test:\n    raft_sim::program::replay::<{name}>(\"{}\");", self.plan)
+    }
+}
+
+/// Shows the report, so that `unwrap` and `?` in a test do.
+impl fmt::Debug for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl Error for Finding {}

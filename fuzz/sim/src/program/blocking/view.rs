@@ -1,0 +1,117 @@
+//! The part of a node's state that should outlast a crash.
+
+use raft_core::{HardState, Index, LogPosition, RawNode, Standing, Storage, Term};
+
+use super::duty::{Duty, Verdict, require};
+
+/// The hard state and the shape of the log.
+#[derive(Clone, Debug)]
+pub(super) struct View {
+    pub(super) hard_state: HardState,
+    pub(super) is_full: bool,
+    pub(super) applied: Index,
+    /// The last index that is compacted.
+    pub(super) compacted: Index,
+    pub(super) last: LogPosition,
+    /// The terms from `compacted` to `last`.
+    pub(super) terms: Vec<Term>,
+}
+
+fn compacted<S: Storage>(node: &RawNode<S>) -> Index {
+    node.storage().first_index().unwrap_or_default().prev()
+}
+
+impl View {
+    pub(super) fn of<S: Storage>(node: &RawNode<S>) -> View {
+        let (inspect, compacted) = (node.inspect(), compacted(node));
+        let last = inspect.last_position();
+        let term = |index| inspect.term_at(Index::new(index)).unwrap_or_default();
+        View {
+            hard_state: inspect.hard_state(),
+            is_full: inspect.basic_status().standing == Standing::Full,
+            applied: node.applied_index(),
+            compacted,
+            last,
+            terms: (compacted.get()..=last.index.get()).map(term).collect(),
+        }
+    }
+
+    /// Returns whether the node hasn't changed.
+    pub(super) fn shows<S: Storage>(&self, node: &RawNode<S>) -> bool {
+        self.hard_state == node.inspect().hard_state()
+            && self.last == node.inspect().last_position()
+            && self.applied == node.applied_index()
+            && self.compacted == compacted(node)
+    }
+
+    pub(super) fn position(&self, index: Index) -> Option<LogPosition> {
+        let term = self.terms.get(usize::try_from(index.get().checked_sub(self.compacted.get())?).ok()?)?;
+        Some(LogPosition::new(*term, index))
+    }
+
+    /// Returns whether the log has this entry, or has compacted its index.
+    pub(super) fn holds(&self, position: LogPosition) -> bool {
+        position.index < self.compacted || self.position(position.index) == Some(position)
+    }
+
+    /// Returns the last entry that is known to be in a later log, too.
+    pub(super) fn kept_in(&self, later: &View) -> LogPosition {
+        let positions = (0..=self.last.index.get()).rev().map_while(|index| self.position(Index::new(index)));
+        let mut kept = positions
+            .filter(|it| it.index <= self.hard_state.commit || later.position(it.index) == Some(*it));
+        kept.next().unwrap_or_default()
+    }
+
+    /// Checks that this restarted node remembers a term and the vote in it.
+    pub(super) fn remembers(&self, promised: HardState) -> Verdict {
+        let HardState { term, vote, .. } = self.hard_state;
+        require!(term >= promised.term, Duty::StoreHardState, "has term {term} instead of {}", promised.term);
+        if let Some(candidate) = promised.vote.filter(|_| term == promised.term) {
+            require!(
+                vote == promised.vote,
+                Duty::StoreHardState,
+                "has forgotten its vote for node {candidate} in term {term}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that this restarted node has all that the running one takes for durable. `change` is the index
+    /// of the last applied membership change.
+    pub(super) fn equals(&self, running: &View, change: Index) -> Verdict {
+        self.remembers(running.hard_state)?;
+        let HardState { commit, catching_up, .. } = self.hard_state;
+        require!(
+            catching_up == running.hard_state.catching_up,
+            Duty::StoreHardState,
+            "has `catching_up: {catching_up}` instead of `{}`",
+            !catching_up
+        );
+        require!(
+            self.last == running.last,
+            None,
+            "has a log that ends at {} instead of {}",
+            self.last,
+            running.last
+        );
+        require!(
+            commit >= change,
+            Duty::StoreHardState,
+            "has the commit index {commit}, although it has applied the membership change at index {change}"
+        );
+        Ok(())
+    }
+
+    /// Checks that this node, restarted in the middle of a turn, keeps the promises from before the turn.
+    pub(super) fn is_between(&self, before: &View, after: &View) -> Verdict {
+        self.remembers(before.hard_state)?;
+        let kept = before.kept_in(after);
+        require!(self.holds(kept) || self.hard_state.catching_up, None, "has lost the entry {kept}");
+        require!(
+            !self.is_full || before.is_full || after.is_full,
+            None,
+            "has full standing, although it hasn't caught up"
+        );
+        Ok(())
+    }
+}
