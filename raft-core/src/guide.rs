@@ -10,6 +10,8 @@
 //! | [`network`] | what the transport must do, and what it needn't |
 //! | [`reads`] | linearizable reads, leases, stale reads |
 //! | [`membership`] | adding, removing and replacing machines; lost disks |
+//! | [`duties`] | the checklist for your event loop |
+//! | [`fuzzing`] | cargo-fuzz runs your loop, and names each neglected duty |
 //! | [`logging`] | slog and tracing; an election and a write, step by step |
 //! | [`many_groups`] | many Raft groups in one process |
 //! | [`testing`] | your storage and your state machine in a simulated cluster |
@@ -22,16 +24,18 @@
 //! state in a database, writes on any node, and writes that take effect exactly once.
 //!
 //! `examples/counter` in the repository puts the first three chapters together: three processes that survive
-//! `kill -9`, in about 400 lines.
+//! `kill -9`. It is the template to copy.
 
 // The text is in `guide/NAME.md`, with links for a repository browser. A chapter's module defines the same
 // links for rustdoc first, because the first definition wins.
 
+pub mod duties;
 // Its blocks are the parts of `examples/four.rs`. `tests/it/guide.rs` compares them.
 #[cfg(not(doctest))]
 pub mod first_service;
 pub mod from_etcd;
 pub mod from_raft_rs;
+pub mod fuzzing;
 #[cfg(any(not(doctest), feature = "slog"))]
 pub mod logging;
 pub mod many_groups;

@@ -7,13 +7,13 @@
 //! ```
 
 use std::error::Error;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_core::proto::wire;
-use raft_core::{Entry, HardState, MemoryStorage, Ready, Snapshot};
+use raft_core::{ConfState, Entry, HardState, MemoryStorage, Ready, Snapshot};
+
+use crate::files::Files;
 
 #[cfg(test)]
 mod tests;
@@ -21,73 +21,97 @@ mod tests;
 const SNAPSHOT: u8 = 1;
 const ENTRY: u8 = 2;
 const HARD_STATE: u8 = 3;
+const MEMBERS: u8 = 4;
 
-pub(crate) struct LogFile {
-    path: PathBuf,
-    file: File,
+/// The open file.
+pub struct LogFile<F: Files> {
+    files: F,
+    name: String,
+    file: F::File,
 }
 
-impl LogFile {
+impl<F: Files> LogFile<F> {
     /// Opens or creates the file, and reads its contents into `storage`.
-    pub(crate) fn open(path: PathBuf, storage: &mut MemoryStorage) -> Result<LogFile, Box<dyn Error>> {
-        let file = OpenOptions::new().append(true).create(true).open(&path)?;
-        let all = Bytes::from(fs::read(&path)?);
-        let mut rest = all.clone();
+    pub fn open(files: F, name: String, storage: &mut MemoryStorage) -> Result<LogFile<F>, Box<dyn Error>> {
+        let (mut file, mut all) = (files.open(&name)?, Vec::new());
+        let length = file.read_to_end(&mut all)?;
+        let mut rest = Bytes::from(all);
         while let Some(body) = take_frame(&mut rest) {
             replay(body, storage)?;
         }
-        // A crash can leave half a frame at the end. It was never acknowledged.
-        file.set_len((all.len() - rest.len()) as u64)?;
-        file.sync_all()?;
-        sync_directory(&path)?;
-        Ok(LogFile { path, file })
+        let end = (length - rest.len()) as u64;
+        // A crash can leave half a frame at the end, which was never acknowledged. But no frame follows it.
+        if (1..rest.len()).any(|start| take_frame(&mut rest.slice(start..)).is_some()) {
+            return Err(
+                format!("{name} is damaged after byte {end}: delete it, and the node catches up").into()
+            );
+        }
+        F::set_len(&file, end)?;
+        file.seek(SeekFrom::End(0))?;
+        // A killed process may have written more than it synced.
+        F::sync(&file)?;
+        files.sync_directory()?;
+        Ok(LogFile { files, name, file })
+    }
+
+    /// Returns whether nothing was ever stored.
+    pub fn is_empty(&mut self) -> io::Result<bool> {
+        Ok(self.file.stream_position()? == 0)
+    }
+
+    /// Stores the members with which the node starts until it has a snapshot.
+    pub fn write_members(&mut self, members: &ConfState) -> io::Result<()> {
+        self.file
+            .write_all(&frame([(MEMBERS, encoded(|buffer| wire::encode_conf_state(members, buffer)))]))?;
+        F::sync(&self.file)
     }
 
     /// Makes a `Ready` durable.
-    pub(crate) fn write(&mut self, ready: &Ready) -> io::Result<()> {
-        if ready.snapshot.is_some() || !ready.entries.is_empty() || ready.hard_state.is_some() {
-            self.file.write_all(&frame(ready.snapshot.as_ref(), &ready.entries, ready.hard_state))?;
+    pub fn write(&mut self, ready: &Ready) -> io::Result<()> {
+        let records = records(ready.snapshot.as_ref(), &ready.entries, ready.hard_state);
+        if !records.is_empty() {
+            self.file.write_all(&frame(records))?;
         }
-        if ready.must_sync { self.file.sync_data() } else { Ok(()) }
+        if ready.must_sync { F::sync(&self.file) } else { Ok(()) }
     }
 
     /// Replaces the file by a snapshot and the entries after it.
-    pub(crate) fn compact(&mut self, snapshot: &Snapshot, storage: &MemoryStorage) -> io::Result<()> {
-        let new = self.path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&frame(Some(snapshot), storage.all_entries(), Some(storage.hard_state())))?;
-        file.sync_all()?;
-        fs::rename(&new, &self.path)?;
-        sync_directory(&self.path)?;
-        self.file = file;
-        Ok(())
+    pub fn compact(&mut self, snapshot: &Snapshot, storage: &MemoryStorage) -> io::Result<()> {
+        let new = format!("{}.new", self.name);
+        let entries = storage.all_entries().filter(|entry| entry.index > snapshot.metadata.index);
+        self.file = self.files.open(&new)?;
+        F::set_len(&self.file, 0)?;
+        self.file.write_all(&frame(records(Some(snapshot), entries, Some(storage.hard_state()))))?;
+        F::sync(&self.file)?;
+        self.files.rename(&new, &self.name)?;
+        self.files.sync_directory()
     }
 }
 
-/// Creating and renaming a file survives a crash only if its directory is synced too.
-fn sync_directory(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
-}
-
-fn frame<'a>(
+fn records<'a>(
     snapshot: Option<&Snapshot>,
     entries: impl IntoIterator<Item = &'a Entry>,
     hard_state: Option<HardState>,
-) -> BytesMut {
+) -> Vec<(u8, BytesMut)> {
+    let mut records = Vec::new();
+    if let Some(snapshot) = snapshot {
+        records.push((SNAPSHOT, encoded(|buffer| wire::encode_snapshot(snapshot, buffer))));
+    }
+    for entry in entries {
+        records.push((ENTRY, encoded(|buffer| wire::encode_entry(entry, buffer))));
+    }
+    if let Some(hard_state) = hard_state {
+        records.push((HARD_STATE, encoded(|buffer| wire::encode_hard_state(&hard_state, buffer))));
+    }
+    records
+}
+
+fn frame(records: impl IntoIterator<Item = (u8, BytesMut)>) -> BytesMut {
     let mut body = BytesMut::new();
-    let mut put = |kind, record: BytesMut| {
+    for (kind, record) in records {
         body.put_u8(kind);
         body.put_u32(record.len() as u32);
         body.put(record);
-    };
-    if let Some(snapshot) = snapshot {
-        put(SNAPSHOT, encoded(|buffer| wire::encode_snapshot(snapshot, buffer)));
-    }
-    for entry in entries {
-        put(ENTRY, encoded(|buffer| wire::encode_entry(entry, buffer)));
-    }
-    if let Some(hard_state) = hard_state {
-        put(HARD_STATE, encoded(|buffer| wire::encode_hard_state(&hard_state, buffer)));
     }
     let mut frame = BytesMut::new();
     frame.put_u32(body.len() as u32);
@@ -119,6 +143,7 @@ fn replay(mut body: Bytes, storage: &mut MemoryStorage) -> Result<(), Box<dyn Er
             SNAPSHOT => storage.apply_snapshot(wire::decode_snapshot(record)?)?,
             ENTRY => storage.append(&vec![wire::decode_entry(record)?].into())?,
             HARD_STATE => storage.set_hard_state(wire::decode_hard_state(record)?),
+            MEMBERS => storage.set_conf_state(wire::decode_conf_state(record)?),
             _ => return Err(format!("unknown kind of record: {kind}").into()),
         }
     }

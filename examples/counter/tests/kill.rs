@@ -10,6 +10,12 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
+use raft_core::{
+    ConfState, Entries, Entry, HardState, Index, LogPosition, MemoryStorage, NodeId, Ready, Snapshot,
+    Storage, Term,
+};
+use raft_example_counter::log::LogFile;
+
 /// The longest time that a test waits for an answer.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -84,5 +90,48 @@ fn the_count_survives_a_killed_leader() {
     nodes[killed] = start(killed + 1);
     for node in nodes.iter_mut().flatten() {
         assert_eq!(node.ask("get"), "250");
+    }
+}
+
+#[test]
+fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses: Vec<String> = addresses::free(3).into_iter().map(|(_, addr)| addr).collect();
+    let start = |id: usize| Some(Node::start(id, directory.path(), &addresses));
+    let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
+    count(&mut nodes, 0, 5);
+    for node in nodes.iter_mut().flatten() {
+        assert_eq!(node.ask("get"), "5");
+    }
+
+    nodes[0] = None;
+    std::fs::remove_file(directory.path().join("1.log")).unwrap();
+    nodes[0] = start(1);
+    assert_eq!(nodes[0].as_mut().unwrap().ask("get"), "5");
+
+    // The log is short, so only a node that starts without members gets a snapshot.
+    nodes[0] = None;
+    let mut storage = MemoryStorage::joining();
+    LogFile::open(directory.path().to_owned(), "1.log".to_owned(), &mut storage).unwrap();
+    assert!(storage.first_index().unwrap().get() > 1);
+}
+
+#[test]
+fn files_without_members_and_sessions_still_open() {
+    let id = NodeId::new(1).unwrap();
+    let position = LogPosition::new(Term::new(1), Index::new(1));
+    let snapshot = Snapshot::new(position, ConfState::of_voters([id]), 7_u64.to_be_bytes().to_vec());
+    for (snapshot, count) in [(None, "1"), (Some(snapshot), "7")] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut ready = Ready::default();
+        ready.snapshot = snapshot;
+        ready.entries = [Entries::from([Entry::normal(position.term, position.index, "+1".into())])]
+            .into_iter()
+            .collect();
+        ready.hard_state = Some(HardState { term: position.term, ..HardState::default() });
+        let log =
+            LogFile::open(directory.path().to_owned(), "1.log".to_owned(), &mut MemoryStorage::joining());
+        log.unwrap().write(&ready).unwrap();
+        assert_eq!(Node::start(1, directory.path(), &["127.0.0.1:0".to_owned()]).ask("get"), count);
     }
 }

@@ -1,22 +1,16 @@
 //! The files of a machine: one for each group, in the format of `examples/counter`.
 
-#[path = "../../counter/src"]
-mod counter {
-    pub(super) mod log;
-}
-
 use std::collections::{BTreeMap, btree_map};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_core::{HardState, MemoryStorage, Ready};
+use raft_example_counter::log::LogFile;
 use raft_example_split::{Failure, GroupId};
-
-use counter::log::LogFile;
 
 pub(crate) struct Files {
     directory: PathBuf,
-    files: BTreeMap<GroupId, LogFile>,
+    files: BTreeMap<GroupId, LogFile<PathBuf>>,
 }
 
 impl Files {
@@ -48,12 +42,16 @@ impl Files {
     }
 
     /// Returns the file of a group. Reads it into `storage` if it isn't open yet.
-    fn file(&mut self, group: GroupId, storage: &mut MemoryStorage) -> Result<&mut LogFile, Failure> {
+    fn file(
+        &mut self,
+        group: GroupId,
+        storage: &mut MemoryStorage,
+    ) -> Result<&mut LogFile<PathBuf>, Failure> {
         match self.files.entry(group) {
             btree_map::Entry::Occupied(file) => Ok(file.into_mut()),
             btree_map::Entry::Vacant(free) => {
-                let path = self.directory.join(format!("{group}.log"));
-                Ok(free.insert(LogFile::open(path, storage).map_err(|error| error.to_string())?))
+                let file = LogFile::open(self.directory.clone(), format!("{group}.log"), storage);
+                Ok(free.insert(file.map_err(|error| error.to_string())?))
             }
         }
     }

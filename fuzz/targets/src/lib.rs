@@ -4,7 +4,7 @@
 //! stable Rust. The targets call only what a user could call.
 //!
 //! ```console
-//! cargo +nightly fuzz run -s none step_any -- -max_total_time=60
+//! cargo fuzz run -s none step_any -- -max_total_time=60
 //! cargo run --release -p raft-targets -- --only step_any --for 60
 //! ```
 //!

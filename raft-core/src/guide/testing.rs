@@ -76,8 +76,7 @@
 //! is the counter:
 //!
 //! ```
-//! use bytes::Bytes;
-//! use raft_core::{ConfState, Index, NodeId};
+//! use raft_core::{Bytes, ConfState, Index, NodeId};
 //! use raft_sim::parts::{Command, Parts, StateMachine};
 //! use raft_sim::{Options, run_with};
 //!
@@ -133,10 +132,11 @@
 //!
 //! # Your loop
 //!
-//! Both kits have a loop of their own. Three ways to test yours:
+//! Both kits have a loop of their own. Four ways to test yours:
 //!
-//! - **Simulated nodes.** `raft_sim::program` runs your loop on simulated networks, disks and clocks, sends
-//!   requests, and checks the answers. `fuzz/sim/testsuite/tests/it/program.rs` shows it.
+//! - **A blocking loop** runs unchanged on simulated files: see [`fuzzing`](super::fuzzing).
+//! - **A loop that writes in the background** implements `raft_sim::program::Program`. The kit then checks the
+//!   replies to clients, but not the duties. `fuzz/sim/testsuite/tests/it/program.rs` shows it.
 //! - **Several nodes in one test.** [`first_service`](super::first_service) does it with a `Vec` as the
 //!   network. Lose some messages, and drop a server and start it again from its storage.
 //! - **Real processes.** `examples/counter/tests/kill.rs` kills the leader with `SIGKILL`, writes on, starts
@@ -159,7 +159,7 @@
 //! });
 //! ```
 //!
-//! This one tests an event loop, `Server`. It takes the same `disks` and state machine as `program::run`:
+//! This one tests a `Program`, `Server`. It takes the same `disks` and state machine as `program::run`:
 //!
 //! ```text
 //! #![no_main]
@@ -169,5 +169,4 @@
 //! });
 //! ```
 //!
-//! Run a target with `cargo +nightly fuzz run -s none NAME -- -len_control=0 -max_len=1000`. The last two
-//! options allow long inputs from the start, because a cluster needs many steps until it applies a command.
+//! Run a target with `cargo fuzz run -s none NAME`, on stable Rust. Short inputs give long runs too.

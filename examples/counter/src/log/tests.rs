@@ -1,4 +1,6 @@
-use raft_core::{ConfState, Index, NodeId, Storage};
+use std::path::PathBuf;
+
+use raft_core::{Index, NodeId, Storage};
 use raft_sim::storage_suite::{StorageUnderTest, check};
 use tempfile::TempDir;
 
@@ -9,13 +11,13 @@ struct Disk {
     directory: TempDir,
     first_members: ConfState,
     memory: MemoryStorage,
-    log: LogFile,
+    log: LogFile<PathBuf>,
 }
 
 impl Disk {
     fn open(directory: TempDir, first_members: ConfState) -> Result<Disk, Box<dyn Error>> {
         let mut memory = MemoryStorage::with_conf_state(first_members.clone());
-        let log = LogFile::open(directory.path().join("log"), &mut memory)?;
+        let log = LogFile::open(directory.path().to_owned(), "log".to_owned(), &mut memory)?;
         Ok(Disk { directory, first_members, memory, log })
     }
 }
@@ -40,7 +42,7 @@ impl StorageUnderTest for Disk {
     /// Kills the process: the operating system keeps what was written.
     fn crash(&mut self) -> Result<(), Self::Error> {
         self.memory = MemoryStorage::with_conf_state(self.first_members.clone());
-        self.log = LogFile::open(self.directory.path().join("log"), &mut self.memory)?;
+        self.log = LogFile::open(self.directory.path().to_owned(), "log".to_owned(), &mut self.memory)?;
         Ok(())
     }
 

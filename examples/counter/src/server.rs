@@ -1,0 +1,220 @@
+//! The event loop. It keeps every duty on the checklist of raft-core's guide.
+
+use std::error::Error;
+use std::mem::take;
+
+use bytes::Bytes;
+use raft_core::{
+    ConfChangeProposal, ConfChangeV2, ConfState, Config, Entry, Index, LogPosition, MemoryStorage, Message,
+    NodeId, Pending, ProposeError, RawNode, ReadMode, Snapshot, StepError, Storage, WriteFailure,
+};
+
+use crate::counter::Counter;
+use crate::files::Files;
+use crate::log::LogFile;
+
+/// The most entries that a leader keeps in memory for a follower that lags.
+const MAX_LAG: u64 = 100_000;
+
+/// The way to the peers and the clients. Neither method may block.
+pub trait Network {
+    /// Sends a message, or drops it.
+    fn send(&self, message: Message);
+    /// Replies to the request with this number.
+    fn reply(&self, request: u64, reply: Reply);
+}
+
+/// The result of a request.
+pub enum Reply {
+    /// The count after the write.
+    Written(u64),
+    /// The current count.
+    Read(u64),
+    /// The write had no effect. Send it to this node.
+    NotLeader(NodeId),
+    /// The write may have taken effect.
+    Unknown,
+}
+
+/// The settings of a node.
+pub struct Settings {
+    /// Its id.
+    pub id: NodeId,
+    /// A new random number at each start.
+    pub seed: u64,
+    /// The voters of a new cluster.
+    pub voters: Vec<NodeId>,
+    /// The number of log entries after which the node takes a snapshot.
+    pub log_length: u64,
+}
+
+/// A node. Pass it any number of inputs, then call [`work`](Server::work). Stop it after an error of that
+/// method or of [`step`](Server::step).
+pub struct Server<F: Files, N> {
+    /// The Raft state machine.
+    pub node: RawNode<MemoryStorage>,
+    /// The replicated state.
+    pub counter: Counter,
+    /// The position of the last entry that is applied to `counter`.
+    applied: LogPosition,
+    /// The index of the last snapshot.
+    saved: Index,
+    log: LogFile<F>,
+    log_length: u64,
+    network: N,
+    pending: Pending<(u64, Bytes), u64>,
+    /// The requests to try again at the next tick.
+    failed_writes: Vec<(u64, Bytes)>,
+    failed_reads: Vec<u64>,
+}
+
+impl<F: Files, N: Network> Server<F, N> {
+    /// Starts from the node's file. Calls `is_new_cluster` if the file is empty, because the disk may be lost.
+    pub fn start(
+        Settings { id, seed, voters, log_length }: Settings,
+        files: F,
+        network: N,
+        is_new_cluster: impl FnOnce() -> bool,
+    ) -> Result<Self, Box<dyn Error>> {
+        // The members in the file replace these.
+        let mut storage = MemoryStorage::new_cluster(voters.clone());
+        let mut log = LogFile::open(files, format!("{id}.log"), &mut storage)?;
+        if log.is_empty()? {
+            let members = if is_new_cluster() { ConfState::of_voters(voters) } else { ConfState::default() };
+            log.write_members(&members)?;
+            storage.set_conf_state(members);
+        }
+        let (counter, applied) = match storage.snapshot(Index::ZERO, id) {
+            Ok(snapshot) => (Counter::decode(&snapshot.data)?, snapshot.position()),
+            Err(_) => (Counter::default(), LogPosition::ZERO),
+        };
+        let config = Config { applied: applied.index, ..Config::new(id, seed) };
+        let (node, saved) = (RawNode::builder(config).start(storage)?, applied.index);
+        let (pending, failed_writes, failed_reads) = Default::default();
+        Ok(Server {
+            node,
+            counter,
+            applied,
+            saved,
+            log,
+            log_length,
+            network,
+            pending,
+            failed_writes,
+            failed_reads,
+        })
+    }
+
+    /// Returns whether this node has bootstrapped a cluster, and knows of no entry in it.
+    pub fn is_new(&self) -> bool {
+        !self.node.membership().is_empty() && self.node.inspect().last_index().is_zero()
+    }
+
+    /// Counts a tick.
+    pub fn tick(&mut self) {
+        self.node.tick();
+        take(&mut self.failed_writes).into_iter().for_each(|(request, command)| self.write(request, command));
+        take(&mut self.failed_reads).into_iter().for_each(|request| self.read(request));
+    }
+
+    /// Handles a peer's message.
+    pub fn step(&mut self, message: Message) -> Result<(), StepError> {
+        match self.node.step(message) {
+            Err(error) if error.is_fatal() => return Err(error),
+            // Late replies of a removed node are normal.
+            Ok(()) | Err(StepError::UnknownPeer(_)) => {}
+            Err(error) => eprintln!("rejected a message: {error}"),
+        }
+        Ok(())
+    }
+
+    /// Starts a write.
+    pub fn write(&mut self, request: u64, command: Bytes) {
+        self.pending.propose(&mut self.node, command.clone(), (request, command));
+    }
+
+    /// Starts a linearizable read.
+    pub fn read(&mut self, request: u64) {
+        self.pending.read(&mut self.node, ReadMode::Quorum, request);
+    }
+
+    /// Proposes a membership change, or returns the reason why it isn't possible now.
+    pub fn change(&mut self, change: ConfChangeV2) -> Result<(), Box<dyn Error>> {
+        match self.node.propose_conf_change(change)? {
+            ConfChangeProposal::Refused { reason, .. } => Err(reason.to_string().into()),
+            ConfChangeProposal::Appended { .. } | ConfChangeProposal::Forwarded { .. } => Ok(()),
+        }
+    }
+
+    /// Does everything that the inputs have caused.
+    pub fn work(&mut self) -> Result<(), Box<dyn Error>> {
+        while self.node.has_ready() {
+            let mut ready = self.node.ready();
+            self.send(&mut ready.messages);
+            self.log.write(&ready)?;
+            self.node.storage_mut().persist(&ready)?;
+            self.send(&mut ready.persisted_messages);
+            self.pending.on_ready(&ready);
+            if let Some(snapshot) = &ready.snapshot {
+                self.counter = Counter::decode(&snapshot.data)?;
+                (self.applied, self.saved) = (snapshot.position(), snapshot.metadata.index);
+            }
+            for entry in &ready.committed_entries {
+                self.apply(entry);
+            }
+            self.node.advance(&ready)?;
+            let unsaved = self.applied.index.since(self.saved);
+            if unsaved >= self.log_length || (ready.snapshot_needed.is_some() && unsaved > 0) {
+                self.save_snapshot()?;
+            }
+        }
+        self.finish_requests();
+        Ok(())
+    }
+
+    fn send(&self, messages: &mut Vec<Message>) {
+        messages.drain(..).for_each(|message| self.network.send(message));
+    }
+
+    fn apply(&mut self, entry: &Entry) {
+        if let Some(command) = entry.data() {
+            self.counter.apply(command);
+        } else if let Some(change) = entry.payload.as_conf_change() {
+            // All nodes ignore an invalid change. The next snapshot stores the members.
+            let _ = self.node.apply_conf_change(&change);
+        }
+        self.applied = entry.position();
+        if let Some((request, _)) = self.pending.on_entry(entry.position()) {
+            self.network.reply(request, Reply::Written(self.counter.count));
+        }
+    }
+
+    fn finish_requests(&mut self) {
+        while let Some(((request, command), failure)) = self.pending.next_failed_write() {
+            match failure {
+                WriteFailure::Refused(ProposeError::NotLeader { leader }) => {
+                    self.network.reply(request, Reply::NotLeader(leader));
+                }
+                _ if failure.can_retry() => self.failed_writes.push((request, command)),
+                _ => self.network.reply(request, Reply::Unknown),
+            }
+        }
+        while let Some((request, result)) = self.pending.next_read(self.applied.index) {
+            match result {
+                Ok(()) => self.network.reply(request, Reply::Read(self.counter.count)),
+                Err(_) => self.failed_reads.push(request),
+            }
+        }
+    }
+
+    fn save_snapshot(&mut self) -> Result<(), Box<dyn Error>> {
+        let snapshot = Snapshot::new(self.applied, self.node.inspect().conf_state(), self.counter.encode());
+        self.log.compact(&snapshot, self.node.storage())?;
+        self.saved = self.applied.index;
+        self.node.storage_mut().set_snapshot(snapshot);
+        if let Some(index) = self.node.inspect().compaction_index(self.saved, MAX_LAG) {
+            self.node.storage_mut().compact(index)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,65 @@
+//! Connects the server to the test kit. The fuzz target includes this file too.
+
+use std::{error::Error, io};
+
+use raft_core::{Bytes, MemoryStorage, Message, RawNode};
+use raft_example_counter::server::{Network, Reply, Server, Settings};
+use raft_example_counter::{counter::Counter, files::Files};
+use raft_sim::parts::Command;
+use raft_sim::program::{self, EventLoop, File, Input, Io};
+
+struct Lent(Io);
+
+#[rustfmt::skip]
+impl Files for Lent {
+    type File = File;
+    fn open(&self, name: &str) -> io::Result<File> { self.0.open(name) }
+    fn set_len(file: &File, length: u64) -> io::Result<()> { file.set_len(length) }
+    fn sync(file: &File) -> io::Result<()> { file.sync_all() }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> { self.0.rename(from, to) }
+    fn sync_directory(&self) -> io::Result<()> { self.0.sync_directory() }
+}
+
+#[rustfmt::skip]
+impl Network for Lent {
+    fn send(&self, message: Message) { self.0.send(message) }
+    fn reply(&self, request: u64, reply: Reply) {
+        self.0.reply(request, match reply {
+            Reply::Written(_) => program::Reply::Written,
+            Reply::Read(count) => program::Reply::Value(count.to_string()),
+            Reply::NotLeader(_) => program::Reply::Failed,
+            Reply::Unknown => program::Reply::Unknown,
+        });
+    }
+}
+
+pub(crate) struct Simulated(Server<Lent, Lent>);
+
+#[rustfmt::skip]
+impl EventLoop for Simulated {
+    type Storage = MemoryStorage;
+    type State = Counter;
+
+    fn start(io: Io) -> Result<Self, Box<dyn Error>> {
+        // A short log, so that each run has snapshots.
+        let settings = Settings { id: io.id(), seed: io.seed(), voters: io.initial_voters(), log_length: 8 };
+        Server::start(settings, Lent(io.clone()), Lent(io.clone()), || io.is_new_cluster()).map(Simulated)
+    }
+    fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
+        match input {
+            Input::Tick => self.0.tick(),
+            Input::Message(message) => self.0.step(message)?,
+            Input::Write(request, command) => self.0.write(request, command),
+            Input::Read(request) => self.0.read(request),
+            Input::Change(change) => _ = self.0.change(change),
+            _ => {}
+        }
+        Ok(())
+    }
+    fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work() }
+    fn node(&self) -> &RawNode<MemoryStorage> { &self.0.node }
+    fn state(&self) -> Counter { self.0.counter.clone() }
+    fn command(write: Command) -> Bytes { format!("+1 {} {}", write.client, write.sequence).into() }
+    fn apply(counter: &mut Counter, command: &Bytes) { counter.apply(command) }
+    fn query(counter: &Counter) -> String { counter.count.to_string() }
+}

@@ -1,0 +1,62 @@
+//! The mistakes in the counter.
+
+use std::panic::catch_unwind;
+
+use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
+use raft_mistakes::{MISTAKES, fuzz, run};
+use raft_sim::program::{Duty, Plan, plans};
+
+#[test]
+fn each_mistake_is_found_and_named() {
+    let mut wrong = Vec::new();
+    for mistake in MISTAKES {
+        match (0..200).find_map(|seed| run(mistake, &Plan::from_seed(seed)).err()) {
+            Some(finding) if finding.duty().is_some_and(|duty| mistake.starts_with(&format!("{duty}/"))) => {}
+            Some(finding) => wrong.push(format!("{mistake} is reported as {finding}")),
+            None => wrong.push(format!("{mistake} isn't found")),
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn each_duty_has_a_mistake_and_a_row_in_the_checklist() {
+    let checklist = include_str!("../../../../raft-core/guide/duties.md");
+    for duty in Duty::ALL {
+        assert!(MISTAKES.iter().any(|it| it.starts_with(&format!("{duty}/"))), "mistakes.txt lacks {duty}");
+        let row = format!("| `{duty}` | {} |", duty.rule());
+        assert!(checklist.contains(&row), "duties.md lacks {row}");
+    }
+    assert_eq!(checklist.matches("\n| `").count(), Duty::ALL.len());
+}
+
+#[test]
+fn a_report_has_a_short_plan_that_repeats_it() {
+    let mistake = "apply-conf-change/skipped";
+    let panic = (0..20).find_map(|byte| catch_unwind(|| fuzz(mistake, &[byte])).err()).unwrap();
+    let report = panic.downcast::<String>().unwrap();
+    let plan = report.rsplit('"').nth(1).unwrap();
+    assert!(plan.split(',').count() <= 6 && report.contains("Leader in term"), "{report}");
+    assert_eq!(run(mistake, &plan.parse().unwrap()).unwrap_err().to_string(), *report);
+}
+
+#[test]
+fn plans_are_read_as_they_are_printed() {
+    for plan in (0..20).map(Plan::from_seed) {
+        assert_eq!(plan.to_string().parse(), Ok(plan));
+    }
+    for text in ["", "elect", "seed 1, crash 0", "seed 1, crash 6", "seed 1, wait 256", "seed 1, jump 2"] {
+        assert!(text.parse::<Plan>().is_err(), "{text}");
+    }
+}
+
+#[test]
+fn proptest_finds_and_shrinks_a_mistake() {
+    let mut runner = TestRunner::new(Config { failure_persistence: None, ..Config::default() });
+    let test = |plan| run("apply-conf-change/skipped", &plan).map(drop).map_err(TestCaseError::from);
+    let Err(TestError::Fail(reason, plan)) = runner.run(&plans(), test) else {
+        panic!("the mistake isn't found")
+    };
+    assert!(reason.message().contains("`apply-conf-change`"), "{reason}");
+    assert!(plan.to_string().split(',').count() < 40, "{plan}");
+}

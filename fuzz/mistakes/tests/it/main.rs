@@ -1,0 +1,4 @@
+//! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
+
+mod counter;
+mod separate_files;
