@@ -69,7 +69,7 @@ pub struct Server<F: Files, N> {
 }
 
 impl<F: Files, N: Network> Server<F, N> {
-    /// Starts from the node's file. Calls `is_new_cluster` if the file is empty, because the disk may be lost.
+    /// Starts from the node's file. Calls `is_new_cluster` if that is empty, because the disk may be lost.
     pub fn start(
         Settings { id, seed, voters, log_length }: Settings,
         files: F,

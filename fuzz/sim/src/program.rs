@@ -3,7 +3,7 @@
 //! # A blocking loop
 //!
 //! Implement [`EventLoop`] for your server. The kit lends it files and a network ([`Io`]), runs a [`Plan`] of
-//! requests and faults, and names each [`Duty`] that the loop neglects. The chapter `raft_core::guide::fuzzing`
+//! requests and faults, and names each [`Duty`] that the loop neglects. `raft_core::guide::fuzzing`
 //! has the instructions, and `examples/counter` is the template to copy. This is the README's loop, which has
 //! no files, snapshots or clients:
 //!

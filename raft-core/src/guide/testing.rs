@@ -135,7 +135,7 @@
 //! Both kits have a loop of their own. Four ways to test yours:
 //!
 //! - **A blocking loop** runs unchanged on simulated files: see [`fuzzing`](super::fuzzing).
-//! - **A loop that writes in the background** implements `raft_sim::program::Program`. The kit then checks the
+//! - **A loop that writes in the background** implements `raft_sim::program::Program`. The kit checks the
 //!   replies to clients, but not the duties. `fuzz/sim/testsuite/tests/it/program.rs` shows it.
 //! - **Several nodes in one test.** [`first_service`](super::first_service) does it with a `Vec` as the
 //!   network. Lose some messages, and drop a server and start it again from its storage.

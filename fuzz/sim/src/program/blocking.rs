@@ -1,7 +1,7 @@
 //! Runs a blocking event loop on lent files and a lent network, and checks its duties.
 //!
 //! A *turn* is some inputs and the call of [`EventLoop::work`] after them. Nothing interrupts it: `io` only
-//! records its effects. Afterwards, `turn` starts copies of the loop from what a crash would have left at each
+//! records its effects. Afterwards, `turn` starts copies of the loop from what a crash leaves at each
 //! moment. A real crash makes the later effects void (`process`).
 
 mod clients;

@@ -121,7 +121,8 @@ impl Clients {
                 require!(
                     history.since(index).iter().any(|point| L::query(&point.state) == *value),
                     Duty::ConfirmReads,
-                    "replies {value:?} to request {number}, but {:?} was committed at index {index} before the read began",
+                    "replies {value:?} to request {number}, but {:?} was committed at index {index} \
+                     before the read began",
                     L::query(&history.at(index).state)
                 );
                 self.summary.reads += 1;
@@ -137,8 +138,8 @@ impl Clients {
             require!(
                 !self.attempts.contains_key(command),
                 Duty::RecogniseRepeats,
-                "The command {command:?} takes effect at index {} and again at {index}. If your clients never \
-                 repeat a command, set `EventLoop::SESSIONS` to false",
+                "The command {command:?} takes effect at index {} and again at {index}. If your clients \
+                 never repeat a command, set `EventLoop::SESSIONS` to false",
                 history.commands[command]
             );
         }

@@ -212,8 +212,8 @@ impl Io {
     }
 }
 
-/// An open file of an [`Io`], for code that is generic over [`Read`], [`Write`] and [`Seek`]. It refers to the
-/// same contents after the file is renamed, replaced or removed.
+/// An open file of an [`Io`], for code that is generic over [`Read`], [`Write`] and [`Seek`]. It refers to
+/// the same contents after the file is renamed, replaced or removed.
 #[derive(Debug)]
 pub struct File {
     io: Io,

@@ -151,7 +151,7 @@ fn episode(choices: &mut Choices<'_>) -> Vec<Step> {
     }
 }
 
-/// Returns a proptest strategy for plans, which shrinks by leaving out steps. Requires the feature `proptest`.
+/// Returns a strategy for plans, which shrinks by leaving out steps. Requires the feature `proptest`.
 ///
 /// The [module documentation](crate::program) has an example.
 #[cfg(feature = "proptest")]
