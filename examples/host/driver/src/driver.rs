@@ -8,7 +8,7 @@
 //!                                             state machine
 //! ```
 //!
-//! raft-host's `Host` runs a driver on tokio. Its example `threads` is a complete runtime on plain threads.
+//! raft-host's `Host` runs a driver on tokio. Its example `threads` runs one on plain threads.
 //!
 //! # The loop
 //!
@@ -30,7 +30,8 @@
 //!   [offer](Driver::take_offer) of a machine on disk, before the receiver steps the message. Then call
 //!   [`snapshot_sent`](Driver::snapshot_sent).
 //! - Report connections with [`on_connected`](Driver::on_connected),
-//!   [`knows_commands`](Driver::knows_commands) and [`on_disconnected`](Driver::on_disconnected).
+//!   [`knows_commands`](Driver::knows_commands) and [`on_disconnected`](Driver::on_disconnected). Membership
+//!   changes, calls and versions of commands depend on that.
 //! - The driver trusts each message. Refuse the nodes of [another cluster](AddressBook::cluster), and
 //!   [replaced data directories](AddressBook::is_retired).
 //! - The driver has no deadline for writes and reads. A caller gives up by dropping its receiver.

@@ -64,8 +64,8 @@ pub enum WriteError {
     },
     /// The write was proposed, but its outcome is unknown. It may still take effect.
     Unknown(&'static str),
-    /// This call of [`write_once`](crate::Host::write_once) had no effect, and the cluster no longer knows
-    /// the result of an earlier call with the same id.
+    /// This write with a [`RequestId`](crate::RequestId) had no effect, and the cluster no longer knows the
+    /// result of an earlier one with the same id.
     Expired(&'static str),
 }
 

@@ -33,7 +33,7 @@ pub(crate) enum Input {
     Relay(NodeId, Relay),
     Write(Write<u64>),
     Read(Read),
-    /// Runs a function on the driver, for example to get its status or to change the members.
+    /// Runs a function on the driver, for example to get its status.
     With(Box<dyn FnOnce(&mut CounterDriver) + Send>),
     Applied,
     Stop,
