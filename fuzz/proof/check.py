@@ -93,7 +93,7 @@ def proof_names_the_code() -> Results:
 
 
 def simulator_checks_the_invariant() -> Results:
-    """Looks up each clause in simulated.txt. Only a clause that reads nothing real may be listed as history."""
+    """Looks up each clause in simulated.txt. Only a clause that reads nothing real counts as history."""
     lines = re.findall(r"^(\w+): (.*)", (HERE / "simulated.txt").read_text(), re.MULTILINE)
     checks = {name: check for check, names in lines for name in names.split(", ")}
     invariants = re.findall(r'^    (\w+), "', (ROOT / "fuzz/sim/src/invariant.rs").read_text(), re.MULTILINE)

@@ -107,7 +107,7 @@ pub struct Node<P: Parts = Own> {
     pub to_apply: VecDeque<Entries>,
     /// The number of starts and crashes. Pending writes and timers of an earlier incarnation are void.
     pub incarnation: u32,
-    /// The number of times that its disk was replaced, or lost entries while a requested snapshot was written.
+    /// The number of times that its disk was replaced, or lost the entries after a requested snapshot.
     pub disks: u32,
     /// The point in the handling of the next `Ready` at which the node crashes.
     pub crash_point: Option<CrashPoint>,

@@ -5,7 +5,7 @@
 //!
 //! | word | contents |
 //! |---|---|
-//! | 0 | all bits set, which is no round of heartbeats and asks for no lease; or [zero](Note::encode_for_any) |
+//! | 0 | all bits set, which is no round of heartbeats and asks for no lease; or zero, for etcd |
 //! | 1 | the text `RAFTNOT`, then the kind in the upper half of a byte and its flags in the lower half |
 //! | 2, 3 | the incarnations of the candidate and of the voter, or zero; with a commit, the term and zero |
 //! | 4, 5 | the term and the index of a log position, or zero |

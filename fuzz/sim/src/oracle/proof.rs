@@ -130,7 +130,7 @@ impl Proof {
     }
 
     /// Returns whether a node that starts with this applied index is in a state of the proof. With writes in
-    /// the background, it may have applied entries and then lost the term in which it learned of their commit.
+    /// the background, it may have applied entries and then lost the term in which they were committed.
     pub(crate) fn covers_start(&self, id: NodeId, applied: Index) -> bool {
         let Stored { hard, log, .. } = self.past(id).stored;
         log.index.is_zero() || self.terms.is_committed_in(log, applied, hard.term)
