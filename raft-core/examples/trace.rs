@@ -43,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if servers.values().all(is_done) { Ok(()) } else { Err("the write wasn't applied on all nodes".into()) }
 }
 
-/// Delivers one message after another until none is in flight. No time passes, so all runs have the same steps.
+/// Delivers one message after another until none is in flight. No time passes, so all runs are alike.
 fn settle(servers: &mut BTreeMap<NodeId, Server>) -> Result<(), Box<dyn Error>> {
     let mut network = VecDeque::new();
     loop {

@@ -567,8 +567,8 @@ impl<S: Storage> RawNode<S> {
         self.raft.common.log.storage()
     }
 
-    /// Returns the storage, so that you can write what a [`Ready`] asks for or compact the log. Compact only up
-    /// to [`compaction_index`](Inspect::compaction_index).
+    /// Returns the storage, so that you can write what a [`Ready`] asks for or compact the log. Compact only
+    /// up to [`compaction_index`](Inspect::compaction_index).
     pub fn storage_mut(&mut self) -> &mut S {
         self.raft.common.log.storage_mut()
     }

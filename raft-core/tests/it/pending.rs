@@ -18,7 +18,7 @@ fn follower(forward_proposals: bool) -> RawNode<MemoryStorage> {
     node
 }
 
-/// The log is a list of term increments. Snapshots hide some of its entries, and writes are added at any time.
+/// The log is a list of term increments. Snapshots hide some entries, and writes are added at any time.
 #[test]
 fn each_write_ends_once_and_agrees_with_the_log() {
     let steps = vec((0..2_u64, any::<bool>(), vec((1..8_u64, 1..14_u64), 0..4)), 1..12);
