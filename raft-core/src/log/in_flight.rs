@@ -58,6 +58,7 @@ impl InFlight {
     }
 
     /// Adds a write that is handed out now.
+    #[inline(always)]
     pub(crate) fn push(&mut self, write: Write) {
         if self.writes.capacity() == 0 {
             // Most callers have one write in flight at a time.

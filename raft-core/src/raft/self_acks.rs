@@ -59,6 +59,7 @@ impl Hash for SelfAcks {
 
 impl SelfAcks {
     /// Queues a reply that depends on the next write.
+    #[inline(always)]
     pub(crate) fn push(&mut self, ack: SelfAck) {
         let Queue { list, next } = &mut **self.0.get_or_insert_default();
         if list.capacity() == 0 {
