@@ -175,7 +175,7 @@ impl Batches {
             self.bytes = self.bytes.saturating_add(entries.encoded_len());
             if self.list.capacity() == 0 {
                 // One batch is enough for an idle log.
-                self.list.reserve_exact(1);
+                self.list = VecDeque::with_capacity(1);
             }
             self.list.push_back(Batch { first: first.index, last: last.position(), entries });
         }

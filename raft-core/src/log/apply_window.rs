@@ -98,7 +98,7 @@ impl ApplyWindow {
     pub(crate) fn hand_out(&mut self, entries: &Entries, last: Index, complete: bool) {
         let page = Page { last, encoded: entries.encoded_len(), payload: entries.payload_len() };
         if self.pages.capacity() == 0 {
-            self.pages.reserve_exact(1);
+            self.pages = VecDeque::with_capacity(1);
         }
         self.pages.push_back(page);
         if entries.has_conf_change() {

@@ -62,7 +62,7 @@ impl InFlight {
     pub(crate) fn push(&mut self, write: Write) {
         if self.writes.capacity() == 0 {
             // Most callers have one write in flight at a time.
-            self.writes.reserve_exact(1);
+            self.writes = VecDeque::with_capacity(1);
         }
         self.writes.push_back(write);
     }

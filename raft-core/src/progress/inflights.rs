@@ -21,7 +21,7 @@ impl Inflights {
     /// Adds a message that was sent. `last` is the index of its last entry.
     pub(crate) fn add(&mut self, last: Index, bytes: u64) {
         if self.messages.capacity() == 0 {
-            self.messages.reserve_exact(1);
+            self.messages = VecDeque::with_capacity(1);
         }
         self.messages.push_back((last, bytes));
         self.bytes = self.bytes.saturating_add(bytes);

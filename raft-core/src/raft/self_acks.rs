@@ -63,7 +63,7 @@ impl SelfAcks {
     pub(crate) fn push(&mut self, ack: SelfAck) {
         let Queue { list, next } = &mut **self.0.get_or_insert_default();
         if list.capacity() == 0 {
-            list.reserve_exact(1);
+            *list = VecDeque::with_capacity(1);
         }
         list.push_back(ack);
         *next = next.saturating_add(1);
