@@ -27,7 +27,8 @@ thread_local! {
     static MISTAKE: Cell<Mistake> = const { Cell::new(Mistake::None) };
 }
 
-struct Server {
+/// Its files have no checksums, whatever `CHECKSUMS` claims.
+struct Server<const CHECKSUMS: bool = false> {
     io: Io,
     node: RawNode<MemoryStorage>,
     sum: u64,
@@ -47,7 +48,7 @@ fn records<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<u8> {
     bodies.flat_map(|body| [&[u8::try_from(body.len()).unwrap()], &body[..]].concat()).collect()
 }
 
-impl Server {
+impl<const CHECKSUMS: bool> Server<CHECKSUMS> {
     fn replace(&self, name: &str, data: &[u8]) -> Outcome {
         let new = if MISTAKE.get() == Mistake::StateInPlace && name == "state" { name } else { "new" };
         self.io.write(new, data)?;
@@ -102,11 +103,11 @@ impl Server {
     }
 }
 
-impl EventLoop for Server {
+impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
     type Storage = MemoryStorage;
     type State = u64;
 
-    const CHECKSUMS: bool = false;
+    const CHECKSUMS: bool = CHECKSUMS;
     const SESSIONS: bool = false;
 
     fn start(io: Io) -> Outcome<Self> {
@@ -230,4 +231,18 @@ fn mistakes_with_separate_files_are_named() {
         let finding = (0..200).find_map(|seed| Plan::from_seed(seed).run::<Server>().err());
         assert_eq!(finding.as_ref().and_then(|it| it.duty()), Some(duty), "{mistake:?}: {finding:?}");
     }
+}
+
+#[test]
+fn damage_is_found_in_each_file() {
+    MISTAKE.set(Mistake::None);
+    let mut missing = vec!["in \"log-", "in \"snapshot\"", "in \"state\""];
+    for finding in (0..200).filter_map(|seed| Plan::from_seed(seed).run::<Server<true>>().err()) {
+        assert_eq!(finding.duty(), Some(Duty::RefuseDamage), "{finding}");
+        missing.retain(|place| !finding.to_string().contains(place));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no flipped bit was reported {missing:?}");
 }

@@ -7,6 +7,7 @@ use raft_core::{Index, NodeId};
 
 use super::duty::{Duty, Verdict, require};
 use super::event_loop::{EventLoop, Input};
+use super::guard::guarded;
 use super::history::History;
 use super::io::Reply;
 use crate::parts::Command;
@@ -149,6 +150,29 @@ impl Clients {
                 Duty::MatchWrites,
                 "The command {command:?} was reported as failed, but is committed at index {}",
                 history.commands[command]
+            );
+        }
+        if L::SESSIONS { self.check_late_repeats(history) } else { Ok(()) }
+    }
+
+    /// Checks that a repeat has no effect even if it arrives after its client's next command.
+    fn check_late_repeats<L: EventLoop>(&self, history: &History<L>) -> Verdict {
+        let newest = &history.newest().state;
+        for (client, (last, _)) in (0..=u8::MAX).zip(&self.last) {
+            let commands = (1..=*last).rev().map(|sequence| L::command(Command { client, sequence }));
+            let Some(command) = commands.filter(|it| history.commands.contains_key(it)).nth(1) else {
+                continue;
+            };
+            let value = guarded(|| {
+                let mut state = newest.clone();
+                L::apply(&mut state, &command);
+                Ok(L::query(&state))
+            })?;
+            require!(
+                value == L::query(newest),
+                Duty::RecogniseRepeats,
+                "The command {command:?} takes effect again if a repeat arrives after its client's next \
+                 command. If your clients never repeat a command, set `EventLoop::SESSIONS` to false"
             );
         }
         Ok(())

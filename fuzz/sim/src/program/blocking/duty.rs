@@ -46,7 +46,7 @@ duties! {
     DropTornWrite "drop-torn-write"
         "At a start, remove an incomplete write from the end of the log."
     RefuseDamage "refuse-damage"
-        "Don't start from a log that is damaged before its last write. Treat the disk as lost."
+        "Don't start from a damaged file, except for the log's last write. Treat the disk as lost."
     SyncAtStart "sync-at-start"
         "At a start, sync the files and their directory, because a killed process may not have done so."
     StoreHardState "store-hard-state"

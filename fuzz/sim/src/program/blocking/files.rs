@@ -187,11 +187,13 @@ impl Files {
         Files { names: Arc::new(Versions::of(names)), contents, ..*self }
     }
 
-    /// Returns the synced files with a flipped bit before the last append to one of them, and its place.
-    pub(super) fn damaged(&self, rng: &mut Rng) -> Option<(Files, String)> {
-        let logs: Vec<_> = self.names.synced.iter().filter(|(_, it)| self.contents[it].settled > 0).collect();
-        let (name, inode) = *logs.get(rng.index(0..logs.len().max(1)))?;
-        let offset = rng.index(0..self.contents[inode].settled);
+    /// Returns the synced files with a flipped bit, and its place. If `is_settled`, the bit is before the
+    /// last append to its file.
+    pub(super) fn damaged(&self, is_settled: bool, rng: &mut Rng) -> Option<(Files, String)> {
+        let end = |file: &Contents| if is_settled { file.settled } else { file.data.synced.len() };
+        let names: Vec<_> = self.names.synced.iter().filter(|(_, it)| end(&self.contents[it]) > 0).collect();
+        let (name, inode) = *names.get(rng.index(0..names.len().max(1)))?;
+        let offset = rng.index(0..end(&self.contents[inode]));
         let mut files = self.after(Loss::All);
         files.change(*inode, |data| data[offset] ^= 1);
         let place = format!("byte {offset} of {} in {name:?}", files.data(*inode).len());

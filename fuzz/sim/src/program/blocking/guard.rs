@@ -63,6 +63,11 @@ pub(super) fn is_own_error(neglect: &Neglect) -> bool {
         && !what.contains("the stored log")
 }
 
+/// Returns whether the core has refused a log that ends before its commit index.
+pub(super) fn lacks_committed_entries(neglect: &Neglect) -> bool {
+    ["CommitOutsideLog", "the stored log ends at index"].iter().any(|part| neglect.what.contains(part))
+}
+
 fn evidence(what: String, debug: &str) -> Neglect {
     let is_mentioned = |part: &&str| what.contains(part) || debug.contains(part);
     let duty = CORE_ERRORS.iter().find(|(parts, _)| parts.iter().any(is_mentioned)).map(|(_, duty)| *duty);

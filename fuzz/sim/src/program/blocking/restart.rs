@@ -8,14 +8,14 @@ use raft_core::{AppendEntries, Body, HeartbeatReply, LogPosition, Message, NodeI
 use super::duty::{Duty, Verdict, require};
 use super::event_loop::{EventLoop, Input};
 use super::files::Files;
-use super::guard::guarded;
+use super::guard::{guarded, lacks_committed_entries};
 use super::history::History;
 use super::io::Io;
 use super::view::View;
 use crate::members::Members;
 
 /// The number of places at which the files of a node are damaged, one at a time.
-const DAMAGES: usize = 3;
+const DAMAGES: usize = 8;
 
 /// The operator's knowledge of a node.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ impl Identity {
         Ok(())
     }
 
-    /// Checks that a copy with a damaged log doesn't start as if it had forgotten nothing.
+    /// Checks that a copy with a damaged file doesn't start as if it had forgotten nothing.
     pub(super) fn check_damage<L: EventLoop>(
         self,
         files: &Files,
@@ -80,18 +80,23 @@ impl Identity {
         history: &History<L>,
         rng: &mut Rng,
     ) -> Verdict {
-        for (files, place) in (0..DAMAGES).filter_map(|_| files.damaged(rng)) {
-            let Some(copy) = self.copy::<L>(0, files).ok().filter(|it| View::of(it.node()).is_full) else {
-                continue;
+        // Damage in the last write looks like a torn write. The copy may then forget data, but invent none.
+        for is_settled in [true, false].into_iter().cycle().take(DAMAGES) {
+            let Some((files, place)) = files.damaged(is_settled, rng) else { continue };
+            let verdict = match self.copy::<L>(0, files) {
+                Ok(copy) if View::of(copy.node()).is_full => self.examine(&copy, history).and_then(|view| {
+                    let (term, real) = (view.hard_state.term, running.hard_state.term);
+                    require!(term <= real, None, "has term {term} instead of {real}");
+                    if is_settled { view.is_between(running, running) } else { Ok(()) }
+                }),
+                // The loop has dropped entries, and the core notices that only below the commit index.
+                Err(neglect) if is_settled && lacks_committed_entries(&neglect) => Err(neglect),
+                Ok(_) | Err(_) => Ok(()),
             };
-            self.examine(&copy, history).and_then(|view| view.is_between(running, running)).map_err(
-                |mut neglect| {
-                    neglect.what += ". If your files have no checksums, set `EventLoop::CHECKSUMS` to false";
-                    neglect
-                        .blame(Duty::RefuseDamage)
-                        .when(format!("starts with a flipped bit in {place}, and"))
-                },
-            )?;
+            verdict.map_err(|mut neglect| {
+                neglect.what += ". If your files have no checksums, set `EventLoop::CHECKSUMS` to false";
+                neglect.blame(Duty::RefuseDamage).when(format!("overlooks a flipped bit in {place}, and"))
+            })?;
         }
         Ok(())
     }
