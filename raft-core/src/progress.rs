@@ -384,7 +384,8 @@ impl Progress {
         } else if !provisional && index >= self.match_index && !index.is_zero() {
             self.promises = Promises::Full;
         }
-        before != self.promises && self.promises == Promises::Full
+        // A trusted peer has full standing before its first acceptance.
+        (before != self.promises || self.match_index.is_zero()) && self.promises == Promises::Full
     }
 
     /// Frees memory that isn't needed for messages in flight.
