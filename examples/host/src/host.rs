@@ -39,7 +39,6 @@ mod event_loop;
 mod group;
 mod input;
 mod metrics;
-mod neighbours;
 mod notices;
 mod options;
 mod pool;

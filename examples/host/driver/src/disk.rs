@@ -37,6 +37,7 @@ mod record;
 mod reserve;
 pub mod snapshot;
 mod storage;
+pub(crate) mod system;
 #[cfg(test)]
 mod tests;
 mod wal;

@@ -25,7 +25,11 @@ pub mod disk;
 pub mod driver;
 mod fatal;
 mod group;
+#[doc(hidden)]
+pub mod handshake;
 mod machine;
+#[doc(hidden)]
+pub mod neighbours;
 mod relay;
 #[cfg(feature = "simulation")]
 pub mod simulation;
@@ -57,4 +61,5 @@ pub mod internal {
     pub use crate::disk::identity::new_uid;
     pub use crate::driver::admin::change_of;
     pub use crate::write::Answer;
+    pub use crate::{handshake, neighbours};
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raft_driver::disk::Disk;
 use raft_driver::driver::ReceivedCall;
+use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
@@ -17,7 +18,6 @@ use super::disk_thread::DiskThread;
 use super::error::StartError;
 use super::event_loop::{EventLoop, Queues};
 use super::metrics::Measured;
-use super::neighbours::Neighbours;
 use super::notices::Notices;
 use super::options::Options;
 use super::pool::Pool;

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use raft_driver::disk::SnapshotStore;
 use raft_driver::driver::{Fatal, ReceivedCall, SnapshotJob};
+use raft_driver::internal::neighbours::{self, Neighbours};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
 use slog::{Logger, debug, info};
@@ -33,7 +34,6 @@ use super::disk_thread::Job;
 use super::group::Group;
 use super::input::{Input, Persisted};
 use super::metrics::Measured;
-use super::neighbours::{self, Neighbours};
 use super::notices::Notices;
 use super::pool::Pool;
 use super::remote;

@@ -6,26 +6,15 @@
 //!
 //! Both are JSON after eight fixed bytes and the version. Later versions may add fields.
 
-mod identity;
-mod known;
-
-use std::fmt;
-use std::io;
-
 use bytes::{Buf, Bytes, BytesMut};
-use raft_driver::Uid;
+use raft_driver::internal::handshake::VERSION;
 use raft_proto::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use identity::Identity;
-pub(crate) use known::Known;
+pub(crate) use raft_driver::internal::handshake::{Identity, Known, Refusal};
 
 const MAGIC: &[u8; 8] = b"rafthost";
-/// The version of the whole protocol between nodes.
-const VERSION: u16 = 2;
-/// The oldest release that can run in a cluster with this one.
-const OLDEST_PEER: &str = "59cd4ac8";
 /// The maximum size of a hello or welcome.
 pub(crate) const MAX_HELLO: usize = 4096;
 
@@ -54,91 +43,6 @@ pub(crate) enum Welcome {
     Accepted(Identity),
     /// The reason for refusing the connection.
     Refused(String),
-}
-
-/// The reason for refusing a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    /// The other side uses another protocol.
-    NotThisProtocol,
-    /// The other side uses another version of the protocol.
-    Version(u16),
-    /// The other node is older than [`OLDEST_PEER`].
-    Outdated(NodeId),
-    /// The certificate belongs to another node.
-    OtherCertificate(NodeId),
-    /// The nodes belong to clusters with different names.
-    OtherCluster { own: (NodeId, String), other: (NodeId, String) },
-    /// The nodes have the data of different clusters, which have the same name.
-    OtherData { own: (NodeId, Uid), other: (NodeId, Uid) },
-    /// One node has entries of a cluster without an identity, and nothing shows that it is the other's.
-    OwnHistory { founder: NodeId, other: NodeId },
-    /// The other node has a data directory that was replaced.
-    OtherDirectory(NodeId),
-    /// Another process with this id is connected, or has connected since.
-    RunsTwice(NodeId),
-    /// The connection reached another node than intended.
-    WrongNode { wanted: NodeId, found: NodeId },
-    /// The other node has the same id.
-    SameId(NodeId),
-    /// The connection comes from this very process.
-    Itself(NodeId),
-    /// Too many nodes that aren't members are connected.
-    TooManyGuests,
-    /// The other side refused the connection for this reason.
-    ByPeer(String),
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::NotThisProtocol => f.write_str("the other side doesn't use raft-host's protocol"),
-            Refusal::Version(version) => {
-                write!(f, "protocol version {version} isn't supported (expected {VERSION})")
-            }
-            Refusal::Outdated(id) => write!(
-                f,
-                "node {id} runs a version that is too old: upgrade all nodes to commit {OLDEST_PEER} first"
-            ),
-            Refusal::OtherCluster { own: (id, own), other: (other_id, other) } => write!(
-                f,
-                "the nodes belong to different clusters: node {id} to \"{own}\", and node {other_id} to \"{other}\""
-            ),
-            Refusal::OtherCertificate(id) => {
-                write!(f, "the certificate isn't valid for the name node-{id}.raft")
-            }
-            Refusal::OtherData { own: (id, own), other: (other_id, other) } => write!(
-                f,
-                "the nodes belong to different clusters: node {id} has data of the cluster {own}, and node {other_id} \
-                 of the cluster {other}; to let one join the other's cluster, start it with a new data directory"
-            ),
-            Refusal::OwnHistory { founder, other } => write!(
-                f,
-                "the nodes belong to different clusters, as far as they know: node {founder} has data of a new cluster \
-                 that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
-                 with a new data directory"
-            ),
-            Refusal::OtherDirectory(id) => write!(
-                f,
-                "node {id} has used another data directory since: start it with that one, or with a new one as a \
-                 node that joins"
-            ),
-            Refusal::RunsTwice(id) => write!(f, "node {id} runs twice: stop one of the processes"),
-            Refusal::WrongNode { wanted, found } => {
-                write!(f, "expected node {wanted}, found node {found}")
-            }
-            Refusal::SameId(id) => write!(f, "two nodes have the id {id}"),
-            Refusal::Itself(id) => write!(f, "node {id} has connected to itself"),
-            Refusal::TooManyGuests => f.write_str("too many nodes that aren't members are connected"),
-            Refusal::ByPeer(reason) => write!(f, "the peer refused: {reason}"),
-        }
-    }
-}
-
-impl From<Refusal> for io::Error {
-    fn from(refusal: Refusal) -> io::Error {
-        io::Error::new(io::ErrorKind::InvalidData, refusal.to_string())
-    }
 }
 
 /// The reason why a node can't be added.
@@ -170,48 +74,6 @@ pub(crate) fn decode<T: DeserializeOwned>(mut frame: Bytes) -> Result<T, Refusal
         Ok(VERSION) => serde_json::from_slice(&frame).map_err(|_| Refusal::NotThisProtocol),
         Ok(version) => Err(Refusal::Version(version)),
         Err(_) => Err(Refusal::NotThisProtocol),
-    }
-}
-
-impl Identity {
-    /// Checks that the other node belongs to the same cluster, and is who it says.
-    ///
-    /// # Errors
-    /// Returns the reason for refusing the other node.
-    pub(crate) fn check(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
-        if self.cluster != other.cluster {
-            let (own, other) = ((self.id, self.cluster.clone()), (other.id, other.cluster.clone()));
-            return Err(Refusal::OtherCluster { own, other });
-        }
-        if let (Some(own), Some(theirs)) = (known.cluster, other.cluster_uid)
-            && own != theirs
-        {
-            return Err(Refusal::OtherData { own: (self.id, own), other: (other.id, theirs) });
-        }
-        if known.is_founding() && !known.has_founder(other.id) && other.your_directory != Some(self.directory)
-        {
-            return Err(Refusal::OwnHistory { founder: self.id, other: other.id });
-        }
-        // This node may not know yet that the other one has a new directory, so refuse only what was
-        // replaced.
-        if known.book.is_retired(other.directory) {
-            return Err(Refusal::OtherDirectory(other.id));
-        }
-        Ok(())
-    }
-
-    /// Checks a node that connects now. Unlike [`check`](Identity::check), this relies on what the other node
-    /// says about its present state.
-    fn admit(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
-        self.check(other, known)?;
-        if !other.relays {
-            return Err(Refusal::Outdated(other.id));
-        }
-        // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
-        if other.founding && known.cluster.is_some() && !known.has_member(other) {
-            return Err(Refusal::OwnHistory { founder: other.id, other: self.id });
-        }
-        Ok(())
     }
 }
 
@@ -255,7 +117,7 @@ impl Welcome {
 
 #[cfg(test)]
 mod tests {
-    use raft_driver::AddressBook;
+    use raft_driver::{AddressBook, Uid};
     use raft_proto::ConfState;
 
     use super::*;

@@ -179,7 +179,7 @@ impl DataDir {
         let mut file = File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
         restrict(&file)?;
         file.write_all(content)?;
-        file.sync_all()?;
+        super::system::sync_all(&file)?;
         fs::rename(&temporary, self.path(name))?;
         self.sync()?;
         Ok(file)

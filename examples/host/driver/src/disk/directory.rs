@@ -15,12 +15,16 @@ pub(super) fn create(dir: &Path) -> io::Result<()> {
 
 /// Makes the names in a directory durable.
 pub(super) fn sync(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    super::system::sync_all(&File::open(dir)?)
 }
 
 /// Closes removed files on a thread of its own. Only then does the operating system free their space, which
 /// takes nearly a second for 1 GiB, and no write should wait for that.
 pub(super) fn close_elsewhere(files: impl Send + 'static) {
+    #[cfg(feature = "simulation")]
+    if super::system::simulated::is_active() {
+        return;
+    }
     // If no thread can be started, this closes them here.
     let _ = std::thread::Builder::new().name("cleanup".to_owned()).spawn(move || drop(files));
 }

@@ -39,11 +39,11 @@ impl LogFile for File {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
+        super::system::write_at(self, offset, bytes)
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.sync_data()
+        super::system::sync_data(self)
     }
 }
 

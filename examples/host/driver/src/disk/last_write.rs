@@ -56,11 +56,11 @@ impl LastWrite {
     }
 
     pub(super) fn set(&mut self, number: u64) -> io::Result<()> {
-        self.file.write_all_at(&record(number), (number % 2) * SLOT)
+        super::system::write_at(&self.file, (number % 2) * SLOT, &record(number))
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        super::system::sync_data(&self.file)
     }
 }
 

@@ -43,7 +43,7 @@ fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     }
     write_random(file, bytes)?;
     // Some file systems look for space only now.
-    file.sync_all()
+    super::system::sync_all(file)
 }
 
 /// Writes random bytes, because a file system may compress others to nothing.

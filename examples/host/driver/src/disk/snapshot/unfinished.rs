@@ -9,6 +9,7 @@ use super::catalog::Catalog;
 use super::descriptor::SnapshotDescriptor;
 use crate::disk::data_dir::DataDir;
 use crate::disk::files::restrict;
+use crate::disk::system;
 use crate::group::GroupId;
 
 /// The number of bytes of an unfinished file after which it is flushed.
@@ -48,12 +49,12 @@ impl Unfinished {
             return Ok(());
         }
         self.unflushed = 0;
-        self.file.sync_data()
+        system::sync_data(&self.file)
     }
 
     /// Flushes the file, then renames it durably.
     pub(super) fn finish(mut self, descriptor: &SnapshotDescriptor) -> io::Result<()> {
-        self.file.sync_all()?;
+        system::sync_all(&self.file)?;
         fs::rename(&self.path, self.data_dir.path(&descriptor.name(self.group)))?;
         self.finished = true;
         let mut complete = self.complete.lock();

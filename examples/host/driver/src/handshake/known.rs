@@ -15,14 +15,14 @@
 
 use std::collections::BTreeSet;
 
-use raft_driver::{AddressBook, Uid};
 use raft_proto::{ConfState, NodeId};
 
 use super::identity::Identity;
+use crate::address_book::{AddressBook, Uid};
 
-/// The facts about the cluster, as far as this node knows. See the [module](self).
+/// The facts about the cluster, as far as this node knows.
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub struct Known {
     pub(super) cluster: Option<Uid>,
     pub(super) book: AddressBook,
     voters: BTreeSet<NodeId>,
@@ -32,7 +32,7 @@ pub(crate) struct Known {
 
 impl Known {
     /// Takes over a new configuration or book. Returns whether anything changed.
-    pub(crate) fn set_members(&mut self, own: &Identity, state: &ConfState, book: &AddressBook) -> bool {
+    pub fn set_members(&mut self, own: &Identity, state: &ConfState, book: &AddressBook) -> bool {
         let voters: BTreeSet<NodeId> = state.voters.iter().chain(&state.voters_outgoing).copied().collect();
         // A single voter will be the first leader, whose data directory gives the cluster its identity.
         let foreseen = voters.iter().eq([&own.id]).then_some(own.directory);
@@ -42,14 +42,14 @@ impl Known {
     }
 
     /// Notes that this node has entries from one of these nodes. Returns whether any of them is new.
-    pub(crate) fn add_founders(&mut self, founders: impl Iterator<Item = NodeId>) -> bool {
+    pub fn add_founders(&mut self, founders: impl Iterator<Item = NodeId>) -> bool {
         let before = self.founders.len();
         self.founders.extend(founders);
         self.founders.len() > before
     }
 
     /// Returns whether this node has entries, but doesn't know the identity of their cluster.
-    pub(crate) fn is_founding(&self) -> bool {
+    pub fn is_founding(&self) -> bool {
         self.cluster.is_none() && !self.founders.is_empty()
     }
 
@@ -64,7 +64,7 @@ impl Known {
     }
 
     /// Completes the identity that this node sends to another one.
-    pub(crate) fn introduce(&self, own: &Identity, other: NodeId) -> Identity {
+    pub fn introduce(&self, own: &Identity, other: NodeId) -> Identity {
         Identity {
             cluster_uid: self.cluster,
             founding: self.is_founding(),

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use raft_driver::Uid;
 use raft_proto::NodeId;
+
+use crate::address_book::Uid;
 
 /// Another node.
 #[derive(Debug)]
@@ -22,14 +23,14 @@ struct Neighbour {
 
 /// The other nodes that have connected to this one.
 #[derive(Debug, Default)]
-pub(super) struct Neighbours {
+pub struct Neighbours {
     now: u64,
     known: BTreeMap<NodeId, Neighbour>,
 }
 
 /// A change that all groups must know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub enum Change {
     /// The node's data directory, and the latest version of commands that it knows.
     Connected(NodeId, Uid, u32),
     Disconnected(NodeId),
@@ -39,7 +40,7 @@ pub(super) enum Change {
 
 impl Neighbours {
     /// Counts a tick. Returns the nodes that have shown no sign of life for this many ticks.
-    pub(super) fn tick(&mut self, patience: u64) -> Vec<Change> {
+    pub fn tick(&mut self, patience: u64) -> Vec<Change> {
         self.now = self.now.saturating_add(1);
         let mut silent = Vec::new();
         for (id, neighbour) in &mut self.known {
@@ -52,13 +53,7 @@ impl Neighbours {
     }
 
     /// Handles a new connection from a node.
-    pub(super) fn on_connected(
-        &mut self,
-        id: NodeId,
-        directory: Uid,
-        process: Uid,
-        commands: u32,
-    ) -> Vec<Change> {
+    pub fn on_connected(&mut self, id: NodeId, directory: Uid, process: Uid, commands: u32) -> Vec<Change> {
         let new = Neighbour { directory, process, commands, alive: self.now, present: true };
         let old = self.known.insert(id, new);
         let mut changes = Vec::new();
@@ -72,13 +67,13 @@ impl Neighbours {
     }
 
     /// Handles that a node has no connection to this one any more.
-    pub(super) fn on_disconnected(&mut self, id: NodeId) -> Option<Change> {
+    pub fn on_disconnected(&mut self, id: NodeId) -> Option<Change> {
         let neighbour = self.known.get_mut(&id)?;
         std::mem::take(&mut neighbour.present).then_some(Change::Disconnected(id))
     }
 
     /// Handles a sign of life. A node that hung may continue.
-    pub(super) fn alive(&mut self, id: NodeId) -> Option<Change> {
+    pub fn alive(&mut self, id: NodeId) -> Option<Change> {
         let neighbour = self.known.get_mut(&id)?;
         neighbour.alive = self.now;
         let was_present = std::mem::replace(&mut neighbour.present, true);
@@ -86,7 +81,7 @@ impl Neighbours {
     }
 
     /// Returns the nodes that are connected, for a new group.
-    pub(super) fn present(&self) -> impl Iterator<Item = (NodeId, Uid, u32)> {
+    pub fn present(&self) -> impl Iterator<Item = (NodeId, Uid, u32)> {
         self.known.iter().filter(|(_, it)| it.present).map(|(id, it)| (*id, it.directory, it.commands))
     }
 }

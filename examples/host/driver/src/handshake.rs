@@ -1,0 +1,51 @@
+//! Decides whether a node that connects belongs to this cluster, and is who it says.
+
+mod identity;
+mod known;
+mod refusal;
+
+pub use identity::Identity;
+pub use known::Known;
+pub use refusal::{Refusal, VERSION};
+
+impl Identity {
+    /// Checks that the other node belongs to the same cluster, and is who it says.
+    ///
+    /// # Errors
+    /// Returns the reason for refusing the other node.
+    pub fn check(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
+        if self.cluster != other.cluster {
+            let (own, other) = ((self.id, self.cluster.clone()), (other.id, other.cluster.clone()));
+            return Err(Refusal::OtherCluster { own, other });
+        }
+        if let (Some(own), Some(theirs)) = (known.cluster, other.cluster_uid)
+            && own != theirs
+        {
+            return Err(Refusal::OtherData { own: (self.id, own), other: (other.id, theirs) });
+        }
+        if known.is_founding() && !known.has_founder(other.id) && other.your_directory != Some(self.directory)
+        {
+            return Err(Refusal::OwnHistory { founder: self.id, other: other.id });
+        }
+        // This node may not know yet that the other one has a new directory, so refuse only what was
+        // replaced.
+        if known.book.is_retired(other.directory) {
+            return Err(Refusal::OtherDirectory(other.id));
+        }
+        Ok(())
+    }
+
+    /// Checks a node that connects now. Unlike [`check`](Identity::check), this relies on what the other node
+    /// says about its present state.
+    pub fn admit(&self, other: &Identity, known: &Known) -> Result<(), Refusal> {
+        self.check(other, known)?;
+        if !other.relays {
+            return Err(Refusal::Outdated(other.id));
+        }
+        // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
+        if other.founding && known.cluster.is_some() && !known.has_member(other) {
+            return Err(Refusal::OwnHistory { founder: other.id, other: self.id });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! The reasons for refusing a connection.
+
+use std::{fmt, io};
+
+use raft_proto::NodeId;
+
+use crate::address_book::Uid;
+
+/// The version of the whole protocol between nodes.
+pub const VERSION: u16 = 2;
+/// The oldest release that can run in a cluster with this one.
+const OLDEST_PEER: &str = "59cd4ac8";
+
+/// The reason for refusing a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The other side uses another protocol.
+    NotThisProtocol,
+    /// The other side uses another version of the protocol.
+    Version(u16),
+    /// The other node is older than the previous release.
+    Outdated(NodeId),
+    /// The certificate belongs to another node.
+    OtherCertificate(NodeId),
+    /// The nodes belong to clusters with different names.
+    OtherCluster { own: (NodeId, String), other: (NodeId, String) },
+    /// The nodes have the data of different clusters, which have the same name.
+    OtherData { own: (NodeId, Uid), other: (NodeId, Uid) },
+    /// One node has entries of a cluster without an identity, and nothing shows that it is the other's.
+    OwnHistory { founder: NodeId, other: NodeId },
+    /// The other node has a data directory that was replaced.
+    OtherDirectory(NodeId),
+    /// Another process with this id is connected, or has connected since.
+    RunsTwice(NodeId),
+    /// The connection reached another node than intended.
+    WrongNode { wanted: NodeId, found: NodeId },
+    /// The other node has the same id.
+    SameId(NodeId),
+    /// The connection comes from this very process.
+    Itself(NodeId),
+    /// Too many nodes that aren't members are connected.
+    TooManyGuests,
+    /// The other side refused the connection for this reason.
+    ByPeer(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::NotThisProtocol => f.write_str("the other side doesn't use raft-host's protocol"),
+            Refusal::Version(version) => {
+                write!(f, "protocol version {version} isn't supported (expected {VERSION})")
+            }
+            Refusal::Outdated(id) => write!(
+                f,
+                "node {id} runs a version that is too old: upgrade all nodes to commit {OLDEST_PEER} first"
+            ),
+            Refusal::OtherCluster { own: (id, own), other: (other_id, other) } => write!(
+                f,
+                "the nodes belong to different clusters: node {id} to \"{own}\", and node {other_id} to \"{other}\""
+            ),
+            Refusal::OtherCertificate(id) => {
+                write!(f, "the certificate isn't valid for the name node-{id}.raft")
+            }
+            Refusal::OtherData { own: (id, own), other: (other_id, other) } => write!(
+                f,
+                "the nodes belong to different clusters: node {id} has data of the cluster {own}, and node {other_id} \
+                 of the cluster {other}; to let one join the other's cluster, start it with a new data directory"
+            ),
+            Refusal::OwnHistory { founder, other } => write!(
+                f,
+                "the nodes belong to different clusters, as far as they know: node {founder} has data of a new cluster \
+                 that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
+                 with a new data directory"
+            ),
+            Refusal::OtherDirectory(id) => write!(
+                f,
+                "node {id} has used another data directory since: start it with that one, or with a new one as a \
+                 node that joins"
+            ),
+            Refusal::RunsTwice(id) => write!(f, "node {id} runs twice: stop one of the processes"),
+            Refusal::WrongNode { wanted, found } => {
+                write!(f, "expected node {wanted}, found node {found}")
+            }
+            Refusal::SameId(id) => write!(f, "two nodes have the id {id}"),
+            Refusal::Itself(id) => write!(f, "node {id} has connected to itself"),
+            Refusal::TooManyGuests => f.write_str("too many nodes that aren't members are connected"),
+            Refusal::ByPeer(reason) => write!(f, "the peer refused: {reason}"),
+        }
+    }
+}
+
+impl From<Refusal> for io::Error {
+    fn from(refusal: Refusal) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, refusal.to_string())
+    }
+}
