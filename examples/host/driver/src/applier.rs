@@ -28,7 +28,7 @@ use crate::group::GroupId;
 use crate::machine::{Batch, Bookmark, Command, Machine, Sessions};
 use crate::write::{Applied, WriteError};
 pub use error::OpenError;
-pub(crate) use mailbox::Task;
+pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
 use pairing::Start;
 pub use shared::Shared;

@@ -31,7 +31,8 @@
 //!   [`snapshot_sent`](Driver::snapshot_sent).
 //! - Report connections with [`on_connected`](Driver::on_connected),
 //!   [`knows_commands`](Driver::knows_commands) and [`on_disconnected`](Driver::on_disconnected). Membership
-//!   changes, calls and versions of commands depend on that.
+//!   changes, calls and versions of commands depend on that. With
+//!   [`knows_protocol`](Driver::knows_protocol), the nodes also exchange [`Report`]s.
 //! - The driver trusts each message. Refuse the nodes of [another cluster](AddressBook::cluster), and
 //!   [replaced data directories](AddressBook::is_retired).
 //! - The driver has no deadline for writes and reads. A caller gives up by dropping its receiver.
@@ -45,11 +46,13 @@ mod divergence;
 mod forwarding;
 mod founding;
 mod late_snapshot;
+mod machine_health;
 mod membership;
 mod offers;
 mod opening;
 mod peers;
 mod proposing;
+mod reporting;
 mod requested;
 mod roster;
 mod sleep;
@@ -80,7 +83,9 @@ use disk_health::DiskHealth;
 use divergence::Divergence;
 use forwarding::Forwarding;
 use late_snapshot::LateSnapshot;
+use machine_health::MachineHealth;
 use peers::Peers;
+use reporting::Reporting;
 use roster::Roster;
 use sleep::Clock;
 use snapshots::Snapshots;
@@ -96,6 +101,8 @@ pub mod oneshot {
 pub use crate::applier::{Applier, OpenError, Shared, SnapshotJob, StoredSnapshot};
 pub use crate::fatal::Fatal;
 pub use crate::relay::{Refusal, Relay};
+pub use crate::report::{PROTOCOL, Report};
+pub use crate::sync_times::{SyncTime, SyncTimes};
 pub use crate::write::{Applied, Write, WriteError};
 pub use admin::{AdminError, Change, Changed, Transfer};
 pub use forwarding::ReceivedCall;
@@ -120,6 +127,7 @@ pub struct Driver<M: Machine, S> {
     // The other nodes.
     roster: Roster,
     peers: Peers,
+    reporting: Reporting,
     succession: Succession,
     divergence: Divergence,
     late_snapshot: LateSnapshot,
@@ -136,6 +144,7 @@ pub struct Driver<M: Machine, S> {
 
     // The state machine.
     delivery: Delivery,
+    machine_health: MachineHealth,
     machine: Shared<M>,
     mailbox: Arc<Mailbox<M::Output>>,
     /// `None` if the caller runs the applier.
@@ -203,6 +212,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             clock: Clock::new(!raft.config().lease_reads),
             roster,
             peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
+            reporting: Reporting::default(),
             succession: Succession::default(),
             divergence: Divergence::default(),
             late_snapshot: LateSnapshot::default(),
@@ -213,6 +223,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
             snapshots,
             delivery: Delivery::new(LogPosition::new(term, index)),
+            machine_health: MachineHealth::default(),
             machine: applier.machine.clone(),
             mailbox: applier.mailbox.clone(),
             applier: None,
@@ -236,6 +247,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.prune_callers();
             self.log_why_not_begun();
         }
+        self.send_report();
         self.avoid_leading_without_disk();
         self.complete_address_book();
         if self.raft.leader().is_some()
@@ -436,6 +448,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.trace.committed(self.raft.commit_index(), self.raft.term());
         if let Some(error) = &ready.storage_error {
             error!(self.log, "the log can't be read"; "reason" => %error);
+            self.disk.on_unreadable(error, self.raft.storage(), self.ticks, self.election_ticks().into());
         }
         for dropped in &ready.dropped_reads {
             debug!(self.log, "read dropped"; "reason" => %dropped.reason);

@@ -31,8 +31,10 @@ mod machine;
 #[doc(hidden)]
 pub mod neighbours;
 mod relay;
+mod report;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod sync_times;
 mod write;
 
 #[cfg(not(feature = "tokio"))]

@@ -9,13 +9,19 @@ use raft_proto::NodeId;
 
 use crate::address_book::Uid;
 
+/// The latest versions that a node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Versions {
+    pub commands: u32,
+    pub protocol: u32,
+}
+
 /// Another node.
 #[derive(Debug)]
 struct Neighbour {
     directory: Uid,
     process: Uid,
-    /// The latest version of commands that it knows.
-    commands: u32,
+    versions: Versions,
     /// The time of the last sign of life, in ticks.
     alive: u64,
     present: bool,
@@ -31,8 +37,8 @@ pub struct Neighbours {
 /// A change that all groups must know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The node's data directory, and the latest version of commands that it knows.
-    Connected(NodeId, Uid, u32),
+    /// The node's data directory, and its versions.
+    Connected(NodeId, Uid, Versions),
     Disconnected(NodeId),
     /// The node runs a new process, which connects next.
     Restarted(NodeId),
@@ -53,8 +59,14 @@ impl Neighbours {
     }
 
     /// Handles a new connection from a node.
-    pub fn on_connected(&mut self, id: NodeId, directory: Uid, process: Uid, commands: u32) -> Vec<Change> {
-        let new = Neighbour { directory, process, commands, alive: self.now, present: true };
+    pub fn on_connected(
+        &mut self,
+        id: NodeId,
+        directory: Uid,
+        process: Uid,
+        versions: Versions,
+    ) -> Vec<Change> {
+        let new = Neighbour { directory, process, versions, alive: self.now, present: true };
         let old = self.known.insert(id, new);
         let mut changes = Vec::new();
         if let Some(old) = old.filter(|old| old.process != process) {
@@ -62,7 +74,7 @@ impl Neighbours {
             changes.extend(old.present.then_some(Change::Disconnected(id)));
             changes.push(Change::Restarted(id));
         }
-        changes.push(Change::Connected(id, directory, commands));
+        changes.push(Change::Connected(id, directory, versions));
         changes
     }
 
@@ -77,12 +89,12 @@ impl Neighbours {
         let neighbour = self.known.get_mut(&id)?;
         neighbour.alive = self.now;
         let was_present = std::mem::replace(&mut neighbour.present, true);
-        (!was_present).then_some(Change::Connected(id, neighbour.directory, neighbour.commands))
+        (!was_present).then_some(Change::Connected(id, neighbour.directory, neighbour.versions))
     }
 
     /// Returns the nodes that are connected, for a new group.
-    pub fn present(&self) -> impl Iterator<Item = (NodeId, Uid, u32)> {
-        self.known.iter().filter(|(_, it)| it.present).map(|(id, it)| (*id, it.directory, it.commands))
+    pub fn present(&self) -> impl Iterator<Item = (NodeId, Uid, Versions)> {
+        self.known.iter().filter(|(_, it)| it.present).map(|(id, it)| (*id, it.directory, it.versions))
     }
 }
 
@@ -91,6 +103,7 @@ mod tests {
     use super::*;
 
     const PATIENCE: u64 = 10;
+    const VERSIONS: Versions = Versions { commands: 1, protocol: 1 };
 
     fn two() -> NodeId {
         NodeId::new(2).unwrap()
@@ -99,7 +112,10 @@ mod tests {
     #[test]
     fn a_node_that_hangs_counts_as_gone_until_it_continues() {
         let mut neighbours = Neighbours::default();
-        assert_eq!(neighbours.on_connected(two(), Uid(5), Uid(1), 1), [Change::Connected(two(), Uid(5), 1)]);
+        assert_eq!(
+            neighbours.on_connected(two(), Uid(5), Uid(1), VERSIONS),
+            [Change::Connected(two(), Uid(5), VERSIONS)]
+        );
         let silence = |neighbours: &mut Neighbours| -> Vec<_> {
             (0..3 * PATIENCE).flat_map(|_| neighbours.tick(PATIENCE)).collect()
         };
@@ -109,7 +125,7 @@ mod tests {
         }
         assert_eq!(silence(&mut neighbours), [Change::Disconnected(two())]);
         assert_eq!(neighbours.present().count(), 0);
-        assert_eq!(neighbours.alive(two()), Some(Change::Connected(two(), Uid(5), 1)));
+        assert_eq!(neighbours.alive(two()), Some(Change::Connected(two(), Uid(5), VERSIONS)));
         assert_eq!(neighbours.on_disconnected(two()), Some(Change::Disconnected(two())));
         assert_eq!(neighbours.on_disconnected(two()), None);
     }
@@ -117,16 +133,16 @@ mod tests {
     #[test]
     fn a_restart_is_noticed_whether_or_not_the_end_of_the_process_was() {
         let mut neighbours = Neighbours::default();
-        neighbours.on_connected(two(), Uid(5), Uid(1), 1);
+        neighbours.on_connected(two(), Uid(5), Uid(1), VERSIONS);
         assert_eq!(
-            neighbours.on_connected(two(), Uid(5), Uid(1), 1),
-            [Change::Connected(two(), Uid(5), 1)],
+            neighbours.on_connected(two(), Uid(5), Uid(1), VERSIONS),
+            [Change::Connected(two(), Uid(5), VERSIONS)],
             "the other lane"
         );
-        let restarted = [Change::Restarted(two()), Change::Connected(two(), Uid(5), 1)];
-        let noticed = neighbours.on_connected(two(), Uid(5), Uid(2), 1);
+        let restarted = [Change::Restarted(two()), Change::Connected(two(), Uid(5), VERSIONS)];
+        let noticed = neighbours.on_connected(two(), Uid(5), Uid(2), VERSIONS);
         assert_eq!((noticed[0], &noticed[1..]), (Change::Disconnected(two()), &restarted[..]));
         neighbours.on_disconnected(two());
-        assert_eq!(neighbours.on_connected(two(), Uid(5), Uid(3), 1), restarted);
+        assert_eq!(neighbours.on_connected(two(), Uid(5), Uid(3), VERSIONS), restarted);
     }
 }

@@ -1,4 +1,4 @@
-//! The requests that a follower sends to its leader for its clients, and the replies.
+//! The requests that a follower sends to its leader for its clients, the replies, and the reports.
 //!
 //! ```text
 //! 0, id, term, then for each command its length (4 bytes) and its bytes     Propose
@@ -8,6 +8,7 @@
 //! 4, id, reply                                                               Reply
 //! 5, id                                                                      NotLeader
 //! 6, id, index                                                               Poll
+//! 7, 0, JSON                                                                 Report
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted.
@@ -15,7 +16,9 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, Term};
 
-/// A request to a leader, or its reply. The requesting node chooses the `id`.
+use crate::report::Report;
+
+/// A request to a leader, its reply, or a report. The requesting node chooses the `id`.
 ///
 /// A relay may be lost or late, but **it must not be delivered twice**, because the leader would propose its
 /// commands again.
@@ -67,6 +70,8 @@ pub enum Relay {
         /// The reply.
         reply: Option<Bytes>,
     },
+    /// The sender's condition. It needn't stay in order with entries.
+    Report(Box<Report>),
 }
 
 /// The reason why a node hasn't proposed commands.
@@ -82,6 +87,11 @@ pub enum Refusal {
 }
 
 impl Relay {
+    /// Returns the version of the [protocol](crate::driver::PROTOCOL) that the receiver must know.
+    pub fn protocol(&self) -> u32 {
+        u32::from(matches!(self, Relay::Report(_)))
+    }
+
     /// Appends the encoding to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let mut begin = |kind, id: &u64| {
@@ -118,6 +128,10 @@ impl Relay {
                 begin(6, id);
                 out.put_u64(commit.get());
             }
+            Relay::Report(report) => {
+                begin(7, &0);
+                out.put_slice(&report.encode());
+            }
         }
     }
 
@@ -142,6 +156,7 @@ impl Relay {
             4 => Relay::Reply { id, reply: Some(std::mem::take(&mut from)) },
             5 => Relay::Reply { id, reply: None },
             6 => Relay::Poll { id, commit: from.try_get_u64().ok()?.into() },
+            7 => Relay::Report(Box::new(Report::decode(&std::mem::take(&mut from))?)),
             _ => return None,
         };
         from.is_empty().then_some(relay)
@@ -170,6 +185,7 @@ mod tests {
             Relay::Reply { id: 6, reply: Some(Bytes::new()) },
             Relay::Reply { id: 7, reply: None },
             Relay::Poll { id: 8, commit: Index::new(9) },
+            Relay::Report(Box::new(Report { disk_wait: 10, ..Report::default() })),
         ] {
             assert_eq!(Relay::decode(encoded(&relay)), Some(relay));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_driver::disk::Disk;
-use raft_driver::driver::ReceivedCall;
+use raft_driver::driver::{PROTOCOL, ReceivedCall};
 use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
 use raft_driver::{GroupId, Machine};
@@ -73,6 +73,7 @@ pub(super) fn assemble<M: Machine>(
         commands: M::KNOWN_COMMANDS,
         silence_ms: 0,
         relays: true,
+        protocol: PROTOCOL,
     };
     let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
     let members: BTreeMap<NodeId, String> = members.collect();

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use raft_driver::disk::SnapshotStore;
 use raft_driver::driver::{Fatal, ReceivedCall, SnapshotJob};
-use raft_driver::internal::neighbours::{self, Neighbours};
+use raft_driver::internal::neighbours::{self, Neighbours, Versions};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
 use slog::{Logger, debug, info};
@@ -173,8 +173,10 @@ impl<M: Machine> EventLoop<M> {
             debug!(self.log, "missed some ticks"; "ticks" => passed - 1);
         }
         self.transport.tell_all(&Packet::Alive);
+        let sync_time = self.measured.sync_times().summary();
         for id in &self.awake {
             let Some(group) = self.groups.get_mut(id) else { continue };
+            group.driver.set_sync_time(sync_time);
             if let Some(sleep) = group.driver.fall_asleep() {
                 self.transport.tell_all(&Packet::Sleep(*id, sleep));
             } else {
@@ -236,8 +238,9 @@ impl<M: Machine> EventLoop<M> {
     fn handle(&mut self, event: PeerEvent) {
         match event {
             PeerEvent::Packet(from, packet) => self.receive(from, packet),
-            PeerEvent::Connected { id, directory, process, commands } => {
-                let changes = self.neighbours.on_connected(id, directory, process, commands);
+            PeerEvent::Connected { id, directory, process, commands, protocol } => {
+                let changes =
+                    self.neighbours.on_connected(id, directory, process, Versions { commands, protocol });
                 self.tell_groups(changes);
             }
             PeerEvent::Disconnected(peer) => {
@@ -268,9 +271,8 @@ impl<M: Machine> EventLoop<M> {
     fn tell_groups(&mut self, changes: impl IntoIterator<Item = neighbours::Change>) {
         for change in changes {
             self.with_all(|group| match change {
-                neighbours::Change::Connected(peer, directory, commands) => {
-                    group.driver.knows_commands(peer, commands);
-                    group.driver.on_connected(peer, directory);
+                neighbours::Change::Connected(peer, directory, versions) => {
+                    group.connect(peer, directory, versions);
                 }
                 neighbours::Change::Disconnected(peer) => group.driver.on_disconnected(peer),
                 neighbours::Change::Restarted(peer) => group.driver.on_restarted(peer),
@@ -298,9 +300,8 @@ impl<M: Machine> EventLoop<M> {
         if self.groups.contains_key(&group.id) {
             return false;
         }
-        for (peer, directory, commands) in self.neighbours.present() {
-            group.driver.knows_commands(peer, commands);
-            group.driver.on_connected(peer, directory);
+        for (peer, directory, versions) in self.neighbours.present() {
+            group.connect(peer, directory, versions);
         }
         group.driver.disk_full(self.disk_full);
         mark(&mut group, &mut self.due);

@@ -4,7 +4,8 @@ use std::sync::{Arc, PoisonError};
 
 use raft_core::RoleKind;
 use raft_driver::driver::{Applier, Read, View, Write};
-use raft_driver::{GroupId, Machine};
+use raft_driver::internal::neighbours::Versions;
+use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{Index, NodeId, Term};
 
 use super::request::{HostedDriver, Request};
@@ -43,6 +44,13 @@ impl<M: Machine> Group<M> {
             reads,
             is_due: false,
         }
+    }
+
+    /// Tells the driver that a node has connected.
+    pub(super) fn connect(&mut self, peer: NodeId, directory: Uid, versions: Versions) {
+        self.driver.knows_commands(peer, versions.commands);
+        self.driver.knows_protocol(peer, versions.protocol);
+        self.driver.on_connected(peer, directory);
     }
 
     /// Takes a request. Writes and reads wait for the others of the same turn.

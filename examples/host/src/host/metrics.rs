@@ -6,7 +6,7 @@
 //! rest.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
@@ -14,8 +14,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use raft_driver::driver::Status;
+use raft_driver::driver::{Status, SyncTimes};
 
+use super::ticks::uptime;
 use crate::transport::PeerLink;
 
 /// The metrics that the node collects while it runs. All others come from its status. Clones share the
@@ -25,6 +26,7 @@ pub(super) struct Measured {
     writes: Histogram,
     failed_writes: Counter,
     flushes: Histogram,
+    sync_times: Arc<Mutex<SyncTimes>>,
     /// Whether a disk write is in progress, and since when that is so.
     writing: Arc<Mutex<(bool, Instant)>>,
     turns: Histogram,
@@ -44,6 +46,7 @@ impl Measured {
             writes: durations(),
             failed_writes: Counter::default(),
             flushes: durations(),
+            sync_times: Arc::default(),
             writing: Arc::new(Mutex::new((false, Instant::now()))),
             turns: durations(),
             leader_changes: Counter::default(),
@@ -90,6 +93,11 @@ impl Measured {
     /// Records a finished flush of the log.
     pub(super) fn flush(&self, took: Duration) {
         self.flushes.observe(took.as_secs_f64());
+        self.sync_times().record(uptime(), took);
+    }
+
+    pub(super) fn sync_times(&self) -> MutexGuard<'_, SyncTimes> {
+        self.sync_times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn turn(&self, took: Duration) {

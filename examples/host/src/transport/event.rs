@@ -21,6 +21,8 @@ pub(crate) enum PeerEvent {
         process: Uid,
         /// The latest version of commands that it knows.
         commands: u32,
+        /// Its version of the protocol.
+        protocol: u32,
     },
     /// A node has no connection to this one any more.
     Disconnected(NodeId),

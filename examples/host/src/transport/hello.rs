@@ -142,6 +142,7 @@ mod tests {
             commands: 2,
             silence_ms: 3000,
             relays: true,
+            protocol: 0,
         }
     }
 

@@ -88,8 +88,8 @@ async fn serve(
         Purpose::Control | Purpose::Appends => {
             debug!(log, "peer connected"; "addr" => %addr, "lane" => ?hello.purpose);
             // Sending fails only if the node has stopped.
-            let Identity { id, directory, process, commands, .. } = hello.from;
-            let connected = PeerEvent::Connected { id, directory, process, commands };
+            let Identity { id, directory, process, commands, protocol, .. } = hello.from;
+            let connected = PeerEvent::Connected { id, directory, process, commands, protocol };
             let _ = transport.events.send(connected).await;
             let signs = Signs::agreed(transport.own.silence_ms, hello.from.silence_ms);
             let (reader, mut writer) = tokio::io::split(stream);
@@ -244,6 +244,7 @@ mod tests {
             commands: 1,
             silence_ms: 60_000,
             relays: true,
+            protocol: 0,
         }
     }
 

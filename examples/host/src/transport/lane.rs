@@ -46,6 +46,8 @@ pub(super) struct Lane {
 
 struct Connection {
     writer: Pin<Box<dyn AsyncWrite + Send>>,
+    /// The protocol of the process at the other end, which may be older than its predecessor.
+    protocol: u32,
     packets: VecDeque<Packet>,
     /// Whole frames, of which the first `written` bytes are written.
     frames: BytesMut,
@@ -69,11 +71,12 @@ impl Lane {
         self.connection().is_some()
     }
 
-    /// Queues a packet until the next [`flush`](Lane::flush). Returns false if the queue is full, or if there
-    /// is no connection.
+    /// Queues a packet until the next [`flush`](Lane::flush). Returns false if the queue is full, if there is
+    /// no connection, or if the peer doesn't know such packets.
     pub(super) fn push(&self, packet: Packet) -> bool {
         let mut connection = self.connection();
         let open = connection.as_mut().filter(|connection| connection.packets.len() < QUEUE);
+        let open = open.filter(|connection| packet.protocol() <= connection.protocol);
         open.map(|connection| connection.packets.push_back(packet)).is_some()
     }
 
@@ -102,11 +105,13 @@ impl Lane {
         &self,
         writer: impl AsyncWrite + Send + 'static,
         signs: Signs,
+        protocol: u32,
         is_outdated: IsOutdated<'_>,
         log: &Logger,
     ) -> io::Error {
         *self.connection() = Some(Connection {
             writer: Box::pin(writer),
+            protocol,
             packets: VecDeque::new(),
             frames: BytesMut::new(),
             written: 0,
@@ -222,7 +227,7 @@ mod tests {
     use std::task::Wake;
 
     use raft_driver::GroupId;
-    use raft_driver::driver::Sleep;
+    use raft_driver::driver::{Relay, Sleep};
     use slog::{Discard, o};
     use tokio::io::{AsyncReadExt, DuplexStream, duplex};
 
@@ -252,10 +257,19 @@ mod tests {
     async fn connect(lane: &Lane, bytes: usize) -> (Pin<Box<impl Future<Output = io::Error>>>, DuplexStream) {
         let (writer, peer) = duplex(bytes);
         let mut task = Box::pin(async {
-            lane.serve(writer, Signs::agreed(600_000, 600_000), &is_odd, &Logger::root(Discard, o!())).await
+            lane.serve(writer, Signs::agreed(600_000, 600_000), 0, &is_odd, &Logger::root(Discard, o!()))
+                .await
         });
         assert!(poll_fn(|context| Poll::Ready(task.as_mut().poll(context))).await.is_pending());
         (task, peer)
+    }
+
+    #[tokio::test]
+    async fn a_peer_gets_no_packet_of_a_later_protocol() {
+        let lane = Lane::default();
+        let _connected = connect(&lane, 1_000).await;
+        assert!(!lane.push(Packet::Relay(GroupId::FIRST, Relay::Report(Box::default()))));
+        assert!(lane.push(Packet::Relay(GroupId::FIRST, Relay::Reply { id: 1, reply: None })));
     }
 
     #[tokio::test]

@@ -4,7 +4,7 @@
 //! nothing                                    the sender's process works
 //! group (8 bytes), 0, message in protobuf    a message of this group
 //! group (8 bytes), 1, term and index         the leader of this group stops its clock
-//! group (8 bytes), 2, relay                  only for a node that has announced relays in the handshake
+//! group (8 bytes), 2, relay                  only for a node that has announced its protocol in the handshake
 //! ```
 //!
 //! Numbers are big-endian.
@@ -36,6 +36,14 @@ pub(crate) enum Packet {
 }
 
 impl Packet {
+    /// Returns the protocol that the receiver must have announced in the handshake.
+    pub(super) fn protocol(&self) -> u32 {
+        match self {
+            Packet::Alive | Packet::Message(..) | Packet::Sleep(..) => 0,
+            Packet::Relay(_, relay) => relay.protocol(),
+        }
+    }
+
     pub(super) fn encode(&self, out: &mut BytesMut) {
         match self {
             Packet::Alive => {}

@@ -73,7 +73,9 @@ impl Transport {
         let Some(peer) = self.peer(to) else { return false };
         // The two connections open at different times, and a caller would wait long for a lost reply.
         let avoids_appends = !peer.appends.is_connected() && !matches!(relay, Relay::Propose { .. });
-        let lane = if avoids_appends { &peer.control } else { &peer.appends };
+        // A report must also arrive while entries don't.
+        let is_report = matches!(relay, Relay::Report(_));
+        let lane = if avoids_appends || is_report { &peer.control } else { &peer.appends };
         if !lane.is_connected() {
             return false;
         }

@@ -58,6 +58,18 @@ pub struct Progress {
     pub restored: Index,
 }
 
+/// The state of an applier's work. It changes whenever the applier makes progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Activity {
+    pub(crate) applied: Index,
+    /// The number of tasks that it has begun.
+    pub(crate) begun: u64,
+    /// Whether tasks wait, or a thread has claimed them.
+    pub(crate) is_busy: bool,
+    /// Whether the last task that it has begun is a [`Task::Offer`].
+    pub(crate) is_offering: bool,
+}
+
 /// Connects a driver with its applier, which may run on another thread. Its lock is never held while the
 /// state machine runs.
 pub struct Mailbox<T> {
@@ -74,6 +86,9 @@ struct Contents<T> {
     /// thread switch.
     awaited: Option<Index>,
     is_closed: bool,
+    /// See [`Activity`].
+    begun: u64,
+    is_offering: bool,
 }
 
 impl<T> Mailbox<T> {
@@ -84,6 +99,8 @@ impl<T> Mailbox<T> {
             is_claimed: false,
             awaited: None,
             is_closed: false,
+            begun: 0,
+            is_offering: false,
         };
         Mailbox { contents: Mutex::new(contents), observer: OnceLock::new() }
     }
@@ -129,7 +146,16 @@ impl<T> Mailbox<T> {
     }
 
     pub(super) fn pop(&self) -> Option<Task<T>> {
-        self.contents().tasks.pop_front()
+        let mut contents = self.contents();
+        let task = contents.tasks.pop_front()?;
+        contents.begun += 1;
+        contents.is_offering = matches!(task, Task::Offer(..));
+        Some(task)
+    }
+
+    pub(crate) fn activity(&self) -> Activity {
+        let Contents { ref tasks, ref reports, is_claimed, begun, is_offering, .. } = *self.contents();
+        Activity { applied: reports.applied, begun, is_busy: is_claimed || !tasks.is_empty(), is_offering }
     }
 
     /// Drops all present and future tasks.

@@ -1,7 +1,12 @@
 //! Decides when a leader should transfer leadership because of its disk, and to which node.
 
-use raft_core::PeerStatus;
+use raft_core::{PeerStatus, Storage, StorageError};
 use raft_proto::{Index, NodeId};
+
+use crate::sync_times::SyncTime;
+
+/// The number of election timeouts for which the log counts as unreadable after a peer needed it.
+const UNREADABLE_TIMEOUTS: u64 = 60;
 
 /// How many election timeouts to wait before asking the next node.
 const AGAIN: u64 = 10;
@@ -16,6 +21,9 @@ pub(super) struct DiskHealth {
     /// The time at which the disk last finished a write, or got one when it had none.
     answered: u64,
     is_full: bool,
+    pub(super) sync: SyncTime,
+    /// After a failed read: the first index of the log, and the time until which the failure counts.
+    unreadable: Option<(Option<Index>, u64)>,
     /// The time from which to transfer leadership again.
     resign_from: u64,
 }
@@ -31,6 +39,23 @@ impl DiskHealth {
 
     pub(super) fn set_full(&mut self, full: bool) {
         self.is_full = full;
+    }
+
+    /// Returns for how long the disk has had a write and finished none.
+    pub(super) fn wait(&self, now: u64) -> u64 {
+        if self.is_idle() { 0 } else { now.saturating_sub(self.answered) }
+    }
+
+    /// Notes a failed read. The core repeats a read of entries to apply at each tick, but reports those for a
+    /// peer only once.
+    pub(super) fn on_unreadable(&mut self, error: &StorageError, log: &impl Storage, now: u64, timeout: u64) {
+        let timeouts = if matches!(error, StorageError::Unreadable(_)) { UNREADABLE_TIMEOUTS } else { 1 };
+        self.unreadable = Some((log.first_index().ok(), now.saturating_add(timeout * timeouts)));
+    }
+
+    /// Returns whether a read has failed recently, and the log wasn't compacted since.
+    pub(super) fn is_unreadable(&self, log: &impl Storage, now: u64) -> bool {
+        self.unreadable.is_some_and(|(first, until)| now < until && log.first_index().ok() == first)
     }
 
     pub(super) fn on_ready(&mut self, number: u64) {

@@ -96,6 +96,11 @@ impl<T> Forwarding<T> {
         self.calls.len() + self.unanswered.values().map(|batch| batch.writes.len()).sum::<usize>()
     }
 
+    /// Queues a relay that needs no reply.
+    pub(super) fn post(&mut self, to: NodeId, relay: Relay) {
+        self.outbox.push((to, relay));
+    }
+
     fn send(&mut self, to: NodeId, relay: impl FnOnce(u64) -> Relay) -> u64 {
         self.last_id += 1;
         self.outbox.push((to, relay(self.last_id)));
@@ -237,14 +242,17 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Relay::Call { id, .. } | Relay::Poll { id, .. } => {
                 self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
             }
-            Relay::Appended { .. } | Relay::Refused { .. } | Relay::Reply { .. } => {}
+            Relay::Appended { .. } | Relay::Refused { .. } | Relay::Reply { .. } | Relay::Report(_) => {}
         }
     }
 
     /// Handles a relay from another node.
     pub fn on_relay(&mut self, from: NodeId, relay: Relay) {
-        self.wake();
+        if !matches!(relay, Relay::Report(_)) {
+            self.wake();
+        }
         match relay {
+            Relay::Report(report) => self.on_report(from, report),
             Relay::Propose { id, term, commands } => {
                 let reply = match self.propose_for(from, term, commands) {
                     Ok(first) => Relay::Appended { id, first },

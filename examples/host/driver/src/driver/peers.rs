@@ -61,6 +61,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if was_connected {
             self.lose_leader(id);
             self.forwarding.on_lost(id);
+            self.reporting.on_disconnected(id);
         }
         // A leader must notice if it has lost its majority.
         if was_connected && [Some(id), Some(self.raft.id())].contains(&self.raft.leader()) {

@@ -93,6 +93,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     fn stop_clock(&mut self) {
+        self.reporting.send_soon();
+        self.send_report();
         self.clock.stop();
         // Most groups of a process may be asleep.
         self.raft.shrink_to_fit();

@@ -39,4 +39,7 @@ pub struct Identity {
     /// Whether the node knows the packets for forwarded requests. Every supported version does.
     #[serde(default)]
     pub relays: bool,
+    /// The node's [`PROTOCOL`](crate::driver::PROTOCOL). It gets no packet of a later one.
+    #[serde(default)]
+    pub protocol: u32,
 }
