@@ -7,6 +7,8 @@
 //! ACKNOWLEDGED    the number of the last acknowledged write
 //! RESERVE         space that is given up when the disk is full
 //! snapshot-…      a complete snapshot; the name holds group, index, term and digest
+//! MANIFEST        the node's cluster and groups, for a repair
+//! set-aside-N/    the files that a repair has replaced
 //! *.tmp           unfinished files; removed at the next start
 //! ```
 //!
@@ -20,6 +22,7 @@
 //! All groups of a node share the directory, the log files and their flushes. The handles start with the
 //! first group; [`LogReader::group`] and [`SnapshotStore::group`] lead to the others.
 
+mod aside;
 mod batch;
 mod data_dir;
 mod directory;
@@ -56,12 +59,13 @@ use files::Files;
 use index::LogIndex;
 use indexed_deque::IndexedDeque;
 use last_write::LastWrite;
-use names::{ACKNOWLEDGED, IDENTITY, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
+use names::{ACKNOWLEDGED, IDENTITY, MANIFEST, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
 use reader::{Log, Logs, Recent, View};
 use record::{Part, State};
 use snapshot::SnapshotDescriptor;
 use wal::{Place, Wal};
 
+pub use aside::{Marks, SetAside, Unusable};
 pub use batch::WriteBatch;
 pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
 pub use identity::Identity;
@@ -102,6 +106,19 @@ impl Disk {
             make(&data_dir, &files, identity, &options)?;
         }
         Disk::verified(data_dir, files, &options)
+    }
+
+    /// Reads the latest snapshot of each group, to find damage before a state machine is restored.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if one of them is damaged or can't be read.
+    pub fn verify_snapshots(&self) -> Result<(), DiskError> {
+        for (group, snapshot) in self.reader.latest_snapshots() {
+            let store = self.snapshots.group(group);
+            let verified = SnapshotDescriptor::of(&snapshot).and_then(|file| store.open(&file)?.verify());
+            verified.map_err(|error| store.explain(&snapshot, error))?;
+        }
+        Ok(())
     }
 
     /// Returns whether a directory has the data of a node.
@@ -168,7 +185,10 @@ fn make(
     options: &Options,
 ) -> Result<(), DiskError> {
     refuse_orphans(data_dir, files)?;
-    let state = State { bootstrap: options.bootstrap.clone(), ..State::default() };
+    // A manifest shows that the cluster has begun already.
+    let bootstrap =
+        if data_dir.path(MANIFEST).exists() { ConfState::default() } else { options.bootstrap.clone() };
+    let state = State { bootstrap, ..State::default() };
     Wal::create(files, data_dir, &[Part { group: GroupId::FIRST, state: &state, batches: &[] }])?;
     data_dir.write_whole(ACKNOWLEDGED, &LastWrite::content(1))?;
     data_dir.claim(identity)

@@ -24,6 +24,12 @@ pub enum Fatal {
         /// The index of the entry.
         index: Index,
     },
+    /// The node has found damage that it can't heal while it runs. [Request](crate::disk::Marks::damaged) a
+    /// repair, and start it again.
+    Damaged {
+        /// The damage.
+        reason: String,
+    },
     /// The state machine has returned an error, or has broken its contract.
     Machine {
         /// The operation, such as "apply commands".
@@ -44,6 +50,7 @@ impl fmt::Display for Fatal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Fatal::Ack(error) => error.fmt(f),
+            Fatal::Damaged { reason } => write!(f, "this node needs a repair: {reason}"),
             Fatal::Machine { doing, reason } => write!(f, "the state machine failed to {doing}: {reason}"),
             Fatal::Diverged { index } => write!(
                 f,

@@ -28,9 +28,11 @@ mod group;
 #[doc(hidden)]
 pub mod handshake;
 mod machine;
+mod manifest;
 #[doc(hidden)]
 pub mod neighbours;
 mod relay;
+pub mod repair;
 mod report;
 #[cfg(feature = "simulation")]
 pub mod simulation;

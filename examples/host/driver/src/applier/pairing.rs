@@ -6,8 +6,9 @@ use crate::address_book::Uid;
 use crate::group::GroupId;
 use crate::machine::Bookmark;
 
-const REMEDY: &str = "If you have the right files, put them back. Otherwise delete both the data directory \
-                      and the state machine's files, and start the node as one that joins";
+const REMEDY: &str = "If you have the right files, put them back. Otherwise keep the data directory and the \
+                      state machine's files, which may be the last copy. If the other nodes have a healthy \
+                      majority, move both aside, and start the node as one that joins";
 
 /// The facts about a group's log.
 pub(super) struct Log<F> {

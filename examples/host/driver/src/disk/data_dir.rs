@@ -12,9 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::error::{Corruption, DiskError};
 use super::files::{Files, LogFile, needs_open_files, restrict};
 use super::identity::{Identity, new_uid};
-use super::names::{ACKNOWLEDGED, IDENTITY, LOCK, RESERVE, SNAPSHOT_PREFIX, TEMPORARY, number_of};
+use super::names::{
+    ACKNOWLEDGED, IDENTITY, LOCK, MANIFEST, RESERVE, SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, number_of,
+};
 use super::{directory, reserve};
 use crate::address_book::Uid;
+use crate::manifest::Manifest;
 
 /// The format version of the directories that this program writes.
 const FORMAT: u32 = 3;
@@ -45,7 +48,10 @@ impl DataDir {
         }
         refuse_foreign_files(dir)?;
         refuse_links(dir)?;
-        let mut data_dir = DataDir { dir: dir.to_path_buf(), uid: new_uid(), lock: lock(dir)? };
+        let mut data_dir = DataDir::lock(dir)?;
+        if data_dir.path(SETTING_ASIDE).exists() {
+            return Err(data_dir.corrupt(Corruption::InterruptedRepair));
+        }
         let age = match data_dir.identify(identity)? {
             Some(uid) => {
                 data_dir.uid = uid;
@@ -54,6 +60,11 @@ impl DataDir {
             None => Age::New,
         };
         Ok((data_dir, age))
+    }
+
+    /// Locks a directory without reading it.
+    pub(super) fn lock(dir: &Path) -> Result<DataDir, DiskError> {
+        Ok(DataDir { dir: dir.to_path_buf(), uid: new_uid(), lock: lock(dir)? })
     }
 
     /// Locks the directory of a node that has run before, and returns its owner.
@@ -249,12 +260,15 @@ fn lock(dir: &Path) -> Result<File, DiskError> {
 fn refuse_foreign_files(dir: &Path) -> Result<(), DiskError> {
     let names =
         names(dir).map_err(|source| DiskError::Io { doing: "listing", path: dir.to_path_buf(), source })?;
-    if names.iter().any(|name| name == IDENTITY) {
+    // Other programs have a file MANIFEST too, so only its content counts.
+    if names.iter().any(|name| [IDENTITY, ACKNOWLEDGED, SETTING_ASIDE].contains(&name.as_str()))
+        || fs::read(dir.join(MANIFEST)).is_ok_and(|bytes| Manifest::decode(&bytes).is_some())
+    {
         return Ok(());
     }
     let ours = |name: &String| {
         // A new file system has a directory for lost files.
-        [LOCK, ACKNOWLEDGED, RESERVE, "lost+found"].contains(&name.as_str())
+        [LOCK, RESERVE, "lost+found"].contains(&name.as_str())
             || number_of(name).is_some()
             || name.starts_with(SNAPSHOT_PREFIX)
             || name.ends_with(TEMPORARY)
@@ -307,6 +321,15 @@ fn parse(text: &[u8]) -> Option<Parsed> {
     let (node, cluster) = fields.split_once("\ncluster ")?;
     let node = node.parse().ok()?;
     Some(Parsed::Known { node, cluster: cluster.strip_suffix('\n')?.to_owned(), uid })
+}
+
+/// Returns the identity of a directory if `IDENTITY` is intact, except perhaps for the number of its format.
+pub(super) fn stored_uid(dir: &Path) -> Option<Uid> {
+    let text = fs::read_to_string(dir.join(IDENTITY)).ok()?;
+    match parse(format!("{TITLE}\nformat {FORMAT}\n{}", text.splitn(3, '\n').nth(2)?).as_bytes())? {
+        Parsed::Known { uid, .. } => Some(uid),
+        Parsed::OtherFormat(_) => None,
+    }
 }
 
 /// Escapes the cluster's name as a single line of ASCII.

@@ -161,6 +161,8 @@ pub enum Corruption {
     },
     /// The log's snapshot file is missing or damaged.
     Snapshot(String),
+    /// A repair has set only some of the files aside.
+    InterruptedRepair,
 }
 
 /// The reason why a write is invalid.
@@ -209,8 +211,9 @@ pub enum WriteRefusal {
 }
 
 /// The advice for a node that can't use its data.
-const REPLACE: &str = "Remove the node from the cluster, then add it again with an empty directory and a new id; \
-                       the leader sends it all data";
+const REPLACE: &str = "Keep the files, which may be the last copy. If the other nodes have a healthy majority, \
+                       this node can join them under its id with a new directory, which self-repair does for \
+                       you. Otherwise run `recover` on the directories of all nodes";
 
 impl DiskError {
     /// Returns whether nothing was written, and the same write can be tried again.
@@ -282,8 +285,7 @@ impl fmt::Display for DiskError {
                 write!(
                     f,
                     "{} has format {found}, but this program supports only format {supported}; start the node \
-                     with the version that wrote it, or replace it: remove it from the cluster, then add it with \
-                     an empty directory and a new id",
+                     with the version that wrote it",
                     dir.display()
                 )
             }
@@ -323,6 +325,7 @@ impl fmt::Display for Corruption {
         match self {
             Corruption::Identity => f.write_str("the file IDENTITY is damaged"),
             Corruption::Missing(name) => write!(f, "the file {name} is missing"),
+            Corruption::InterruptedRepair => f.write_str("a repair was interrupted"),
             Corruption::NoLog => f.write_str("the log files are missing"),
             Corruption::LogFile { name, offset } => write!(f, "{name} is damaged at byte {offset}"),
             Corruption::AcknowledgedWriteLost { acknowledged, found } => {

@@ -4,6 +4,12 @@ pub(super) const IDENTITY: &str = "IDENTITY";
 pub(super) const LOCK: &str = "LOCK";
 pub(super) const ACKNOWLEDGED: &str = "ACKNOWLEDGED";
 pub(super) const RESERVE: &str = "RESERVE";
+pub(super) const MANIFEST: &str = "MANIFEST";
+pub(super) const DAMAGED: &str = "DAMAGED";
+pub(super) const RESTORED: &str = "RESTORED";
+/// The directory into which a repair moves the files. It is renamed once it has all of them.
+pub(super) const SETTING_ASIDE: &str = "setting-aside";
+pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";
 pub(super) const SNAPSHOT_PREFIX: &str = "snapshot-";
 pub(super) const TEMPORARY: &str = ".tmp";
 /// The names of the log files start with this. The number of their first write follows.

@@ -219,6 +219,14 @@ impl LogReader {
         self.log.view().state.snapshot.clone()
     }
 
+    /// Returns the latest snapshot of each group that has one.
+    pub(super) fn latest_snapshots(&self) -> impl Iterator<Item = (GroupId, Snapshot)> {
+        self.logs
+            .all()
+            .into_iter()
+            .filter_map(|(group, log)| Some((group, log.view().state.snapshot.clone()?)))
+    }
+
     /// Returns the index that a new snapshot must cover, if the core requested one that wasn't available
     /// since the last call. The caller should then make a snapshot.
     pub fn wanted_snapshot(&self) -> Option<Index> {

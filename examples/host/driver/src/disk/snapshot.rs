@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use raft_proto::{Snapshot, SnapshotMetadata};
 
+use super::aside::Marks;
 use super::data_dir::DataDir;
 use super::directory::close_elsewhere;
 use super::error::{Corruption, DiskError};
@@ -56,6 +57,11 @@ impl SnapshotStore {
     /// Returns the quarantine of the whole data directory.
     pub fn quarantine(&self) -> Quarantine {
         Quarantine(Arc::clone(&self.data_dir))
+    }
+
+    /// Returns the marks of the whole data directory.
+    pub fn marks(&self) -> Marks {
+        Marks::of(self.data_dir.dir())
     }
 
     /// Returns the snapshot files of another group in the same directory.

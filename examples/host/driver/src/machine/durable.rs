@@ -87,8 +87,8 @@ use super::record::Record;
 ///
 /// Keep the machine's files outside `Options::data_dir`. At each start the node checks that the two belong
 /// together. If the machine's files are lost or old, and the log still has the missing commands, it applies
-/// them. In all other cases it refuses to start, and the error names the remedy: delete both, and start the
-/// node with `Options::join`.
+/// them. In all other cases it refuses to start, unless you use `HostBuilder::start_on_disk` with
+/// `self_repair`: then it sets both aside, and catches up from the other nodes.
 ///
 /// A node that receives a snapshot stores it in its data directory until it is installed, so for that time it
 /// needs space for the snapshot and for what `install` writes. The sender needs no extra space.
@@ -111,6 +111,13 @@ pub trait DurableMachine: Send + 'static {
     fn check(&self, command: &Bytes) -> Result<(), String> {
         let _ = command;
         Ok(())
+    }
+
+    /// Returns whether an error from opening the machine or from [`apply`](DurableMachine::apply) means that
+    /// its files are damaged, so that a [repair](crate::repair) should replace them. By default no error does.
+    fn is_damage(error: &io::Error) -> bool {
+        let _ = error;
+        false
     }
 
     /// Returns the latest record for each key, in any order. A new machine has none.

@@ -138,7 +138,11 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
         for (index, command) in batch.commands() {
             machine.check(&command).map_err(|reason| Fatal::UnknownCommand { index, reason })?;
         }
-        machine.apply(batch).map_err(Fatal::machine("apply commands"))
+        machine.apply(batch).map_err(|error| {
+            let is_damage = D::is_damage(&error);
+            let failure = Fatal::machine("apply commands")(error);
+            if is_damage { Fatal::Damaged { reason: failure.to_string() } } else { failure }
+        })
     }
 
     fn stored_records(this: &mut Self) -> io::Result<Vec<Record>> {

@@ -56,7 +56,7 @@ fn a_damaged_block_is_reported_like_other_damage() {
     });
     let expected = "DIR is corrupt: the latest snapshot is unusable: the snapshot file is damaged: a chunk has a \
                     wrong checksum. Don't repair it by hand";
-    assert!(error.starts_with(expected) && error.contains("add it again with an empty directory"), "{error}");
+    assert!(error.starts_with(expected) && error.contains("Keep the files"), "{error}");
 }
 
 #[test]

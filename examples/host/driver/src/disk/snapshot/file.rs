@@ -203,7 +203,7 @@ impl SnapshotState {
     }
 
     /// Reads and verifies the rest of the file.
-    pub(super) fn verify(mut self) -> Result<(), SnapshotError> {
+    pub(crate) fn verify(mut self) -> Result<(), SnapshotError> {
         io::copy(&mut self, &mut io::sink()).map(drop).map_err(|error| match error.downcast() {
             Ok(error) => error,
             Err(error) => SnapshotError::Io(error),

@@ -1,0 +1,200 @@
+//! Decides when a node that can't use its files may set them aside, and catch up as after a lost disk.
+//!
+//! Such a node starts no driver, and acknowledges nothing. It asks each leader that contacts it for a read
+//! index. A leader replies only after a majority with full standing has confirmed it, so the reply proves
+//! that the group works without this node, and without any other node that is being repaired.
+//!
+//! Two voters have no such majority. But each of them holds every committed entry, so it is enough that the
+//! other one leads or campaigns, which it does only with full standing.
+//!
+//! Safety doesn't rest on this check: the core gives an empty node no say, and the files are never deleted.
+//! The check keeps them in place for a recovery while the cluster can't replace them.
+//!
+//! # The steps
+//!
+//! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::Marks::store) it.
+//! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
+//!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].
+//! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits).
+//! 4. Once its [`verdict`](Repair::verdict) allows it, [set the files aside](crate::disk::Unusable::set_aside).
+//! 5. Start the node with new state machines, as the manifest says.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use bytes::Bytes;
+use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
+
+use crate::address_book::Uid;
+use crate::group::GroupId;
+pub use crate::manifest::Manifest;
+use crate::manifest::Membership;
+
+/// The number of repairs whose files a node keeps. It makes no further repair until an operator removes some.
+pub const MAX_SET_ASIDE: usize = 3;
+
+/// The number of ticks within which all groups must confirm their majority.
+const ROUND_TICKS: u64 = 100;
+/// The number of ticks for which a node listens for groups that its manifest lacks.
+const LISTEN_TICKS: u64 = 5;
+/// The number of ticks for which a node listens if it knows no groups, or no peers.
+const DISCOVERY_TICKS: u64 = 25;
+
+/// The reason why a node keeps its files in place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    /// The node still learns which groups it belongs to.
+    Listening,
+    /// This group hasn't confirmed a healthy majority without the node.
+    NoMajority(GroupId),
+    /// The node knows no other member, and none has contacted it.
+    Alone,
+    /// The node keeps the files of [`MAX_SET_ASIDE`] repairs already.
+    Limit,
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const WAY_OUT: &str = "Keep this node's files, which may be the last copy, and start the other nodes. If \
+            their data is lost too, stop all nodes and run `recover` on their data directories";
+        match self {
+            Wait::Listening => f.write_str("the node asks the others for a healthy majority"),
+            Wait::NoMajority(GroupId::FIRST) | Wait::Alone => {
+                write!(f, "the cluster has no healthy majority without this node. {WAY_OUT}")
+            }
+            Wait::NoMajority(group) => {
+                write!(f, "group {group} has no healthy majority without this node. {WAY_OUT}")
+            }
+            Wait::Limit => write!(
+                f,
+                "the node keeps the files of {MAX_SET_ASIDE} earlier repairs, which is the limit. Check its disk, \
+                 then move the directories set-aside-* out of the data directory"
+            ),
+        }
+    }
+}
+
+/// A node that waits for a healthy majority. See the [module](self).
+#[derive(Debug)]
+pub struct Repair {
+    me: NodeId,
+    directory: Option<Uid>,
+    manifest: Manifest,
+    sets_aside: usize,
+    seed: u64,
+    ticks: u64,
+    listen_ticks: u64,
+    /// The tick of the first message from a group.
+    contacted: Option<u64>,
+    /// The groups that have confirmed their majority in this round.
+    confirmed: BTreeSet<GroupId>,
+}
+
+impl Repair {
+    /// Begins to wait. `directory` is the identity of the data directory, if it is readable. `sets_aside` is
+    /// the number of earlier repairs whose files the node keeps. `seed` must differ at each start.
+    pub fn new(
+        me: NodeId,
+        directory: Option<Uid>,
+        mut manifest: Manifest,
+        sets_aside: usize,
+        seed: u64,
+    ) -> Repair {
+        let listen_ticks = if manifest.groups.is_empty() { DISCOVERY_TICKS } else { LISTEN_TICKS };
+        manifest.groups.entry(GroupId::FIRST.0).or_insert(Membership::Alone);
+        let confirmed = BTreeSet::new();
+        Repair {
+            me,
+            directory,
+            manifest,
+            sets_aside,
+            seed,
+            ticks: 0,
+            listen_ticks,
+            contacted: None,
+            confirmed,
+        }
+    }
+
+    /// Returns whether a peer belongs to this node's cluster, given the identity of the peer's cluster and
+    /// the data directory that it has recorded for this node.
+    pub fn admits(&self, cluster: Option<Uid>, recorded: Option<Uid>) -> bool {
+        match self.manifest.cluster {
+            Some(own) => cluster == Some(own),
+            None => cluster.is_some() && self.directory.zip(recorded).is_none_or(|(own, other)| own == other),
+        }
+    }
+
+    /// Updates the number of earlier repairs whose files the node keeps.
+    pub fn set_sets_aside(&mut self, count: usize) {
+        self.sets_aside = count;
+    }
+
+    /// Counts a tick. Returns whether a new round begins. Then reconnect to the peers, which wakes their
+    /// sleeping groups.
+    pub fn tick(&mut self) -> bool {
+        self.ticks = self.ticks.saturating_add(1);
+        let is_new_round = self.ticks.is_multiple_of(ROUND_TICKS);
+        if is_new_round {
+            self.confirmed.clear();
+        }
+        is_new_round
+    }
+
+    /// Handles a message from an admitted peer. Returns a message to send to it.
+    pub fn step(&mut self, group: GroupId, message: &Message) -> Option<Message> {
+        let id = self.seed.wrapping_add(self.ticks / ROUND_TICKS).max(1);
+        let leads = match &message.body {
+            Body::Heartbeat(_) | Body::AppendEntries(_) => true,
+            // A candidate without entries has a new group, or a new disk.
+            Body::PreVote(vote) | Body::RequestVote(vote) if !vote.last.index.is_zero() => false,
+            Body::ReadIndexReply(reply) if reply.id == id => {
+                self.confirmed.insert(group);
+                return None;
+            }
+            _ => return None,
+        };
+        self.contacted.get_or_insert(self.ticks);
+        let membership = self.manifest.groups.entry(group.0).or_insert(Membership::Member);
+        if *membership == Membership::Pair(message.from) {
+            self.confirmed.insert(group);
+        } else if std::mem::replace(membership, Membership::Member) != Membership::Member {
+            // The manifest was outdated.
+            self.confirmed.remove(&group);
+        }
+        let body = Body::ReadIndex(ReadIndex { id, context: Bytes::new(), lease: false });
+        let request = Message { from: self.me, to: message.from, term: Term::ZERO, body };
+        (leads && !self.confirmed.contains(&group)).then_some(request)
+    }
+
+    /// Returns the manifest of the repaired node, if the files may be set aside now.
+    ///
+    /// # Errors
+    /// Returns the reason if the node must wait.
+    pub fn verdict(&self) -> Result<Manifest, Wait> {
+        let groups = || self.manifest.groups.iter().map(|(group, membership)| (GroupId(*group), *membership));
+        let listened = match self.contacted {
+            Some(since) => self.ticks - since,
+            None if self.ticks < DISCOVERY_TICKS => 0,
+            None if groups().all(|(_, membership)| membership == Membership::Alone) => {
+                return Err(Wait::Alone);
+            }
+            None => return Err(Wait::NoMajority(GroupId::FIRST)),
+        };
+        let is_missing = |(group, membership): &(GroupId, Membership)| {
+            (*membership != Membership::Outside || *group == GroupId::FIRST)
+                && !self.confirmed.contains(group)
+        };
+        let is_early = self.ticks % ROUND_TICKS < LISTEN_TICKS;
+        match groups().find(is_missing) {
+            _ if listened < self.listen_ticks || is_early => Err(Wait::Listening),
+            Some((group, _)) => Err(Wait::NoMajority(group)),
+            None if self.sets_aside >= MAX_SET_ASIDE => Err(Wait::Limit),
+            None => Ok(Manifest { is_repaired: true, ..self.manifest.clone() }),
+        }
+    }
+}
