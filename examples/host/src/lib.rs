@@ -120,7 +120,7 @@ pub use raft_driver::simulation;
 #[doc(inline)]
 pub use raft_driver::{
     AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, MAX_COMMAND, Machine, OnDisk, Record,
-    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver,
+    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use recovery::Survivor;

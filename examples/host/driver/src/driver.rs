@@ -45,12 +45,14 @@ mod disk_health;
 mod divergence;
 mod forwarding;
 mod founding;
+mod health;
 mod late_snapshot;
 mod machine_health;
 mod membership;
 mod offers;
 mod opening;
 mod peers;
+mod progress;
 mod proposing;
 mod reporting;
 mod requested;
@@ -76,6 +78,7 @@ use crate::address_book::{AddressBook, Layout};
 use crate::applier::{Mailbox, Task};
 use crate::disk::WriteBatch;
 use crate::group::GroupId;
+use crate::health::Problem;
 use crate::machine::{Machine, StateMachine};
 use catch_up::CatchUp;
 use delivery::Delivery;
@@ -85,6 +88,7 @@ use forwarding::Forwarding;
 use late_snapshot::LateSnapshot;
 use machine_health::MachineHealth;
 use peers::Peers;
+use progress::Stages;
 use reporting::Reporting;
 use roster::Roster;
 use sleep::Clock;
@@ -149,6 +153,10 @@ pub struct Driver<M: Machine, S> {
     mailbox: Arc<Mailbox<M::Output>>,
     /// `None` if the caller runs the applier.
     applier: Option<Box<Applier<M>>>,
+
+    // The health.
+    stages: Stages,
+    raised: Vec<Problem>,
 
     trace: WriteTrace,
     log: Logger,
@@ -227,6 +235,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             machine: applier.machine.clone(),
             mailbox: applier.mailbox.clone(),
             applier: None,
+            stages: Stages::default(),
+            raised: Vec::new(),
             trace: WriteTrace::new(log.clone(), raft.commit_index()),
             raft,
             log,
@@ -242,6 +252,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn tick(&mut self) {
         self.raft.tick();
         self.ticks = self.ticks.saturating_add(1);
+        self.time_stages();
         self.replace_leader();
         if self.ticks.is_multiple_of(u64::from(self.election_ticks())) {
             self.prune_callers();
@@ -484,7 +495,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns the current role, term and leader.
     pub fn view(&self) -> View {
-        View { role: self.raft.role(), term: self.raft.term(), leader: self.raft.leader() }
+        View { role: self.raft.role(), term: self.raft.term(), leader: self.active_leader() }
     }
 
     /// Returns the core.

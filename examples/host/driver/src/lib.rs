@@ -4,6 +4,7 @@
 //! |---|---|
 //! | store the log and the snapshots of a bare `RawNode` | [`disk`] |
 //! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
+//! | check a node or a cluster | [`health`] |
 //! | keep the state in memory | [`StateMachine`] |
 //! | keep it in a database or in files | [`DurableMachine`] |
 //!
@@ -27,6 +28,7 @@ mod fatal;
 mod group;
 #[doc(hidden)]
 pub mod handshake;
+pub mod health;
 mod machine;
 mod manifest;
 #[doc(hidden)]

@@ -55,7 +55,7 @@ pub enum Relay {
         /// The request.
         request: Bytes,
     },
-    /// Asks any member whether it has its full vote and has committed this index.
+    /// Asks any member whether it is healthy and has applied this index.
     Poll {
         /// The number of the request.
         id: u64,

@@ -87,8 +87,9 @@ impl<M: Machine> Host<M> {
     /// Waits until the cluster can lose any one node, and this node has applied all earlier writes. Call this
     /// on a new cluster, and in a rolling update before you stop the next node. It has no timeout.
     ///
-    /// It asks the voters whether they have caught up, and needs one more of them than a majority. A group
-    /// with one or two voters can't lose a node, so it needs all of them.
+    /// It asks the voters whether they are [healthy](crate::health) in this group and have applied those
+    /// writes, and needs one more of them than a majority. A group with one or two voters can't lose a node,
+    /// so it needs all of them. [`cluster_health`](Host::cluster_health) covers all groups.
     ///
     /// # Errors
     /// Returns the reason if the node has ended.

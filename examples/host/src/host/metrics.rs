@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use raft_driver::driver::{Status, SyncTimes};
+use raft_driver::health::{Problem, ProblemKind};
 
 use super::ticks::uptime;
 use crate::transport::PeerLink;
@@ -33,6 +34,8 @@ pub(super) struct Measured {
     pub(super) leader_changes: Counter,
     groups: Gauge,
     groups_awake: Gauge,
+    /// The problems of the whole node.
+    raised: Arc<Mutex<Vec<Problem>>>,
 }
 
 type PeerGauge = Family<[(&'static str, u64); 1], Gauge<u64, AtomicU64>>;
@@ -52,7 +55,24 @@ impl Measured {
             leader_changes: Counter::default(),
             groups: Gauge::default(),
             groups_awake: Gauge::default(),
+            raised: Arc::default(),
         }
+    }
+
+    /// Reports a problem of the whole node in its health, in place of an earlier one of the same kind.
+    pub(super) fn raise(&self, kind: ProblemKind, detail: impl Into<String>) {
+        let mut raised = self.raised();
+        raised.retain(|problem| problem.kind != kind);
+        raised.push(Problem::new(kind, detail));
+    }
+
+    /// Ends a problem that was raised.
+    pub(super) fn resolve(&self, kind: ProblemKind) {
+        self.raised().retain(|problem| problem.kind != kind);
+    }
+
+    pub(super) fn raised(&self) -> MutexGuard<'_, Vec<Problem>> {
+        self.raised.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the result of a command that a client proposed.

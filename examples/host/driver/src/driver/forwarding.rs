@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raft_core::{ProposeError, RoleKind, Standing, Storage};
+use raft_core::{ProposeError, RoleKind, Storage};
 use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 
 use super::{AdminError, Driver};
@@ -99,6 +99,16 @@ impl<T> Forwarding<T> {
     /// Queues a relay that needs no reply.
     pub(super) fn post(&mut self, to: NodeId, relay: Relay) {
         self.outbox.push((to, relay));
+    }
+
+    /// Returns the id up to which no write waits for the leader's first reply, and that of the last request.
+    pub(super) fn progress(&self) -> (u64, u64) {
+        (self.unanswered.keys().next().map_or(self.last_id, |oldest| oldest - 1), self.last_id)
+    }
+
+    /// Wakes the group on another node, with a request whose reply is ignored.
+    pub(super) fn wake(&mut self, peer: NodeId) {
+        self.send(peer, |id| Relay::Poll { id, commit: Index::ZERO });
     }
 
     fn send(&mut self, to: NodeId, relay: impl FnOnce(u64) -> Relay) -> u64 {
@@ -199,8 +209,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.forwarding.calls.insert(id, (leader, answer));
     }
 
-    /// Asks a member whether it has its full vote, and has committed this index. An error means that it
-    /// hasn't, or can't be reached.
+    /// Asks a member whether it is healthy in this group, and has applied this index. An error means that it
+    /// isn't, hasn't, or can't be reached.
     pub fn poll(&mut self, member: NodeId, commit: Index, answer: CallAnswer) {
         if member == self.raft.id() {
             return drop(answer.send(self.answer_poll(commit).ok_or(AdminError::NotLeader)));
@@ -210,8 +220,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     fn answer_poll(&self, commit: Index) -> Option<Bytes> {
-        let has_vote = self.raft.basic_status().standing == Standing::Full && self.catch_up.is_over();
-        (has_vote && self.raft.commit_index() >= commit).then(Bytes::new)
+        let is_healthy = self.problems().iter().all(|problem| !problem.is_fault);
+        (is_healthy && self.delivery.applied >= commit).then(Bytes::new)
     }
 
     /// Returns the calls that followers have sent since the last time.

@@ -15,7 +15,7 @@ use crate::machine::Machine;
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     /// The data directory of this node, and of each that has connected.
-    directories: BTreeMap<NodeId, Uid>,
+    pub(super) directories: BTreeMap<NodeId, Uid>,
     pub(super) versions: Versions,
     /// The nodes that are connected to this one.
     pub(super) connected: BTreeSet<NodeId>,

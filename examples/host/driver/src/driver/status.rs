@@ -1,7 +1,7 @@
 //! Describes what a node does and waits for.
 
 use raft_core::{Standing, Storage};
-use raft_proto::Index;
+use raft_proto::{Index, NodeId};
 use raft_status::{Members, Status};
 
 use super::Driver;
@@ -32,6 +32,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Status {
             group: self.group.0,
             asleep: self.is_asleep(),
+            leader: self.active_leader().map(NodeId::get),
             applied: self.delivery.applied.get(),
             snapshot: self.snapshots.latest().get(),
             disk_writes,

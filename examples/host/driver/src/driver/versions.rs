@@ -27,6 +27,11 @@ impl Versions {
         known.min().unwrap_or(FIRST_VERSION)
     }
 
+    /// Returns the latest version that a node knows, if it has said so.
+    pub(super) fn of(&self, id: NodeId) -> Option<u32> {
+        self.told.get(&id).copied()
+    }
+
     /// Returns whether a node has said that it doesn't know this version.
     pub(super) fn lacks(&self, id: NodeId, version: u32) -> bool {
         self.told.get(&id).is_some_and(|known| *known < version)

@@ -1,0 +1,157 @@
+//! Finds the problems of a group on this node.
+
+use raft_core::{RoleKind, Standing, Storage};
+use raft_proto::NodeId;
+use raft_status::role_name;
+
+use super::Driver;
+use crate::address_book::members;
+use crate::group::GroupId;
+use crate::health::{GroupView, NodeHealth, PeerView, Problem, ProblemKind, found_by_leader};
+use crate::machine::Machine;
+
+/// The way out after the loss of a majority.
+const RECOVER: &str = "keep all data directories, and use `recover` on the nodes that still have data";
+
+impl<M: Machine, S: Storage> Driver<M, S> {
+    /// Returns the [health](crate::health) of this node in this group. Sends nothing, and doesn't wake the
+    /// group. Except in the first group, it is no problem not to be a member.
+    pub fn health(&self) -> NodeHealth {
+        let (id, is_first) = (self.raft.id(), self.group == GroupId::FIRST);
+        let mut health = NodeHealth::new(id, None);
+        health.version = Some(env!("CARGO_PKG_VERSION").to_owned());
+        if !is_first && !self.is_member() {
+            return health;
+        }
+        for problem in self.problems() {
+            health.add(Problem { group: Some(self.group.0), ..problem });
+        }
+        let (state, commit) = (&self.roster.conf_state, self.raft.commit_index());
+        health.leader = self.active_leader().filter(|_| is_first);
+        health.unapplied = commit.since(self.delivery.applied);
+        let mut view = GroupView {
+            leads: self.raft.role() == RoleKind::Leader,
+            is_healthy: health.is_healthy(),
+            term: self.raft.term(),
+            voters: [state.voters.clone(), state.voters_outgoing.clone()],
+            learners: state.learners.clone(),
+            behind: Vec::new(),
+        };
+        for member in members(state) {
+            let peer = self.raft.peer(member);
+            let catches_up = peer.as_ref().filter(|peer| !peer.caught_up).map(|_| ProblemKind::CatchingUp);
+            view.behind.extend(self.verdict_on(member).or(catches_up).map(|kind| (member, kind)));
+            let missing = peer.map(|peer| commit.since(peer.match_index));
+            let command_version = self.peers.versions.of(member);
+            health.peers.insert(member.get(), PeerView { command_version, missing });
+        }
+        if !state.voters.is_empty() {
+            health.groups.push((view, vec![self.group.0]));
+        }
+        health
+    }
+
+    /// Reports a problem in [`health`](Driver::health) until you [`resolve`](Driver::resolve) it. Replaces an
+    /// earlier one of the same kind.
+    pub fn raise(&mut self, kind: ProblemKind, detail: impl Into<String>) {
+        self.resolve(kind);
+        self.raised.push(Problem::new(kind, detail));
+    }
+
+    /// Ends a problem that was [raised](Driver::raise).
+    pub fn resolve(&mut self, kind: ProblemKind) {
+        self.raised.retain(|problem| problem.kind != kind);
+    }
+
+    fn is_member(&self) -> bool {
+        members(&self.roster.conf_state).any(|id| id == self.raft.id())
+    }
+
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let (id, mut all) = (self.raft.id(), self.raised.clone());
+        let mut add = |kind, detail: String| all.push(Problem::new(kind, detail));
+        if !self.is_member() && (!self.roster.conf_state.voters.is_empty() || self.active_leader().is_some())
+        {
+            add(ProblemKind::NotMember, format!("node {id} is not a member of the cluster"));
+        }
+        if self.disk.is_full() {
+            add(ProblemKind::DiskFull, format!("the disk of node {id} is full"));
+        }
+        let waited = self.disk.wait(self.ticks);
+        if waited > u64::from(self.election_ticks()) {
+            let detail = format!("the disk of node {id} hasn't finished a write for {waited} ticks");
+            add(ProblemKind::DiskStalled, detail);
+        }
+        let (applied, commit) = (self.delivery.applied, self.raft.commit_index());
+        if self.stages.applied.is_late && applied < commit {
+            let detail =
+                format!("the state machine of node {id} is stuck or slow, at entry {applied} of {commit}");
+            add(ProblemKind::MachineStuck, detail);
+        }
+        if self.stages.forwarded.is_late && !self.is_asleep() {
+            add(ProblemKind::Isolated, format!("the writes that node {id} forwards get no reply"));
+        }
+        let standing =
+            if self.catch_up.is_over() { self.raft.basic_status().standing } else { Standing::CatchingUp };
+        if standing != Standing::Full {
+            add(ProblemKind::CatchingUp, format!("node {id} lacks data and is {standing}"));
+        }
+        match self.why_no_commits(standing) {
+            Some(problem) => all.extend(self.lost_majority().into_iter().chain([problem])),
+            None => all.extend(self.verdict().map(|kind| found_by_leader(id, kind))),
+        }
+        all
+    }
+
+    /// Returns a problem if this node has no leader, or leads and can't commit.
+    fn why_no_commits(&self, standing: Standing) -> Option<Problem> {
+        let (id, role, voters) = (self.raft.id(), self.raft.role(), self.roster.conf_state.voters.len());
+        let is_new = self.raft.commit_index().is_zero() && voters > 1;
+        if role == RoleKind::Leader {
+            let (kind, what) = if is_new {
+                (ProblemKind::Bootstrapping, "leads a new cluster that has committed nothing yet")
+            } else {
+                self.stages.committed.is_late.then_some((ProblemKind::NoCommit, "leads, but can't commit"))?
+            };
+            let why = self.raft.why_not_committed(self.raft.last_index())?;
+            return Some(Problem::new(kind, format!("node {id} {what}: {why}")));
+        }
+        let why = match self.raft.leader() {
+            Some(_) if self.active_leader().is_some() => return None,
+            Some(leader) => format!("node {leader} no longer sends heartbeats"),
+            None => self
+                .why_not_begun()
+                .or_else(|| Some(self.raft.why_not_leader()?.to_string()))
+                .unwrap_or_default(),
+        };
+        let mut detail = format!("no leader is known to node {id} ({}): {why}", role_name(role));
+        // A node without data can't tell whether it is new, nor what the others have.
+        if standing != Standing::Full {
+            detail += &format!("; if a majority of the voters has lost its data, {RECOVER}");
+        }
+        let waits_for_all = is_new && standing != Standing::Full;
+        Some(Problem::new(
+            if waits_for_all { ProblemKind::Bootstrapping } else { ProblemKind::NoLeader },
+            detail,
+        ))
+    }
+
+    /// Returns a problem if so many voters have returned with another data directory that the rest is no
+    /// majority.
+    fn lost_majority(&self) -> Option<Problem> {
+        let is_wiped = |id: &&NodeId| {
+            let both = self.roster.book.directories.get(&id.get()).zip(self.peers.directories.get(id));
+            both.is_some_and(|(recorded, found)| recorded != found)
+        };
+        let state = &self.roster.conf_state;
+        [&state.voters, &state.voters_outgoing].into_iter().find_map(|voters| {
+            let wiped: Vec<String> = voters.iter().filter(is_wiped).map(ToString::to_string).collect();
+            (!wiped.is_empty() && wiped.len() * 2 >= voters.len()).then(|| {
+                let wiped = wiped.join(", ");
+                let detail =
+                    format!("too many voters have lost their data (node {wiped}); if this lasts, {RECOVER}");
+                Problem::new(ProblemKind::MajorityLost, detail)
+            })
+        })
+    }
+}

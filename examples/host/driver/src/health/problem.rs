@@ -1,0 +1,111 @@
+//! The problems that a node can have.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+macro_rules! kinds {
+    ($($(#[$meta:meta])+ $kind:ident = $name:literal,)+) => {
+        /// The kind of a [`Problem`]. Causes sort before their effects, and faults before warnings.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[non_exhaustive]
+        pub enum ProblemKind {
+            $($(#[$meta])+ #[serde(rename = $name)] $kind,)+
+        }
+
+        impl ProblemKind {
+            /// All kinds, in order.
+            pub const ALL: &[ProblemKind] = &[$(ProblemKind::$kind),+];
+
+            /// Returns the name of the kind in JSON and in metrics.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(ProblemKind::$kind => $name,)+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// The node doesn't respond.
+    Unreachable = "unreachable",
+    /// The node's data differs from that of the cluster.
+    Diverged = "diverged",
+    /// The node can't use its files, and waits until it may replace them.
+    AwaitingRepair = "awaiting_repair",
+    /// The node was removed from the cluster, or isn't added yet.
+    NotMember = "not_member",
+    /// The disk is full.
+    DiskFull = "disk_full",
+    /// A disk write takes longer than an election timeout.
+    DiskStalled = "disk_stalled",
+    /// The state machine needs more than three election timeouts to apply what is committed.
+    MachineStuck = "machine_stuck",
+    /// Too many voters have lost their data, so the cluster must be recovered.
+    MajorityLost = "majority_lost",
+    /// A new cluster waits for all of its voters.
+    Bootstrapping = "bootstrapping",
+    /// The node knows no leader, or its leader has been silent for two election timeouts.
+    NoLeader = "no_leader",
+    /// The node's messages don't reach its leader.
+    Isolated = "isolated",
+    /// The leader needs more than three election timeouts to commit an entry.
+    NoCommit = "no_commit",
+    /// The node is new or has lost data, and doesn't count for a majority yet.
+    CatchingUp = "catching_up",
+    /// The node lacks entries that were committed more than three election timeouts ago.
+    Lagging = "lagging",
+    /// A warning: a file is damaged, and isn't replaced yet.
+    Damaged = "damaged",
+    /// A warning: another node has a different state, and this node isn't known to be the wrong one.
+    DigestMismatch = "digest_mismatch",
+    /// A warning: the node has reached a limit on repairs, or on the files that it sets aside.
+    RepairLimit = "repair_limit",
+    /// A warning: the node has recently repaired itself.
+    Repaired = "repaired",
+    /// A warning: the data directory has files that a repair has set aside.
+    FilesSetAside = "files_set_aside",
+    /// A warning: the disk is slow.
+    SlowDisk = "slow_disk",
+    /// A kind that only a later version knows.
+    #[serde(other)]
+    Unknown = "unknown",
+}
+
+/// Something that is wrong with a node. Displays as one line for operators.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The kind.
+    pub kind: ProblemKind,
+    /// Whether it makes the node unhealthy. Otherwise it is a warning.
+    pub is_fault: bool,
+    /// The lowest group that has it, or `None` if it concerns the whole node.
+    pub group: Option<u64>,
+    /// Says what is wrong, and what to do if that needs an operator.
+    pub detail: String,
+}
+
+impl Problem {
+    /// Returns a problem of the whole node.
+    pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Problem {
+        Problem { kind, is_fault: kind < ProblemKind::Damaged, group: None, detail: detail.into() }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.group {
+            Some(group @ 1..) => write!(f, "group {group}: {}", self.detail),
+            _ => f.write_str(&self.detail),
+        }
+    }
+}
+
+/// Adds a problem to a sorted list that has each kind once.
+pub(super) fn insert(problems: &mut Vec<Problem>, new: Problem) {
+    problems.push(new);
+    problems.sort_by_key(|problem| (problem.kind, problem.group));
+    problems.dedup_by_key(|problem| problem.kind);
+}
