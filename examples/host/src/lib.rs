@@ -67,6 +67,7 @@
 //! | accept writes and membership changes on any node | [`HostBuilder::forwarding`] |
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
+//! | prefer a leader, and replace one that is slow or stuck | [`HostBuilder::leader_policy`] |
 //! | follow changes | [`Host::events`] |
 //! | test or fuzz your state machine under crashes | `simulation::simulate` |
 //! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
@@ -107,7 +108,7 @@ mod transport;
 pub use bytes::Bytes;
 pub use connect::{connect, resolve};
 #[doc(inline)]
-pub use driver::{AdminError, Changed, Member, Status, View};
+pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{

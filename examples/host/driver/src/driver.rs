@@ -47,6 +47,7 @@ mod forwarding;
 mod founding;
 mod health;
 mod late_snapshot;
+mod leading;
 mod machine_health;
 mod membership;
 mod offers;
@@ -79,6 +80,7 @@ use crate::applier::{Mailbox, Task};
 use crate::disk::WriteBatch;
 use crate::group::GroupId;
 use crate::health::Problem;
+use crate::leadership::Leadership;
 use crate::machine::{Machine, StateMachine};
 use catch_up::CatchUp;
 use delivery::Delivery;
@@ -104,6 +106,7 @@ pub mod oneshot {
 
 pub use crate::applier::{Applier, OpenError, Shared, SnapshotJob, StoredSnapshot};
 pub use crate::fatal::Fatal;
+pub use crate::leadership::LeaderPolicy;
 pub use crate::relay::{Refusal, Relay};
 pub use crate::report::{PROTOCOL, Report};
 pub use crate::sync_times::{SyncTime, SyncTimes};
@@ -132,6 +135,7 @@ pub struct Driver<M: Machine, S> {
     roster: Roster,
     peers: Peers,
     reporting: Reporting,
+    leadership: Leadership,
     succession: Succession,
     divergence: Divergence,
     late_snapshot: LateSnapshot,
@@ -221,6 +225,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             roster,
             peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
             reporting: Reporting::default(),
+            leadership: Leadership::new(raft.config().election_ticks),
             succession: Succession::default(),
             divergence: Divergence::default(),
             late_snapshot: LateSnapshot::default(),
@@ -258,8 +263,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.prune_callers();
             self.log_why_not_begun();
         }
-        self.send_report();
-        self.avoid_leading_without_disk();
+        let own = self.send_report();
+        self.review_leadership(&own);
         self.complete_address_book();
         if self.raft.leader().is_some()
             && let Some(snapshot) = self.late_snapshot.take()
@@ -287,21 +292,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn disk_full(&mut self, full: bool) {
         self.wake();
         self.disk.set_full(full);
-    }
-
-    /// Transfers leadership if another node has a better disk.
-    fn avoid_leading_without_disk(&mut self) {
-        if self.raft.role() != RoleKind::Leader {
-            return;
-        }
-        let (me, durable) = (self.raft.id(), self.raft.basic_status().durable);
-        let (now, timeout) = (self.ticks, u64::from(self.election_ticks()));
-        let successors = self.disk.successors(|| self.raft.progress(), me, durable, now, timeout);
-        if let Some(to) = successors.into_iter().find(|id| self.raft.transfer_leader(*id).is_ok()) {
-            self.disk.on_transfer(now, timeout);
-            warn!(self.log, "transferring leadership because of the disk"; "to" => to.get(),
-                "full" => self.disk.is_full());
-        }
     }
 
     /// Handles a message from another node.

@@ -29,6 +29,7 @@ mod group;
 #[doc(hidden)]
 pub mod handshake;
 pub mod health;
+mod leadership;
 mod machine;
 mod manifest;
 #[doc(hidden)]

@@ -46,6 +46,10 @@ pub struct Report {
     pub machine_wait: u32,
     /// Whether entries that were committed more than a period ago aren't applied yet.
     pub lagging: bool,
+    /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
+    pub priority: Option<i32>,
+    /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
+    pub requested_term: Term,
 }
 
 impl Report {

@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 
 use raft_driver::disk::Disk;
+use raft_driver::driver::LeaderPolicy;
 use tokio::net::TcpListener;
 
 use super::options::Options;
@@ -26,6 +27,7 @@ pub struct HostBuilder<M> {
 pub(super) struct Settings {
     pub(super) forwarding: bool,
     pub(super) replace_lost_leaders: bool,
+    pub(super) leader_policy: Option<LeaderPolicy>,
     pub(super) stop_on_drop: bool,
     pub(super) assumed_command_version: u32,
 }
@@ -59,6 +61,14 @@ impl<M> HostBuilder<M> {
     /// and aren't back after a tick or two.
     pub fn replace_lost_leaders(mut self, enabled: bool) -> HostBuilder<M> {
         self.settings.replace_lost_leaders = enabled;
+        self
+    }
+
+    /// Moves leadership away from a slow, full or unreadable disk and from a stuck state machine, and to the
+    /// node that you prefer. Set a policy on all nodes. By default, a leader gives way only if its disk is
+    /// full, or if a write takes longer than an election timeout.
+    pub fn leader_policy(mut self, policy: LeaderPolicy) -> HostBuilder<M> {
+        self.settings.leader_policy = Some(policy);
         self
     }
 

@@ -177,6 +177,7 @@ impl<M: Machine> EventLoop<M> {
         for id in &self.awake {
             let Some(group) = self.groups.get_mut(id) else { continue };
             group.driver.set_sync_time(sync_time);
+            group.driver.set_uptime(now);
             if let Some(sleep) = group.driver.fall_asleep() {
                 self.transport.tell_all(&Packet::Sleep(*id, sleep));
             } else {

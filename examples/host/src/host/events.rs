@@ -131,7 +131,9 @@ impl<M: Machine> Host<M> {
     }
 
     /// Runs a job while this node leads and has applied all entries of earlier terms. The job gets the term.
-    /// It is dropped when the leadership ends, and started again with the next one.
+    /// It is dropped when the leadership ends, and started again with the next one. A
+    /// [`LeaderPolicy`](crate::LeaderPolicy) doesn't wait for the job, so a long job should write its
+    /// progress.
     ///
     /// Returns the output of the first job that finishes, or `None` when the node has ended.
     ///

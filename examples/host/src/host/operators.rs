@@ -154,7 +154,9 @@ impl<M: Machine> Host<M> {
     }
 
     /// Transfers leadership and waits until the other node is known to lead. `None` chooses the active voter
-    /// with the longest log.
+    /// with the longest log, or the best one by the [`LeaderPolicy`](crate::LeaderPolicy). The policy
+    /// [suspends the priorities](crate::LeaderPolicy::respect_transfer_for) afterwards, but still moves
+    /// leadership away from a node with a problem.
     ///
     /// # Errors
     /// Returns an [`AdminError`] if the transfer doesn't finish by the deadline, or if a third node becomes

@@ -58,6 +58,9 @@ impl Starter {
             driver.vouch_for_storage();
         }
         driver.assume_command_version(self.settings.assumed_command_version);
+        if let Some(policy) = self.settings.leader_policy {
+            driver.set_leader_policy(policy, self.options.tick);
+        }
         if self.settings.replace_lost_leaders {
             driver.replace_lost_leaders();
         }

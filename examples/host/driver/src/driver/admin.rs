@@ -6,7 +6,9 @@ use raft_core::{
     ConfChangeError, ConfChangeProposal, ConfChangeRefusal, Pending, ProposeError, RawNode, Storage,
     TransferEnd, TransferError, TransferOutcome,
 };
-use raft_proto::{ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, LogPosition, NodeId, Payload};
+use raft_proto::{
+    ConfChangeSingle, ConfChangeV2, ConfState, Entry, Index, LogPosition, NodeId, Payload, Term,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Members;
@@ -30,7 +32,8 @@ pub struct Change {
 /// A leadership transfer to start.
 #[derive(Debug)]
 pub struct Transfer {
-    /// The next leader. `None` chooses the active voter with the longest log.
+    /// The next leader. `None` chooses the active voter with the longest log, or the best one by the
+    /// [`LeaderPolicy`](super::LeaderPolicy).
     pub to: Option<NodeId>,
     /// Receives `Ok` when that node is known to lead.
     pub answer: oneshot::Sender<Result<(), AdminError>>,
@@ -109,6 +112,8 @@ pub(super) struct Admin {
     handed_over: Vec<Waiting>,
     /// Transfers that wait until the other nodes have applied the last change.
     pub(super) delayed: Vec<Transfer>,
+    /// The term that the last requested transfer begins, unless it has failed.
+    pub(super) requested_term: Term,
     /// Requests that take several changes.
     pub(super) members: Vec<Unfinished>,
 }
@@ -153,6 +158,7 @@ impl Admin {
         };
         let error = match started {
             Ok(to) => {
+                self.requested_term = Term::new(raft.term().get().saturating_add(1));
                 self.transfers.push(Waiting { to, answer: transfer.answer });
                 return;
             }
@@ -164,6 +170,9 @@ impl Admin {
 
     /// Handles the end of a transfer.
     pub(super) fn transferred(&mut self, outcome: TransferOutcome) {
+        if matches!(outcome.end, TransferEnd::TimedOut | TransferEnd::TargetRemoved) {
+            self.requested_term = Term::ZERO;
+        }
         for transfer in self.transfers.extract_if(.., |transfer| transfer.to == outcome.to) {
             let result = match outcome.end {
                 TransferEnd::SteppedDown => {

@@ -1,15 +1,12 @@
-//! Decides when a leader should transfer leadership because of its disk, and to which node.
+//! Follows the writes in flight, and the problems of the disk.
 
-use raft_core::{PeerStatus, Storage, StorageError};
-use raft_proto::{Index, NodeId};
+use raft_core::{Storage, StorageError};
+use raft_proto::Index;
 
 use crate::sync_times::SyncTime;
 
 /// The number of election timeouts for which the log counts as unreadable after a peer needed it.
 const UNREADABLE_TIMEOUTS: u64 = 60;
-
-/// How many election timeouts to wait before asking the next node.
-const AGAIN: u64 = 10;
 
 /// The disk, as far as its answers tell. All times are in ticks.
 #[derive(Debug, Default)]
@@ -24,8 +21,6 @@ pub(super) struct DiskHealth {
     pub(super) sync: SyncTime,
     /// After a failed read: the first index of the log, and the time until which the failure counts.
     unreadable: Option<(Option<Index>, u64)>,
-    /// The time from which to transfer leadership again.
-    resign_from: u64,
 }
 
 impl DiskHealth {
@@ -78,64 +73,5 @@ impl DiskHealth {
             self.last_write = 0;
         }
         if self.is_idle() { self.last_ready } else { number }
-    }
-
-    /// Returns the nodes to ask to lead instead, the best one first. Returns none while the disk works.
-    ///
-    /// The disk may be stalled: a write takes longer than an election `timeout`. In that case, only nodes
-    /// with entries after `durable` can do better.
-    pub(super) fn successors(
-        &self,
-        peers: impl FnOnce() -> Vec<PeerStatus>,
-        me: NodeId,
-        durable: Index,
-        now: u64,
-        timeout: u64,
-    ) -> Vec<NodeId> {
-        let is_stalled = !self.is_idle() && now.saturating_sub(self.answered) > timeout;
-        if now < self.resign_from || !(is_stalled || self.is_full) {
-            return Vec::new();
-        }
-        let is_better = |peer: &PeerStatus| {
-            let may_lead = peer.id != me && peer.recently_active && peer.caught_up;
-            may_lead && (self.is_full || peer.match_index > durable)
-        };
-        let mut others: Vec<_> = peers().into_iter().filter(is_better).map(|peer| peer.id).collect();
-        // If several disks are full, each node asks the next one, so that every node gets its turn.
-        others.sort_by_key(|id| (*id < me, *id));
-        others
-    }
-
-    /// Notes that another node has been asked to lead.
-    pub(super) fn on_transfer(&mut self, now: u64, timeout: u64) {
-        self.resign_from = now.saturating_add(timeout.saturating_mul(AGAIN));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use raft_core::PeerState;
-
-    use super::*;
-
-    #[test]
-    fn a_node_that_catches_up_is_not_asked_to_lead() {
-        let peer = |n, caught_up| PeerStatus {
-            id: NodeId::new(n).unwrap(),
-            state: PeerState::Replicate,
-            match_index: Index::new(9),
-            next_index: Index::new(10),
-            is_learner: false,
-            caught_up,
-            recently_active: true,
-            paused: false,
-            inflight_messages: 0,
-            inflight_bytes: 0,
-            window_full: false,
-        };
-        let disk = DiskHealth { is_full: true, ..DiskHealth::default() };
-        let me = NodeId::new(1).unwrap();
-        let peers = || vec![peer(1, true), peer(2, false), peer(3, true)];
-        assert_eq!(disk.successors(peers, me, Index::new(9), 1, 10), [NodeId::new(3).unwrap()]);
     }
 }

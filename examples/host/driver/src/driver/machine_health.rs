@@ -14,6 +14,8 @@ pub(super) struct MachineHealth {
     seen: Activity,
     /// The last time at which the machine was idle or had made progress.
     moved: u64,
+    /// The last entry that the applier had got by then.
+    pub(super) applying: Index,
     /// A commit index that the machine hasn't reached yet, and its time.
     chased: (Index, u64),
 }
@@ -23,7 +25,7 @@ impl MachineHealth {
     pub(super) fn observe(&mut self, activity: Activity, handed: Index, commit: Index, now: u64) {
         let activity = Activity { is_busy: activity.is_busy || activity.applied < handed, ..activity };
         if std::mem::replace(&mut self.seen, activity) != activity || !activity.is_busy {
-            self.moved = now;
+            (self.moved, self.applying) = (now, handed);
         }
         if activity.applied >= self.chased.0 {
             self.chased = (commit, now);

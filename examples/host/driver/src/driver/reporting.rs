@@ -34,6 +34,14 @@ impl Reporting {
         self.due = 0;
     }
 
+    pub(super) fn of(&self, id: NodeId) -> Option<&Report> {
+        self.received.get(&id).map(|(report, _)| &**report)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Report> {
+        self.received.values().map(|(report, _)| &**report)
+    }
+
     pub(super) fn on_disconnected(&mut self, id: NodeId) {
         self.received.remove(&id);
     }
@@ -60,7 +68,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns the last report of another node, unless that node has disconnected since.
     pub fn report_of(&self, id: NodeId) -> Option<&Report> {
-        self.reporting.received.get(&id).map(|(report, _)| &**report)
+        self.reporting.of(id)
     }
 
     /// Returns the number of ticks since [that report](Driver::report_of) arrived.
@@ -70,7 +78,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns the present condition of this node.
     pub fn own_report(&self) -> Report {
-        let (now, period) = (self.ticks, u64::from(self.election_ticks()));
+        let (now, period) = (self.ticks, self.leadership.period());
         let narrow = |periods| u32::try_from(periods).unwrap_or(u32::MAX);
         Report {
             term: self.raft.term(),
@@ -84,16 +92,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             sync: self.disk.sync,
             machine_wait: narrow(self.machine_health.wait(now, period)),
             lagging: self.machine_health.is_lagging(now, period),
+            priority: self.leadership.priority(),
+            requested_term: self.admin.requested_term,
         }
     }
 
-    /// Sends a report if one is due.
-    pub(super) fn send_report(&mut self) {
+    /// Sends a report if one is due. Returns the present one in any case.
+    pub(super) fn send_report(&mut self) -> Report {
         let (handed, commit) = (self.delivery.handed.index, self.raft.commit_index());
         self.machine_health.observe(self.mailbox.activity(), handed, commit, self.ticks);
         let report = self.own_report();
         if self.ticks < self.reporting.due && !report.is_news(&self.reporting.sent) {
-            return;
+            return report;
         }
         let relay = Relay::Report(Box::new(report.clone()));
         for &to in &self.peers.connected {
@@ -104,7 +114,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             }
         }
         self.reporting.due = self.ticks.saturating_add(self.election_ticks().into());
-        self.reporting.sent = report;
+        self.reporting.sent = report.clone();
+        report
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, report: Box<Report>) {

@@ -80,7 +80,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         {
             self.admin.delayed.push(transfer);
         } else {
-            self.admin.transfer(&mut self.raft, transfer);
+            let to = transfer.to.or_else(|| self.successor());
+            self.admin.transfer(&mut self.raft, Transfer { to, ..transfer });
         }
     }
 }

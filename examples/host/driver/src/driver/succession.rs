@@ -2,7 +2,8 @@
 //!
 //! The connections of a process close as soon as it ends. The other voters then ask for votes in turn, one
 //! in each tick. A voter that still follows the leader ignores such a request, so the first ones only give up
-//! the leader. The one that completes a majority wins.
+//! the leader. The one that completes a majority wins. With a leader policy, the best voter gets that turn,
+//! and a leader that has stepped down after its removal is replaced in the same way.
 //!
 //! The voters that hear from a leader protect it. So one that still works is replaced only if its connections
 //! to a majority break together, and aren't back after a tick or two.
@@ -14,6 +15,7 @@ use raft_core::Storage;
 use raft_proto::{NodeId, Term};
 
 use super::Driver;
+use crate::leadership::favourite;
 use crate::machine::Machine;
 
 /// Whether this node replaces a lost leader early, and which one.
@@ -32,6 +34,8 @@ struct LostLeader {
     at: u64,
     /// Whether its process has ended. Then it leads no longer, even if its node connects again.
     has_ended: bool,
+    /// The voter that should win.
+    favourite: Option<NodeId>,
 }
 
 impl<M: Machine, S: Storage> Driver<M, S> {
@@ -43,12 +47,32 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles that a node has disconnected, before the core knows.
     pub(super) fn lose_leader(&mut self, id: NodeId) {
-        // Without pre-votes, a mistake would depose a leader that works.
-        let is_safe = self.succession.is_enabled && self.raft.config().pre_vote;
-        if is_safe && self.raft.leader() == Some(id) {
-            let term = self.raft.term();
-            self.succession.lost = Some(LostLeader { leader: id, term, at: self.ticks, has_ended: false });
+        if self.succession.is_enabled && self.raft.leader() == Some(id) {
+            self.begin_succession(id, false);
         }
+    }
+
+    fn begin_succession(&mut self, leader: NodeId, has_ended: bool) {
+        // Without pre-votes, a mistake would depose a leader that works.
+        if !self.raft.config().pre_vote {
+            return;
+        }
+        // The others judge this node by the report that they have.
+        let report = |id| if id == self.raft.id() { Some(&self.reporting.sent) } else { self.report_of(id) };
+        let heirs: Vec<_> = self.heirs(leader).map(|id| (id, report(id))).collect();
+        let (term, favourite) = (self.raft.term(), favourite(&heirs));
+        self.succession.lost = Some(LostLeader { leader, term, at: self.ticks, has_ended, favourite });
+    }
+
+    fn heirs(&self, leader: NodeId) -> impl Iterator<Item = NodeId> {
+        self.roster.conf_state.voters.iter().copied().filter(move |id| *id != leader)
+    }
+
+    /// Returns this node's leader if that is no voter any more, and reports that it has stepped down.
+    fn removed_leader(&self) -> Option<NodeId> {
+        let leader = self.other_leader().filter(|id| !self.roster.conf_state.voters.contains(id))?;
+        let report = self.report_of(leader).filter(|_| self.leadership.has_policy())?;
+        (report.term == self.raft.term() && report.leader.is_none()).then_some(leader)
     }
 
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).
@@ -60,10 +84,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles a tick.
     pub(super) fn replace_leader(&mut self) {
-        let Some(LostLeader { leader, term, at, has_ended }) = self.succession.lost else { return };
+        let Some(LostLeader { leader, term, at, has_ended, favourite }) = self.succession.lost else {
+            if let Some(leader) = self.removed_leader() {
+                self.begin_succession(leader, true);
+            }
+            return;
+        };
         let elapsed = self.ticks.saturating_sub(at);
-        let heirs = || (1..).zip(self.roster.conf_state.voters.iter().filter(|id| **id != leader));
-        let turns = heirs().count() as u64;
+        let mut heirs: Vec<_> = self.heirs(leader).filter(|id| Some(*id) != favourite).collect();
+        if let Some(favourite) = favourite {
+            heirs.insert(heirs.len().min(self.roster.conf_state.voters.len() / 2), favourite);
+        }
+        let turns = heirs.len() as u64;
         let is_over = self.raft.term() != term
             || (self.peers.connected.contains(&leader) && !has_ended)
             || elapsed > u64::from(self.election_ticks()).saturating_add(turns);
@@ -71,7 +103,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.succession.lost = None;
             return;
         }
-        let turn = heirs().find(|(_, id)| **id == self.raft.id()).map(|(turn, _)| turn);
+        let turn = (1..).zip(heirs).find(|(_, id)| *id == self.raft.id()).map(|(turn, _)| turn);
         if turn.is_some_and(|turn| elapsed % turns == turn % turns) {
             // Refused while this node is bound by a promise.
             let _ = self.raft.campaign();

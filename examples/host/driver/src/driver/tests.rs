@@ -20,6 +20,7 @@ use crate::oneshot;
 mod backlog;
 mod channel;
 mod copies;
+mod leading;
 mod membership;
 mod succession;
 mod waiting;

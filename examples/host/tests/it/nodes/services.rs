@@ -2,6 +2,7 @@
 
 mod events;
 mod forwarding;
+mod leading;
 mod machines;
 mod on_disk;
 mod once;

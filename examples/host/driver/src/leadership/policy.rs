@@ -1,0 +1,78 @@
+//! The operator's settings for the choice of a leader.
+
+use std::time::Duration;
+
+/// Moves leadership away from a node that has a problem, and to the node that you prefer.
+///
+/// The leader of each group compares itself with the voters that respond and keep up with its log. It chooses
+/// the healthiest, then the one with the highest priority, then the one with the longest log.
+///
+/// | the leader has | it transfers leadership to a voter that | after about |
+/// |---|---|---|
+/// | a full disk | has space | one tick |
+/// | an unreadable log | can read its own | 2 s |
+/// | a disk write or a state machine that hangs | has finished the same work in half the time, or 10 s ago | 3 s |
+/// | syncs of 40 ms or more, in five seconds with writes | syncs four times as fast | 7 s |
+/// | a lower [priority](LeaderPolicy::priority) | has none of these problems | [10 s](LeaderPolicy::return_after) |
+///
+/// So leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
+/// without a target, after the leader's removal, and when a lost leader is replaced early.
+///
+/// # Limits
+///
+/// - **A process asks the same peer to lead a group at most 11 times in an hour.** The pause begins at 10 s
+///   and doubles up to 640 s, until an hour passes without a request. Only a leader with a full disk always
+///   asks again after 10 s, because it refuses all writes. While no node's condition changes, leadership
+///   never returns to a node that gave it up. The pauses take precedence over the times in the table.
+/// - If the election timeout is longer than a second, the fixed delays and pauses grow in proportion.
+/// - Only writes measure a disk. In an idle cluster, a disk keeps its last rating until its node restarts. A
+///   sleeping group acts on a new rating when it wakes.
+/// - A state machine may take a minute longer to prepare a snapshot for a peer. A query that holds up
+///   commands counts as a hang.
+/// - A node of a release without [reports](crate::driver::Report) is asked only if the leader's disk is full,
+///   unreadable or hangs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct LeaderPolicy {
+    pub(super) priority: i32,
+    pub(super) return_after: Duration,
+    pub(super) respect_transfer_for: Duration,
+}
+
+impl LeaderPolicy {
+    /// Returns the default policy, which prefers no node.
+    pub fn new() -> LeaderPolicy {
+        LeaderPolicy {
+            priority: 0,
+            return_after: Duration::from_secs(10),
+            respect_transfer_for: Duration::from_secs(300),
+        }
+    }
+
+    /// Sets this node's priority. Among healthy voters, one with the highest priority leads. Default 0, which
+    /// also applies to nodes without a policy.
+    ///
+    /// Each node announces its own, so the nodes can't disagree. Any voter can still win an election.
+    pub fn priority(self, priority: i32) -> LeaderPolicy {
+        LeaderPolicy { priority, ..self }
+    }
+
+    /// Sets how long a voter with a higher priority must be healthy before this node transfers leadership to
+    /// it. Default 10 s, and at least 2 s.
+    pub fn return_after(self, return_after: Duration) -> LeaderPolicy {
+        LeaderPolicy { return_after, ..self }
+    }
+
+    /// Sets how long this node ignores priorities after a requested transfer has made it the leader, so that
+    /// an operator can work on the previous one. That ends early when the previous leader disconnects.
+    /// Default 5 minutes.
+    pub fn respect_transfer_for(self, respect_transfer_for: Duration) -> LeaderPolicy {
+        LeaderPolicy { respect_transfer_for, ..self }
+    }
+}
+
+impl Default for LeaderPolicy {
+    fn default() -> LeaderPolicy {
+        LeaderPolicy::new()
+    }
+}
