@@ -11,6 +11,8 @@ use bytes::Bytes;
 use raft_proto::{ConfState, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::timeline::Timeline;
+
 /// The first version of commands, which every program knows.
 pub(crate) const FIRST_VERSION: u32 = 1;
 
@@ -45,6 +47,12 @@ pub struct AddressBook {
     /// In a snapshot: its contents.
     #[serde(default, skip_serializing_if = "Layout::is_state")]
     pub(crate) layout: Layout,
+    /// In a snapshot: the terms up to its position.
+    #[serde(default, skip_serializing_if = "Timeline::is_empty")]
+    pub(crate) timeline: Timeline,
+    /// In a change that has no other effect: the random id of its term.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) term_id: Option<u64>,
 }
 
 /// The contents of a snapshot.

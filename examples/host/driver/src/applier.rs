@@ -8,6 +8,7 @@
 //! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never waits for it.
 //! [`Driver::new`](crate::driver::Driver::new) runs it within `work`.
 
+mod digest;
 mod error;
 mod mailbox;
 mod pairing;
@@ -27,6 +28,7 @@ use crate::fatal::Fatal;
 use crate::group::GroupId;
 use crate::machine::{Batch, Bookmark, Command, Machine, Sessions};
 use crate::write::{Applied, WriteError};
+pub use digest::DigestJob;
 pub use error::OpenError;
 pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
@@ -157,6 +159,12 @@ impl<M: Machine> Applier<M> {
                 info!(self.log, "restored a snapshot"; "index" => index.get());
                 self.mailbox.reports(|reports| reports.restored = index);
                 self.mailbox.set_applied(index);
+            }
+            Task::Digest(index) => {
+                // After a start, a machine on disk may be past that index.
+                let is_past = self.applied() > index;
+                let write = if is_past { Ok(None) } else { M::freeze_digest(&mut self.machine.write()) };
+                self.mailbox.reports(|reports| reports.digest = Some(write.map(|it| it.map(DigestJob))));
             }
             Task::Run(run) => run(),
         }

@@ -41,6 +41,7 @@ pub(crate) mod admin;
 mod barrier;
 mod catch_up;
 mod delivery;
+mod digests;
 mod disk_health;
 mod divergence;
 mod forwarding;
@@ -84,6 +85,7 @@ use crate::leadership::Leadership;
 use crate::machine::{Machine, StateMachine};
 use catch_up::CatchUp;
 use delivery::Delivery;
+use digests::Digests;
 use disk_health::DiskHealth;
 use divergence::Divergence;
 use forwarding::Forwarding;
@@ -104,7 +106,8 @@ pub mod oneshot {
     pub use crate::oneshot::{Receiver, Sender, channel, error};
 }
 
-pub use crate::applier::{Applier, OpenError, Shared, SnapshotJob, StoredSnapshot};
+pub use crate::applier::{Applier, DigestJob, OpenError, Shared, SnapshotJob, StoredSnapshot};
+pub use crate::comparison::Comparison;
 pub use crate::fatal::Fatal;
 pub use crate::leadership::LeaderPolicy;
 pub use crate::relay::{Refusal, Relay};
@@ -138,6 +141,7 @@ pub struct Driver<M: Machine, S> {
     leadership: Leadership,
     succession: Succession,
     divergence: Divergence,
+    digests: Digests,
     late_snapshot: LateSnapshot,
 
     // The callers.
@@ -217,7 +221,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Snapshots::new(snapshot_every, index, snapshot.as_ref().map_or(0, snapshots::size))
         };
         let mut roster = Roster::default();
-        roster.replace(conf_state, AddressBook { layout: Layout::State, ..book });
+        roster.replace(
+            conf_state,
+            AddressBook { layout: Layout::State, ..book },
+            LogPosition::new(term, index),
+        );
         let driver = Driver {
             group,
             ticks: 0,
@@ -228,6 +236,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             leadership: Leadership::new(raft.config().election_ticks),
             succession: Succession::default(),
             divergence: Divergence::default(),
+            digests: Digests::default(),
             late_snapshot: LateSnapshot::default(),
             callers: Callers::new(),
             forwarding: Forwarding::new(seed),
@@ -301,6 +310,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn step(&mut self, message: Message) {
         let adopted = self.late_snapshot.adopt(message, self.raft.term(), self.raft.leader());
         let Some(message) = adopted.filter(|message| !self.exceeds_backlog(message)) else { return };
+        let Some(message) = self.admit(message) else { return };
         self.trace.receiving(&message);
         // This answers a heartbeat from before the leader fell asleep.
         if !matches!(message.body, Body::HeartbeatReply(_)) {
@@ -406,6 +416,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return Ok(Some(Work { messages, write: None }));
         }
         self.deliver()?;
+        self.identify_term();
         self.continue_members();
         if !self.raft.has_ready() {
             if let Some(leader) = self.raft.leader() {

@@ -5,6 +5,9 @@ use std::fmt;
 use raft_core::AckError;
 use raft_proto::Index;
 
+const KEEP_FILES: &str = "keep its files, which may be the last copy of some data, and start the node as one \
+                          that joins, with an empty directory";
+
 /// The reason why a node can't continue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -18,8 +21,8 @@ pub enum Fatal {
         /// The state machine's explanation.
         reason: String,
     },
-    /// This node has committed an entry that its leader lacks, because disks were restored from copies. It
-    /// must not start again with this data.
+    /// This node has an entry of another history than its leader, because disks were restored from copies.
+    /// It must not start again with this data.
     Diverged {
         /// The index of the entry.
         index: Index,
@@ -37,9 +40,21 @@ pub enum Fatal {
         /// The error.
         reason: String,
     },
+    /// A majority of the voters has another [digest](crate::StateMachine::digest) than this node. It must not
+    /// start again with this data.
+    DigestMismatch {
+        /// The index at which the states were compared.
+        index: Index,
+    },
 }
 
 impl Fatal {
+    /// Returns whether this node's data differs from its cluster's, and needs a
+    /// [quarantine](crate::disk::Quarantine).
+    pub fn is_divergence(&self) -> bool {
+        matches!(self, Fatal::Diverged { .. } | Fatal::DigestMismatch { .. })
+    }
+
     /// Returns a function that describes an error of the state machine during an operation.
     pub(crate) fn machine<E: ToString>(doing: &'static str) -> impl FnOnce(E) -> Fatal {
         move |error| Fatal::Machine { doing, reason: error.to_string() }
@@ -54,9 +69,13 @@ impl fmt::Display for Fatal {
             Fatal::Machine { doing, reason } => write!(f, "the state machine failed to {doing}: {reason}"),
             Fatal::Diverged { index } => write!(
                 f,
-                "this node has diverged from its cluster: the leader lacks the entry that is committed here at index \
-                 {index}, as after disks were restored from copies; start the node as one that joins, with an empty \
-                 directory"
+                "this node has diverged from its cluster: its log has another history than the leader's at index \
+                 {index}, as after disks were restored from copies; {KEEP_FILES}"
+            ),
+            Fatal::DigestMismatch { index } => write!(
+                f,
+                "this node has diverged from its cluster: a majority has another state at index {index}, because \
+                 the nodes began with different data, data is damaged or a command isn't deterministic; {KEEP_FILES}"
             ),
             Fatal::UnknownCommand { index, reason } => write!(
                 f,

@@ -22,6 +22,7 @@ mod address_book;
 mod applier;
 #[cfg(not(feature = "tokio"))]
 mod channel;
+mod comparison;
 pub mod disk;
 pub mod driver;
 mod fatal;
@@ -40,6 +41,7 @@ mod report;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod sync_times;
+mod timeline;
 mod write;
 
 #[cfg(not(feature = "tokio"))]

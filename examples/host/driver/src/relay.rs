@@ -9,6 +9,7 @@
 //! 5, id                                                                      NotLeader
 //! 6, id, index                                                               Poll
 //! 7, 0, JSON                                                                 Report
+//! 8, 0, JSON                                                                 Compare
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted.
@@ -16,6 +17,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, Term};
 
+use crate::comparison::Comparison;
 use crate::report::Report;
 
 /// A request to a leader, its reply, or a report. The requesting node chooses the `id`.
@@ -72,6 +74,8 @@ pub enum Relay {
     },
     /// The sender's condition. It needn't stay in order with entries.
     Report(Box<Report>),
+    /// Compares the logs or the states of any two members.
+    Compare(Comparison),
 }
 
 /// The reason why a node hasn't proposed commands.
@@ -89,7 +93,7 @@ pub enum Refusal {
 impl Relay {
     /// Returns the version of the [protocol](crate::driver::PROTOCOL) that the receiver must know.
     pub fn protocol(&self) -> u32 {
-        u32::from(matches!(self, Relay::Report(_)))
+        u32::from(matches!(self, Relay::Report(_) | Relay::Compare(_)))
     }
 
     /// Appends the encoding to `out`.
@@ -128,6 +132,10 @@ impl Relay {
                 begin(6, id);
                 out.put_u64(commit.get());
             }
+            Relay::Compare(comparison) => {
+                begin(8, &0);
+                out.put_slice(&comparison.encode());
+            }
             Relay::Report(report) => {
                 begin(7, &0);
                 out.put_slice(&report.encode());
@@ -157,6 +165,7 @@ impl Relay {
             5 => Relay::Reply { id, reply: None },
             6 => Relay::Poll { id, commit: from.try_get_u64().ok()?.into() },
             7 => Relay::Report(Box::new(Report::decode(&std::mem::take(&mut from))?)),
+            8 => Relay::Compare(Comparison::decode(&std::mem::take(&mut from))?),
             _ => return None,
         };
         from.is_empty().then_some(relay)

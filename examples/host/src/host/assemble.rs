@@ -102,6 +102,7 @@ pub(super) fn assemble<M: Machine>(
     let (calling, calls) = mpsc::channel(QUEUE);
     let mut event_loop = EventLoop {
         pool: Pool::new(inbox.clone()),
+        digests: Default::default(),
         to_apply: Vec::new(),
         calls: calling,
         groups: HashMap::new(),

@@ -28,6 +28,7 @@ pub(super) struct Settings {
     pub(super) forwarding: bool,
     pub(super) replace_lost_leaders: bool,
     pub(super) leader_policy: Option<LeaderPolicy>,
+    pub(super) detect_divergence: bool,
     pub(super) stop_on_drop: bool,
     pub(super) assumed_command_version: u32,
 }
@@ -69,6 +70,18 @@ impl<M> HostBuilder<M> {
     /// full, or if a write takes longer than an election timeout.
     pub fn leader_policy(mut self, policy: LeaderPolicy) -> HostBuilder<M> {
         self.settings.leader_policy = Some(policy);
+        self
+    }
+
+    /// Stops the node if its data differs from its cluster's. Enable this on all nodes. Default false: only
+    /// some differences between logs are noticed.
+    ///
+    /// The node compares the history of its log with each leader's, which reveals disks that were restored
+    /// from copies. It also compares its [digest](crate::StateMachine::digest), if the state machine offers
+    /// one. A node that differs keeps its files and refuses to start with them, and
+    /// [`Host::ended`](crate::Host::ended) returns the reason. Each election adds one entry to the log.
+    pub fn detect_divergence(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.detect_divergence = enabled;
         self
     }
 

@@ -12,6 +12,7 @@
 //! Between the turns, the same thread serves the [connections](crate::transport) to the other nodes. So a
 //! message wakes no other thread on its way, and a busy program can't delay it.
 
+mod digest_thread;
 mod snapshot_thread;
 
 use std::collections::{BTreeSet, HashMap};
@@ -75,6 +76,7 @@ pub(super) struct EventLoop<M: Machine> {
     /// because a node learns it again.
     pub(super) is_write_urgent: bool,
     pub(super) pool: Arc<Pool<M>>,
+    pub(super) digests: digest_thread::DigestThread,
     /// The groups with new tasks for the pool.
     pub(super) to_apply: Vec<Arc<SharedGroup<M>>>,
     /// Receives the calls of followers.
@@ -93,7 +95,7 @@ pub(super) struct EventLoop<M: Machine> {
 /// leader might not notice.
 fn explain(error: &Fatal, disk: &SnapshotStore) -> String {
     let reason = error.to_string();
-    if matches!(error, Fatal::Diverged { .. })
+    if error.is_divergence()
         && let Err(unmarked) = disk.quarantine().impose(&reason)
     {
         return format!("{reason} (and {unmarked})");
@@ -384,6 +386,11 @@ impl<M: Machine> EventLoop<M> {
         if !unused.is_empty() {
             // If no thread can be started, they are dropped here.
             let _ = self.pool.run_aside("cleanup", || drop(unused));
+        }
+        if let Some(job) = group.driver.due_digest()
+            && let Err(error) = self.digests.push(id, job, &self.pool, &self.inbox)
+        {
+            group.driver.digest_made(Err(error));
         }
         let snapshot = group.driver.due_snapshot();
         if group.driver.uses_applier() {

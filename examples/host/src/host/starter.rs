@@ -57,6 +57,9 @@ impl Starter {
         if self.options.vouch {
             driver.vouch_for_storage();
         }
+        if self.settings.detect_divergence {
+            driver.detect_divergence();
+        }
         driver.assume_command_version(self.settings.assumed_command_version);
         if let Some(policy) = self.settings.leader_policy {
             driver.set_leader_policy(policy, self.options.tick);

@@ -1,10 +1,12 @@
 //! The tasks of an applier, and its reports.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use raft_proto::{Index, SnapshotMetadata};
 
+use super::digest::DigestJob;
 use super::stored::StoredSnapshot;
 use crate::address_book::AddressBook;
 use crate::fatal::Fatal;
@@ -30,6 +32,8 @@ pub(crate) enum Task<T> {
     Offer(SnapshotMetadata, AddressBook),
     /// Replace the state with a received snapshot.
     Install(StoredSnapshot),
+    /// Prepare a digest of the state at this index.
+    Digest(Index),
     /// Run other code that may have to wait for the state machine.
     Run(Box<dyn FnOnce() + Send>),
 }
@@ -45,6 +49,8 @@ pub(crate) struct Reports {
     pub(crate) offer: Option<Result<SnapshotJob, String>>,
     /// The outcome of a [`Task::Snapshot`].
     pub(crate) snapshot: Option<SnapshotJob>,
+    /// The outcome of a [`Task::Digest`].
+    pub(crate) digest: Option<io::Result<Option<DigestJob>>>,
     /// The reason why the applier has stopped.
     pub(crate) failure: Option<Fatal>,
 }
@@ -200,6 +206,7 @@ impl<T> Mailbox<T> {
     pub fn must_wake(&self) -> bool {
         let Contents { reports, awaited, .. } = &mut *self.contents();
         let is_applied = awaited.take_if(|index| reports.applied >= *index).is_some();
-        is_applied || reports.offer.is_some() || reports.snapshot.is_some() || reports.failure.is_some()
+        let has_job = reports.offer.is_some() || reports.snapshot.is_some() || reports.digest.is_some();
+        is_applied || has_job || reports.failure.is_some()
     }
 }

@@ -1,5 +1,6 @@
 //! Keeps a node from starting again whose data has diverged from its cluster's.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use super::data_dir::DataDir;
@@ -12,13 +13,18 @@ const DIVERGED: &str = "DIVERGED";
 pub struct Quarantine(pub(super) Arc<DataDir>);
 
 impl Quarantine {
-    /// Marks the directory, durably. Call this after [`Fatal::Diverged`](crate::Fatal::Diverged), so that
+    /// Marks the directory, durably. Call this after a [divergence](crate::Fatal::is_divergence), so that
     /// [`Driver::open`](crate::driver::Driver::open) refuses it.
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the mark can't be written.
     pub fn impose(&self, reason: &str) -> Result<(), DiskError> {
         self.0.write_whole(DIVERGED, format!("{reason}\n").as_bytes())
+    }
+
+    /// Returns whether a data directory has the mark, even if its other files can't be opened.
+    pub fn is_imposed(dir: &Path) -> bool {
+        dir.join(DIVERGED).exists()
     }
 
     /// Checks that the directory has no mark.

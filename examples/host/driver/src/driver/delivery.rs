@@ -9,7 +9,7 @@ use raft_core::{EntryBatches, Ready, RoleKind, Storage};
 use raft_proto::{Body, Entry, Index, LogPosition, Message, Payload, SnapshotMetadata};
 use slog::info;
 
-use super::{Driver, admin};
+use super::{Driver, admin, divergence};
 use crate::address_book::{AddressBook, Layout};
 use crate::applier::{SnapshotJob, Task};
 use crate::fatal::Fatal;
@@ -68,6 +68,7 @@ impl Delivery {
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Takes the applier's reports, and hands it the entries that may follow.
     pub(super) fn deliver(&mut self) -> Result<(), Fatal> {
+        self.begin_digest();
         loop {
             self.take_reports()?;
             if !self.pass_on()? {
@@ -85,7 +86,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// can spare the lock of the mailbox.
     #[doc(hidden)]
     pub fn uses_applier(&self) -> bool {
-        self.delivery.applied < self.delivery.handed.index || self.snapshots.is_busy()
+        self.delivery.applied < self.delivery.handed.index
+            || self.snapshots.is_busy()
+            || self.digests.is_running()
     }
 
     /// Catches up with the applier. Runs it first, if it belongs to this driver.
@@ -120,6 +123,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         {
             let position = entry.position();
             let caller = self.callers.on_entry(position);
+            if self.delivery.handed.term != position.term {
+                self.roster.book.timeline.begin_term(position);
+            }
             self.note_handed(position);
             self.snapshots.on_applied(entry.encoded_len());
             if let Payload::Normal(bytes) = entry.payload {
@@ -133,6 +139,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             if self.snapshots.begin_on_schedule(position.index) {
                 self.push_commands(std::mem::take(&mut commands));
                 self.push_at_position(Task::Snapshot);
+            }
+            if self.digests.wanted == Some(position.index) {
+                self.push_commands(std::mem::take(&mut commands));
+                self.begin_digest();
             }
         }
         self.push_commands(commands);
@@ -168,7 +178,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let changed = admin::change_of(entry).map(|change| {
             let changed = self.raft.apply_conf_change(&change);
+            if let Some(id) = divergence::term_id(entry) {
+                self.roster.book.timeline.identify(entry.term, id);
+                self.roster.changed_tick = self.ticks;
+                return changed;
+            }
             if let Ok(now) = &changed {
+                self.digests.hurry();
                 self.roster.on_change_applied(now, AddressBook::decode(&change.context), self.ticks);
                 self.note_command_version();
             }
@@ -188,12 +204,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Handles that a received snapshot has replaced the log. The state machine gets it next.
     pub(super) fn skip_to(&mut self, metadata: &SnapshotMetadata, book: &AddressBook) {
         let index = metadata.index;
+        let position = LogPosition::new(metadata.term, index);
         self.delivery.committed.retain(|entry| entry.index > index);
-        self.roster
-            .replace(metadata.conf_state.clone(), AddressBook { layout: Layout::State, ..book.clone() });
+        let book = AddressBook { layout: Layout::State, ..book.clone() };
+        self.roster.replace(metadata.conf_state.clone(), book, position);
         self.note_command_version();
         self.snapshots.on_restored(index);
-        let position = LogPosition::new(metadata.term, index);
+        self.digests.replaced = index;
         self.admin.covered(position);
         self.callers.on_snapshot(position);
         self.answer_failed_writes();

@@ -237,6 +237,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns the relays to send. Send them before the messages of the next `work`, through the same
     /// connection as entries.
     pub fn relays(&mut self) -> Vec<(NodeId, Relay)> {
+        self.begin_comparisons();
         std::mem::take(&mut self.forwarding.outbox)
     }
 
@@ -252,16 +253,21 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Relay::Call { id, .. } | Relay::Poll { id, .. } => {
                 self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
             }
-            Relay::Appended { .. } | Relay::Refused { .. } | Relay::Reply { .. } | Relay::Report(_) => {}
+            Relay::Appended { .. }
+            | Relay::Refused { .. }
+            | Relay::Reply { .. }
+            | Relay::Compare(_)
+            | Relay::Report(_) => {}
         }
     }
 
     /// Handles a relay from another node.
     pub fn on_relay(&mut self, from: NodeId, relay: Relay) {
-        if !matches!(relay, Relay::Report(_)) {
+        if !matches!(relay, Relay::Report(_) | Relay::Compare(_)) {
             self.wake();
         }
         match relay {
+            Relay::Compare(comparison) => self.on_comparison(from, comparison),
             Relay::Report(report) => self.on_report(from, report),
             Relay::Propose { id, term, commands } => {
                 let reply = match self.propose_for(from, term, commands) {

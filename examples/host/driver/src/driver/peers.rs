@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{ConfChangeProposal, Storage};
+use raft_core::{ConfChangeProposal, ProposeError, Storage};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, NodeId, Term};
 
 use super::Driver;
@@ -42,6 +42,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.roster.completed_in = Term::ZERO;
         }
         if is_new {
+            self.digests.hurry();
             self.wake();
         }
     }
@@ -62,6 +63,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.lose_leader(id);
             self.forwarding.on_lost(id);
             self.reporting.on_disconnected(id);
+            self.divergence.on_disconnected(id);
+            self.forget_digest(id);
         }
         // A leader must notice if it has lost its majority.
         if was_connected && [Some(id), Some(self.raft.id())].contains(&self.raft.leader()) {
@@ -100,16 +103,22 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if common > self.roster.book.command_version() {
             missing.commands = common;
         }
-        if missing != AddressBook::default() {
-            let own = ConfChangeSingle { kind: ConfChangeKind::Update, node: Some(self.raft.id()) };
-            let change =
-                ConfChangeV2 { changes: vec![own], context: missing.encode(), ..ConfChangeV2::default() };
-            let Ok(ConfChangeProposal::Appended { index, .. }) = self.raft.propose_conf_change(change) else {
-                return;
-            };
+        if missing == AddressBook::default()
+            || matches!(self.propose_facts(&missing), Ok(ConfChangeProposal::Appended { .. }))
+        {
+            self.roster.completed_in = term;
+        }
+    }
+
+    /// Proposes a membership change that only carries these facts.
+    pub(super) fn propose_facts(&mut self, facts: &AddressBook) -> Result<ConfChangeProposal, ProposeError> {
+        let own = ConfChangeSingle { kind: ConfChangeKind::Update, node: Some(self.raft.id()) };
+        let change = ConfChangeV2 { changes: vec![own], context: facts.encode(), ..ConfChangeV2::default() };
+        let proposal = self.raft.propose_conf_change(change)?;
+        if let ConfChangeProposal::Appended { index, .. } = proposal {
             self.roster.on_change_proposed(index, self.ticks);
         }
-        self.roster.completed_in = term;
+        Ok(proposal)
     }
 
     /// Adds the identities that the address book lacks to a change.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{Proposal, ReadMode, RoleKind, Storage};
+use raft_core::{Proposal, ProposeError, ReadMode, RoleKind, Storage};
 use raft_proto::LogPosition;
 
 use super::{Driver, Read};
@@ -65,6 +65,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub(super) fn append(&mut self, commands: Vec<Bytes>) -> Result<LogPosition, WriteError> {
         if self.disk.is_full() && self.raft.role() == RoleKind::Leader && self.raft.transferee().is_none() {
             return Err(WriteError::DiskFull);
+        }
+        if !self.identify_term() {
+            return Err(WriteError::NotProposed(ProposeError::NoLeader));
         }
         match self.raft.propose_batch(commands).map_err(WriteError::NotProposed)? {
             Proposal::Appended { term, first, .. } => Ok(LogPosition::new(term, first)),

@@ -23,8 +23,9 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// Takes over the members of a snapshot.
-    pub(super) fn replace(&mut self, conf_state: ConfState, book: AddressBook) {
+    /// Takes over the members of a snapshot at this position.
+    pub(super) fn replace(&mut self, conf_state: ConfState, mut book: AddressBook, at: LogPosition) {
+        book.timeline.resume_at(at);
         (self.conf_state, self.book, self.has_changed) = (conf_state, book, true);
     }
 

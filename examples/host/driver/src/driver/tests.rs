@@ -20,6 +20,7 @@ use crate::oneshot;
 mod backlog;
 mod channel;
 mod copies;
+mod divergence;
 mod leading;
 mod membership;
 mod succession;
@@ -90,6 +91,10 @@ impl StateMachine for List {
         Box::new(move |to| to.write_all(&bytes))
     }
 
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        Some(self.snapshot())
+    }
+
     fn restore(from: &mut dyn io::Read) -> io::Result<List> {
         let mut bytes = Vec::new();
         from.read_to_end(&mut bytes)?;
@@ -121,9 +126,19 @@ enum Call {
     },
 }
 
-/// A message, or the notice that a group sleeps.
+/// The release that a node runs, and whether it detects divergence.
+#[derive(Clone, Copy, PartialEq)]
+enum Program {
+    /// Knows only the first protocol, and keeps no timeline in its snapshots.
+    Earlier,
+    Undetecting,
+    Detecting,
+}
+
+/// A message, a relay, or the notice that a group sleeps.
 enum Sent {
     Message(Message),
+    Relay { from: NodeId, to: NodeId, relay: Relay },
     Sleep { from: NodeId, to: NodeId, sleep: Sleep },
 }
 
@@ -138,6 +153,7 @@ struct News {
 struct Cluster {
     rng: Rng,
     nodes: Vec<Node>,
+    programs: [Program; 3],
     lease_reads: bool,
     network: Vec<Sent>,
     /// Nodes learn this later, in this order.
@@ -184,6 +200,7 @@ impl Cluster {
         let mut cluster = Cluster {
             rng: Rng::with_seed(seed),
             nodes: nodes.collect(),
+            programs: [Program::Earlier; 3],
             lease_reads,
             network: Vec::new(),
             news: VecDeque::new(),
@@ -214,6 +231,9 @@ impl Cluster {
         let state = snapshot.as_ref().map_or_else(fresh, restored);
         let mut driver = Driver::new(options, node.disk.clone(), state).unwrap();
         driver.replace_lost_leaders();
+        if self.programs[at] == Program::Detecting {
+            driver.detect_divergence();
+        }
         node.driver = Some(driver);
         self.report(at);
     }
@@ -232,6 +252,8 @@ impl Cluster {
     fn learn(&mut self) {
         let Some(News { at, peer, is_connected }) = self.news.pop_front() else { return };
         let Some(driver) = &mut self.nodes[at].driver else { return };
+        let is_new = [at, peer.get() as usize - 1].iter().all(|at| self.programs[*at] != Program::Earlier);
+        driver.knows_protocol(peer, u32::from(is_new));
         if is_connected { driver.on_connected(peer, Uid(peer.get())) } else { driver.on_disconnected(peer) }
     }
 
@@ -259,9 +281,16 @@ impl Cluster {
     fn work(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let Some(driver) = &mut node.driver else { return };
+        if let Some(job) = driver.due_digest() {
+            driver.digest_made(job.run(|| false));
+        }
+        let relays = driver.relays().into_iter();
+        self.network.extend(relays.map(|(to, relay)| Sent::Relay { from: node.id, to, relay }));
         loop {
             let work = driver.work();
-            if let (Err(Fatal::Diverged { .. }), Some(diverged)) = (&work, &mut self.diverged) {
+            if let Some(diverged) = &mut self.diverged
+                && work.as_ref().is_err_and(Fatal::is_divergence)
+            {
                 diverged.push(node.id);
                 return self.crash(at);
             }
@@ -269,7 +298,10 @@ impl Cluster {
             self.network.extend(work.messages.into_iter().map(Sent::Message));
             node.pending.extend(work.write);
         }
-        if let Some(job) = driver.due_snapshot() {
+        if let Some(mut job) = driver.due_snapshot() {
+            if self.programs[at] == Program::Earlier {
+                job.book.timeline = Default::default();
+            }
             let book = job.book.encode();
             let mut data = [&book.len().to_be_bytes(), &book[..]].concat();
             (job.write)(&mut data).unwrap();
@@ -297,7 +329,13 @@ impl Cluster {
     fn deliver(&mut self, sent: Sent) {
         match sent {
             Sent::Message(message) => self.deliver_message(message),
-            Sent::Sleep { from, to, .. } if [Some(from), Some(to)].contains(&self.cut_off) => {}
+            Sent::Sleep { from, to, .. } | Sent::Relay { from, to, .. }
+                if [Some(from), Some(to)].contains(&self.cut_off) => {}
+            Sent::Relay { from, to, relay } => {
+                if let Some(driver) = &mut self.nodes[to.get() as usize - 1].driver {
+                    driver.on_relay(from, relay);
+                }
+            }
             Sent::Sleep { from, to, sleep } => {
                 let at = usize::try_from(to.get()).unwrap() - 1;
                 if let Some(driver) = &mut self.nodes[at].driver {

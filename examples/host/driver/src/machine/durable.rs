@@ -103,6 +103,10 @@ pub trait DurableMachine: Send + 'static {
     /// The encoding in which the records hold each client's last output. Set it to use `Host::write_once`.
     const OUTPUT_CODEC: Option<Codec<Self::Output>> = None;
 
+    /// The version of [`digest`](DurableMachine::digest): see
+    /// [`StateMachine::DIGEST_VERSION`](crate::StateMachine::DIGEST_VERSION).
+    const DIGEST_VERSION: u32 = 1;
+
     /// Checks that this version of the program can apply a command: see
     /// [`StateMachine::check`](crate::StateMachine::check). The result must not depend on the state.
     ///
@@ -154,6 +158,17 @@ pub trait DurableMachine: Send + 'static {
     /// # Errors
     /// Returns an error if the state can't be read. The node continues, and tries again later.
     fn snapshot(&mut self) -> io::Result<WriteSnapshot>;
+
+    /// Returns a function that writes bytes which identify the current state: see
+    /// [`StateMachine::digest`](crate::StateMachine::digest). Return quickly, with a read transaction.
+    ///
+    /// **Leave out the records and the layout of the files**, because both differ between nodes.
+    ///
+    /// # Errors
+    /// Returns an error if the state can't be read. The node continues, and tries again later.
+    fn digest(&mut self) -> io::Result<Option<WriteSnapshot>> {
+        Ok(None)
+    }
 
     /// Replaces the state and the records with those that [`snapshot`](DurableMachine::snapshot) has written
     /// on another node. A crash must leave the old state or the new one.

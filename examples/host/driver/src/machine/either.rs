@@ -29,6 +29,8 @@ pub trait Machine: sealed::Sealed + Sized + Send + Sync + 'static {
     #[doc(hidden)]
     const KNOWN_COMMANDS: u32;
     #[doc(hidden)]
+    const DIGESTS: u32;
+    #[doc(hidden)]
     const OUTPUTS: Option<Codec<Self::Output>>;
     #[doc(hidden)]
     const IS_ON_DISK: bool;
@@ -49,6 +51,8 @@ pub trait Machine: sealed::Sealed + Sized + Send + Sync + 'static {
     #[doc(hidden)]
     fn freeze_state(this: &mut Self) -> io::Result<WriteSnapshot>;
     #[doc(hidden)]
+    fn freeze_digest(this: &mut Self) -> io::Result<Option<WriteSnapshot>>;
+    #[doc(hidden)]
     fn replace_state(this: &RwLock<Self>, from: &mut dyn Read) -> io::Result<()>;
 }
 
@@ -59,6 +63,7 @@ impl<M: StateMachine> Machine for M {
     type State = M;
 
     const KNOWN_COMMANDS: u32 = M::COMMAND_VERSION;
+    const DIGESTS: u32 = M::DIGEST_VERSION;
     const OUTPUTS: Option<Codec<<M as StateMachine>::Output>> = M::OUTPUT_CODEC;
     const IS_ON_DISK: bool = false;
 
@@ -93,6 +98,10 @@ impl<M: StateMachine> Machine for M {
         Ok(this.snapshot())
     }
 
+    fn freeze_digest(this: &mut M) -> io::Result<Option<WriteSnapshot>> {
+        Ok(this.digest())
+    }
+
     fn replace_state(this: &RwLock<M>, from: &mut dyn Read) -> io::Result<()> {
         // Reads continue while the new state is built, and while the old one is freed.
         let new = M::restore(from)?;
@@ -114,6 +123,7 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
     type State = D;
 
     const KNOWN_COMMANDS: u32 = D::COMMAND_VERSION;
+    const DIGESTS: u32 = D::DIGEST_VERSION;
     const OUTPUTS: Option<Codec<D::Output>> = D::OUTPUT_CODEC;
     const IS_ON_DISK: bool = true;
 
@@ -155,6 +165,10 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
 
     fn freeze_state(this: &mut Self) -> io::Result<WriteSnapshot> {
         this.get_mut().snapshot()
+    }
+
+    fn freeze_digest(this: &mut Self) -> io::Result<Option<WriteSnapshot>> {
+        this.get_mut().digest()
     }
 
     fn replace_state(this: &RwLock<Self>, from: &mut dyn Read) -> io::Result<()> {

@@ -90,6 +90,10 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// The encoding in which the node stores each client's last output. Set it to use `Host::write_once`.
     const OUTPUT_CODEC: Option<Codec<Self::Output>> = None;
 
+    /// The version of [`digest`](StateMachine::digest). Raise it whenever the same state gives other bytes.
+    /// Nodes compare only digests of the same version, so an upgrade stops none.
+    const DIGEST_VERSION: u32 = 1;
+
     /// Checks that this version of the program can apply a command. The result must not depend on the state.
     ///
     /// A command that this refuses isn't proposed. If another node has proposed it, this node stops before it
@@ -119,6 +123,17 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// Returns a function that writes the current state. No command is applied until this returns, so return
     /// quickly: copy a small state, or share a large one.
     fn snapshot(&mut self) -> WriteSnapshot;
+
+    /// Returns a function that writes bytes which identify the current state: its contents, or a checksum
+    /// that you maintain. With `HostBuilder::detect_divergence`, the nodes hash them at the same index, and a
+    /// node stops if a majority has another hash. The default offers no digest.
+    ///
+    /// **Equal states must give equal bytes**, also after a [`restore`](StateMachine::restore). If that holds
+    /// for your snapshots, return `Some(self.snapshot())`. Return quickly: the function runs on another
+    /// thread while further commands are applied.
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        None
+    }
 
     /// Reads a state that [`snapshot`](StateMachine::snapshot) has written, perhaps on another node.
     ///

@@ -174,6 +174,11 @@ impl DurableMachine for Database {
         }))
     }
 
+    fn digest(&mut self) -> io::Result<Option<WriteSnapshot>> {
+        let count = Durable::count(self);
+        Ok(Some(Box::new(move |to| to.write_all(&count.to_be_bytes()))))
+    }
+
     fn install(&mut self, from: &mut dyn Read) -> io::Result<()> {
         self.0.installing.pass();
         self.store(serde_json::from_str(io::read_to_string(from)?.trim_start())?)
