@@ -74,7 +74,8 @@ impl<M: Machine> Applier<M> {
     ///
     /// # Errors
     /// Returns an [`OpenError`] if the machine can't continue with the entries after that snapshot.
-    pub(crate) fn open(
+    #[doc(hidden)]
+    pub fn open(
         &mut self,
         snapshot: Option<&mut StoredSnapshot<dyn Read>>,
         term: impl Fn(Index) -> Option<Term>,

@@ -28,21 +28,27 @@ mod data_dir;
 mod directory;
 mod error;
 pub(crate) mod files;
+mod fragment;
 pub(crate) mod identity;
 mod index;
 mod indexed_deque;
+mod inventory;
 mod last_write;
+mod merged;
 mod names;
 mod options;
 mod quarantine;
 mod reader;
 mod record;
+mod remains;
 mod reserve;
+mod salvage;
 pub mod snapshot;
 mod storage;
 pub(crate) mod system;
 #[cfg(test)]
 mod tests;
+mod verifier;
 mod wal;
 mod writer;
 
@@ -62,18 +68,23 @@ use last_write::LastWrite;
 use names::{ACKNOWLEDGED, IDENTITY, MANIFEST, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
 use reader::{Log, Logs, Recent, View};
 use record::{Part, State};
+use salvage::Salvage;
 use snapshot::SnapshotDescriptor;
-use wal::{Place, Wal};
+use wal::{Place, Recovered, Wal};
 
 pub use aside::{Marks, SetAside, Unusable};
 pub use batch::WriteBatch;
 pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
 pub use identity::Identity;
+pub use inventory::Damage;
+pub use merged::{MergeError, Merged};
 pub use options::Options;
 pub use quarantine::Quarantine;
 pub use reader::LogReader;
+pub use remains::Remains;
 pub use snapshot::SnapshotStore;
-pub use writer::LogWriter;
+pub use verifier::Verifier;
+pub use writer::{LogWriter, Need};
 
 /// An open data directory. It stays locked until all three handles and their clones are dropped.
 #[derive(Debug)]
@@ -121,6 +132,40 @@ impl Disk {
         Ok(())
     }
 
+    /// Like [`open`](Disk::open), but accepts damage in data that the node no longer needs: entries that a
+    /// snapshot covers, and states that later writes have replaced. Also accepts the loss of `ACKNOWLEDGED`
+    /// if the log shows no sign of a lost end. Use [`LogWriter::heal`] to replace the damaged files.
+    ///
+    /// # Errors
+    /// Returns the error of `open` if needed data is damaged, or may be.
+    pub fn open_healing(
+        dir: impl AsRef<Path>,
+        identity: &Identity,
+        options: Options,
+    ) -> Result<Disk, DiskError> {
+        match Disk::open(&dir, identity, options.clone()) {
+            Err(error) if error.is_damage() => Disk::salvage(dir.as_ref(), identity, &options)?.ok_or(error),
+            opened => opened,
+        }
+    }
+
+    /// Opens a damaged directory, unless the log lacks something that the node needs.
+    fn salvage(dir: &Path, identity: &Identity, options: &Options) -> Result<Option<Disk>, DiskError> {
+        let (data_dir, Age::Existing) = DataDir::open(dir, identity)? else { return Ok(None) };
+        let data_dir = Arc::new(data_dir);
+        let files = Arc::clone(&data_dir) as Arc<dyn Files>;
+        let salvage = Salvage::read(&data_dir, &files, options.log_file_bytes)?;
+        let Some(groups) = salvage.usable() else { return Ok(None) };
+        salvage.rewrite_last_record(&data_dir)?;
+        let number = salvage.number;
+        if data_dir.inventory.is_damaged(ACKNOWLEDGED) {
+            data_dir.write_whole(ACKNOWLEDGED, &LastWrite::content(number))?;
+            data_dir.inventory.clear(ACKNOWLEDGED);
+        }
+        let wal = Wal::after(salvage.segments, files, Arc::clone(&data_dir), options.log_file_bytes);
+        Disk::resume(data_dir, Recovered { wal, number, groups }, options).map(Some)
+    }
+
     /// Returns whether a directory has the data of a node.
     pub fn exists(dir: &Path) -> bool {
         dir.join(IDENTITY).exists()
@@ -154,6 +199,11 @@ impl Disk {
         }
         let recovered = Wal::open(files, Arc::clone(&data_dir), options.log_file_bytes)?;
         let recovered = recovered.ok_or_else(|| data_dir.corrupt(Corruption::NoLog))?;
+        Disk::resume(data_dir, recovered, options)
+    }
+
+    /// Checks the content of the log files, and creates the handles.
+    fn resume(data_dir: Arc<DataDir>, recovered: Recovered, options: &Options) -> Result<Disk, DiskError> {
         // The process may have ended before it could do this.
         data_dir.sync().map_err(|error| data_dir.unwritten("", error))?;
         let last_write = check_last_write(&data_dir, recovered.number)?;

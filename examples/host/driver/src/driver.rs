@@ -46,6 +46,7 @@ mod disk_health;
 mod divergence;
 mod forwarding;
 mod founding;
+mod healing;
 mod health;
 mod late_snapshot;
 mod leading;
@@ -153,6 +154,8 @@ pub struct Driver<M: Machine, S> {
     disk: DiskHealth,
     catch_up: CatchUp,
     snapshots: Snapshots,
+    /// An unreadable entry that isn't applied, and the tick at which it was first reported.
+    lost_entry: Option<(Index, u64)>,
 
     // The state machine.
     delivery: Delivery,
@@ -244,6 +247,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             disk: DiskHealth::default(),
             catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
             snapshots,
+            lost_entry: None,
             delivery: Delivery::new(LogPosition::new(term, index)),
             machine_health: MachineHealth::default(),
             machine: applier.machine.clone(),

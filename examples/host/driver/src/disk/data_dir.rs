@@ -10,8 +10,9 @@ use raft_proto::NodeId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::{Corruption, DiskError};
-use super::files::{Files, LogFile, needs_open_files, restrict};
+use super::files::{Files, LogFile, needs_open_files, read_around_damage, restrict, shows_damage};
 use super::identity::{Identity, new_uid};
+use super::inventory::{Damage, Inventory};
 use super::names::{
     ACKNOWLEDGED, IDENTITY, LOCK, MANIFEST, RESERVE, SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, number_of,
 };
@@ -29,6 +30,9 @@ pub(super) struct DataDir {
     /// Tells the directory from all others, copies excepted.
     uid: Uid,
     lock: File,
+    /// `None` if no node uses the directory. Its log files are then opened only for reading.
+    owner: Option<Identity>,
+    pub(super) inventory: Inventory,
 }
 
 /// Whether the directory already belongs to a node.
@@ -39,6 +43,10 @@ pub(super) enum Age {
 }
 
 impl DataDir {
+    fn new(dir: &Path, lock: File, owner: Option<Identity>) -> DataDir {
+        DataDir { dir: dir.to_path_buf(), uid: new_uid(), lock, owner, inventory: Inventory::default() }
+    }
+
     /// Locks the directory and checks its owner. Creates the directory if it doesn't exist.
     pub(super) fn open(dir: &Path, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
         earlier::refuse(dir)?;
@@ -48,7 +56,7 @@ impl DataDir {
         }
         refuse_foreign_files(dir)?;
         refuse_links(dir)?;
-        let mut data_dir = DataDir::lock(dir)?;
+        let mut data_dir = DataDir::new(dir, lock(dir)?, Some(identity.clone()));
         if data_dir.path(SETTING_ASIDE).exists() {
             return Err(data_dir.corrupt(Corruption::InterruptedRepair));
         }
@@ -64,7 +72,7 @@ impl DataDir {
 
     /// Locks a directory without reading it.
     pub(super) fn lock(dir: &Path) -> Result<DataDir, DiskError> {
-        Ok(DataDir { dir: dir.to_path_buf(), uid: new_uid(), lock: lock(dir)? })
+        Ok(DataDir::new(dir, lock(dir)?, None))
     }
 
     /// Locks the directory of a node that has run before, and returns its owner.
@@ -91,6 +99,53 @@ impl DataDir {
         let what = Corruption::Identity;
         let identity = identity.ok_or_else(|| DiskError::Corrupt { dir: dir.clone(), what })?;
         Ok((DataDir::open(&dir, &identity)?.0, identity))
+    }
+
+    /// Opens a directory without changing it. Also returns its owner, unless that is unreadable.
+    pub(super) fn inspect(dir: &Path) -> Result<(DataDir, Option<Identity>), DiskError> {
+        earlier::refuse(dir)?;
+        let path = dir.to_path_buf();
+        if !dir.is_dir() {
+            return Err(DiskError::NoNode { dir: path });
+        }
+        // Files that were set aside have no lock of their own.
+        let lock = Some(dir.join(LOCK)).filter(|lock| lock.exists()).unwrap_or_else(|| path.clone());
+        let failed = |source| DiskError::Io { doing: "locking", path: lock.clone(), source };
+        let mut data_dir = DataDir::new(dir, File::open(&lock).map_err(failed)?, None);
+        match data_dir.lock.try_lock_shared() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                let holder = fs::read_to_string(&lock).ok().and_then(|pid| pid.trim().parse().ok());
+                return Err(DiskError::Locked { dir: path, holder });
+            }
+            Err(TryLockError::Error(source)) => return Err(failed(source)),
+        }
+        let text = read_around_damage(&data_dir, IDENTITY);
+        match parse(&text.map_err(|error| data_dir.failed("reading", IDENTITY, error))?) {
+            Some(Parsed::Known { node, cluster, uid }) => {
+                data_dir.uid = uid;
+                Ok((data_dir, unescaped(&cluster).map(|cluster| Identity { node, cluster })))
+            }
+            Some(Parsed::OtherFormat(found)) if stored_uid(dir).is_none() => {
+                Err(DiskError::UnknownFormat { dir: path, found, supported: FORMAT })
+            }
+            Some(Parsed::OtherFormat(_)) | None => Ok((data_dir, None)),
+        }
+    }
+
+    /// Returns the content that `IDENTITY` must have.
+    pub(super) fn identity_file(&self) -> Vec<u8> {
+        self.owner.as_ref().map(|owner| render(owner, self.uid)).unwrap_or_default()
+    }
+
+    /// Notes a failed read in the inventory, if it shows damage.
+    pub(super) fn note_unreadable(&self, name: &str, error: &io::Error) {
+        match error.kind() {
+            io::ErrorKind::NotFound => self.inventory.note(Damage::new(name, "missing")),
+            io::ErrorKind::UnexpectedEof => self.inventory.note(Damage::new(name, "truncated")),
+            _ if shows_damage(error) => self.inventory.note(Damage::new(name, error)),
+            _ => {}
+        }
     }
 
     pub(super) fn uid(&self) -> Uid {
@@ -210,7 +265,7 @@ impl Files for DataDir {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn LogFile>> {
-        Ok(Box::new(File::options().read(true).write(true).open(self.path(name))?))
+        Ok(Box::new(File::options().read(true).write(self.owner.is_some()).open(self.path(name))?))
     }
 
     fn create(&self, name: &str, content: &[u8]) -> io::Result<Box<dyn LogFile>> {

@@ -53,6 +53,39 @@ pub fn needs_open_files(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
+/// Returns whether a failed read is the fault of the file or the disk, and not of the process.
+pub(super) fn shows_damage(error: &io::Error) -> bool {
+    use io::ErrorKind::{OutOfMemory, PermissionDenied, ReadOnlyFilesystem};
+    !needs_open_files(error) && !matches!(error.kind(), OutOfMemory | PermissionDenied | ReadOnlyFilesystem)
+}
+
+/// Reads a whole file. A missing file counts as empty, and unreadable pages as bytes that fail each checksum.
+pub(super) fn read_around_damage(files: &dyn Files, name: &str) -> io::Result<Vec<u8>> {
+    const PAGE: usize = 4096;
+    let (len, file) = match files.open(name).and_then(|file| Ok((file.len()?, file))) {
+        Err(error) if shows_damage(&error) => return Ok(Vec::new()),
+        opened => opened?,
+    };
+    let mut content = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+    if file.read(0, &mut content).is_err() {
+        for (page, offset) in content.chunks_mut(PAGE).zip((0..).step_by(PAGE)) {
+            match file.read(offset, page) {
+                Err(error) if shows_damage(&error) => page.fill(u8::MAX),
+                read => read?,
+            }
+        }
+    }
+    Ok(content)
+}
+
+/// Asks the system to read the first `len` bytes from the disk next time, or all if `len` is zero. Its cache
+/// would hide damage.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub(super) fn forget_cached(file: &File, len: u64) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
+}
+
 /// Hides a file from all but its owner.
 pub(super) fn restrict(file: &File) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;

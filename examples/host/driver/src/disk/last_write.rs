@@ -55,6 +55,16 @@ impl LastWrite {
         Ok(highest)
     }
 
+    /// Returns the number in a file with this content, if at least one record is intact.
+    pub(super) fn number_in(content: &[u8]) -> Option<u64> {
+        slots(content).into_iter().max().flatten()
+    }
+
+    /// Returns whether both records are intact.
+    pub(super) fn is_intact(content: &[u8]) -> bool {
+        slots(content).iter().all(Option::is_some)
+    }
+
     pub(super) fn set(&mut self, number: u64) -> io::Result<()> {
         super::system::write_at(&self.file, (number % 2) * SLOT, &record(number))
     }
@@ -62,6 +72,10 @@ impl LastWrite {
     pub(super) fn sync(&self) -> io::Result<()> {
         super::system::sync_data(&self.file)
     }
+}
+
+fn slots(content: &[u8]) -> [Option<u64>; 2] {
+    [0, SLOT as usize].map(|slot| parse(content.get(slot..)?.first_chunk()?))
 }
 
 fn record(number: u64) -> [u8; RECORD] {

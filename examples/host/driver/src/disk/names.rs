@@ -14,6 +14,8 @@ pub(super) const SNAPSHOT_PREFIX: &str = "snapshot-";
 pub(super) const TEMPORARY: &str = ".tmp";
 /// The names of the log files start with this. The number of their first write follows.
 pub(super) const LOG_PREFIX: &str = "log-";
+/// Stands for log files whose names are unknown, because they are missing.
+pub(super) const ANY_LOG: &str = "log-*";
 
 /// Returns the number of the first write in a file with this name, if it is a log file.
 pub(super) fn number_of(name: &str) -> Option<u64> {

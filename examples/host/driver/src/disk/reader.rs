@@ -11,8 +11,9 @@ use super::data_dir::DataDir;
 use super::error::ReadError;
 use super::index::LogIndex;
 use super::indexed_deque::IndexedDeque;
+use super::inventory::Damage;
 use super::record::State;
-use super::wal::{self, Place};
+use super::wal::{self, Loaded, Place};
 use crate::address_book::Uid;
 use crate::group::GroupId;
 
@@ -52,6 +53,17 @@ pub(super) struct View {
     pub(super) places: IndexedDeque<Place>,
     pub(super) recent: Recent,
     pub(super) state: State,
+}
+
+impl View {
+    /// Returns the entries that are stored in this file, or the index of each that is lost. A damaged one may
+    /// still be in memory.
+    pub(super) fn entries_in(&self, file: &Loaded) -> impl Iterator<Item = Result<Entry, Index>> {
+        self.places.iter().filter_map(move |(index, place)| {
+            let cached = |_| self.recent.range(index..index.next()).next().cloned().ok_or(index);
+            Some(file.entry(index, place)?.or_else(cached))
+        })
+    }
 }
 
 impl Log {
@@ -120,6 +132,12 @@ impl LogReader {
 
     pub(super) fn uid(&self) -> Uid {
         self.logs.data_dir.uid()
+    }
+
+    /// Returns the files of the whole directory that are known to be damaged, and aren't
+    /// [healed](super::LogWriter::heal) yet.
+    pub fn damage(&self) -> Vec<Damage> {
+        self.logs.data_dir.inventory.damage()
     }
 
     /// Returns the last hard state, and the configuration of the latest snapshot or else of the bootstrap.

@@ -10,6 +10,8 @@
 //!
 //! Each file has its own random salt, so that no client can write a value that passes for a record.
 
+pub(super) mod damaged;
+
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -83,12 +85,13 @@ impl Header {
         bytes
     }
 
-    fn decode(mut bytes: &[u8], salt: u64) -> Option<Header> {
-        let whole = bytes.get(..HEADER)?;
-        bytes.advance(DIGEST);
-        let header =
-            Header { number: bytes.get_u64_le(), len: bytes.get_u64_le(), digest: bytes.get_u64_le() };
-        (header.encode(salt) == *whole).then_some(header)
+    fn decode(bytes: &[u8], salt: u64) -> Option<Header> {
+        Header::unchecked(bytes).filter(|header| bytes.starts_with(&header.encode(salt)))
+    }
+
+    fn unchecked(bytes: &[u8]) -> Option<Header> {
+        let mut bytes = bytes.get(DIGEST..HEADER)?;
+        Some(Header { number: bytes.get_u64_le(), len: bytes.get_u64_le(), digest: bytes.get_u64_le() })
     }
 }
 
@@ -139,6 +142,22 @@ fn encode_entry(entry: &Entry, out: &mut BytesMut) -> Range<usize> {
 /// Reads the record with this number at `start`. Returns `None` if it isn't there, or not completely.
 pub(super) fn decode(content: &Bytes, start: usize, salt: u64, number: u64) -> Option<Record> {
     let header = Header::decode(content.get(start..)?, salt).filter(|header| header.number == number)?;
+    decode_body(content, start, &header)
+}
+
+/// Returns the length of the record with this number at the start of `bytes`, or `None` if it is damaged. If
+/// the result exceeds the length of `bytes`, that many are needed to verify the record.
+pub(super) fn verify(bytes: &[u8], salt: u64, number: u64) -> Option<usize> {
+    if bytes.len() < HEADER {
+        return Some(HEADER);
+    }
+    let header = Header::decode(bytes, salt).filter(|header| header.number == number)?;
+    let end = HEADER.checked_add(usize::try_from(header.len).ok()?)?;
+    let is_intact = bytes.get(HEADER..end).is_none_or(|body| xxh3_64(body) == header.digest);
+    end.checked_next_multiple_of(ALIGNMENT).filter(|_| is_intact)
+}
+
+fn decode_body(content: &Bytes, start: usize, header: &Header) -> Option<Record> {
     let body_start = start + HEADER;
     let end = body_start.checked_add(usize::try_from(header.len).ok()?)?;
     if xxh3_64(content.get(body_start..end)?) != header.digest {
@@ -161,16 +180,17 @@ pub(super) fn decode(content: &Bytes, start: usize, salt: u64, number: u64) -> O
     Some(Record { parts, end: end.next_multiple_of(ALIGNMENT) })
 }
 
-/// Returns whether a record that was written after the one with this number begins after `from`.
-pub(super) fn has_later(content: &[u8], from: usize, salt: u64, number: u64) -> bool {
+/// Returns the start and the number of the first record after `from` that was written after the one with this
+/// number.
+pub(super) fn find_later(content: &[u8], from: usize, salt: u64, number: u64) -> Option<(usize, u64)> {
     const ZEROS: [u8; 4096] = [0; 4096];
     let rest = content.get(from..).unwrap_or_default();
     let pages = rest.chunks(ZEROS.len()).zip((from..).step_by(ZEROS.len()));
     // Most of a file's unused part was never written.
     let written = pages.filter(|(page, _)| ZEROS.get(..page.len()) != Some(page));
-    written.flat_map(|(page, at)| (at..at + page.len()).step_by(ALIGNMENT)).any(|start| {
+    written.flat_map(|(page, at)| (at..at + page.len()).step_by(ALIGNMENT)).find_map(|start| {
         let header = content.get(start..).and_then(|bytes| Header::decode(bytes, salt));
-        header.is_some_and(|header| header.number > number)
+        header.filter(|header| header.number > number).map(|header| (start, header.number))
     })
 }
 

@@ -26,7 +26,8 @@ use super::aside::Marks;
 use super::data_dir::DataDir;
 use super::directory::close_elsewhere;
 use super::error::{Corruption, DiskError};
-use super::files::{Files, needs_open_files};
+use super::files::{Files, needs_open_files, shows_damage};
+use super::inventory::Damage;
 use super::names::{SNAPSHOT_PREFIX, TEMPORARY};
 use super::quarantine::Quarantine;
 use crate::group::GroupId;
@@ -129,6 +130,15 @@ impl SnapshotStore {
         }
     }
 
+    /// Notes that a file can't be read, unless a later snapshot has replaced it.
+    pub(super) fn note_failure(&self, file: &SnapshotDescriptor, error: &SnapshotError) {
+        let complete = self.complete.lock();
+        let is_needed = complete.get(&self.group).is_some_and(|files| files.contains(file));
+        if is_needed && !matches!(error, SnapshotError::Io(error) if !shows_damage(error)) {
+            self.data_dir.inventory.note(Damage::new(&file.name(self.group), error));
+        }
+    }
+
     fn path(&self, descriptor: &SnapshotDescriptor) -> PathBuf {
         self.data_dir.path(&descriptor.name(self.group))
     }
@@ -182,6 +192,7 @@ impl SnapshotStore {
         let path = self.data_dir.path(name);
         let file = File::open(&path);
         let _ = fs::remove_file(path);
+        self.data_dir.inventory.clear(name);
         if let Ok(file) = file {
             close_elsewhere(file);
         }

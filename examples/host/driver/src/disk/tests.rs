@@ -1,6 +1,8 @@
 //! Tests with a simulated disk, which can lose power between any two writes, keep any part of the unflushed
 //! data, and fail.
 
+mod damage;
+mod merging;
 mod recorded;
 
 use std::io;
@@ -503,7 +505,7 @@ fn a_value_does_not_pass_for_a_record() {
             let entry = Entry::normal(Term::new(1), Index::new(1), Bytes::from(value));
             let mut file = BytesMut::new();
             record::encode(salt, 2, &[first(&State::default(), &[&[entry]])], &mut file);
-            record::has_later(&file, 0, salt, 2)
+            record::find_later(&file, 0, salt, 2).is_some()
         })
     };
     assert!(seems_later(salt) && !seems_later(other));

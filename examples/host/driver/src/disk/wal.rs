@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use raft_proto::{Entry, Index};
@@ -18,9 +19,10 @@ use raft_proto::{Entry, Index};
 use super::data_dir::DataDir;
 use super::directory::close_elsewhere;
 use super::error::{Corruption, DiskError};
-use super::files::{Files, LogFile, needs_open_files};
+use super::files::{Files, LogFile, needs_open_files, read_around_damage};
 use super::identity::new_uid;
 use super::indexed_deque::IndexedDeque;
+use super::inventory::{Damage, Extent};
 use super::names::{LOG_PREFIX, number_of};
 use super::record::{self, FILE_HEADER, Part, State};
 use crate::group::GroupId;
@@ -43,10 +45,25 @@ const GAP: u64 = 16 << 10;
 /// One of the files. It is open only while it is read or records are added, because a log can have more files
 /// than a process may open.
 #[derive(Debug)]
-struct Segment {
-    name: String,
-    salt: u64,
+pub(super) struct Segment {
+    pub(super) name: String,
+    pub(super) salt: u64,
+    end: Arc<AtomicU64>,
     files: Arc<dyn Files>,
+}
+
+impl Segment {
+    /// Adds an existing file to the inventory.
+    pub(super) fn new(data_dir: &DataDir, files: &Arc<dyn Files>, name: String, salt: u64) -> Arc<Segment> {
+        let end = Arc::default();
+        data_dir.inventory.add_log(Extent { name: name.clone(), salt, end: Arc::clone(&end) });
+        Arc::new(Segment { name, salt, end, files: Arc::clone(files) })
+    }
+
+    /// Tells the verifier where the durable records end.
+    pub(super) fn set_end(&self, end: u64) {
+        self.end.store(end, Ordering::Release);
+    }
 }
 
 /// Where an entry is stored. Its file exists at least as long as this.
@@ -57,6 +74,11 @@ pub(super) struct Place {
 }
 
 impl Place {
+    /// Returns the place of these bytes of a buffer that begins at `offset` in the file.
+    pub(super) fn new(segment: &Arc<Segment>, offset: u64, bytes: Range<usize>) -> Place {
+        Place { segment: Arc::clone(segment), bytes: offset + bytes.start as u64..offset + bytes.end as u64 }
+    }
+
     /// Returns the number of bytes in the file.
     pub(super) fn len(&self) -> u64 {
         self.bytes.end.saturating_sub(self.bytes.start)
@@ -137,6 +159,17 @@ impl Wal {
         begin(files, data_dir, 1, parts).map(drop)
     }
 
+    /// Continues after these files. The next write begins another one.
+    pub(super) fn after(
+        segments: Vec<Arc<Segment>>,
+        files: Arc<dyn Files>,
+        data_dir: Arc<DataDir>,
+        segment_bytes: u64,
+    ) -> Wal {
+        let (segments, buffer) = (segments.into(), BytesMut::new());
+        Wal { files, data_dir, segment_bytes, segments, last: None, end: 0, len: 0, enough: 0, buffer }
+    }
+
     /// Reads all files. Returns `None` if there are none.
     pub(super) fn open(
         files: Arc<dyn Files>,
@@ -148,17 +181,7 @@ impl Wal {
             names.into_iter().filter_map(|name| Some((number_of(&name)?, name))).collect();
         names.sort();
 
-        let mut wal = Wal {
-            files,
-            data_dir,
-            segment_bytes,
-            segments: VecDeque::new(),
-            last: None,
-            end: 0,
-            len: 0,
-            enough: 0,
-            buffer: BytesMut::new(),
-        };
+        let mut wal = Wal::after(Vec::new(), files, data_dir, segment_bytes);
         let (mut last, mut groups) = (0_u64, BTreeMap::new());
         let count = names.len();
         for (at, (number, name)) in names.into_iter().enumerate() {
@@ -193,7 +216,7 @@ impl Wal {
         let content = Bytes::from(content);
 
         let salt = record::decode_file_header(&content).ok_or_else(|| damaged(0))?;
-        let segment = Arc::new(Segment { name: name.clone(), salt, files: Arc::clone(&self.files) });
+        let segment = Segment::new(&self.data_dir, &self.files, name.clone(), salt);
         let mut next = record::decode(&content, FILE_HEADER, salt, number);
         // The place and the number of the last record.
         let mut last = None;
@@ -218,7 +241,7 @@ impl Wal {
         // A file is created together with its first record.
         let (bytes, number) = last.ok_or_else(|| damaged(FILE_HEADER))?;
         if is_last {
-            if record::has_later(&content, bytes.end, salt, number.saturating_add(1)) {
+            if record::find_later(&content, bytes.end, salt, number.saturating_add(1)).is_some() {
                 return Err(damaged(bytes.end));
             }
             // After a failed flush, the system may show a record that never reached the disk. Write it again
@@ -229,6 +252,7 @@ impl Wal {
             self.last = Some(file);
         }
         (self.end, self.len) = (bytes.end as u64, content.len() as u64);
+        segment.set_end(self.end);
         self.segments.push_back(segment);
         Ok(number)
     }
@@ -240,6 +264,8 @@ impl Wal {
 
     /// Begins another file with the state of every group. Returns where the entries are.
     pub(super) fn begin_file(&mut self, number: u64, parts: &[Part<'_>]) -> Result<Vec<Place>, DiskError> {
+        // After a failure the new file may exist, so no record with its number may go to the old one.
+        self.enough = 0;
         let (segment, file, places, len) = begin(&self.files, &self.data_dir, number, parts)?;
         self.segments.push_back(segment);
         self.last = Some(file);
@@ -265,6 +291,7 @@ impl Wal {
         written.map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
         let places = located(segment, self.end, places);
         (self.end, self.len) = (end, len);
+        segment.set_end(end);
         if bytes.capacity() <= BUFFER {
             bytes.clear();
             self.buffer = bytes;
@@ -274,19 +301,36 @@ impl Wal {
 
     /// Reads the oldest file, if there are so many that it should be removed although `needed` bytes of
     /// entries in all files are part of a log.
-    pub(super) fn read_oldest(&self, needed: u64) -> Result<Option<Oldest>, DiskError> {
+    pub(super) fn read_oldest(&self, needed: u64) -> Result<Option<Loaded>, DiskError> {
         let all = self.segment_bytes.saturating_mul(self.segments.len() as u64);
         let Some(segment) = self.segments.front() else { return Ok(None) };
         if self.segments.len() < FEW || needed > all / 2 {
             return Ok(None);
         }
-        let read = || {
-            let file = segment.files.open(&segment.name)?;
-            let mut content = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
-            file.read(0, &mut content).map(|()| content)
-        };
-        let content = read().map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
-        Ok(Some(Oldest { segment: Arc::clone(segment), content }))
+        self.load(segment).map(Some)
+    }
+
+    /// Reads the oldest file, if a place refers to it.
+    pub(super) fn read_oldest_in_use(&self) -> Result<Option<Loaded>, DiskError> {
+        self.segments.front().filter(|it| Arc::strong_count(it) > 1).map(|it| self.load(it)).transpose()
+    }
+
+    /// Reads the oldest damaged file.
+    pub(super) fn read_damaged(&self) -> Result<Option<Loaded>, DiskError> {
+        let damaged = self.segments.iter().find(|segment| self.data_dir.inventory.is_damaged(&segment.name));
+        damaged.map(|segment| self.load(segment)).transpose()
+    }
+
+    /// Returns whether the last file is damaged, or the start has found damage and nothing was written since.
+    pub(super) fn needs_new_file(&self) -> bool {
+        self.last.is_none()
+            || self.segments.back().is_some_and(|last| self.data_dir.inventory.is_damaged(&last.name))
+    }
+
+    fn load(&self, segment: &Arc<Segment>) -> Result<Loaded, DiskError> {
+        let content = read_around_damage(&*self.files, &segment.name);
+        let content = content.map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
+        Ok(Loaded { segment: Arc::clone(segment), content })
     }
 
     /// Removes the oldest files if no place refers to them any more.
@@ -296,10 +340,12 @@ impl Wal {
             && Arc::strong_count(oldest) == 1
         {
             let file = self.files.open(&oldest.name);
+            self.data_dir.inventory.retire_log(&oldest.name);
             // A failure only costs space. The order matters, so the next commit tries the same file again.
-            if self.files.remove(&oldest.name).is_err() {
+            if self.files.remove(&oldest.name).is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
                 break;
             }
+            self.data_dir.inventory.clear(&oldest.name);
             removed.push(file);
             self.segments.pop_front();
         }
@@ -309,13 +355,17 @@ impl Wal {
     }
 }
 
-/// The oldest log file.
-pub(super) struct Oldest {
+/// A log file in memory.
+pub(super) struct Loaded {
     segment: Arc<Segment>,
     content: Vec<u8>,
 }
 
-impl Oldest {
+impl Loaded {
+    pub(super) fn name(&self) -> &str {
+        &self.segment.name
+    }
+
     /// Returns the entry at this place, if it is in this file.
     pub(super) fn entry(&self, index: Index, place: &Place) -> Option<Result<Entry, Corruption>> {
         if !Arc::ptr_eq(&self.segment, &place.segment) {
@@ -342,18 +392,25 @@ fn begin(
     record::encode_file_header(salt, &mut bytes);
     let places = record::encode(salt, number, parts, &mut bytes);
     let file = files.create(&name, &bytes).map_err(|error| data_dir.unwritten(&name, error))?;
-    let segment = Arc::new(Segment { name, salt, files: Arc::clone(files) });
+    let segment = Segment::new(data_dir, files, name, salt);
+    segment.set_end(bytes.len() as u64);
     let places = located(&segment, 0, places);
     Ok((segment, file, places, bytes.len() as u64))
 }
 
 /// Turns places in a buffer into places in a file, where the buffer was written at `offset`.
 fn located(segment: &Arc<Segment>, offset: u64, places: Vec<Range<usize>>) -> Vec<Place> {
-    let place = |bytes: Range<usize>| {
-        let bytes = offset + bytes.start as u64..offset + bytes.end as u64;
-        Place { segment: Arc::clone(segment), bytes }
-    };
-    places.into_iter().map(place).collect()
+    places.into_iter().map(|bytes| Place::new(segment, offset, bytes)).collect()
+}
+
+/// Returns whether a file with this first and this last record looks as the writer leaves the last file:
+/// nothing is cut off, only zeros follow, and it is too short to have a successor.
+pub(super) fn ends_cleanly(content: &[u8], [first, last]: &[Range<usize>; 2], segment_bytes: u64) -> bool {
+    let len = content.len() as u64;
+    let is_unpadded = content.len() == last.end && (first == last || last.len() as u64 > LONG);
+    (is_unpadded || len.is_multiple_of(GROWTH))
+        && content.get(last.end..).is_some_and(|rest| rest.iter().all(|byte| *byte == 0))
+        && (last.end.saturating_sub(first.end) as u64) < segment_bytes
 }
 
 /// Reads the entries at these places, the first of which has the index `first`. Passes them to `take`.
@@ -375,7 +432,8 @@ pub(super) fn read(
         let mut content =
             vec![0; usize::try_from(end.bytes.end.saturating_sub(offset)).unwrap_or(usize::MAX)];
         let Segment { name, files, .. } = &*start.segment;
-        match files.open(name).and_then(|file| file.read(offset, &mut content)) {
+        let read = files.open(name).and_then(|file| file.read(offset, &mut content));
+        match read.inspect_err(|error| data_dir.note_unreadable(name, error)) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(data_dir.corrupt(Corruption::Entry(first)));
             }
@@ -386,6 +444,9 @@ pub(super) fn read(
             let part = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or(usize::MAX);
             let bytes = content.get(part(place.bytes.start)..part(place.bytes.end));
             let entry = bytes.and_then(|bytes| record::decode_entry(first, bytes));
+            if entry.is_none() {
+                data_dir.inventory.note(Damage::new(name, Corruption::Entry(first)));
+            }
             let taken = entry.ok_or(Corruption::Entry(first)).and_then(&mut take);
             taken.map_err(|what| data_dir.corrupt(what))?;
             first = first.next();

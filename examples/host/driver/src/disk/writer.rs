@@ -1,22 +1,27 @@
 //! Write access to the log: one commit with one flush for everything that waits.
 
+mod healing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raft_proto::{ConfState, Entry, HardState, Index, Snapshot};
 
 use super::batch::WriteBatch;
-use super::error::{DiskError, WriteRefusal};
+use super::error::{Corruption, DiskError, WriteRefusal};
 use super::files::Files;
 use super::index::LogIndex;
+use super::inventory::Damage;
 use super::last_write::LastWrite;
 use super::names::{ACKNOWLEDGED, RESERVE};
 use super::options::Options;
 use super::reader::{Log, Logs};
 use super::record::{Part, State};
 use super::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotStore};
-use super::wal::{Place, Wal};
+use super::wal::{Loaded, Place, Wal};
 use crate::group::GroupId;
+
+pub use healing::Need;
 
 /// Writes the logs of all groups. There is only one writer, owned by one thread.
 #[derive(Debug)]
@@ -32,6 +37,10 @@ pub struct LogWriter {
     /// The groups whose commit index in memory is newer than on disk.
     commits_pending: BTreeSet<GroupId>,
     failed: bool,
+    /// Whether the caller heals damage, so that it needn't fail a write.
+    heals: bool,
+    /// The last unreadable entry of each group in the file that is being healed.
+    lost: Vec<(GroupId, Index)>,
 }
 
 /// The planned effect of a write on one group.
@@ -66,6 +75,8 @@ impl LogWriter {
             number,
             commits_pending: BTreeSet::new(),
             failed: false,
+            heals: false,
+            lost: Vec::new(),
         }
     }
 
@@ -270,14 +281,23 @@ impl LogWriter {
         let needed =
             logs.iter().map(|(_, log)| log.view().places.iter().map(|(_, place)| place.len()).sum::<u64>());
         let oldest = self.wal.read_oldest(needed.sum())?;
-        let mut copies = Vec::new();
-        for (group, log) in logs {
-            let view = log.view();
-            let entries = oldest.iter().flat_map(|oldest| {
-                view.places.iter().filter_map(|(index, place)| oldest.entry(index, place))
-            });
-            let entries: Result<Vec<Entry>, _> = entries.collect();
-            let entries = entries.map_err(|what| self.logs.data_dir.corrupt(what))?;
+        self.begin_file_with(oldest)
+    }
+
+    /// Begins the next log file with the state of every group, and with the entries of an older file.
+    fn begin_file_with(&mut self, older: Option<Loaded>) -> Result<(), DiskError> {
+        let (mut copies, dir) = (Vec::new(), &self.logs.data_dir);
+        for (group, log) in self.logs.all() {
+            let (view, mut entries) = (log.view(), Vec::new());
+            if let Some(file) = &older {
+                for entry in view.entries_in(file) {
+                    match entry.map_err(Corruption::Entry) {
+                        Ok(entry) => entries.push(entry),
+                        Err(what) if self.heals => dir.inventory.note(Damage::new(file.name(), what)),
+                        Err(what) => return Err(dir.corrupt(what)),
+                    }
+                }
+            }
             copies.push((group, view.state.clone(), entries, Arc::clone(&log)));
         }
         let batches: Vec<[&[Entry]; 1]> = copies.iter().map(|(_, _, entries, _)| [&entries[..]]).collect();

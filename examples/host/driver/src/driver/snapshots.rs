@@ -116,6 +116,11 @@ impl Snapshots {
         self.damaged = true;
     }
 
+    /// Asks for another snapshot if the latest one ends before this index, and none is in progress.
+    pub(super) fn replace_before(&mut self, index: Index) {
+        self.damaged |= !self.in_progress && self.latest < index;
+    }
+
     /// Notes a received snapshot, which will replace the log.
     pub(super) fn on_received(&mut self, snapshot: &Snapshot) {
         (self.size, self.bytes_before) = (size(snapshot), self.bytes);

@@ -21,6 +21,7 @@ mod backlog;
 mod channel;
 mod copies;
 mod divergence;
+mod healing;
 mod leading;
 mod membership;
 mod succession;

@@ -55,7 +55,16 @@ impl SnapshotDescriptor {
         LogPosition { term: self.term, index: self.index }
     }
 
-    pub(super) fn name(&self, group: GroupId) -> String {
+    /// Returns the group and the descriptor of a file with this name and size, if it is a snapshot.
+    pub(in crate::disk) fn named(name: &str, size: u64) -> Option<(GroupId, SnapshotDescriptor)> {
+        let mut parts = name.strip_prefix(SNAPSHOT_PREFIX)?.split('-');
+        let mut number = |radix| u64::from_str_radix(parts.next()?, radix).ok();
+        let (group, index, term) = (GroupId(number(10)?), Index::new(number(10)?), Term::new(number(10)?));
+        let file = SnapshotDescriptor { index, term, size, digest: number(16)? };
+        (file.name(group) == name).then_some((group, file))
+    }
+
+    pub(in crate::disk) fn name(&self, group: GroupId) -> String {
         format!("{SNAPSHOT_PREFIX}{group}-{}-{}-{:016x}", self.index, self.term, self.digest)
     }
 }

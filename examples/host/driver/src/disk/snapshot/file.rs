@@ -179,7 +179,11 @@ impl SnapshotState {
         }
         let version = u32::from_le_bytes(state.take_array()?);
         if version != VERSION {
-            return Err(SnapshotError::UnknownVersion(version));
+            return Err(if state.has_its_digest()? {
+                SnapshotError::UnknownVersion(version)
+            } else {
+                SnapshotError::Damaged("its checksum is wrong")
+            });
         }
         let len = u32::from_le_bytes(state.take_array()?);
         let head = state.take_part(len, MAX_METADATA)?;
@@ -214,6 +218,14 @@ impl SnapshotState {
     /// doesn't know what is in it.
     pub(crate) fn why_refused(self, error: io::Error) -> SnapshotError {
         self.verify().err().unwrap_or(SnapshotError::State(error))
+    }
+
+    /// Reads the rest of a file of any version, and compares the whole with the descriptor.
+    fn has_its_digest(mut self) -> Result<bool, SnapshotError> {
+        while self.size < self.descriptor.size {
+            self.take_into(&mut vec![0; (self.descriptor.size - self.size).min(CHUNK as u64) as usize])?;
+        }
+        Ok(self.hasher.digest() == self.descriptor.digest)
     }
 
     fn take_into(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {

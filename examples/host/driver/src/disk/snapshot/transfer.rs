@@ -11,6 +11,7 @@ use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
 use super::file::SnapshotState;
 use super::unfinished::Unfinished;
+use crate::disk::files::forget_cached;
 
 /// Reads a file in pieces, to send it.
 pub struct SnapshotReader {
@@ -33,6 +34,12 @@ impl fmt::Debug for SnapshotReader {
 impl SnapshotReader {
     pub(super) fn new(file: File, descriptor: SnapshotDescriptor) -> SnapshotReader {
         SnapshotReader { file, descriptor, hasher: Some(Xxh3::new()), sent: 0 }
+    }
+
+    /// Reads from the disk instead of the system's cache.
+    pub(in crate::disk) fn uncached(self) -> SnapshotReader {
+        forget_cached(&self.file, 0);
+        self
     }
 
     /// Skips the first bytes, because the receiver has them. It alone verifies the whole file then.

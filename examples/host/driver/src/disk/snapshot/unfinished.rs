@@ -57,6 +57,7 @@ impl Unfinished {
         system::sync_all(&self.file)?;
         fs::rename(&self.path, self.data_dir.path(&descriptor.name(self.group)))?;
         self.finished = true;
+        self.data_dir.inventory.clear(&descriptor.name(self.group));
         let mut complete = self.complete.lock();
         let files = complete.entry(self.group).or_default();
         if !files.contains(descriptor) {
