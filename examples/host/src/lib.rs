@@ -75,6 +75,7 @@
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | divide the data among many logs | [`Host::group`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
+//! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
 //! | rescue the data after most disks are lost | [`Survivor`] |
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` has without tokio |
 //!
@@ -87,7 +88,8 @@
 //!   [`Host::ready`] has returned.
 //! * Use [`Options::new_cluster`] only at their first start. Use [`Options::join`] at every other start of
 //!   any node, so that lost disks never bootstrap a second cluster.
-//! * Never restore a data directory from a copy, because the node would forget its votes.
+//! * A node that starts from a copy of its data directory has forgotten votes and writes. Declare such a copy
+//!   with [`HostBuilder::restored_copy`].
 //!
 //! # Features
 //!
@@ -113,6 +115,7 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 pub use files::TlsFiles;
 pub use host::{
     Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Inspection, Options, StartError,
+    restart_process,
 };
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 #[cfg(feature = "simulation")]
@@ -121,7 +124,7 @@ pub use raft_driver::simulation;
 #[doc(inline)]
 pub use raft_driver::{
     AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, MAX_COMMAND, Machine, OnDisk, Record,
-    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health,
+    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health, repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use recovery::Survivor;

@@ -28,6 +28,7 @@
 //!
 //! The other modules don't depend on [`Transport`]:
 //!
+//! * [`observer`]: the connections of a node that waits for its repair
 //! * [`peer`]: the state of another node
 //! * [`addresses`]: the addresses of another node
 //! * [`inbox`]: the state of the snapshots that this node receives
@@ -61,6 +62,7 @@ mod incoming;
 mod inject;
 mod lane;
 mod members;
+mod observer;
 mod outgoing;
 mod packet;
 mod peer;
@@ -85,6 +87,7 @@ mod tls;
 pub(crate) use event::PeerEvent;
 #[cfg(feature = "faults")]
 pub use faults::{LinkFault, LinkFaults, Sent, Traffic};
+pub(crate) use observer::Observer;
 pub(crate) use packet::Packet;
 pub use peer::PeerLink;
 #[cfg(feature = "faults")]

@@ -16,6 +16,7 @@ mod logging;
 mod narrator;
 mod peers;
 mod service;
+mod waiting;
 
 use std::fs;
 use std::io::{BufRead, Write};
@@ -179,12 +180,16 @@ async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), E
 
     let parts =
         Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines };
-    let result = run_parts(options, parts, stop).await;
+    let mut needs_repair = false;
+    let result = run_parts(options, parts, stop, &mut needs_repair).await;
     match &result {
         Ok(()) => info!(log, "server stopped"),
         Err(exit) => error!(log, "server failed"; "reason" => exit.message()),
     }
     finish(log_writer).await;
+    if needs_repair {
+        return Err(Exit::failed(format!("can't start: {}", raft_host::restart_process())));
+    }
     result
 }
 
@@ -221,8 +226,13 @@ fn node_options(options: &ServeOptions) -> Options {
     }
 }
 
-fn open_disk(node: &Options) -> Result<Disk, Exit> {
-    node.open_disk().map_err(|error| match error {
+/// Returns `None` if the data directory is damaged, which the node handles when it starts.
+fn open_disk(node: &Options) -> Result<Option<Disk>, Exit> {
+    let opened = node.open_disk();
+    if opened.as_ref().is_err_and(StartError::is_damage) {
+        return Ok(None);
+    }
+    opened.map(Some).map_err(|error| match error {
         StartError::Options(_) => Exit::usage(error),
         StartError::Disk(
             DiskError::WrongNode { .. }
@@ -252,14 +262,20 @@ struct Parts {
     http_listener: TcpListener,
     etcd_listener: Option<TcpListener>,
     raft_listener: TcpListener,
-    disk: Disk,
+    disk: Option<Disk>,
     credentials: Credentials,
     level: LevelSwitch,
     hangup: Signal,
     lines: mpsc::UnboundedReceiver<Line>,
 }
 
-async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Result<(), Exit> {
+/// Runs the node and its listeners. Sets `needs_repair` if the node ends with damage that a new start repairs.
+async fn run_parts(
+    options: &ServeOptions,
+    parts: Parts,
+    mut stop: Stop,
+    needs_repair: &mut bool,
+) -> Result<(), Exit> {
     let Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines } =
         parts;
     let log = node.log.clone();
@@ -268,7 +284,19 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
     // raft-host refuses all releases that lack these commands.
     let builder = builder.assume_command_version(raft_kv::command::leases::SINCE);
-    let started = builder.disk(disk).listener(raft_listener).start(Replica::default()).await;
+    let mut builder = builder.self_repair(true).listener(raft_listener);
+    if let Some(label) = &options.restored_copy {
+        builder = builder.restored_copy(label.as_deref());
+    }
+    if let Some(disk) = disk {
+        builder = builder.disk(disk);
+    }
+    let (pool, listeners) = (Pool::new(log.clone()), (&http_listener, etcd_listener.as_ref()));
+    let started = tokio::select! {
+        biased;
+        started = waiting::start(builder, listeners, credentials.tls.clone(), pool.clone()) => started,
+        _ = stop.wait_for(Option::is_some) => return Ok(()),
+    };
     let node = started.map_err(|error| match error {
         StartError::Options(_) => Exit::usage(error),
         _ => Exit::failed(error),
@@ -276,7 +304,6 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
     spawn(obey(node.clone(), lines));
     let (drain, stopping) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));
-    let pool = Pool::new(log.clone());
     let settings = Settings {
         id: options.id,
         raft_addr,
@@ -327,6 +354,7 @@ async fn run_parts(options: &ServeOptions, parts: Parts, mut stop: Stop) -> Resu
             info!(log, "server stopping"; "reason" => reason);
         }
         ended = node.ended() => {
+            *needs_repair = node.needs_repair();
             return Err(Exit::Failed(ended.err().unwrap_or_else(|| "the node stopped unexpectedly".to_owned())));
         }
         ended = &mut http => {

@@ -69,7 +69,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
     let runtime = Runtime::new()?;
-    let node = runtime.block_on(Host::builder(options).forwarding(true).start(Counter::default()))?;
+    let builder = Host::builder(options).forwarding(true);
+    let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
+    let node = runtime.block_on(builder.start(Counter::default()))?;
+    let watched = node.clone();
+    runtime.spawn(async move {
+        if watched.ended().await.is_err() && watched.needs_repair() {
+            eprintln!("can't restart for a repair: {}", raft_host::restart_process());
+        }
+    });
     for line in stdin().lines() {
         match runtime.block_on(answer(&node, &line?)) {
             Ok(answer) => println!("{answer}"),

@@ -7,13 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_host::{Batch, Bytes, Codec, DurableMachine, Record, WriteSnapshot};
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
 use crate::sql::{self, Outcome};
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
 pub(crate) type Location = Arc<RwLock<PathBuf>>;
+
+/// The files that a repair sets aside.
+pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
 
 pub(crate) struct Database {
     db: Connection,
@@ -97,6 +100,13 @@ impl DurableMachine for Database {
     fn check(&self, command: &Bytes) -> Result<(), String> {
         let is_text = str::from_utf8(command).is_ok_and(|sql| !sql.contains('\0'));
         if is_text { Ok(()) } else { Err("SQL must be UTF-8 without NUL".to_owned()) }
+    }
+
+    fn is_damage(error: &io::Error) -> bool {
+        let Some(inner) = error.get_ref() else { return false };
+        let code = inner.downcast_ref().and_then(rusqlite::Error::sqlite_error_code);
+        matches!(code, Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase))
+            || inner.downcast_ref().is_some_and(Database::is_damage)
     }
 
     fn records(&mut self) -> io::Result<Vec<Record>> {

@@ -17,7 +17,7 @@ use std::error::Error;
 use std::io::stdin;
 use std::path::Path;
 
-use raft_host::{Consistency, Host, OnDisk, Options, RequestId};
+use raft_host::{Consistency, DurableMachine, Host, OnDisk, Options, RequestId};
 use tokio::runtime::Runtime;
 use tokio::task::spawn_blocking;
 
@@ -36,7 +36,11 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
         ("query", _) => {
             node.confirm(Consistency::Linearizable).await?;
             let sql = rest.to_owned();
-            Ok(spawn_blocking(move || database::query(&location, &sql)).await???)
+            let rows = spawn_blocking(move || database::query(&location, &sql)).await?;
+            if let Some(error) = rows.as_ref().err().filter(|error| Database::is_damage(error)) {
+                node.report_damage(&error.to_string()).await;
+            }
+            Ok(rows??)
         }
         ("add", [id, addr]) => {
             let changed = node.add_voter_with(id.parse()?, *addr, |progress| eprintln!("{progress}")).await?;
@@ -66,13 +70,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
-    let (runtime, database) = (Runtime::new()?, Database::open(directory)?);
-    let location = database.location.clone();
-    let node = runtime.block_on(Host::builder(options).forwarding(true).start(OnDisk::new(database)))?;
+    let builder = Host::builder(options).forwarding(true);
+    let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
+    let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
+    let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;
+    let location = node.read_stale(|database| database.location.clone());
     let watched = node.clone();
     runtime.spawn(async move {
         if let Err(error) = watched.ended().await {
             eprintln!("the node failed: {error}");
+            if watched.needs_repair() {
+                eprintln!("can't restart for a repair: {}", raft_host::restart_process());
+            }
             std::process::exit(1);
         }
     });

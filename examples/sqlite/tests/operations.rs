@@ -6,7 +6,7 @@ mod formats;
 mod measure;
 
 use std::fs::File;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
 use cluster::Cluster;
@@ -79,6 +79,27 @@ fn a_wiped_node_gets_the_database_back() {
     std::fs::remove_dir_all(cluster.directory(3)).unwrap();
     cluster.start_node(3);
     assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[7]]");
+}
+
+/// A damaged header shows at the start. A damaged table shows only when a command uses it.
+#[test]
+fn a_damaged_database_is_replaced() {
+    let mut cluster = start();
+    cluster.ask(1, "execute CREATE TABLE IF NOT EXISTS t AS SELECT 7 AS a");
+    let (file, raft) = (cluster.directory(3).join("db.sqlite"), cluster.directory(3).join("raft"));
+    for (repair, offset) in [(1, 0), (2, 2 * 4096)] {
+        assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[7]]");
+        cluster.kill(3);
+        Connection::open(&file).unwrap().execute_batch("PRAGMA journal_mode = DELETE").unwrap();
+        File::options().write(true).open(&file).unwrap().write_all_at(&[0xa5; 100], offset).unwrap();
+        cluster.start_node(3);
+        if repair == 2 {
+            cluster.ask(1, "execute UPDATE t SET a = 8");
+            cluster.await_start(3);
+        }
+        assert!(raft.join(format!("set-aside-{repair}/machine/db.sqlite")).exists());
+    }
+    assert_eq!(cluster.ask(3, "query SELECT * FROM t"), "[[8]]");
 }
 
 #[test]

@@ -8,10 +8,10 @@ use raft_driver::disk::Disk;
 use raft_driver::driver::{PROTOCOL, ReceivedCall};
 use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
-use raft_driver::{GroupId, Machine};
+use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{ConfState, NodeId};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::builder::Settings;
 use super::disk_thread::DiskThread;
@@ -44,6 +44,30 @@ pub(super) struct Assembled<M: Machine> {
     pub(super) calls: mpsc::Receiver<(Arc<SharedGroup<M>>, ReceivedCall)>,
 }
 
+/// Returns the identity of a node that doesn't know its cluster yet.
+pub(super) fn identity(
+    options: &Options,
+    listener: &TcpListener,
+    directory: Uid,
+    commands: u32,
+) -> Result<Identity, StartError> {
+    Ok(Identity {
+        cluster: options.cluster.clone(),
+        cluster_uid: None,
+        founding: false,
+        your_directory: None,
+        id: options.node()?,
+        directory,
+        process: new_uid(),
+        addr: options.advertised(listener)?,
+        service_addr: options.service_addr.clone(),
+        commands,
+        silence_ms: 0,
+        relays: true,
+        protocol: PROTOCOL,
+    })
+}
+
 /// Creates the state of both threads, with the first group.
 pub(super) fn assemble<M: Machine>(
     options: &Options,
@@ -54,27 +78,20 @@ pub(super) fn assemble<M: Machine>(
 ) -> Result<Assembled<M>, StartError> {
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
-    let starter =
-        Starter { options: options.clone(), settings, node, directory, reader, snapshots: snapshots.clone() };
+    let manifest = watch::Sender::new(snapshots.marks().manifest());
+    let starter = Starter {
+        options: options.clone(),
+        settings,
+        node,
+        directory,
+        manifest,
+        reader,
+        snapshots: snapshots.clone(),
+    };
     // Its configuration was set when the directory was created.
     let mut first = starter.start(GroupId::FIRST, ConfState::default(), machine)?;
 
-    let addr = options.advertised(&listener)?;
-    let own = Identity {
-        cluster: options.cluster.clone(),
-        cluster_uid: None,
-        founding: false,
-        your_directory: None,
-        id: node,
-        directory,
-        process: new_uid(),
-        addr,
-        service_addr: options.service_addr.clone(),
-        commands: M::KNOWN_COMMANDS,
-        silence_ms: 0,
-        relays: true,
-        protocol: PROTOCOL,
-    };
+    let own = identity(options, &listener, directory, M::KNOWN_COMMANDS)?;
     let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
     let members: BTreeMap<NodeId, String> = members.collect();
     // An unresponsive connection is replaced before the others elect a new leader.

@@ -1,6 +1,9 @@
 //! Collects the settings of a node.
 
+use std::fmt;
 use std::marker::PhantomData;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use raft_driver::disk::Disk;
 use raft_driver::driver::LeaderPolicy;
@@ -30,7 +33,33 @@ pub(super) struct Settings {
     pub(super) leader_policy: Option<LeaderPolicy>,
     pub(super) detect_divergence: bool,
     pub(super) stop_on_drop: bool,
+    pub(super) self_repair: bool,
+    pub(super) is_restored_copy: bool,
+    pub(super) copy_label: Option<String>,
+    pub(super) on_repair_wait: Option<Callback>,
+    /// The files that a repair sets aside with the log. `None` for a machine on disk that hasn't named them.
+    pub(super) machine_files: Option<Vec<PathBuf>>,
     pub(super) assumed_command_version: u32,
+}
+
+impl Settings {
+    /// Returns whether a start replaces damaged files.
+    pub(super) fn repairs(&self) -> bool {
+        self.self_repair && self.machine_files.is_some()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Callback(pub(super) Arc<dyn Fn(&str) + Send + Sync>);
+
+/// Only the start calls the function, so no handle can see what a panic in it has left.
+impl std::panic::RefUnwindSafe for Callback {}
+impl std::panic::UnwindSafe for Callback {}
+
+impl fmt::Debug for Callback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Callback")
+    }
 }
 
 impl<M> HostBuilder<M> {
@@ -82,6 +111,40 @@ impl<M> HostBuilder<M> {
     /// [`Host::ended`](crate::Host::ended) returns the reason. Each election adds one entry to the log.
     pub fn detect_divergence(mut self, enabled: bool) -> HostBuilder<M> {
         self.settings.detect_divergence = enabled;
+        self
+    }
+
+    /// Lets a node with damaged or missing files [repair](crate::repair) itself. Default false: the start
+    /// fails.
+    ///
+    /// [`start`](HostBuilder::start) then waits until each group has a healthy majority without this node,
+    /// however long that takes; drop the future to give up. It moves the files to `set-aside-N` in the data
+    /// directory, and the node catches up under its own id. A node without peers returns the error instead.
+    /// No files are deleted, so after [three repairs](crate::repair::MAX_SET_ASIDE) you must remove some.
+    ///
+    /// A running node that can't heal its damage ends: see [`Host::needs_repair`](crate::Host::needs_repair).
+    /// A machine on disk is repaired only if you use [`start_on_disk`](HostBuilder::start_on_disk).
+    pub fn self_repair(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.self_repair = enabled;
+        self
+    }
+
+    /// Declares that the data directory was restored from a copy, and so may lack votes and acknowledged
+    /// writes. The node [treats it as damaged](HostBuilder::self_repair), and has no say until it has caught
+    /// up. The declaration is stored, so it also holds if the node restarts before that.
+    ///
+    /// Without a label, each start with this setting replaces the files. With one, only the first does, so
+    /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all
+    /// wait: [recover](crate::Survivor) a new cluster from their directories.
+    pub fn restored_copy(mut self, label: Option<&str>) -> HostBuilder<M> {
+        (self.settings.is_restored_copy, self.settings.copy_label) = (true, label.map(str::to_owned));
+        self
+    }
+
+    /// Calls `report` with the reason and the way out when the start begins to wait for a
+    /// [repair](HostBuilder::self_repair), when the reason changes, and once a minute. It must not block.
+    pub fn on_repair_wait(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> HostBuilder<M> {
+        self.settings.on_repair_wait = Some(Callback(Arc::new(report)));
         self
     }
 

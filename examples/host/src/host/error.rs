@@ -27,6 +27,14 @@ pub enum StartError {
     Thread(io::Error),
 }
 
+impl StartError {
+    /// Returns whether the data directory is damaged, so that
+    /// [`self_repair`](crate::HostBuilder::self_repair) would replace its files.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, StartError::Disk(error) if error.is_damage())
+    }
+}
+
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -92,11 +92,16 @@ pub(super) struct EventLoop<M: Machine> {
 }
 
 /// Returns why the node stops. If its data has diverged, keeps it from starting again, because the next
-/// leader might not notice.
+/// leader might not notice. If it is damaged, requests a repair.
 fn explain(error: &Fatal, disk: &SnapshotStore) -> String {
     let reason = error.to_string();
     if error.is_divergence()
         && let Err(unmarked) = disk.quarantine().impose(&reason)
+    {
+        return format!("{reason} (and {unmarked})");
+    }
+    if let Fatal::Damaged { reason: damage } = error
+        && let Err(unmarked) = disk.marks().damaged(damage)
     {
         return format!("{reason} (and {unmarked})");
     }

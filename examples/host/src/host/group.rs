@@ -5,8 +5,10 @@ use std::sync::{Arc, PoisonError};
 use raft_core::RoleKind;
 use raft_driver::driver::{Applier, Read, View, Write};
 use raft_driver::internal::neighbours::Versions;
+use raft_driver::repair::Manifest;
 use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{Index, NodeId, Term};
+use tokio::sync::watch;
 
 use super::request::{HostedDriver, Request};
 use super::shared_group::SharedGroup;
@@ -16,6 +18,7 @@ pub(super) struct Group<M: Machine> {
     pub(super) id: GroupId,
     pub(super) driver: HostedDriver<M>,
     pub(super) shared: Arc<SharedGroup<M>>,
+    manifest: watch::Sender<Manifest>,
     /// The last known leader, and its term.
     pub(super) led_by: Option<(NodeId, Term)>,
     /// The view that the handles know, and whether it is that of an established leader.
@@ -30,7 +33,12 @@ pub(super) struct Group<M: Machine> {
 }
 
 impl<M: Machine> Group<M> {
-    pub(super) fn new(id: GroupId, driver: HostedDriver<M>, applier: Applier<M>) -> Group<M> {
+    pub(super) fn new(
+        id: GroupId,
+        driver: HostedDriver<M>,
+        applier: Applier<M>,
+        manifest: watch::Sender<Manifest>,
+    ) -> Group<M> {
         let shared = Arc::new(SharedGroup::new(id, driver.view(), applier));
         let (writes, reads) = Default::default();
         Group {
@@ -38,6 +46,7 @@ impl<M: Machine> Group<M> {
             published: (driver.view(), false),
             driver,
             shared,
+            manifest,
             led_by: None,
             installing: None,
             writes,
@@ -85,10 +94,12 @@ impl<M: Machine> Group<M> {
             transport.restored(self.id);
         }
         let is_first = self.id == GroupId::FIRST;
+        let me = self.driver.raft().id();
         let members = self.driver.changed_members().map(|(members, book)| {
             if is_first {
                 transport.set_members(members, book);
             }
+            self.manifest.send_if_modified(|manifest| manifest.note(self.id, me, members, book));
             members.clone()
         });
         if let Some(founders) = self.driver.founders().filter(|_| is_first) {

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use super::error::StartError;
 use super::handle::Host;
 use super::input::Input;
+use super::request::Request;
 use crate::files::TlsFiles;
 use crate::transport::Tls;
 
@@ -47,14 +48,20 @@ impl<M: Machine> Host<M> {
     /// added. Otherwise nodes that have lost their disks could bootstrap the group a second time.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used.
+    /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used. With
+    /// [`self_repair`](crate::HostBuilder::self_repair), unusable files also end the node, which then
+    /// [needs a repair](Host::needs_repair).
     pub async fn group(
         &self,
         id: GroupId,
         voters: impl IntoIterator<Item = NodeId>,
         machine: M,
     ) -> Result<Host<M>, StartError> {
-        let group = self.node.starter.start(id, ConfState::of_voters(voters), machine)?;
+        let group = self.node.starter.start(id, ConfState::of_voters(voters), machine);
+        let group = match group {
+            Ok(group) => group,
+            Err(error) => return Err(self.group_failed(id, error).await),
+        };
         let host = Host { group: group.shared.clone(), ..self.clone() };
         let (answer, answered) = oneshot::channel();
         let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
@@ -63,6 +70,21 @@ impl<M: Machine> Host<M> {
             Ok(false) => Err(StartError::Options(format!("group {id} runs already"))),
             Err(_) => Err(StartError::Options("the node has stopped".to_owned())),
         }
+    }
+
+    /// Requests a repair if that would let the group start. Returns the error.
+    async fn group_failed(&self, id: GroupId, error: StartError) -> StartError {
+        if self.node.starter.settings.repairs()
+            && (error.is_damage() || matches!(error, StartError::Machine(_)))
+        {
+            // A second machine for a running group doesn't fit its log either. Only a running group responds.
+            let (answer, runs) = oneshot::channel();
+            let request = Request::with(move |_| answer.send(()).unwrap_or_default());
+            if self.node.inputs.send(Input::Request(id, request)).await.is_ok() && runs.await.is_err() {
+                self.report_damage(&format!("group {id}: {error}")).await;
+            }
+        }
+        error
     }
 
     /// Uses these certificates for new connections to other nodes. Existing connections stay open.

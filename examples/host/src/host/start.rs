@@ -1,11 +1,13 @@
 //! Starts a node and its threads.
 
+use std::io;
+use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_driver::Machine;
 use raft_driver::disk::Disk;
+use raft_driver::{DurableMachine, Machine, OnDisk};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
@@ -18,7 +20,9 @@ use super::error::{StartError, caught};
 use super::handle::{Host, Node};
 use super::input::Input;
 use super::options::Options;
-use super::serve;
+use super::repair::Preparation;
+use super::starter::on_own_thread;
+use super::{manifest, serve};
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.
@@ -35,18 +39,99 @@ impl<M: Machine> HostBuilder<M> {
     ///
     /// # Errors
     /// Returns a [`StartError`] that says what to do.
-    pub async fn start(self, machine: M) -> Result<Host<M>, StartError> {
-        let HostBuilder { options, settings, disk, listener, .. } = self;
-        let disk = disk.map_or_else(|| options.open_disk(), Ok)?;
-        if let Some(listener) = listener {
-            return Host::spawn(options, settings, disk, listener, machine);
+    pub async fn start(mut self, machine: M) -> Result<Host<M>, StartError> {
+        self.settings.machine_files = (!M::IS_ON_DISK).then(Vec::new);
+        let (disk, port) = self.prepare().await?;
+        self.launch(disk, &port, machine)
+    }
+
+    /// Opens the data directory and the port, and repairs the directory if necessary.
+    async fn prepare(&mut self) -> Result<(Disk, Port), StartError> {
+        let opened = match self.disk.take().map_or_else(|| self.options.open_disk(), Ok) {
+            Err(error) if !error.is_damage() => return Err(error),
+            opened => opened,
+        };
+        let port = match self.listener.take() {
+            Some(listener) => Port { listener, is_own: false },
+            None => {
+                let bound = TcpListener::bind(&self.options.listen).await;
+                Port { listener: bound.map_err(|error| self.not_listening(error))?, is_own: true }
+            }
+        };
+        Ok((self.preparation(&port).usable(opened).await?, port))
+    }
+
+    fn preparation<'a>(&'a self, port: &'a Port) -> Preparation<'a> {
+        let HostBuilder { options, settings, .. } = self;
+        Preparation { options, settings, listener: &port.listener, commands: M::KNOWN_COMMANDS }
+    }
+
+    /// Starts the threads. The port stays usable if that fails.
+    fn launch(&self, disk: Disk, port: &Port, machine: M) -> Result<Host<M>, StartError> {
+        let copy = || SockRef::from(&port.listener).try_clone().map_err(|error| self.not_listening(error));
+        let listener = TcpListener::from_std(copy()?.into()).map_err(|error| self.not_listening(error))?;
+        let own = port.is_own.then(copy).transpose()?;
+        let host = Host::spawn(self.options.clone(), self.settings.clone(), disk, listener, machine)?;
+        if let Some(own) = own {
+            host.node.transport.free_at_stop(own);
         }
-        let failed = |error| StartError::Listen(options.listen.clone(), error);
-        let listener = TcpListener::bind(&options.listen).await.map_err(failed)?;
-        let copy = SockRef::from(&listener).try_clone().map_err(failed)?;
-        let host = Host::spawn(options, settings, disk, listener, machine)?;
-        host.node.transport.free_at_stop(copy);
         Ok(host)
+    }
+
+    fn not_listening(&self, error: io::Error) -> StartError {
+        StartError::Listen(self.options.listen.clone(), error)
+    }
+}
+
+/// The socket for other nodes.
+struct Port {
+    listener: TcpListener,
+    /// Whether the node has bound it, and so frees it when it stops.
+    is_own: bool,
+}
+
+impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
+    /// Like [`start`](HostBuilder::start), and lets a [repair](HostBuilder::self_repair) replace the files of
+    /// the state machine, also if they are lost, [damaged](DurableMachine::is_damage) or don't fit the log.
+    ///
+    /// `files` lists the files or directories of the machines of all groups, and no mount point. `open` opens
+    /// the machine of the first group, or creates it if its files are missing. It is called again after a
+    /// repair. Open the machines of other groups only after this returns.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do.
+    pub async fn start_on_disk(
+        mut self,
+        files: impl IntoIterator<Item = PathBuf>,
+        mut open: impl FnMut() -> io::Result<D> + Send,
+    ) -> Result<Host<OnDisk<D>>, StartError> {
+        let files: Vec<PathBuf> = files.into_iter().collect();
+        let data_dir = absolute(&self.options.data_dir).unwrap_or_default();
+        if let Some(path) = files.iter().find(|path| absolute(path).is_ok_and(|it| data_dir.starts_with(it)))
+        {
+            let why =
+                format!("{} contains the data directory: list only the machine's files", path.display());
+            return Err(StartError::Options(why));
+        }
+        self.settings.machine_files = Some(files);
+        let (disk, port) = self.prepare().await?;
+        let is_empty = disk.reader.last_index().is_zero();
+        let unopened = |error: io::Error| StartError::Machine(format!("its files can't be opened: {error}"));
+        let started = match on_own_thread(&mut open)? {
+            Ok(machine) => self.launch(disk, &port, OnDisk::new(machine)),
+            Err(error) if D::is_damage(&error) => {
+                drop(disk);
+                Err(unopened(error))
+            }
+            Err(error) => return Err(unopened(error)),
+        };
+        match started {
+            Err(cause @ StartError::Machine(_)) if self.settings.self_repair => {
+                let disk = self.preparation(&port).repair(cause, false, is_empty).await?;
+                self.launch(disk, &port, OnDisk::new(on_own_thread(&mut open)?.map_err(unopened)?))
+            }
+            started => started,
+        }
     }
 }
 
@@ -114,6 +199,10 @@ impl<M: Machine> Host<M> {
             stranger: Default::default(),
         });
         transport.spawn(serve::calls(node.clone(), calls));
+        if settings.self_repair || settings.is_restored_copy {
+            let (current, marks) = (node.starter.manifest.subscribe(), node.starter.snapshots.marks());
+            transport.spawn(manifest::maintain(current, marks, node.measured.clone(), options.log.clone()));
+        }
         let stop_guard = settings.stop_on_drop.then(|| {
             let ((guard, dropped), inputs) = (oneshot::channel(), node.inputs.clone());
             transport.spawn(async move {

@@ -6,9 +6,11 @@ use std::thread;
 use raft_core::Config;
 use raft_driver::disk::{LogReader, SnapshotStore};
 use raft_driver::driver::{Driver, DriverOptions};
+use raft_driver::repair::Manifest;
 use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{ConfState, NodeId};
 use slog::o;
+use tokio::sync::watch;
 
 use super::builder::Settings;
 use super::error::{StartError, not_opened};
@@ -22,6 +24,7 @@ pub(super) struct Starter {
     pub(super) settings: Settings,
     pub(super) node: NodeId,
     pub(super) directory: Uid,
+    pub(super) manifest: watch::Sender<Manifest>,
     /// The log and the snapshots of the first group.
     pub(super) reader: LogReader,
     pub(super) snapshots: SnapshotStore,
@@ -38,6 +41,9 @@ impl Starter {
         voters: ConfState,
         machine: M,
     ) -> Result<Group<M>, StartError> {
+        let has_begun = self.manifest.borrow().has_begun(id);
+        let has_lost_data = has_begun && self.manifest.borrow().is_repaired();
+        let voters = if has_begun { ConfState::default() } else { voters };
         let reader = self.reader.group(id, &voters);
         let (config, log) = (self.options.config(self.node), &self.options.log);
         let (config, log) = match id {
@@ -54,7 +60,7 @@ impl Starter {
         let open = || Driver::open(options, reader, &self.snapshots.group(id), machine);
         let (mut driver, applier) =
             if M::IS_ON_DISK { on_own_thread(open)? } else { open() }.map_err(not_opened)?;
-        if self.options.vouch {
+        if self.options.vouch && !has_lost_data {
             driver.vouch_for_storage();
         }
         if self.settings.detect_divergence {
@@ -67,12 +73,12 @@ impl Starter {
         if self.settings.replace_lost_leaders {
             driver.replace_lost_leaders();
         }
-        Ok(Group::new(id, driver, applier))
+        Ok(Group::new(id, driver, applier, self.manifest.clone()))
     }
 }
 
 /// Runs code that may use blocking functions which tokio forbids within a task.
-fn on_own_thread<T: Send>(run: impl FnOnce() -> T + Send) -> Result<T, StartError> {
+pub(super) fn on_own_thread<T: Send>(run: impl FnOnce() -> T + Send) -> Result<T, StartError> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("apply".to_owned()).spawn_scoped(scope, run);
         Ok(thread.map_err(StartError::Thread)?.join().unwrap_or_else(|panic| resume_unwind(panic)))

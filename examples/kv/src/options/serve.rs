@@ -83,6 +83,11 @@ pub(crate) struct ServeOptions {
     /// be lost.
     #[arg(long, conflicts_with = "join")]
     pub(crate) vouch: bool,
+    /// Declare that the data directory was restored from a copy. The node sets its files aside, and has no
+    /// vote until it has caught up. Without a label, it does so at each start. With one, only once: use a new
+    /// label for each restore.
+    #[arg(long, value_name = "LABEL", conflicts_with = "vouch")]
+    pub(crate) restored_copy: Option<Option<String>>,
     /// Name of the cluster. Nodes with different names refuse each other's connections and data directories.
     #[arg(long, default_value = "raft-kv", value_name = "NAME")]
     pub(crate) cluster_id: String,

@@ -33,6 +33,7 @@ mod proxy;
 mod readme;
 mod recover;
 mod reload;
+mod repair;
 mod scenarios;
 mod settings;
 mod simulated;

@@ -117,9 +117,14 @@ impl Cluster {
                 }
             }
         });
-        let node = Node { process, responses };
-        assert_eq!(node.responses.recv_timeout(self.patience).unwrap(), format!("node {id} is running"));
-        self.nodes.insert(id, node);
+        self.nodes.insert(id, Node { process, responses });
+        self.await_start(id);
+    }
+
+    /// Waits until a node reports that it has started.
+    pub(crate) fn await_start(&self, id: u64) {
+        let line = self.nodes[&id].responses.recv_timeout(self.patience).unwrap();
+        assert_eq!(line, format!("node {id} is running"));
     }
 
     /// Kills a node. Its clients will repeat their writes on other nodes.

@@ -84,7 +84,7 @@ fn a_directory_that_lost_a_file_is_not_taken_for_a_new_one() {
             _ => false,
         };
         assert!(missing, "{lost}: {error}");
-        assert!(error.to_string().contains("add it again with an empty directory"), "{error}");
+        assert!(error.to_string().contains("Keep the files"), "{error}");
     }
 }
 

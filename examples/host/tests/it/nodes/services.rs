@@ -7,6 +7,7 @@ mod leading;
 mod machines;
 mod on_disk;
 mod once;
+mod repair;
 mod slow;
 
 use std::path::PathBuf;

@@ -105,7 +105,7 @@ impl StateMachine for InMemory {
     }
 }
 
-pub(super) struct Database(Place);
+pub(super) struct Database(pub(super) Place);
 
 pub(super) type Durable = OnDisk<Database>;
 

@@ -1,0 +1,160 @@
+//! The connections of a node that waits for its [repair](raft_driver::repair). They carry only control
+//! messages.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use raft_driver::repair::Repair;
+use raft_proto::NodeId;
+use slog::{Logger, debug};
+use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader, split};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::frame::{MAX_FRAME, invalid, put_frame, read_frame};
+use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Welcome};
+use super::packet::Packet;
+use super::signs::{self, Signs};
+use super::stream::Stream;
+use super::tls::{self, Tls};
+use crate::connect::connect_from;
+
+/// Timeout for connecting, and for a handshake.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum number of connections.
+const MAX_CONNECTIONS: usize = 64;
+/// The pause after a connection couldn't be accepted.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Passes the peers' messages to a [`Repair`], and sends its requests.
+pub(crate) struct Observer {
+    pub(crate) own: Identity,
+    pub(crate) tls: Option<Tls>,
+    /// The addresses of the other nodes in the settings.
+    pub(crate) peers: BTreeMap<NodeId, String>,
+    pub(crate) repair: Mutex<Repair>,
+    pub(crate) log: Logger,
+}
+
+impl Observer {
+    pub(crate) fn repair(&self) -> MutexGuard<'_, Repair> {
+        self.repair.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serves the peers until the future is dropped, which closes all connections.
+    pub(crate) async fn run(self: &Arc<Observer>, listener: &TcpListener) {
+        let mut tasks = JoinSet::new();
+        for (id, addr) in self.peers.clone() {
+            let this = self.clone();
+            // This tells the peer the node's address, and makes it connect at once.
+            tasks.spawn(async move {
+                let hello = Hello { purpose: Purpose::Snapshot, from: this.own.clone(), to: id };
+                this.trace(this.dial(&hello, &addr).await.map(drop));
+            });
+        }
+        loop {
+            while tasks.try_join_next().is_some() {}
+            match listener.accept().await {
+                Ok((stream, _)) if tasks.len() < MAX_CONNECTIONS => {
+                    let this = self.clone();
+                    tasks.spawn(async move { this.trace(this.serve(stream).await) });
+                }
+                _ => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    fn trace(&self, ended: io::Result<()>) {
+        if let Err(error) = ended {
+            debug!(self.log, "peer connection failed"; "reason" => %error);
+        }
+    }
+
+    /// Reads a peer's control messages, and responds through a connection in the other direction.
+    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+        let (incoming, peer, own) = timeout(TIMEOUT, self.accept(stream)).await??;
+        let signs = Signs::agreed(own.silence_ms, peer.silence_ms);
+        let (reader, mut writer) = split(incoming);
+        let respond = async {
+            let hello = Hello { purpose: Purpose::Control, from: own, to: peer.id };
+            let mut outgoing = match (self.dial(&hello, &peer.addr).await, self.peers.get(&peer.id)) {
+                (Err(_), Some(addr)) => self.dial(&hello, addr).await?,
+                (dialled, _) => dialled?,
+            };
+            let mut reader = BufReader::new(signs.expect(reader));
+            while let Some(frame) = read_frame(&mut reader, MAX_FRAME).await? {
+                if signs::is_sign(&frame) {
+                    outgoing.write_all(&signs::FRAME).await.and(outgoing.flush().await)?;
+                } else if let Packet::Message(group, message) = Packet::decode(frame)?
+                    && message.from == peer.id
+                {
+                    let request = self.repair().step(group, &message);
+                    if let Some(request) = request {
+                        send(&mut outgoing, |out| Packet::Message(group, request).encode(out)).await?;
+                    }
+                }
+            }
+            Ok(())
+        };
+        tokio::select! {
+            failed = signs::send(&mut writer, signs) => Err(failed),
+            ended = respond => ended,
+        }
+    }
+
+    /// Performs the handshake. Returns the peer's identity, and the one that this node has told it.
+    async fn accept(&self, stream: TcpStream) -> io::Result<(Stream, Identity, Identity)> {
+        let (mut stream, cert): (Stream, _) = match &self.tls {
+            Some(tls) => tls.accept(stream).await.map(|(stream, cert)| (stream, Some(cert)))?,
+            None => (Box::new(stream), None),
+        };
+        let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let Hello { purpose, from, to } = hello::decode(frame)?;
+        let is_peer = cert.is_none_or(|cert| tls::belongs_to(&cert, from.id))
+            && (to, &from.cluster) == (self.own.id, &self.own.cluster)
+            && self.repair().admits(from.cluster_uid, from.your_directory);
+        if !is_peer || purpose != Purpose::Control {
+            let reason = format!("node {} can't use its files, and waits for its repair", self.own.id);
+            send(&mut stream, |out| hello::encode(&Welcome::Refused(reason), out)).await?;
+            return Err(invalid(format!("refused the lane {purpose:?} of node {}", from.id)));
+        }
+        let own = Identity {
+            // With another directory, the leader would retire the one that is still in place.
+            directory: from.your_directory.unwrap_or(self.own.directory),
+            // This node echoes the peer's keepalives, so they must be frequent enough for both.
+            silence_ms: from.silence_ms,
+            ..self.own.clone()
+        };
+        send(&mut stream, |out| hello::encode(&Welcome::Accepted(own.clone()), out)).await?;
+        Ok((stream, from, own))
+    }
+
+    async fn dial(&self, hello: &Hello, addr: &str) -> io::Result<Stream> {
+        let stream = connect_from(0, addr, TIMEOUT).await?;
+        stream.set_nodelay(true)?;
+        let handshake = async {
+            let mut stream: Stream = match &self.tls {
+                Some(tls) => tls.connect(stream, hello.to).await?,
+                None => Box::new(stream),
+            };
+            send(&mut stream, |out| hello::encode(hello, out)).await?;
+            let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            match hello::decode(frame)? {
+                Welcome::Accepted(_) => Ok(stream),
+                Welcome::Refused(reason) => Err(invalid(reason)),
+            }
+        };
+        timeout(TIMEOUT, handshake).await?
+    }
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), write: impl FnOnce(&mut BytesMut)) -> io::Result<()> {
+    let mut buffer = BytesMut::new();
+    put_frame(&mut buffer, write).map_err(|_| io::ErrorKind::InvalidData)?;
+    stream.write_all(&buffer).await?;
+    stream.flush().await
+}

@@ -1,0 +1,215 @@
+//! Nodes that can't use their files.
+
+use std::fs;
+use std::path::Path;
+
+use raft_host::disk::Marks;
+use raft_host::{GroupId, HostBuilder};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::machines::{Database, Durable, InMemory};
+use super::*;
+
+const SECOND: GroupId = GroupId(1);
+
+/// Sets up a node whose options would bootstrap a cluster at each start. It elects leaders by itself.
+fn builder<M: Machine>(site: &Site, number: usize) -> HostBuilder<M> {
+    let options = Options { election_ticks: 25, ..site.options(number) };
+    crate::builder(options).forwarding(true).self_repair(true)
+}
+
+fn counter() -> InMemory {
+    InMemory::at(&Place::default())
+}
+
+async fn start(site: &Site, number: usize) -> Host<InMemory> {
+    soon(builder(site, number).start(counter())).await.unwrap()
+}
+
+fn marks(site: &Site, number: usize) -> Marks {
+    Marks::of(&site.data_dir(number))
+}
+
+/// Writes until each node has a snapshot, full standing and a manifest with the group.
+async fn fill<M: Kind>(site: &Site, nodes: &[Host<M>], group: GroupId) {
+    for (number, node) in (1..).zip(nodes) {
+        until("a snapshot", async || node.write("+1").await.is_ok() && status(node).await.first > 20).await;
+        caught_up(node).await;
+        until("the manifest", async || marks(site, number).manifest().has_begun(group)).await;
+    }
+}
+
+async fn run(site: &Site) -> Vec<Host<InMemory>> {
+    let mut nodes = Vec::new();
+    for number in 1..=site.founders {
+        nodes.push(start(site, number).await);
+    }
+    fill(site, &nodes, GroupId::FIRST).await;
+    nodes
+}
+
+async fn caught_up<M: Kind>(node: &Host<M>) {
+    until("the data", async || status(node).await.standing == "full" && node.read_stale(M::count) > 10).await;
+}
+
+/// Damages each file whose name has this prefix.
+fn damage(site: &Site, number: usize, prefix: &str, how: fn(&Path)) {
+    let files = fs::read_dir(site.data_dir(number)).unwrap().flatten();
+    let files: Vec<_> = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix)).collect();
+    assert!(!files.is_empty(), "{prefix}");
+    files.iter().for_each(|file| how(&file.path()));
+}
+
+fn remove(path: &Path) {
+    fs::remove_file(path).unwrap();
+}
+
+fn truncate(path: &Path) {
+    fs::File::options().write(true).open(path).unwrap().set_len(100).unwrap();
+}
+
+fn flip_last(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+/// Starts a node in the background, and returns once it reports that it waits for this reason.
+async fn waits(builder: HostBuilder<InMemory>, reason: &str) -> JoinHandle<Host<InMemory>> {
+    let (report, mut reported) = watch::channel(String::new());
+    let builder = builder.on_repair_wait(move |why| drop(report.send_replace(why.to_owned())));
+    let task = tokio::spawn(async { builder.start(counter()).await.unwrap() });
+    soon(reported.wait_for(|why| why.contains(reason))).await.unwrap();
+    task
+}
+
+async fn cancel(task: JoinHandle<Host<InMemory>>) {
+    task.abort();
+    assert!(task.await.unwrap_err().is_cancelled());
+}
+
+#[tokio::test]
+async fn a_node_repairs_each_kind_of_file_up_to_the_limit() {
+    let site = Site::new(3);
+    let mut nodes = run(&site).await;
+    let faults = [("log-", truncate as fn(&Path)), ("snapshot-0-", flip_last), ("IDENTITY", remove)];
+    for (count, (prefix, how)) in (1..).zip(faults) {
+        stop(nodes.pop()).await;
+        damage(&site, 3, prefix, how);
+        nodes.push(start(&site, 3).await);
+        caught_up(&nodes[2]).await;
+        assert_eq!(marks(&site, 3).set_aside().count, count);
+    }
+    stop(nodes.pop()).await;
+    damage(&site, 3, "log-", remove);
+    let waiting = waits(builder(&site, 3), "which is the limit").await;
+    fs::remove_dir_all(site.data_dir(3).join("set-aside-1")).unwrap();
+    caught_up(&soon(waiting).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn two_damaged_nodes_of_three_keep_their_files_in_place() {
+    let site = Site::new(3);
+    let mut nodes = run(&site).await;
+    stop(nodes.drain(1..)).await;
+    (2..=3).for_each(|number| damage(&site, number, "IDENTITY", flip_last));
+    let reason = "has no healthy majority";
+    let (second, third) = tokio::join!(waits(builder(&site, 2), reason), waits(builder(&site, 3), reason));
+    cancel(second).await;
+    assert_eq!([2, 3].map(|number| marks(&site, number).set_aside().count), [0, 0]);
+    // This undoes the damage.
+    damage(&site, 2, "IDENTITY", flip_last);
+    nodes.push(start(&site, 2).await);
+    caught_up(&soon(third).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
+    for founders in [1, 2] {
+        let site = Site::new(founders);
+        let mut nodes = run(&site).await;
+        stop(nodes.pop()).await;
+        damage(&site, founders, "log-", remove);
+        match soon(builder(&site, founders).start(counter())).await {
+            Ok(node) => caught_up(&node).await,
+            Err(error) => assert!(error.to_string().contains("run `recover`"), "{error}"),
+        }
+        assert_eq!(marks(&site, founders).set_aside().count, founders - 1);
+    }
+}
+
+#[tokio::test]
+async fn a_repair_waits_for_each_group_and_bootstraps_none() {
+    let site = Site::new(3);
+    let (mut nodes, mut groups) = (run(&site).await, Vec::new());
+    for node in &nodes {
+        groups.push(node.group(SECOND, [1, 2, 3].map(id), counter()).await.unwrap());
+    }
+    fill(&site, &groups, SECOND).await;
+    groups.truncate(1);
+    stop(nodes.drain(1..)).await;
+    nodes.push(start(&site, 2).await);
+    damage(&site, 3, "snapshot-1-", flip_last);
+    let alone =
+        Options { vouch: true, election_ticks: 25, ..site.options(3) }.new_cluster([(3, site.addr(3))]);
+    let waiting = waits(crate::builder(alone).self_repair(true), "group 1 has no healthy majority").await;
+    groups.push(nodes[1].group(SECOND, [], counter()).await.unwrap());
+    let third = soon(waiting).await.unwrap();
+    caught_up(&third).await;
+    stop(nodes).await;
+    let status = status(&third.group(SECOND, [id(3)], counter()).await.unwrap()).await;
+    assert_eq!((status.standing.as_str(), status.conf_state.voters), ("blank", Vec::new()));
+}
+
+#[tokio::test]
+async fn a_declared_copy_has_no_say_and_a_label_counts_once() {
+    let site = Site::new(3);
+    let mut nodes = run(&site).await;
+    stop(nodes.drain(1..)).await;
+    cancel(waits(builder(&site, 3).restored_copy(None), "has no healthy majority").await).await;
+    cancel(waits(builder(&site, 3).self_repair(false), "declared a restored copy").await).await;
+    nodes.push(start(&site, 2).await);
+    for (label, count) in [("monday", 1), ("monday", 1), ("friday", 2)] {
+        let node = soon(builder(&site, 3).restored_copy(Some(label)).start(counter())).await.unwrap();
+        caught_up(&node).await;
+        assert_eq!(marks(&site, 3).set_aside().count, count);
+        stop([node]).await;
+    }
+}
+
+/// Starts a machine whose state is lost when its file is.
+async fn start_on_disk(site: &Site, number: usize) -> Host<Durable> {
+    let (file, place) = (site.dir.path().join(format!("db-{number}")), &site.places[number - 1]);
+    let open = || {
+        if fs::File::create_new(&file).is_ok() {
+            *place.files.lock().unwrap() = Default::default();
+        }
+        Ok(Database(place.clone()))
+    };
+    soon(builder(site, number).start_on_disk([file.clone()], open)).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_machine_on_disk_is_replaced_together_with_its_log() {
+    let (site, mut nodes) = (Site::new(3), Vec::new());
+    for number in 1..=3 {
+        nodes.push(start_on_disk(&site, number).await);
+    }
+    fill(&site, &nodes, GroupId::FIRST).await;
+    stop(nodes.pop()).await;
+    remove(&site.dir.path().join("db-3"));
+    let node = start_on_disk(&site, 3).await;
+    caught_up(&node).await;
+
+    node.report_damage("a page is torn").await;
+    assert!(soon(node.ended()).await.is_err() && node.needs_repair());
+    drop(node);
+    let node = start_on_disk(&site, 3).await;
+    caught_up(&node).await;
+    assert!(site.data_dir(3).join("set-aside-2/machine/db-3").exists() && !node.needs_repair());
+
+    stop([node]).await;
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
+    caught_up(&start_on_disk(&site, 3).await).await;
+}
