@@ -147,12 +147,12 @@ impl Repair {
 
     /// Handles a message from an admitted peer. Returns a message to send to it.
     pub fn step(&mut self, group: GroupId, message: &Message) -> Option<Message> {
-        let id = self.seed.wrapping_add(self.ticks / ROUND_TICKS).max(1);
         let leads = match &message.body {
             Body::Heartbeat(_) | Body::AppendEntries(_) => true,
             // A candidate without entries has a new group, or a new disk.
             Body::PreVote(vote) | Body::RequestVote(vote) if !vote.last.index.is_zero() => false,
-            Body::ReadIndexReply(reply) if reply.id == id => {
+            Body::ReadIndexReply(reply) if reply.id == self.request_id() => {
+                self.contacted.get_or_insert(self.ticks);
                 self.confirmed.insert(group);
                 return None;
             }
@@ -166,9 +166,28 @@ impl Repair {
             // The manifest was outdated.
             self.confirmed.remove(&group);
         }
-        let body = Body::ReadIndex(ReadIndex { id, context: Bytes::new(), lease: false });
-        let request = Message { from: self.me, to: message.from, term: Term::ZERO, body };
-        (leads && !self.confirmed.contains(&group)).then_some(request)
+        (leads && !self.confirmed.contains(&group)).then(|| self.request(message.from))
+    }
+
+    /// Returns the requests to send to a peer when it connects, in case it leads a group that has removed
+    /// this node and so doesn't contact it. Send none to a peer with [protocol](crate::driver::PROTOCOL) 0.
+    pub fn requests(&self, to: NodeId) -> Vec<(GroupId, Message)> {
+        self.unconfirmed().map(|group| (group, self.request(to))).collect()
+    }
+
+    fn request(&self, to: NodeId) -> Message {
+        let read = ReadIndex { id: self.request_id(), context: Bytes::new(), lease: false };
+        Message { from: self.me, to, term: Term::ZERO, body: Body::ReadIndex(read) }
+    }
+
+    fn request_id(&self) -> u64 {
+        self.seed.wrapping_add(self.ticks / ROUND_TICKS).max(1)
+    }
+
+    fn unconfirmed(&self) -> impl Iterator<Item = GroupId> {
+        let groups = self.manifest.groups.iter().map(|(group, membership)| (GroupId(*group), *membership));
+        let needed = groups.filter(|(group, it)| *it != Membership::Outside || *group == GroupId::FIRST);
+        needed.map(|(group, _)| group).filter(|group| !self.confirmed.contains(group))
     }
 
     /// Returns the manifest of the repaired node, if the files may be set aside now.
@@ -176,23 +195,18 @@ impl Repair {
     /// # Errors
     /// Returns the reason if the node must wait.
     pub fn verdict(&self) -> Result<Manifest, Wait> {
-        let groups = || self.manifest.groups.iter().map(|(group, membership)| (GroupId(*group), *membership));
         let listened = match self.contacted {
             Some(since) => self.ticks - since,
             None if self.ticks < DISCOVERY_TICKS => 0,
-            None if groups().all(|(_, membership)| membership == Membership::Alone) => {
+            None if self.manifest.groups.values().all(|it| *it == Membership::Alone) => {
                 return Err(Wait::Alone);
             }
             None => return Err(Wait::NoMajority(GroupId::FIRST)),
         };
-        let is_missing = |(group, membership): &(GroupId, Membership)| {
-            (*membership != Membership::Outside || *group == GroupId::FIRST)
-                && !self.confirmed.contains(group)
-        };
         let is_early = self.ticks % ROUND_TICKS < LISTEN_TICKS;
-        match groups().find(is_missing) {
+        match self.unconfirmed().next() {
             _ if listened < self.listen_ticks || is_early => Err(Wait::Listening),
-            Some((group, _)) => Err(Wait::NoMajority(group)),
+            Some(group) => Err(Wait::NoMajority(group)),
             None if self.sets_aside >= MAX_SET_ASIDE => Err(Wait::Limit),
             None => Ok(Manifest { is_repaired: true, ..self.manifest.clone() }),
         }

@@ -169,6 +169,11 @@ impl Options {
     /// # Errors
     /// Returns an error if the id is invalid, or if the directory can't be used. The message says what to do.
     pub fn open_disk(&self) -> Result<Disk, StartError> {
+        self.open_directory(false)
+    }
+
+    /// Opens the data directory. If the node `heals`, damage in data that it doesn't need is no error.
+    pub(super) fn open_directory(&self, heals: bool) -> Result<Disk, StartError> {
         let node = self.node()?;
         self.check_access()?;
         let founds = !self.join && !Disk::exists(&self.data_dir);
@@ -191,7 +196,8 @@ impl Options {
             ..disk::Options::default()
         };
         let identity = Identity { node, cluster: self.cluster.clone() };
-        Disk::open(&self.data_dir, &identity, options).map_err(StartError::Disk)
+        let open = if heals { Disk::open_healing } else { Disk::open };
+        open(&self.data_dir, &identity, options).map_err(StartError::Disk)
     }
 
     pub(super) fn config(&self, node: NodeId) -> Config {

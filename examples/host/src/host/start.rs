@@ -47,10 +47,12 @@ impl<M: Machine> HostBuilder<M> {
 
     /// Opens the data directory and the port, and repairs the directory if necessary.
     async fn prepare(&mut self) -> Result<(Disk, Port), StartError> {
-        let opened = match self.disk.take().map_or_else(|| self.options.open_disk(), Ok) {
-            Err(error) if !error.is_damage() => return Err(error),
-            opened => opened,
-        };
+        let opened =
+            match self.disk.take().map_or_else(|| self.options.open_directory(self.settings.self_repair), Ok)
+            {
+                Err(error) if !error.is_damage() => return Err(error),
+                opened => opened,
+            };
         let port = match self.listener.take() {
             Some(listener) => Port { listener, is_own: false },
             None => {

@@ -85,6 +85,10 @@ impl Observer {
                 (Err(_), Some(addr)) => self.dial(&hello, addr).await?,
                 (dialled, _) => dialled?,
             };
+            let requests = if peer.protocol > 0 { self.repair().requests(peer.id) } else { Vec::new() };
+            for (group, request) in requests {
+                send(&mut outgoing, |out| Packet::Message(group, request).encode(out)).await?;
+            }
             let mut reader = BufReader::new(signs.expect(reader));
             while let Some(frame) = read_frame(&mut reader, MAX_FRAME).await? {
                 if signs::is_sign(&frame) {

@@ -41,6 +41,8 @@ impl Transport {
         for message in messages {
             let Some(peer) = &self.peer(message.to) else { continue };
             let (lane, entries) = match &message.body {
+                // The leader would close a connection with the request of a third node, which asks again.
+                Body::ReadIndex(_) if message.from != self.own.id => continue,
                 Body::InstallSnapshot(_) => {
                     self.send_snapshot(peer, group, message, None);
                     continue;

@@ -15,7 +15,7 @@ const SECOND: GroupId = GroupId(1);
 
 /// Sets up a node whose options would bootstrap a cluster at each start. It elects leaders by itself.
 fn builder<M: Machine>(site: &Site, number: usize) -> HostBuilder<M> {
-    let options = Options { election_ticks: 25, ..site.options(number) };
+    let options = Options { election_ticks: 25, timeout: Duration::from_secs(5), ..site.options(number) };
     crate::builder(options).forwarding(true).self_repair(true)
 }
 
@@ -47,6 +47,16 @@ async fn run(site: &Site) -> Vec<Host<InMemory>> {
     }
     fill(site, &nodes, GroupId::FIRST).await;
     nodes
+}
+
+/// Returns the handles to the first group, and those to the second.
+async fn run_two_groups(site: &Site) -> (Vec<Host<InMemory>>, Vec<Host<InMemory>>) {
+    let (nodes, mut groups) = (run(site).await, Vec::new());
+    for node in &nodes {
+        groups.push(node.group(SECOND, [1, 2, 3].map(id), counter()).await.unwrap());
+    }
+    fill(site, &groups, SECOND).await;
+    (nodes, groups)
 }
 
 async fn caught_up<M: Kind>(node: &Host<M>) {
@@ -142,11 +152,7 @@ async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
 #[tokio::test]
 async fn a_repair_waits_for_each_group_and_bootstraps_none() {
     let site = Site::new(3);
-    let (mut nodes, mut groups) = (run(&site).await, Vec::new());
-    for node in &nodes {
-        groups.push(node.group(SECOND, [1, 2, 3].map(id), counter()).await.unwrap());
-    }
-    fill(&site, &groups, SECOND).await;
+    let (mut nodes, mut groups) = run_two_groups(&site).await;
     groups.truncate(1);
     stop(nodes.drain(1..)).await;
     nodes.push(start(&site, 2).await);
@@ -160,6 +166,20 @@ async fn a_repair_waits_for_each_group_and_bootstraps_none() {
     stop(nodes).await;
     let status = status(&third.group(SECOND, [id(3)], counter()).await.unwrap()).await;
     assert_eq!((status.standing.as_str(), status.conf_state.voters), ("blank", Vec::new()));
+}
+
+#[tokio::test]
+async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
+    let site = Site::new(3);
+    let (mut nodes, mut groups) = run_two_groups(&site).await;
+    groups.pop();
+    stop(nodes.pop()).await;
+    until("the removal", async || {
+        groups[0].remove(id(3)).await.is_ok() || status(&groups[0]).await.conf_state.voters == [1, 2]
+    })
+    .await;
+    damage(&site, 3, "log-", remove);
+    caught_up(&start(&site, 3).await).await;
 }
 
 #[tokio::test]
