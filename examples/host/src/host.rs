@@ -27,6 +27,7 @@ mod joining;
 mod operators;
 mod running;
 
+mod health;
 mod monitoring;
 
 #[cfg(feature = "faults")]

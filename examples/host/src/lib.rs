@@ -74,6 +74,7 @@
 //! | connect nodes through a network | [`Options::tls`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | divide the data among many logs | [`Host::group`] |
+//! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
 //! | rescue the data after most disks are lost | [`Survivor`] |

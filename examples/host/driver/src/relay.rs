@@ -10,6 +10,7 @@
 //! 6, id, index                                                               Poll
 //! 7, 0, JSON                                                                 Report
 //! 8, 0, JSON                                                                 Compare
+//! 12, id                                                                     Inquiry
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted.
@@ -64,6 +65,12 @@ pub enum Relay {
         /// The index.
         commit: Index,
     },
+    /// Asks any node for its [`NodeHealth`](crate::health::NodeHealth), as JSON. A driver replies for its own
+    /// group, so a runtime with several groups must [reply](crate::driver::Driver::reply) in its place.
+    Inquiry {
+        /// The number of the request.
+        id: u64,
+    },
     /// The reply to a call, or `None` if the node doesn't lead and has done nothing. The reply to a poll is
     /// empty, or `None` for no.
     Reply {
@@ -93,7 +100,7 @@ pub enum Refusal {
 impl Relay {
     /// Returns the version of the [protocol](crate::driver::PROTOCOL) that the receiver must know.
     pub fn protocol(&self) -> u32 {
-        u32::from(matches!(self, Relay::Report(_) | Relay::Compare(_)))
+        u32::from(matches!(self, Relay::Report(_) | Relay::Compare(_) | Relay::Inquiry { .. }))
     }
 
     /// Appends the encoding to `out`.
@@ -128,6 +135,7 @@ impl Relay {
                 out.put_slice(reply);
             }
             Relay::Reply { id, reply: None } => begin(5, id),
+            Relay::Inquiry { id } => begin(12, id),
             Relay::Poll { id, commit } => {
                 begin(6, id);
                 out.put_u64(commit.get());
@@ -166,6 +174,7 @@ impl Relay {
             6 => Relay::Poll { id, commit: from.try_get_u64().ok()?.into() },
             7 => Relay::Report(Box::new(Report::decode(&std::mem::take(&mut from))?)),
             8 => Relay::Compare(Comparison::decode(&std::mem::take(&mut from))?),
+            12 => Relay::Inquiry { id },
             _ => return None,
         };
         from.is_empty().then_some(relay)
@@ -193,6 +202,7 @@ mod tests {
             Relay::Call { id: 5, request: "x".into() },
             Relay::Reply { id: 6, reply: Some(Bytes::new()) },
             Relay::Reply { id: 7, reply: None },
+            Relay::Inquiry { id: 10 },
             Relay::Poll { id: 8, commit: Index::new(9) },
             Relay::Report(Box::new(Report { disk_wait: 10, ..Report::default() })),
         ] {
@@ -203,7 +213,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_are_refused_or_have_one_meaning(
-            bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..8_u8], 0..32),
+            bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..13_u8], 0..32),
         ) {
             let again = Relay::decode(bytes.clone().into()).map(|relay| encoded(&relay));
             prop_assert!(again.is_none_or(|again| again == bytes));

@@ -3,6 +3,7 @@
 use raft_proto::{Index, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::health::ProblemKind;
 use crate::sync_times::SyncTime;
 
 /// The version of the [relays](crate::driver::Relay) that this crate knows. Exchange it when nodes connect,
@@ -50,6 +51,8 @@ pub struct Report {
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
     pub requested_term: Term,
+    /// From a leader: the problems of members that they can't see themselves.
+    pub verdicts: Vec<(NodeId, ProblemKind)>,
 }
 
 impl Report {
@@ -58,6 +61,7 @@ impl Report {
         let waits = |it: &Report| [it.disk_wait > 0, it.machine_wait > 0];
         let flags = |it: &Report| [it.catching_up, it.disk_full, it.unreadable];
         (self.term, self.leader) != (earlier.term, earlier.leader)
+            || self.verdicts != earlier.verdicts
             || waits(self) != waits(earlier)
             || flags(self) != flags(earlier)
     }

@@ -118,8 +118,8 @@ pub(super) fn assemble<M: Machine>(
     };
     let (calling, calls) = mpsc::channel(QUEUE);
     let mut event_loop = EventLoop {
-        pool: Pool::new(inbox.clone()),
         digests: Default::default(),
+        pool: Pool::new(inbox.clone(), measured.clone()),
         to_apply: Vec::new(),
         calls: calling,
         groups: HashMap::new(),

@@ -21,7 +21,8 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use raft_driver::disk::SnapshotStore;
-use raft_driver::driver::{Fatal, ReceivedCall, SnapshotJob};
+use raft_driver::driver::{Fatal, ReceivedCall, Relay, SnapshotJob};
+use raft_driver::health::NodeHealth;
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
@@ -226,6 +227,7 @@ impl<M: Machine> EventLoop<M> {
                 Input::Applied(id) => self.with(id, |_| ()),
                 Input::Failed(reason) => return Err(reason),
                 Input::SnapshotMade(id, made) => self.snapshot_made(id, made),
+                Input::Health(answer) => drop(self.health().map(|health| answer.send(health))),
                 Input::Stop => stop = true,
             }
         }
@@ -272,8 +274,21 @@ impl<M: Machine> EventLoop<M> {
             }
             Packet::Message(id, message) => self.with(id, |group| group.driver.step(message)),
             Packet::Sleep(id, sleep) => self.with(id, |group| group.driver.sleep(from, sleep)),
+            Packet::Relay(group, Relay::Inquiry { id }) => {
+                let reply = remote::to_json(&self.health());
+                self.with(group, |group| group.driver.reply(from, id, reply));
+            }
             Packet::Relay(id, relay) => self.with(id, |group| group.driver.on_relay(from, relay)),
         }
+    }
+
+    /// Returns the health of the node, without waking a group.
+    fn health(&self) -> Option<NodeHealth> {
+        let mut groups = self.groups.values().map(|group| group.driver.health());
+        let mut health = groups.next()?;
+        groups.for_each(|other| health.merge(other));
+        self.measured.raised().iter().for_each(|problem| health.add(problem.clone()));
+        Some(health)
     }
 
     fn tell_groups(&mut self, changes: impl IntoIterator<Item = neighbours::Change>) {

@@ -108,7 +108,8 @@ impl<M: Machine> Group<M> {
         let new = (self.driver.view(), self.driver.raft().has_applied_in_term());
         if std::mem::replace(&mut self.published, new) != new || members.is_some() {
             self.shared.published.send_modify(|now| {
-                (now.view, now.is_established) = new;
+                now.set_view(new.0);
+                now.is_established = new.1;
                 if let Some(members) = members {
                     now.members = members;
                 }
@@ -120,7 +121,7 @@ impl<M: Machine> Group<M> {
 impl<M: Machine> Drop for Group<M> {
     fn drop(&mut self) {
         self.shared.published.send_modify(|now| {
-            now.view = View { role: RoleKind::Follower, leader: None, ..now.view };
+            now.set_view(View { role: RoleKind::Follower, leader: None, ..now.view });
             (now.is_established, now.has_ended) = (false, true);
         });
         self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();

@@ -1,6 +1,7 @@
 //! The events for the event loop, except for those from other nodes.
 
 use raft_driver::driver::StoredSnapshot;
+use raft_driver::health::NodeHealth;
 use raft_driver::{GroupId, Machine};
 use raft_proto::Snapshot;
 use tokio::sync::oneshot;
@@ -28,5 +29,7 @@ pub(super) enum Input<M: Machine> {
     Failed(String),
     /// A snapshot of a group's state machine is complete, or failed.
     SnapshotMade(GroupId, Result<Snapshot, String>),
+    /// A request for the health of all groups.
+    Health(oneshot::Sender<NodeHealth>),
     Stop,
 }

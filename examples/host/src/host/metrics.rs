@@ -15,7 +15,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use raft_driver::driver::{Status, SyncTimes};
-use raft_driver::health::{Problem, ProblemKind};
+use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
 
 use super::ticks::uptime;
 use crate::transport::PeerLink;
@@ -31,6 +31,7 @@ pub(super) struct Measured {
     /// Whether a disk write is in progress, and since when that is so.
     writing: Arc<Mutex<(bool, Instant)>>,
     turns: Histogram,
+    applies: Histogram,
     pub(super) leader_changes: Counter,
     groups: Gauge,
     groups_awake: Gauge,
@@ -52,6 +53,7 @@ impl Measured {
             sync_times: Arc::default(),
             writing: Arc::new(Mutex::new((false, Instant::now()))),
             turns: durations(),
+            applies: durations(),
             leader_changes: Counter::default(),
             groups: Gauge::default(),
             groups_awake: Gauge::default(),
@@ -118,6 +120,10 @@ impl Measured {
 
     pub(super) fn sync_times(&self) -> MutexGuard<'_, SyncTimes> {
         self.sync_times.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn apply(&self, took: Duration) {
+        self.applies.observe(took.as_secs_f64());
     }
 
     pub(super) fn turn(&self, took: Duration) {
@@ -205,8 +211,13 @@ impl Measured {
         );
         all.register(
             "raft_turn_duration_seconds",
-            "Time to handle the waiting messages and requests and to apply committed commands",
+            "Time to handle the waiting messages and requests",
             self.turns.clone(),
+        );
+        all.register(
+            "raft_apply_duration_seconds",
+            "Time to apply a batch of commands, including the wait for readers",
+            self.applies.clone(),
         );
         register_links(&mut all, links);
         all
@@ -220,6 +231,28 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         self.0.set_writing(false);
     }
+}
+
+pub(super) fn register_health(all: &mut Registry, node: &NodeHealth, cluster: &ClusterHealth) {
+    let (problems, members) = (Family::<[(&str, &str); 1], Gauge>::default(), PeerGauge::default());
+    for kind in ProblemKind::ALL {
+        problems.get_or_create(&[("kind", kind.name())]).set(node.has(*kind).into());
+    }
+    for member in &cluster.members {
+        members.get_or_create(&[("member", member.id.get())]).set(member.fault().is_none().into());
+    }
+    all.register(
+        "raft_healthy",
+        "Whether this node is healthy",
+        ConstGauge::new(i64::from(node.is_healthy())),
+    );
+    all.register("raft_problem", "Whether this node has a problem of this kind", problems);
+    all.register("raft_member_healthy", "Whether the member responds to this node and is healthy", members);
+    all.register(
+        "raft_failure_tolerance",
+        "Further failures that the cluster survives, or -1 if this node finds no healthy majority",
+        ConstGauge::new(cluster.tolerance.map_or(-1, |tolerance| tolerance as i64)),
+    );
 }
 
 fn register_links(all: &mut Registry, links: &[PeerLink]) {

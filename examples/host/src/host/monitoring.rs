@@ -6,10 +6,11 @@ use std::time::Duration;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use raft_driver::driver::Status;
-use raft_driver::{Machine, Uid};
+use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::NodeId;
 
 use super::handle::Host;
+use super::metrics::register_health;
 use crate::transport::PeerLink;
 
 /// Timeout for [`Host::status`].
@@ -68,6 +69,9 @@ impl<M: Machine> Host<M> {
 
     /// Returns the metrics of the node and of this group, or `None` if it doesn't respond within a second.
     /// Add those of your service, and encode them for Prometheus with the crate `prometheus-client`.
+    ///
+    /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a second
+    /// if a member has just stopped responding.
     pub async fn metrics(&self) -> Option<Registry> {
         let status = self.status().await?;
         let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
@@ -80,6 +84,10 @@ impl<M: Machine> Host<M> {
         if let Some(at) = self.node.transport.certificate_expires() {
             let help = "When this node's certificate expires, in seconds since 1970";
             all.register("raft_certificate_expires_timestamp_seconds", help, ConstGauge::new(at));
+        }
+        if self.group.id == GroupId::FIRST {
+            let own = self.health().await;
+            register_health(&mut all, &own, &self.cluster_health_with(own.clone()).await);
         }
         Some(all)
     }

@@ -24,7 +24,9 @@ impl<M: Machine> Host<M> {
     /// voter is a learner until it has caught up. If that takes too long, it stays one, and continues to
     /// catch up. Repeat the request then: it continues where it stopped, on any leader.
     ///
-    /// A member that is running gets another address only if the same process responds there.
+    /// A member that is running gets another address only if the same process responds there. If the
+    /// first group gains a voter while another one isn't healthy, the leader logs a
+    /// [warning](crate::health::ClusterHealth::warning_for_new_voter).
     ///
     /// # Errors
     /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
@@ -64,6 +66,7 @@ impl<M: Machine> Host<M> {
                 })?;
             }
         }
+        let (id, voted) = (member.id, self.group.published.borrow().members.voters.contains(&member.id));
         // The driver gives up before the deadline, because only it knows the outcome.
         let ticks = deadline
             .saturating_duration_since(Instant::now())
@@ -85,6 +88,10 @@ impl<M: Machine> Host<M> {
                     _ => (responds, why),
                 };
                 Err(AdminError::StillLearner { id, changed, responds, why })
+            }
+            Ok(changed) if self.group.id == GroupId::FIRST && !voted && changed.now.voters.contains(&id) => {
+                self.check_other_voters(id);
+                Ok(changed)
             }
             outcome => outcome,
         }

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use super::error::caught;
 use super::input::Input;
+use super::metrics::Measured;
 use super::shared_group::SharedGroup;
 
 /// The time without progress after which more threads start.
@@ -28,6 +29,7 @@ pub(super) struct Pool<M: Machine> {
     state: Mutex<State<M>>,
     has_work: Condvar,
     inbox: mpsc::Sender<Input<M>>,
+    measured: Measured,
 }
 
 struct State<M: Machine> {
@@ -44,10 +46,10 @@ struct State<M: Machine> {
 
 impl<M: Machine> Pool<M> {
     /// Creates a pool without threads, which reports to this queue.
-    pub(super) fn new(inbox: mpsc::Sender<Input<M>>) -> Arc<Pool<M>> {
+    pub(super) fn new(inbox: mpsc::Sender<Input<M>>, measured: Measured) -> Arc<Pool<M>> {
         let (waiting, handles) = Default::default();
         let state = State { waiting, moved: Instant::now(), threads: 0, idle: 0, handles, is_stopped: false };
-        Arc::new(Pool { state: Mutex::new(state), has_work: Condvar::new(), inbox })
+        Arc::new(Pool { state: Mutex::new(state), has_work: Condvar::new(), inbox, measured })
     }
 
     fn state(&self) -> MutexGuard<'_, State<M>> {
@@ -112,11 +114,15 @@ impl<M: Machine> Pool<M> {
         let mut unfinished = None;
         while let Some(group) = self.next(unfinished.take()) {
             let mut applier = group.applier.lock().unwrap_or_else(PoisonError::into_inner);
+            let start = group.mailbox.applies_next().then(Instant::now);
             let ran = caught(|| {
                 applier.run_next();
                 Ok(())
             });
             drop(applier);
+            if let Some(start) = start {
+                self.measured.apply(start.elapsed());
+            }
             // Sending fails only if the event loop has ended.
             if let Err(reason) = ran {
                 group.mailbox.close();

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use raft_driver::driver::{Applier, Shared, View};
-use raft_driver::internal::{Mailbox, Progress};
+use raft_driver::internal::{Mailbox, Progress, members};
 use raft_driver::{GroupId, Machine};
-use raft_proto::ConfState;
+use raft_proto::{ConfState, NodeId};
 use tokio::sync::{mpsc, watch};
 
 use super::request::Call;
@@ -19,6 +20,21 @@ pub(super) struct Published {
     /// Whether this node leads, and has applied all entries of earlier terms.
     pub(super) is_established: bool,
     pub(super) has_ended: bool,
+    /// The time since which the view has had no leader.
+    pub(super) leaderless_since: Option<Instant>,
+}
+
+impl Published {
+    pub(super) fn set_view(&mut self, view: View) {
+        self.leaderless_since =
+            view.leader.is_none().then(|| self.leaderless_since.unwrap_or_else(Instant::now));
+        self.view = view;
+    }
+
+    /// Returns whether the members are known, and this node isn't one of them.
+    pub(super) fn excludes(&self, id: NodeId) -> bool {
+        !self.members.voters.is_empty() && members(&self.members).all(|member| member != id)
+    }
 }
 
 pub(super) struct SharedGroup<M: Machine> {
@@ -37,8 +53,13 @@ pub(super) struct SharedGroup<M: Machine> {
 
 impl<M: Machine> SharedGroup<M> {
     pub(super) fn new(id: GroupId, view: View, applier: Applier<M>) -> SharedGroup<M> {
-        let published =
-            Published { view, members: ConfState::default(), is_established: false, has_ended: false };
+        let published = Published {
+            view,
+            members: ConfState::default(),
+            is_established: false,
+            has_ended: false,
+            leaderless_since: view.leader.is_none().then(Instant::now),
+        };
         let progress = watch::Sender::<Progress>::default();
         let observed = progress.clone();
         applier.mailbox.observe(move |new| {

@@ -127,6 +127,11 @@ impl<T> Mailbox<T> {
         }
     }
 
+    /// Returns whether the next task applies commands.
+    pub fn applies_next(&self) -> bool {
+        matches!(self.contents().tasks.front(), Some(Task::Apply(_)))
+    }
+
     /// Queues code that may have to wait for the state machine.
     pub fn push_run(&self, run: impl FnOnce() + Send + 'static) {
         self.push(Task::Run(Box::new(run)));

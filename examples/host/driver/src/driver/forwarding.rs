@@ -219,6 +219,16 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.forwarding.calls.insert(id, (member, answer));
     }
 
+    /// Asks another node for its [`NodeHealth`](crate::health::NodeHealth), as JSON. An error means that it
+    /// isn't connected, or has version 0 of the [protocol](super::PROTOCOL).
+    pub fn inquire(&mut self, node: NodeId, answer: CallAnswer) {
+        if self.protocol_of(node) == 0 || !self.peers.connected.contains(&node) {
+            return drop(answer.send(Err(AdminError::Unreachable(format!("node {node} can't be asked")))));
+        }
+        let id = self.forwarding.send(node, |id| Relay::Inquiry { id });
+        self.forwarding.calls.insert(id, (node, answer));
+    }
+
     fn answer_poll(&self, commit: Index) -> Option<Bytes> {
         let is_healthy = self.problems().iter().all(|problem| !problem.is_fault);
         (is_healthy && self.delivery.applied >= commit).then(Bytes::new)
@@ -250,7 +260,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                     .into_iter()
                     .for_each(|it| it.fail(&WriteError::NotProposed(ProposeError::NoLeader)));
             }
-            Relay::Call { id, .. } | Relay::Poll { id, .. } => {
+            Relay::Call { id, .. } | Relay::Poll { id, .. } | Relay::Inquiry { id } => {
                 self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
             }
             Relay::Appended { .. }
@@ -291,6 +301,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Relay::Call { id, .. } => self.forwarding.outbox.push((from, Relay::Reply { id, reply: None })),
             Relay::Poll { id, commit } => {
                 self.forwarding.outbox.push((from, Relay::Reply { id, reply: self.answer_poll(commit) }));
+            }
+            Relay::Inquiry { id } => {
+                self.reply(from, id, serde_json::to_vec(&self.health()).unwrap_or_default().into());
             }
             Relay::Reply { id, reply } => {
                 self.forwarding.end_call(from, id, reply.ok_or(AdminError::NotLeader));

@@ -39,7 +39,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         };
         for member in members(state) {
             let peer = self.raft.peer(member);
-            let catches_up = peer.as_ref().filter(|peer| !peer.caught_up).map(|_| ProblemKind::CatchingUp);
+            let catches_up = peer.as_ref().filter(|peer| !peer.caught_up).map(|_| ProblemKind::Lagging);
             view.behind.extend(self.verdict_on(member).or(catches_up).map(|kind| (member, kind)));
             let missing = peer.map(|peer| commit.since(peer.match_index));
             let command_version = self.peers.versions.of(member);
@@ -82,6 +82,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             let detail = format!("the disk of node {id} hasn't finished a write for {waited} ticks");
             add(ProblemKind::DiskStalled, detail);
         }
+        // The measurements of a sleeping group are old.
+        if self.disk.sync.is_slow() && !self.is_asleep() {
+            let millis = self.disk.sync.typical().as_millis();
+            add(ProblemKind::SlowDisk, format!("the disk of node {id} needs {millis} ms for a sync"));
+        }
+        if self.disk.is_unreadable(self.raft.storage(), self.ticks) {
+            add(ProblemKind::Damaged, format!("node {id} can't read a part of its log"));
+        }
         let (applied, commit) = (self.delivery.applied, self.raft.commit_index());
         if self.stages.applied.is_late && applied < commit {
             let detail =
@@ -98,7 +106,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         match self.why_no_commits(standing) {
             Some(problem) => all.extend(self.lost_majority().into_iter().chain([problem])),
-            None => all.extend(self.verdict().map(|kind| found_by_leader(id, kind))),
+            None => {
+                let kind = self.verdict().or(self.lacks_commits().then_some(ProblemKind::NoCommit));
+                all.extend(kind.map(|kind| found_by_leader(id, kind)));
+            }
         }
         all
     }
@@ -111,7 +122,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             let (kind, what) = if is_new {
                 (ProblemKind::Bootstrapping, "leads a new cluster that has committed nothing yet")
             } else {
-                self.stages.committed.is_late.then_some((ProblemKind::NoCommit, "leads, but can't commit"))?
+                self.lacks_commits().then_some((ProblemKind::NoCommit, "leads, but can't commit"))?
             };
             let why = self.raft.why_not_committed(self.raft.last_index())?;
             return Some(Problem::new(kind, format!("node {id} {what}: {why}")));

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{RoleKind, Storage};
-use raft_proto::{NodeId, Term};
+use raft_proto::NodeId;
 
 use super::Driver;
 use super::delivery::Delivery;
@@ -50,11 +50,11 @@ struct Follower {
 #[derive(Debug, Default)]
 pub(super) struct Stages {
     pub(super) forwarded: Stage,
-    pub(super) committed: Stage,
+    committed: Stage,
     pub(super) applied: Stage,
     followers: BTreeMap<NodeId, Follower>,
-    /// The problem that the leader of this term has reported, and the tick at which it first did.
-    verdict: Option<(Term, ProblemKind, u64)>,
+    /// The number of ticks for which the leader has seemed to get no messages from this node.
+    isolated: u64,
 }
 
 impl<M: Machine, S: Storage> Driver<M, S> {
@@ -65,7 +65,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Handles a tick.
     pub(super) fn time_stages(&mut self) {
         let (limit, commit) = (self.timeouts(STAGE_TIMEOUTS), self.raft.commit_index().get());
+        let is_isolated = self.reported_verdict() == Some(ProblemKind::Isolated);
         let stages = &mut self.stages;
+        stages.isolated = if is_isolated { stages.isolated + 1 } else { 0 };
         // Entries that the applier hasn't got wait for the disk or for other nodes.
         let Delivery { applied, handed, .. } = &self.delivery;
         let due = if *applied < handed.index { commit } else { applied.get() };
@@ -111,32 +113,48 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let is_silent = self.ticks.saturating_sub(follower.active_at) > self.timeouts(SILENT_TIMEOUTS);
         if is_silent || !self.peers.connected.contains(&id) {
             Some(ProblemKind::Isolated)
-        } else if self.stages.committed.is_late && commit < self.raft.last_index() {
+        } else if self.are_commits_late() {
             Some(ProblemKind::NoCommit)
         } else {
             (follower.stored.is_late && peer.match_index < commit).then_some(ProblemKind::Lagging)
         }
     }
 
-    /// Handles the verdict of another node on this one.
-    pub(super) fn on_verdict(&mut self, from: NodeId, verdict: Option<ProblemKind>) {
-        let new = verdict.map(|kind| (self.raft.term(), kind));
-        if self.raft.leader() == Some(from) && self.stages.verdict.map(|(term, kind, _)| (term, kind)) != new
-        {
-            self.stages.verdict = new.map(|(term, kind)| (term, kind, self.ticks));
-        }
+    /// Returns the verdicts for this node's report.
+    pub(super) fn verdicts(&self) -> Vec<(NodeId, ProblemKind)> {
+        self.stages.followers.keys().filter_map(|id| Some((*id, self.verdict_on(*id)?))).collect()
     }
 
-    /// Returns the leader's verdict on this node, if it still holds.
+    /// Returns the verdict on this node in its leader's last report.
+    fn reported_verdict(&self) -> Option<ProblemKind> {
+        let leader = self.other_leader().filter(|leader| self.protocol_of(*leader) > 0)?;
+        // A leader reports only to the nodes that have connected to it at least once.
+        let Some(report) = self.report_of(leader) else { return Some(ProblemKind::Isolated) };
+        report.verdicts.iter().find(|(id, _)| *id == self.raft.id()).map(|(_, kind)| *kind)
+    }
+
+    /// Returns the leader's verdict on this node, if it holds.
     pub(super) fn verdict(&self) -> Option<ProblemKind> {
-        let (term, kind, since) = self.stages.verdict?;
-        let holds = match kind {
+        self.reported_verdict().filter(|kind| match kind {
             // After a start, the leader's connection may be the first one.
-            ProblemKind::Isolated => self.is_asleep() || self.ticks - since > self.timeouts(1),
+            ProblemKind::Isolated => {
+                self.is_asleep() || self.stages.isolated > self.timeouts(SILENT_TIMEOUTS)
+            }
             // A group only sleeps once everything is applied.
             _ => !self.is_asleep(),
-        };
-        (holds && term == self.raft.term()).then_some(kind)
+        })
+    }
+
+    /// Returns whether this node leads, and its entries wait too long for their commit.
+    fn are_commits_late(&self) -> bool {
+        self.stages.committed.is_late && self.raft.commit_index() < self.raft.last_index()
+    }
+
+    /// Returns whether commits are late, or haven't begun in this term. Leaders that can't commit may replace
+    /// each other before any of them is late, unless there is only one voter.
+    pub(super) fn lacks_commits(&self) -> bool {
+        let is_earlier = self.raft.term_at(self.raft.commit_index()) != Some(self.raft.term());
+        self.are_commits_late() || (is_earlier && self.roster.conf_state.voters != [self.raft.id()])
     }
 }
 

@@ -91,6 +91,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             disk_wait: narrow(self.disk.wait(now) / period),
             sync: self.disk.sync,
             machine_wait: narrow(self.machine_health.wait(now, period)),
+            verdicts: self.verdicts(),
             lagging: self.machine_health.is_lagging(now, period),
             priority: self.leadership.priority(),
             requested_term: self.admin.requested_term,
@@ -106,7 +107,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return report;
         }
         let relay = Relay::Report(Box::new(report.clone()));
-        for &to in &self.peers.connected {
+        // A member that can't connect to its leader may still receive.
+        let isolated =
+            report.verdicts.iter().map(|(id, _)| id).filter(|id| !self.peers.connected.contains(id));
+        for &to in self.peers.connected.iter().chain(isolated) {
             // A node that joins knows its leader before it knows the members.
             let is_member = report.leader == Some(to) || members(&self.roster.conf_state).any(|id| id == to);
             if is_member && self.protocol_of(to) >= relay.protocol() {

@@ -71,7 +71,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let (term, last) = (self.raft.term(), self.raft.last_index());
         let has_all = |peer: &PeerStatus| {
-            peer.id == self.raft.id() || !self.peers.connected.contains(&peer.id) || peer.match_index == last
+            peer.id == self.raft.id()
+                || !self.peers.connected.contains(&peer.id)
+                || (peer.match_index == last && self.verdict_on(peer.id).is_none())
         };
         if self.roster.completed_in != term || !self.is_settled() || !self.raft.progress().iter().all(has_all)
         {

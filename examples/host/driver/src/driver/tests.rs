@@ -22,6 +22,7 @@ mod channel;
 mod copies;
 mod divergence;
 mod healing;
+mod health;
 mod leading;
 mod membership;
 mod succession;

@@ -119,8 +119,7 @@ impl NodeHealth {
 pub(crate) fn found_by_leader(id: NodeId, kind: ProblemKind) -> Problem {
     let detail = match kind {
         ProblemKind::Isolated => format!("the messages of node {id} don't reach the leader"),
-        ProblemKind::NoCommit => format!("the leader of node {id} can't commit"),
-        ProblemKind::CatchingUp => format!("node {id} lacks data and is catching up"),
+        ProblemKind::NoCommit => format!("node {id} has a leader, but gets no commits"),
         _ => format!("node {id} lags behind the leader"),
     };
     Problem::new(kind, detail)

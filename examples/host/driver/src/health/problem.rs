@@ -32,6 +32,8 @@ kinds! {
     Unreachable = "unreachable",
     /// The node's data differs from that of the cluster.
     Diverged = "diverged",
+    /// The states of the nodes differ, and no majority shows which one is right.
+    DigestMismatch = "digest_mismatch",
     /// The node can't use its files, and waits until it may replace them.
     AwaitingRepair = "awaiting_repair",
     /// The node was removed from the cluster, or isn't added yet.
@@ -50,16 +52,14 @@ kinds! {
     NoLeader = "no_leader",
     /// The node's messages don't reach its leader.
     Isolated = "isolated",
-    /// The leader needs more than three election timeouts to commit an entry.
-    NoCommit = "no_commit",
     /// The node is new or has lost data, and doesn't count for a majority yet.
     CatchingUp = "catching_up",
     /// The node lacks entries that were committed more than three election timeouts ago.
     Lagging = "lagging",
+    /// The node knows of no commit in the current term, or a commit takes more than three election timeouts.
+    NoCommit = "no_commit",
     /// A warning: a file is damaged, and isn't replaced yet.
     Damaged = "damaged",
-    /// A warning: another node has a different state, and this node isn't known to be the wrong one.
-    DigestMismatch = "digest_mismatch",
     /// A warning: the node has reached a limit on repairs, or on the files that it sets aside.
     RepairLimit = "repair_limit",
     /// A warning: the node has recently repaired itself.
