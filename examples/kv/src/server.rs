@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use raft_host::disk::{Disk, DiskError};
 use raft_host::files::CertificateError;
-use raft_host::{Host, Options, StartError};
+use raft_host::{Host, LeaderPolicy, Options, StartError};
 use raft_kv::machine::Replica;
 use raft_kv_client::connect::NAME;
 use slog::{Logger, error, info, o, warn};
@@ -282,6 +282,7 @@ async fn run_parts(
     let raft_addr = node.advertise.clone().unwrap_or_default();
     // etcd's clients don't repeat writes that fail during an election.
     let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
+    let builder = builder.leader_policy(LeaderPolicy::new().priority(options.leader_priority));
     // raft-host refuses all releases that lack these commands.
     let builder = builder.assume_command_version(raft_kv::command::leases::SINCE);
     let mut builder = builder.self_repair(true).listener(raft_listener);

@@ -15,7 +15,7 @@
 use std::error::Error;
 use std::io::{self, Read, stdin};
 
-use raft_host::{Bytes, Consistency, Host, Index, Options, StateMachine, WriteSnapshot};
+use raft_host::{Bytes, Consistency, Host, Index, LeaderPolicy, Options, StateMachine, WriteSnapshot};
 use tokio::runtime::Runtime;
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
     let runtime = Runtime::new()?;
-    let builder = Host::builder(options).forwarding(true);
+    let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
     let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
     let node = runtime.block_on(builder.start(Counter::default()))?;
     let watched = node.clone();

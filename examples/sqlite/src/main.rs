@@ -17,7 +17,7 @@ use std::error::Error;
 use std::io::stdin;
 use std::path::Path;
 
-use raft_host::{Consistency, DurableMachine, Host, OnDisk, Options, RequestId};
+use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId};
 use tokio::runtime::Runtime;
 use tokio::task::spawn_blocking;
 
@@ -70,7 +70,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
-    let builder = Host::builder(options).forwarding(true);
+    let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
     let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
     let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
     let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;

@@ -88,6 +88,10 @@ pub(crate) struct ServeOptions {
     /// label for each restore.
     #[arg(long, value_name = "LABEL", conflicts_with = "vouch")]
     pub(crate) restored_copy: Option<Option<String>>,
+    /// This node's priority as a leader. Leadership moves to the voter with the highest, once that has been
+    /// healthy for ten seconds.
+    #[arg(long, default_value_t = 0, value_name = "N", allow_negative_numbers = true)]
+    pub(crate) leader_priority: i32,
     /// Name of the cluster. Nodes with different names refuse each other's connections and data directories.
     #[arg(long, default_value = "raft-kv", value_name = "NAME")]
     pub(crate) cluster_id: String,

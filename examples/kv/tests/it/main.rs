@@ -24,6 +24,8 @@ mod hanging_disk;
 mod harness;
 mod http;
 #[cfg(target_os = "linux")]
+mod leading;
+#[cfg(target_os = "linux")]
 mod limits;
 mod members;
 mod messages;
