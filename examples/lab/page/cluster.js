@@ -63,6 +63,18 @@ export function standing(frame, faults = []) {
   };
 }
 
+/**
+ * Returns the voters that run but aren't healthy, if they leave fewer to spare than `now`, the standing, shows.
+ * Ignores the view of a node that can't reach those voters.
+ */
+export function unhealthy(now, health) {
+  if (!health || (health.tolerance ?? -1) >= now.spare) return [];
+  const present = health.members.filter(({ id }) => now.present.includes(id));
+  const isSilent = ({ problems }) => problems[0]?.kind === 'unreachable';
+  if (health.tolerance == null && present.some(isSilent)) return [];
+  return present.filter(({ problems }) => problems.some((problem) => problem.is_fault)).map(({ id }) => id);
+}
+
 /** Returns the term of the entry at an index, from the runs of equal terms. */
 export function termAt(node, index) {
   let term = 0;

@@ -1,24 +1,25 @@
 // The first sentence of the page: how many nodes are left, and what that means, or why a run ended.
 
-import { standing } from './cluster.js';
+import { standing, unhealthy } from './cluster.js';
 import { byId, fill, h } from './dom.js';
 import { marked } from './glossary.js';
 import { say, t } from './words.js';
 
 /** Returns the sentence for a state of the cluster, and whether it is good news. */
-function sentence(now) {
+function sentence(now, health) {
   const [n, present] = [now.voters.length, now.present.length];
   const [next, old] = now.groups;
   if (old) return [now.works ? 'wait' : 'bad', t('changing', old, next, now.works)];
   if (!now.works && present >= now.needed) return ['bad', t('forgetful', present, n, now.forgetful)];
   if (!now.works) return ['bad', t('stuck', present, n, now.needed)];
   if (!now.leader) return ['wait', t('electing', present, n, now.needed)];
+  if (now.unhealthy.length) return [health.tolerance == null ? 'bad' : 'wait', t('unhealthy', now.unhealthy, health.tolerance)];
   if (present === n) return ['good', t('healthy', n, now.needed, now.spare)];
   return [now.spare ? 'good' : 'wait', t('degraded', present, n, now.needed, now.spare)];
 }
 
 /** Shows the voters as seats. Those that a majority needs are bracketed, unless there are two majorities. */
-export function renderHeadline({ frame, faults, connected, verdict }) {
+export function renderHeadline({ frame, faults, connected, verdict, health }) {
   const place = byId('headline');
   if (verdict) {
     const words = say(verdict);
@@ -35,12 +36,13 @@ export function renderHeadline({ frame, faults, connected, verdict }) {
     return;
   }
   const now = standing(frame, faults);
-  const [mood, [first, second]] = sentence(now);
-  const key = JSON.stringify([now.voters, now.present, now.forgetful, first, second]);
+  now.unhealthy = unhealthy(now, health);
+  const [mood, [first, second]] = sentence(now, health);
+  const key = JSON.stringify([now.voters, now.present, now.forgetful, now.unhealthy, first, second]);
   fill(place, key, () => {
     const { voters, present, forgetful, groups } = now;
     const needed = groups.length > 1 ? 0 : now.needed;
-    const counts = (id) => present.includes(id) && !forgetful.includes(id);
+    const counts = (id) => present.includes(id) && !forgetful.includes(id) && !now.unhealthy.includes(id);
     const sorted = [...voters].sort((a, b) => counts(b) - counts(a) || present.includes(b) - present.includes(a) || a - b);
     const seat = (id) => h('span', { class: `seat ${counts(id) ? 'in' : 'out'}` }, present.includes(id) ? id : '✕');
     const seats = [

@@ -18,6 +18,8 @@ export class Live {
   frame = null;
   events = [];
   faults = [];
+  /** The response to `GET /cluster/health`, if there is one. */
+  health = null;
   /** The leader and the writes a second, if there are too many for single messages. */
   stream = null;
   allowed = false;
@@ -36,6 +38,7 @@ export class Live {
   start() {
     this.stopped = new AbortController();
     this.watch(this.stopped.signal);
+    this.pollHealth(this.stopped.signal);
   }
 
   close() {
@@ -78,6 +81,15 @@ export class Live {
       this.connected = false;
       this.onFrame();
       await new Promise((resume) => { setTimeout(resume, 1000); });
+    }
+  }
+
+  async pollHealth(signal) {
+    while (!signal.aborted) {
+      await new Promise((resume) => { setTimeout(resume, 1000); });
+      const runs = this.connected && this.frame.nodes.some(({ state }) => state === 'running');
+      const asked = runs && !signal.aborted && this.request('/cluster/health', { signal: AbortSignal.timeout(3000) });
+      this.health = asked ? await asked.then((response) => (response.ok ? response.json() : null)).catch(() => null) : null;
     }
   }
 

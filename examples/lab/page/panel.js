@@ -83,14 +83,16 @@ export function renderNode(source, selected, act) {
   }
   // The first line names the leader, and the arc shows the countdown to the next election.
   const whyNot = /^node \d+ leads$|campaigns in \d+ ticks$/.test(node.why_not_leader ?? '') ? '' : node.why_not_leader;
+  const problem = source.health?.members.find(({ id }) => id === node.id)?.problems[0]?.detail;
   const facts = [node.id, node.state, node.role, node.term, node.vote, node.leader, whyNot, node.why_not_committed,
-    node.why_read_waits, node.standing, node.progress, t('language')];
+    node.why_read_waits, node.standing, node.progress, problem, t('language')];
   fill(place, JSON.stringify(facts), () => {
     const role = node.state === 'running' ? t(`role.${node.role || 'unknown'}`) : t(`role.${node.state}`);
     return [
       h('h2', {}, `${t('node', node.id)}: ${role}`),
       h('p', {}, marked(node.role === 'leader' ? t('leads', node) : t('facts', node))),
       h('dl', {},
+        question('problem', problem),
         question('whyNotLeader', whyNot),
         question('whyNotCommitted', node.why_not_committed),
         question('whyReadWaits', node.why_read_waits),

@@ -47,6 +47,10 @@ export const en = {
     `${present} of ${n} nodes can talk to each other.`,
     `That's enough to elect a leader, because ${needed} must agree.`,
   ],
+  unhealthy: (ids, spare) => [
+    ids.length > 1 ? `Nodes ${ids.join(', ')} run, but aren't healthy.` : `Node ${ids[0]} runs, but isn't healthy.`,
+    spare == null ? 'The healthy nodes are no majority.' : `The cluster survives ${spare ? failures(spare) : 'no failure'} now.`,
+  ],
   stuck: (present, n, needed) => [
     present ? `Only ${present} of ${n} nodes ${present === 1 ? 'is' : 'are'} left, but ${needed} must agree.`
       : `No node is left, but ${needed} must agree.`,
@@ -125,6 +129,7 @@ export const en = {
   end: '.',
   whyNotLeader: 'Why doesn\'t it lead?',
   whyNotCommitted: 'Why isn\'t its last entry committed?',
+  problem: 'What is wrong with it?',
   whyReadWaits: 'Why does a read wait?',
   standing: 'What does it remember?',
   'standing.full': 'Everything that it promised.',

@@ -45,6 +45,10 @@ export const zh = {
     `${n} 个节点中有 ${present} 个能互相通信。`,
     `须有 ${needed} 个同意，所以足以选出领导者。`,
   ],
+  unhealthy: (ids, spare) => [
+    `节点 ${ids.join('、')} 在运行，但不健康。`,
+    spare == null ? '健康的节点不构成多数派。' : `集群目前${spare ? `能承受 ${spare} 个节点` : '不能承受任何'}故障。`,
+  ],
   stuck: (present, n, needed) => [
     present ? `${n} 个节点只剩 ${present} 个，但须有 ${needed} 个同意。` : `一个节点也不剩，但须有 ${needed} 个同意。`,
     '在另一个节点恢复之前，什么也写不进去。',
@@ -121,6 +125,7 @@ export const zh = {
   end: '。',
   whyNotLeader: '它为什么不是领导者？',
   whyNotCommitted: '它最后的条目为什么还没提交？',
+  problem: '它有什么问题？',
   whyReadWaits: '读取为什么在等待？',
   standing: '它记得什么？',
   'standing.full': '它承诺过的一切。',

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { standing, stageOf, termAt } from '../../page/cluster.js';
+import { standing, stageOf, termAt, unhealthy } from '../../page/cluster.js';
 import { actionsOf, branch, faultsAt, format, parse } from '../../page/run.js';
 import { RULES } from '../../page/words-mistakes.js';
 import { en } from '../../page/words-en.js';
@@ -21,6 +21,17 @@ test('a cluster works as long as a majority runs', () => {
     [[1, 2, 3], [1, 2, 3], 1], [[1, 3], [1, 2, 3], 0], [[2], [1, 2, 3], -1], [[1, 2, 3, 4], [1, 2, 3, 4], 1],
     [[1, 2, 3], [1, 2, 3, 4, 5], 0], [[1], [1], 0],
   ]) assert.equal(standing(frame(running, voters)).spare, spare, `${running} of ${voters}`);
+});
+
+test('a node that runs does not count if the servers find it unhealthy', () => {
+  const now = standing(frame([1, 2, 3], [1, 2, 3]));
+  const health = (tolerance, ...kinds) => ({
+    tolerance, members: kinds.map((kind, at) => ({ id: at + 1, problems: kind ? [{ kind, is_fault: true }] : [] })),
+  });
+  assert.deepEqual(unhealthy(now, null), []);
+  assert.deepEqual(unhealthy(now, health(0, '', 'lagging', '')), [2]);
+  assert.deepEqual(unhealthy(now, health(null, 'no_commit', 'no_commit', 'no_commit')), [1, 2, 3]);
+  assert.deepEqual(unhealthy(now, health(null, 'no_leader', 'unreachable', 'unreachable')), []);
 });
 
 test('nodes that are cut off do not count', () => {
