@@ -17,6 +17,60 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader. Check its network, and start the missing nodes."
 
+      - alert: RaftKvNoMajority
+        expr: max by (job) (raft_failure_tolerance{job=~".*raft-kv.*"}) < 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no healthy majority. `raft-kv health --cluster` has the reasons."
+
+      - alert: RaftKvNoSpareVoter
+        expr: |
+          max by (job) (raft_failure_tolerance{job=~".*raft-kv.*"}) == 0
+          and min by (job) (raft_member_healthy) == 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The next failure stops {{ $labels.job }}. Repair the node that `raft-kv status` shows."
+
+      - alert: RaftKvMemberUnhealthy
+        expr: max by (job, member) (raft_member_healthy{job=~".*raft-kv.*"}) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.member }} isn't healthy. `raft-kv health --cluster` has the reason."
+
+      - alert: RaftKvDiverged
+        expr: raft_problem{job=~".*raft-kv.*", kind=~"diverged|digest_mismatch"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has other data than its peers. Keep all data directories."
+
+      - alert: RaftKvDamaged
+        expr: raft_problem{job=~".*raft-kv.*", kind=~"damaged|awaiting_repair"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged file that it can't heal. Read its log."
+
+      - alert: RaftKvRepaired
+        expr: raft_problem{job=~".*raft-kv.*", kind="repaired"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has repaired itself. Check its disk."
+
+      - alert: RaftKvRepeatedRepairs
+        expr: raft_problem{job=~".*raft-kv.*", kind="repair_limit"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} needs repairs again and again. Replace its disk."
+
+      - alert: RaftKvFilesSetAside
+        expr: raft_problem{job=~".*raft-kv.*", kind="files_set_aside"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has set files aside. `raft-kv health` says what to do."
+
       - alert: RaftKvPeerUnreachable
         expr: raft_peer_connected{job=~".*raft-kv.*"} == 0
         for: 5m

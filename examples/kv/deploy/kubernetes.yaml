@@ -1,7 +1,7 @@
 # A cluster of three nodes, for Kubernetes 1.31 or newer. "On Kubernetes" in HANDBOOK.md creates its Secret,
 # and says what to do about a lost volume. Set `image` before you apply this file.
 #
-# Changing `replicas` doesn't change the members of the cluster: that takes `raft-kv member`.
+# Changing `replicas` doesn't change the members of the cluster: the handbook has the steps for scaling.
 
 # Gives each pod a host name.
 apiVersion: v1
@@ -103,8 +103,10 @@ spec:
           args:
             - serve
             - --id=$(ID)
+            # The initial voters. Leave this as it is when you scale: all other pods join.
             - --cluster=1/raft-kv-1.$(DOMAIN):7101,2/raft-kv-2.$(DOMAIN):7101,3/raft-kv-3.$(DOMAIN):7101
             - --raft-addr=0.0.0.0:7101
+            - --advertise-raft-addr=raft-kv-$(ID).$(DOMAIN):7101
             - --http-addr=0.0.0.0:7001
             - --advertise-http-addr=raft-kv-$(ID).$(DOMAIN):7001
             - --allow-host=raft-kv.$(NAMESPACE).svc

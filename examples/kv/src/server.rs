@@ -127,7 +127,7 @@ fn check_certificate(options: &ServeOptions) -> Result<(), Exit> {
         checked = checked.and_then(|()| files.check(NAME));
     }
     let Err(error) = checked else { return Ok(()) };
-    let alone = options.cluster.iter().count() == 1;
+    let alone = options.cluster.iter().all(|(id, _)| id == options.id.get());
     if options.only_check || !(alone || matches!(error, CertificateError::Date(_))) {
         return Err(Exit::usage(error));
     }
@@ -207,13 +207,13 @@ async fn bind(addr: SocketAddr, option: &str) -> Result<TcpListener, Exit> {
 fn node_options(options: &ServeOptions) -> Options {
     let (tuning, members) = (&options.tuning, options.cluster.iter());
     let node = Options::new(options.id.get(), &options.data_dir);
-    let node = if options.join { node.join(members) } else { node.new_cluster(members) };
+    let node = if options.joins() { node.join(members) } else { node.new_cluster(members) };
     Options {
         tls: tls_files(options),
         plain_text: options.plain_text,
         cluster: options.cluster_id.clone(),
         listen: options.raft_addr.to_string(),
-        advertise: options.cluster.addr(options.id).map(str::to_owned),
+        advertise: options.raft_advertised().map(str::to_owned),
         service_addr: options.advertised(),
         tick: Duration::from_millis(tuning.tick_ms),
         election_ticks: tuning.election_ticks,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::{Method, StatusCode};
 use bytes::Bytes;
+use raft_host::health::ClusterHealth;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -57,6 +58,7 @@ pub(crate) fn member(command: &MemberCommand) -> Result<(), Exit> {
                 )),
                 (exit, _) => exit,
             })?;
+            warn(&added);
             show(server.json, &added, &describe(&added))
         }
         MemberCommand::Remove { server, id, force } => {
@@ -83,12 +85,37 @@ pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
 /// # Errors
 /// Returns an error if the node isn't healthy.
 pub(crate) fn health(options: &HealthOptions) -> Result<(), Exit> {
+    if options.cluster || options.can_stop.is_some() {
+        return cluster_health(options);
+    }
     let path = if options.ready { "/ready" } else { OWN_HEALTH };
     let health = run(ask_json(&options.server.url, Method::GET, path, None, SOON))?;
-    if let Some(warning) = text(&health, "warning") {
+    warn(&health);
+    show(options.server.json, &health, text(&health, "status").unwrap_or("ok"))
+}
+
+fn cluster_health(options: &HealthOptions) -> Result<(), Exit> {
+    let asked = run(ask_json(&options.server.url, Method::GET, "/cluster/health", None, SOON));
+    let answer = asked.map_err(|exit| match exit {
+        Exit::No(_) => Exit::failed("this server is too old to check its cluster: ask an upgraded one"),
+        exit => exit,
+    })?;
+    let health = ClusterHealth::deserialize(&answer).map_err(Exit::failed)?;
+    let faults: String = health.members.iter().filter_map(|it| Some(format!("; {}", it.fault()?))).collect();
+    let verdict = match options.can_stop {
+        Some(id) => health.can_stop(id).map(|()| format!("node {id} can be stopped")),
+        None if faults.is_empty() && health.tolerance.is_some() => Ok(health.to_string()),
+        None => Err(format!("{health}{faults}")),
+    };
+    show(options.server.json, &answer, &verdict.map_err(Exit::Unavailable)?)
+}
+
+/// Prints the warnings in a successful response.
+fn warn(answer: &Value) {
+    let problems = answer["problems"].as_array().into_iter().flatten().filter_map(|it| text(it, "detail"));
+    for warning in text(answer, "warning").into_iter().chain(problems) {
         remark(format_args!("raft-kv: warning: {warning}"));
     }
-    show(options.server.json, &health, text(&health, "status").unwrap_or("ok"))
 }
 
 /// Runs `raft-kv metrics`.

@@ -6,6 +6,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use raft_host::health::{ClusterHealth, MemberHealth, ProblemKind};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -21,12 +23,12 @@ const STATUS: Duration = Duration::from_secs(1);
 /// Runs `raft-kv status`.
 ///
 /// # Errors
-/// Returns an error if no node responds.
+/// Returns an error if no node responds, or if the nodes belong to different clusters.
 pub(crate) fn status(options: &StatusOptions) -> Result<(), Exit> {
     run(async {
         let first = hosts(&options.server.url)?;
         let mut nodes = BTreeMap::new();
-        let found = query_all(&mut nodes, &first).await;
+        let found = query_all(&mut nodes, &first).await?;
         if nodes.is_empty() {
             // A server that refuses tells more than one that can't be reached.
             let mut why: Vec<Exit> = found.refusals.into_values().collect();
@@ -41,8 +43,9 @@ pub(crate) fn status(options: &StatusOptions) -> Result<(), Exit> {
             });
         }
         if options.server.json {
-            let node = |(id, addr): (&u64, &String)| json!({ "id": id, "http_addr": addr, "status": found.status.get(id) });
-            return show(true, &json!({ "nodes": nodes.iter().map(node).collect::<Vec<_>>() }), "");
+            let node = |id| json!({ "id": id, "http_addr": nodes.get(&id), "status": found.status.get(&id) });
+            let nodes: Vec<Value> = found.ids(&nodes).into_iter().map(node).collect();
+            return show(true, &json!({ "nodes": nodes, "health": found.health }), "");
         }
         let table = table(&nodes, &found);
         print(&table, 0)?;
@@ -64,7 +67,7 @@ async fn watch(
             _ = tokio::signal::ctrl_c() => return Ok(()),
         }
         let table = tokio::select! {
-            found = query_all(&mut nodes, first) => table(&nodes, &found),
+            found = query_all(&mut nodes, first) => table(&nodes, &found?),
             _ = tokio::signal::ctrl_c() => return Ok(()),
         };
         print(&table, lines)?;
@@ -91,10 +94,24 @@ struct Answers {
     status: BTreeMap<u64, Value>,
     /// Why the others have none, by address.
     refusals: BTreeMap<String, Exit>,
+    /// `None` if only nodes of an earlier release respond.
+    health: Option<ClusterHealth>,
+}
+
+impl Answers {
+    fn members(&self) -> impl Iterator<Item = &MemberHealth> {
+        self.health.iter().flat_map(|health| &health.members)
+    }
+
+    /// Returns the members, and all other nodes with a known address.
+    fn ids(&self, nodes: &BTreeMap<u64, String>) -> BTreeSet<u64> {
+        self.members().map(|member| member.id.get()).chain(nodes.keys().copied()).collect()
+    }
 }
 
 /// Queries all known nodes, and any others that they report.
-async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Answers {
+async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Result<Answers, Exit> {
+    let (mut cluster, mut informed) = (None, None);
     let mut all = Answers::default();
     let (mut asked, mut answers) = (BTreeSet::new(), JoinSet::new());
     loop {
@@ -104,7 +121,7 @@ async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Answe
             }
         }
         // The tasks don't panic, and aren't cancelled.
-        let Some(Ok((answer, addr))) = answers.join_next().await else { return all };
+        let Some(Ok((answer, addr))) = answers.join_next().await else { break };
         let status = match answer {
             Ok((StatusCode::OK, status)) => status,
             Ok((code, body)) => {
@@ -117,6 +134,25 @@ async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Answe
             }
         };
         let Some(id) = number(&status, "id") else { continue };
+        if let Some(uid) = text(&status, "cluster_uid") {
+            let (known, other) = cluster.get_or_insert_with(|| (uid.to_owned(), addr.clone()));
+            if known != uid {
+                return Err(Exit::failed(format!(
+                    "the nodes at {other} and {addr} belong to different clusters, {known} and {uid}. Correct \
+                     --url. If one cluster was recovered from the other, stop the nodes of the old one"
+                )));
+            }
+        }
+        // Earlier releases lack this field, and can't check the cluster.
+        if status.get("cluster_uid").is_some() {
+            let leader = number(&status, "leader");
+            informed = informed.max(Some((
+                leader == Some(id),
+                leader.is_some(),
+                number(&status, "commit"),
+                addr.clone(),
+            )));
+        }
         nodes.entry(id).or_insert(addr);
         for peer in status.get("peers").and_then(Value::as_array).into_iter().flatten() {
             if let (Some(id), Some(http)) = (number(peer, "id"), text(peer, "http_addr")) {
@@ -126,20 +162,31 @@ async fn query_all(nodes: &mut BTreeMap<u64, String>, first: &[String]) -> Answe
         }
         all.status.insert(id, status);
     }
+    if let Some((.., addr)) = informed
+        && let Ok((_, health)) = fetch(&addr, "/cluster/health", 3 * STATUS).await
+    {
+        all.health = ClusterHealth::deserialize(&health).ok();
+    }
+    Ok(all)
 }
 
-/// Returns one line for each node.
+/// Returns one line for each node, and one for the cluster.
 fn table(nodes: &BTreeMap<u64, String>, found: &Answers) -> String {
     let leader = found.status.values().find(|status| text(status, "role") == Some("leader"));
     let members = leader.and_then(|status| status.get("conf_state"));
     let mut table = String::new();
-    for (id, addr) in nodes {
-        let line = match (found.status.get(id), found.refusals.get(addr)) {
-            (Some(status), _) => line(*id, addr, status),
-            (None, Some(Exit::Failed(why))) => format!("node {id:<3} http://{addr:<22} {why}"),
-            (None, _) => format!("node {id:<3} http://{addr:<22} doesn't respond"),
+    for id in found.ids(nodes) {
+        let addr = nodes.get(&id);
+        let line = match (found.status.get(&id), addr.and_then(|addr| found.refusals.get(addr))) {
+            (Some(status), _) => line(status, found.members().find(|member| member.id.get() == id)),
+            (None, Some(Exit::Failed(why))) => why.clone(),
+            (None, _) => "doesn't respond".to_owned(),
         };
-        let _ = writeln!(table, "{line}{}", membership_note(members, *id));
+        let url = addr.map_or_else(|| "-".to_owned(), |addr| format!("http://{addr}"));
+        let _ = writeln!(table, "node {id:<3} {url:<29} {line}{}", membership_note(members, id));
+    }
+    if let Some(health) = &found.health {
+        let _ = writeln!(table, "{health}");
     }
     table
 }
@@ -162,17 +209,26 @@ fn membership_note(members: Option<&Value>, id: u64) -> &'static str {
     }
 }
 
-fn line(id: u64, addr: &str, status: &Value) -> String {
+fn line(status: &Value, health: Option<&MemberHealth>) -> String {
     let role = text(status, "role").unwrap_or("-");
     let field = |name| or_dash(number(status, name));
     let mut line = format!(
-        "node {id:<3} http://{addr:<22} {role:<13} term {:<5} leader {:<3} commit {:<9} applied {:<9} keys {}",
+        "{role:<13} term {:<5} leader {:<3} commit {:<9} applied {:<9} keys {}",
         field("term"),
         field("leader"),
         field("commit"),
         field("applied"),
         field("keys"),
     );
+    if let Some(MemberHealth { lag, version, command_version, problems, .. }) = health {
+        let (version, commands) =
+            (version.as_deref().unwrap_or("-"), or_dash(command_version.map(u64::from)));
+        let _ = write!(line, "  lag {}  version {version}/{commands}", or_dash(*lag));
+        // The status has the reason why there is no leader.
+        for problem in problems.iter().filter(|problem| problem.kind != ProblemKind::NoLeader) {
+            let _ = write!(line, "  [{}]", problem.kind.name());
+        }
+    }
     if let (None, Some(why)) = (number(status, "leader"), text(status, "why_not_leader")) {
         let _ = write!(line, "  no leader: {why}");
     }

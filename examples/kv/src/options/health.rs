@@ -1,8 +1,9 @@
 //! Options of the commands for a single node.
 
 use clap::Args;
+use raft_proto::NodeId;
 
-use super::{LogLevel, Server, Urls};
+use super::{LogLevel, Server, Urls, parse_id};
 use crate::faults::Order;
 
 /// Options of `raft-kv health`.
@@ -13,6 +14,12 @@ pub(crate) struct HealthOptions {
     /// Check whether the node can serve clients, which needs a majority.
     #[arg(long)]
     pub(crate) ready: bool,
+    /// Check all members, and say how many more failures the cluster survives.
+    #[arg(long, conflicts_with = "ready")]
+    pub(crate) cluster: bool,
+    /// Check whether the cluster keeps a healthy majority without this node.
+    #[arg(long, value_name = "ID", value_parser = parse_id, conflicts_with_all = ["ready", "cluster"])]
+    pub(crate) can_stop: Option<NodeId>,
 }
 
 /// Options of `raft-kv metrics`.

@@ -19,7 +19,7 @@ pub(crate) struct ServeOptions {
     /// Check the options and the files that they name, and exit.
     #[arg(long = "check")]
     pub(crate) only_check: bool,
-    /// This node's id, which must be listed in --cluster. It can't change once the data directory exists.
+    /// This node's id in --cluster. It can't change once the data directory exists.
     #[arg(long, value_parser = parse_id)]
     pub(crate) id: NodeId,
     /// Address to serve clients on.
@@ -56,6 +56,10 @@ pub(crate) struct ServeOptions {
     /// Address to listen on for other nodes. They connect to the one that --cluster gives for this node.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) raft_addr: SocketAddr,
+    /// Address at which other nodes reach this one [default: its address in --cluster]. With it, --cluster
+    /// needn't list this node, which then joins as with --join.
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port)]
+    pub(crate) advertise_raft_addr: Option<String>,
     /// Encrypt the connections between nodes: certificate of the authority that signed all nodes'
     /// certificates.
     #[arg(long, value_name = "FILE", requires_all = ["raft_cert", "raft_key"])]
@@ -154,8 +158,7 @@ impl ServeOptions {
             return addr;
         }
         let (http, raft) = (self.http_addr.to_string(), self.raft_addr.to_string());
-        let others =
-            [self.advertise_http_addr.as_deref(), Some(&http), self.cluster.addr(self.id), Some(&raft)];
+        let others = [self.advertise_http_addr.as_deref(), Some(&http), self.raft_advertised(), Some(&raft)];
         let host = others.into_iter().flatten().filter_map(host).min_by_key(|host| is_local(host));
         let port = addr.rsplit(':').next().unwrap_or_default();
         format!("{}:{port}", host.unwrap_or("localhost"))
@@ -164,6 +167,16 @@ impl ServeOptions {
     /// Returns the HTTP address to advertise to clients and other nodes.
     pub(crate) fn advertised(&self) -> String {
         self.advertise(self.advertise_http_addr.as_ref(), self.http_addr)
+    }
+
+    /// Returns the address at which other nodes reach this one.
+    pub(crate) fn raft_advertised(&self) -> Option<&str> {
+        self.advertise_raft_addr.as_deref().or(self.cluster.addr(self.id))
+    }
+
+    /// Returns whether an empty data directory joins a cluster instead of bootstrapping one.
+    pub(crate) fn joins(&self) -> bool {
+        self.join || self.cluster.addr(self.id).is_none()
     }
 
     fn etcd_advertised(&self) -> Option<String> {
@@ -205,7 +218,7 @@ impl ServeOptions {
     /// # Errors
     /// Returns a message for the user if they don't.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        if self.cluster.addr(self.id).is_none() {
+        if self.raft_advertised().is_none() || (self.vouch && self.joins()) {
             let ids: Vec<String> = self.cluster.iter().map(|(id, _)| id.to_string()).collect();
             return Err(format!("--id {} is not among the nodes of --cluster: {}", self.id, ids.join(", ")));
         }

@@ -42,6 +42,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .route("/get", get(keys::demo_get))
         .route("/status", get(monitoring::status))
         .route("/health", get(monitoring::health))
+        .route("/cluster/health", get(monitoring::cluster_health))
         .route("/ready", get(monitoring::ready))
         .route("/metrics", get(monitoring::metrics))
         .route("/backup", get(backup::download))

@@ -1,7 +1,6 @@
 //! The store as a typed service. Both protocols translate to it, and it calls [`raft_host`].
 //!
 //! * [`state`]: its settings and parts
-//! * [`condition`]: whether this node is a member and has a leader
 //! * [`replicated`]: writes and the confirmation of reads, retried while that is safe
 //! * [`confirmations`]: the round trips that reads share
 //! * [`keys`]: reads and writes with revisions
@@ -13,7 +12,6 @@
 //! * [`urls`]: the members' URLs for etcd's clients
 //! * [`metrics`], [`counters`]: the figures for Prometheus
 
-mod condition;
 mod confirmations;
 mod counters;
 mod keys;
@@ -41,12 +39,11 @@ impl Service {
     /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
-        let [a, b, c, d, e, f] = [(); 6].map(|()| self.clone());
-        spawn(async move { condition::follow(&a.node, a.settings.id, &a.condition).await });
+        let [a, b, c, d, e] = [(); 5].map(|()| self.clone());
+        spawn(async move { a.warn_of_space().await });
         spawn(async move { b.confirmations.run(&b.node, b.settings.request_timeout).await });
         spawn(async move { c.run_lease_clock().await });
         spawn(async move { d.dispatch_changes().await });
         spawn(async move { e.publish_urls().await });
-        spawn(async move { f.warn_of_space().await });
     }
 }

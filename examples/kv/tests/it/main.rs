@@ -22,6 +22,7 @@ mod handbook;
 #[cfg(target_os = "linux")]
 mod hanging_disk;
 mod harness;
+mod health;
 mod http;
 #[cfg(target_os = "linux")]
 mod leading;
@@ -42,6 +43,8 @@ mod simulated;
 #[cfg(target_os = "linux")]
 mod slow_names;
 mod snapshots;
+#[cfg(target_os = "linux")]
+mod stateful_set;
 mod status;
 mod talk;
 mod torture;

@@ -405,7 +405,8 @@ fn the_command_line_manages_the_cluster_through_any_node() {
         .unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watch.stdout.take().unwrap()));
     for _ in 0..20 {
-        assert!(lines.next().unwrap().unwrap().starts_with("node "));
+        let line = lines.next().unwrap().unwrap();
+        assert!(line.starts_with("node ") || line.starts_with("the cluster "), "{line}");
     }
     signal("INT", watch.id());
     while lines.next().is_some() {}

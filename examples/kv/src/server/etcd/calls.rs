@@ -74,7 +74,7 @@ pub(super) fn admit(api: &Api, method: &str, caller: &Caller) -> Result<(), Erro
     needed(method).map_or(Ok(()), |needed| caller.needs(needed))?;
     if method.starts_with("Health/") {
         Ok(())
-    } else if api.service.is_removed() && method != "Maintenance/Status" {
+    } else if api.service.node.is_removed() && method != "Maintenance/Status" {
         Err(Error::MEMBER_REMOVED)
     } else if caller.needs_leader && api.service.node.view().leader.is_none() {
         Err(Error::NO_LEADER)

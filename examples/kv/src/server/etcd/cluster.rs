@@ -30,7 +30,7 @@ pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
     let service = &api.service;
     let status = service.node.status().await.ok_or(Error::TIMEOUT)?;
     let space = service.space();
-    let leader = status.leader.filter(|_| !service.is_removed());
+    let leader = status.leader.filter(|_| !service.node.is_removed());
     let alarms = alarms(api).into_iter().map(|member| format!("memberID:{member} alarm:NOSPACE "));
     let leaderless = leader.is_none().then(|| Error::NO_LEADER.to_string());
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -14,7 +14,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
 fn status(api: &Api, request: &HealthCheckRequest) -> ServingStatus {
     if !request.service.is_empty() {
         ServingStatus::ServiceUnknown
-    } else if api.service.is_removed() || *api.service.settings.stopping.borrow() {
+    } else if api.service.node.is_removed() || *api.service.settings.stopping.borrow() {
         ServingStatus::NotServing
     } else {
         ServingStatus::Serving

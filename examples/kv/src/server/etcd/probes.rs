@@ -5,6 +5,7 @@ use std::fmt::Write;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use raft_core::ReadMode;
+use raft_host::health::ProblemKind;
 use serde_json::json;
 
 use super::api::Caller;
@@ -81,7 +82,7 @@ async fn trouble(service: &Service, is_serializable: bool, ignores_space: bool) 
     if !ignores_space && service.lack_of_space().is_some() {
         return Some("ALARM NOSPACE".to_owned());
     }
-    if !is_serializable && (service.node.view().leader.is_none() || service.is_removed()) {
+    if !is_serializable && (service.node.view().leader.is_none() || service.node.is_removed()) {
         return Some("RAFT NO LEADER".to_owned());
     }
     let read = check(service, if is_serializable { "serializable_read" } else { "linearizable_read" }).await;
@@ -89,20 +90,23 @@ async fn trouble(service: &Service, is_serializable: bool, ignores_space: bool) 
 }
 
 async fn check(service: &Service, name: &str) -> Result<(), String> {
-    match name {
-        // A node that finds corrupt or diverged data stops.
-        "data_corruption" => Ok(()),
-        "linearizable_read" => {
-            service.confirm(ReadMode::Quorum, service.deadline()).await.map_err(|error| error.to_string())
-        }
-        _ => match service.node.status().await {
-            None => Err(UNRESPONSIVE.to_owned()),
-            Some(node) if name == "non_learner" && node.conf_state.learners.contains(&node.id) => {
-                Err("this node is a learner".to_owned())
-            }
-            Some(_) => Ok(()),
-        },
+    if name == "non_learner" {
+        let node = service.node.status().await.ok_or(UNRESPONSIVE)?;
+        let is_learner = node.conf_state.learners.contains(&node.id);
+        return if is_learner { Err("this node is a learner".to_owned()) } else { Ok(()) };
     }
+    if name == "linearizable_read" {
+        service.confirm(ReadMode::Quorum, service.deadline()).await.map_err(|error| error.to_string())?;
+    }
+    let health = service.node.health().await;
+    let problem = match name {
+        "linearizable_read" => health.why_not_serving(),
+        "data_corruption" => {
+            health.problem(ProblemKind::Diverged).or(health.problem(ProblemKind::DigestMismatch))
+        }
+        _ => health.problem(ProblemKind::Unreachable),
+    };
+    problem.map_or(Ok(()), |problem| Err(problem.to_string()))
 }
 
 async fn metrics(service: &Service, caller: &Caller) -> Result<impl IntoResponse + use<>, Failure> {

@@ -12,7 +12,7 @@ use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use slog::info;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::api::{Api, Shared};
 use super::request::Head;
@@ -180,9 +180,18 @@ async fn attempt(api: &Api, head: &Head, task: Task) -> Result<Tried, Error> {
     let (result, repeatable) = match task {
         Task::Set(member) => {
             let happened = happened(&member, &current_members(api, head).await?);
+            let (id, votes) = (member.id, member.votes);
             let changed = node.set_member(member, head.deadline).await;
+            let mut body = changed.map(|changed| described(happened, Some(&changed)));
+            if votes
+                && let Ok(body) = &mut body
+                && let Ok(health) = timeout_at(head.deadline, node.cluster_health()).await
+                && let Some(warning) = health.warning_for_new_voter(id, None)
+            {
+                body.insert("warning".to_owned(), warning.into());
+            }
             // The next leader can do the rest.
-            (changed.map(|changed| done(happened, Some(&changed))), true)
+            (body.map(|body| json(StatusCode::OK, &body)), true)
         }
         Task::Remove { id, force } => {
             let now = current_members(api, head).await?;

@@ -10,12 +10,13 @@ use raft_kv::machine::Answer;
 use raft_proto::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::condition::Leaderless;
 use super::state::Service;
 use crate::server::error::Error;
 
 /// The pause before the next attempt. It ends early if role, term or leader change.
 pub(in crate::server) const AGAIN: Duration = Duration::from_millis(50);
+/// The time without a leader after which an impatient write ends.
+const LEADERLESS_WRITE: Duration = Duration::from_millis(700);
 
 /// A command to replicate.
 pub(in crate::server) struct Proposal {
@@ -40,7 +41,7 @@ impl Service {
         loop {
             let view = self.node.view();
             let tried = match view.leader {
-                _ if self.is_removed() => Attempt::Refused(Err(Error::Removed)),
+                _ if self.node.is_removed() => Attempt::Refused(Err(Error::Removed)),
                 None => Attempt::NotDone(Err(Error::no_leader(view))),
                 Some(_) => attempt(view).await,
             };
@@ -117,12 +118,9 @@ impl Service {
 
     /// Waits until this node has known no leader for longer than an election usually takes.
     async fn leader_lost(&self) {
-        // The condition may lag behind a leader that was just found.
-        while self.node.view().leader.is_some()
-            || self.condition.borrow().leaderless < Leaderless::TooLongForWrites
-        {
-            sleep(4 * AGAIN).await;
-        }
+        // Most writes end before this, and needn't subscribe to the view.
+        sleep(4 * AGAIN).await;
+        self.node.leaderless_for(LEADERLESS_WRITE).await;
     }
 
     /// Waits until this node's state includes every write that was acknowledged before.
@@ -135,7 +133,7 @@ impl Service {
             match confirmed {
                 Ok(()) => Attempt::Decided(Ok(())),
                 // The removal arrived while the read was waiting.
-                Err(_) if self.is_removed() => Attempt::Refused(Err(Error::Removed)),
+                Err(_) if self.node.is_removed() => Attempt::Refused(Err(Error::Removed)),
                 Err(error @ ReadError::LeasesAreOff) => Attempt::Refused(Err(Error::Read(error))),
                 Err(ReadError::NoLeader) => Attempt::NotDone(Err(Error::no_leader(self.node.view()))),
                 Err(error) => Attempt::NotDone(Err(Error::Read(error))),

@@ -13,7 +13,6 @@ use slog::Logger;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::condition::{Condition, Leaderless};
 use super::confirmations::Confirmations;
 use super::memory::{Charged, Memory};
 use crate::access::{Denied, Identity, Right};
@@ -27,6 +26,8 @@ use crate::web::watch::Monitor;
 
 /// The number of backups that a node sends at once. Each has a thread, and keeps old values in memory.
 const BACKUPS: usize = 8;
+/// The time without a leader after which streams that require one end.
+const LEADERLESS_STREAM: Duration = Duration::from_secs(2);
 
 /// The settings that both protocols need.
 pub(in crate::server) struct Settings {
@@ -80,7 +81,6 @@ pub(in crate::server) struct Service {
     backups: Arc<Semaphore>,
     /// The only permit for computing a checksum, which keeps old values in memory.
     pub(super) checksums: Semaphore,
-    pub(super) condition: watch::Sender<Condition>,
     /// Whether the store is known to count revisions.
     pub(super) is_enabled: AtomicBool,
     pub(super) watches: Mutex<Watches>,
@@ -101,7 +101,6 @@ impl Service {
             backups: Arc::new(Semaphore::new(BACKUPS)),
             checksums: Semaphore::new(1),
             confirmations: Confirmations::default(),
-            condition: watch::Sender::default(),
             is_enabled: AtomicBool::new(false),
             watches: Mutex::default(),
             opened: Notify::new(),
@@ -142,17 +141,15 @@ impl Service {
         let _ = self.settings.stopping.clone().wait_for(|stopping| *stopping).await;
     }
 
-    /// Returns whether this node was removed from the cluster.
-    pub(in crate::server) fn is_removed(&self) -> bool {
-        self.condition.borrow().is_removed
-    }
-
     /// Waits until streams must move to another node, and returns the reason.
     pub(in crate::server) async fn unfit(&self, needs_leader: bool) -> Error {
-        let is_leaderless = |now: &Condition| needs_leader && now.leaderless >= Leaderless::TooLongForStreams;
-        // The sender outlives this call.
-        let _ = self.condition.subscribe().wait_for(|now| now.is_removed || is_leaderless(now)).await;
-        if self.is_removed() { Error::Removed } else { Error::no_leader(self.node.view()) }
+        tokio::select! {
+            biased;
+            () = self.node.removed() => Error::Removed,
+            () = self.node.leaderless_for(LEADERLESS_STREAM), if needs_leader => {
+                Error::no_leader(self.node.view())
+            }
+        }
     }
 
     /// Waits until the budget of responses has these bytes.

@@ -15,8 +15,17 @@ use crate::web::failure::Failure;
 use crate::web::origin::FORWARDED;
 
 /// The paths that operators and health checks use.
-const VITAL: [&str; 8] =
-    ["/limit", "/status", "/health", "/ready", "/metrics", "/members", "/transfer", "/log-level"];
+const VITAL: [&str; 9] = [
+    "/limit",
+    "/status",
+    "/health",
+    "/cluster/health",
+    "/ready",
+    "/metrics",
+    "/members",
+    "/transfer",
+    "/log-level",
+];
 
 /// The [`Protocol`] of a router.
 pub(crate) struct Routes {
