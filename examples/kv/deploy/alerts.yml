@@ -3,12 +3,13 @@
 groups:
   - name: raft-kv
     rules:
+      # Also fires for a node that waits for a repair, or has stopped because its data has diverged.
       - alert: RaftKvNodeDown
         expr: up{job=~".*raft-kv.*"} == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} doesn't respond. Start it, or replace it."
+          summary: "{{ $labels.instance }} doesn't respond. Read its log, then start it or replace it."
 
       - alert: RaftKvNoLeader
         expr: etcd_server_has_leader{job=~".*raft-kv.*"} == 0
@@ -41,13 +42,13 @@ groups:
           summary: "Node {{ $labels.member }} isn't healthy. `raft-kv health --cluster` has the reason."
 
       - alert: RaftKvDiverged
-        expr: raft_problem{job=~".*raft-kv.*", kind=~"diverged|digest_mismatch"} == 1
+        expr: raft_problem{job=~".*raft-kv.*", kind="digest_mismatch"} == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has other data than its peers. Keep all data directories."
 
       - alert: RaftKvDamaged
-        expr: raft_problem{job=~".*raft-kv.*", kind=~"damaged|awaiting_repair"} == 1
+        expr: raft_problem{job=~".*raft-kv.*", kind="damaged"} == 1
         for: 5m
         labels: { severity: critical }
         annotations:

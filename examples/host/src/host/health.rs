@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raft_driver::disk::Quarantine;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Index, NodeId};
@@ -33,11 +34,15 @@ impl<M: Machine> Host<M> {
             answered.await.ok()
         };
         timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_else(|| {
-            let detail = match &*self.node.ended.borrow() {
-                Some(Err(reason)) => format!("the node has failed: {reason}"),
-                _ => "the node doesn't respond".to_owned(),
-            };
-            NodeHealth::new(self.node.starter.node, Some(Problem::new(ProblemKind::Unreachable, detail)))
+            let (starter, ended) = (&self.node.starter, self.node.ended.borrow().clone());
+            let silent =
+                |detail| NodeHealth::new(starter.node, Some(Problem::new(ProblemKind::Unreachable, detail)));
+            let Some(Err(reason)) = ended else { return silent("the node doesn't respond".to_owned()) };
+            let mut health = silent(format!("the node has failed: {reason}"));
+            if Quarantine::is_imposed(&starter.options.data_dir) {
+                health.add(Problem::new(ProblemKind::Diverged, reason));
+            }
+            health
         })
     }
 

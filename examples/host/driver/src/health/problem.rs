@@ -30,12 +30,10 @@ macro_rules! kinds {
 kinds! {
     /// The node doesn't respond.
     Unreachable = "unreachable",
-    /// The node's data differs from that of the cluster.
+    /// The node has stopped, because its data differs from that of the cluster.
     Diverged = "diverged",
     /// The states of the nodes differ, and no majority shows which one is right.
     DigestMismatch = "digest_mismatch",
-    /// The node can't use its files, and waits until it may replace them.
-    AwaitingRepair = "awaiting_repair",
     /// The node was removed from the cluster, or isn't added yet.
     NotMember = "not_member",
     /// The disk is full.

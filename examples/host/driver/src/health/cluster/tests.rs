@@ -69,7 +69,7 @@ fn a_dead_voter_is_listed_and_named_as_the_reason() {
 
 #[test]
 fn a_fault_of_the_whole_node_lowers_the_tolerance_and_a_warning_does_not() {
-    for (kind, tolerance) in [(ProblemKind::Repaired, 1), (ProblemKind::AwaitingRepair, 0)] {
+    for (kind, tolerance) in [(ProblemKind::Repaired, 1), (ProblemKind::Diverged, 0)] {
         let mut nodes = three();
         nodes[2].add(Problem::new(kind, ""));
         assert_eq!(ClusterHealth::of(&nodes).tolerance, Some(tolerance));
