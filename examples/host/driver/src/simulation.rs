@@ -1,8 +1,9 @@
 //! Tests your own state machine in a simulated cluster. Needs the feature `simulation`.
 //!
 //! [`simulate`] runs the type that you ship, a [`StateMachine`](crate::StateMachine) or a
-//! [`DurableMachine`](crate::DurableMachine), on the code that makes a `Host`'s decisions. The network, the
-//! clocks and the log are simulated, and your machine's files are real. Give it three functions:
+//! [`DurableMachine`](crate::DurableMachine), on the code that makes a `Host`'s decisions. That includes the
+//! log files and the handshake. The network, the clocks and the log's syncs are simulated. Give it three
+//! functions:
 //!
 //! ```
 //! # extern crate raft_driver as raft_host;
@@ -38,6 +39,7 @@
 //! ```
 //!
 //! A seed determines its whole run, so a failure can be repeated. Run a hundred seeds or more.
+//! [`Simulation`] adds several groups, a rolling upgrade and [bad machines](#bad-machines).
 //!
 //! # Fuzzing
 //!
@@ -58,8 +60,8 @@
 //! and repeat it on other nodes. Meanwhile:
 //!
 //! - Messages are lost, delayed, reordered and duplicated, and links are partitioned.
-//! - Nodes crash, and lose their unfinished log writes and their latest commit index. Each node has a
-//!   directory that survives. A crash either drops the machine, or leaves the files as `kill -9` would.
+//! - Nodes crash, also in the middle of a write, and lose any unsynced sectors of their log. Each machine
+//!   has a directory that survives. A crash either drops the machine, or leaves the files as `kill -9` would.
 //! - Machines are slow or stall for seconds, so they get large batches and fall behind. Logs are slow, or
 //!   report a full disk.
 //! - Snapshots are frequent, and the log is cut after them. The function that writes a snapshot runs after
@@ -77,16 +79,54 @@
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.
 //!
+//! # Bad machines
+//!
+//! With [`Simulation::bad_machines`], the nodes run with self-repair, divergence detection and a leader
+//! policy, and each group keeps at least three voters. Between all other faults, one node at a time gets a
+//! flipped bit while it runs, starts with a damaged, truncated or missing file, loses its disk, or is
+//! restored from a declared copy. Full disks refuse writes, and links lose large packets. All checks above
+//! still hold, and these:
+//!
+//! - A replica that calls itself [healthy](crate::health) serves a write and a read within ten election
+//!   timeouts, while the faults last.
+//! - No node reports a divergence.
+//! - Once the faults end, each member is healthy and has intact files, without a manual step.
+//!
+//! The run then ends with one lasting fault, which the first byte chooses:
+//!
+//! | byte | fault | check |
+//! |---|---|---|
+//! | 0, 1, 2 | the leader has a slow disk, a full disk, a hung machine | another node leads within 15 s, and stays |
+//! | 3 | all disks are slow | leadership stays |
+//! | 4 | the preferred node restarts | leadership returns to it, and stays |
+//! | 5 | nodes stop while the cluster's health allows it | the others serve |
+//! | 6 | a majority is damaged | it leaves its files in place |
+//! | 7 | a disk returns that was replaced | the others refuse it |
+//! | 8 | a node applies another command | it alone stops, if your machine has a `digest` |
+//! | 9, 10, 11 | undeclared copies, between further crashes, partitions and membership changes | no node follows a leader with another history or takes its snapshot, and none stops whose leader has its whole log |
+//!
+//! [`Report::count`] tells which faults and remedies have occurred.
+//!
 //! # Limits
 //!
 //! Crashes happen between the calls of your machine, and keep everything that it has written to its files. So
 //! the simulation finds neither a missing `fsync` nor a transaction that isn't atomic. It has a single
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
+//!
+//! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
+//! log, but no file names. The code of `Host` itself doesn't run: its threads, sockets and retries.
+//!
+//! All files are in a temporary directory, so a `TMPDIR` in memory makes runs faster. Runs on several threads
+//! are queued if the process may open fewer than 64 files for each.
 
+mod builder;
 mod clients;
 mod cluster;
+mod connections;
+mod damage;
 mod files;
+mod history;
 mod install_gate;
 mod ledger;
 mod liveness;
@@ -94,35 +134,31 @@ mod log;
 mod network;
 mod node;
 mod outcome;
+mod place;
+mod probes;
 mod reference;
+mod replica;
 mod requests;
 mod script;
 mod settings;
+mod slots;
 mod subject;
 mod trail;
+mod trials;
 
 use std::fmt::Debug;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use bytes::Bytes;
-use raft_sim::choices::Choices;
 
 use crate::machine::Machine;
-use cluster::Cluster;
-use outcome::Check;
-use requests::Requests;
-use settings::Settings;
-use subject::{Comparable, Subject};
-use trail::Trail;
 
+pub use builder::Simulation;
 /// The random numbers from which you make commands.
 pub use fastrand::Rng;
-pub use outcome::{Failure, Report};
-
-/// The number of bytes that a seed stands for. They make several hundred requests and faults.
-const SEED_BYTES: usize = 1_500;
+pub use outcome::{Failure, Mark, Report};
+pub use settings::Remedy;
 
 /// Simulates a cluster of your state machine, with the requests and faults that follow from `seed`. See the
 /// [module](self) for an example.
@@ -141,9 +177,7 @@ pub fn simulate<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + Debug>
     command: impl Fn(&mut Rng) -> C,
     view: impl Fn(&M::State) -> V,
 ) -> Result<Report, Failure> {
-    let mut rng = Rng::with_seed(seed);
-    let data: Vec<u8> = std::iter::repeat_with(|| rng.u8(..)).take(SEED_BYTES).collect();
-    simulate_bytes(&data, open, command, view).map_err(|failure| Failure { seed: Some(seed), ..failure })
+    Simulation::new(open, command, view).simulate(seed)
 }
 
 /// Like [`simulate`], but `data` decides what happens: the first bytes choose the cluster and its settings,
@@ -157,29 +191,5 @@ pub fn simulate_bytes<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + 
     command: impl Fn(&mut Rng) -> C,
     view: impl Fn(&M::State) -> V,
 ) -> Result<Report, Failure> {
-    let subject = Subject { open: &open, command: &|rng| command(rng).into(), view: &view };
-    let mut trail = Trail::default();
-    let result = catch_unwind(AssertUnwindSafe(|| run(data, &subject, &mut trail))).unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str);
-        let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(format!("a node panics: {}", message.unwrap_or("no message")))
-    });
-    result.map_err(|reason| Failure { seed: None, reason, trail: trail.into_lines() })
-}
-
-fn run<M: Machine<Output: Debug>, V: Comparable>(
-    data: &[u8],
-    subject: &Subject<'_, M, V>,
-    trail: &mut Trail,
-) -> Check<Report> {
-    let root = tempfile::tempdir().map_err(|error| format!("can't create a temporary directory: {error}"))?;
-    let mut choices = Choices::new(data);
-    let settings = Settings::choose(&mut choices);
-    let mut requests = Requests::new(Cluster::new(subject, settings, root.path(), trail)?);
-    settings.ids().try_for_each(|id| requests.cluster.start(id))?;
-    while !choices.is_empty() {
-        script::act(&mut requests, &mut choices)?;
-    }
-    liveness::check(&mut requests)?;
-    Ok(requests.cluster.report)
+    Simulation::new(open, command, view).simulate_bytes(data)
 }

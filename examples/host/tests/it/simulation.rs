@@ -7,6 +7,7 @@
 //! RAFT_HOST_SEEDS=1000 cargo test --release -p raft-host --test it simulation
 //! ```
 
+pub(crate) mod bad_machines;
 mod durable;
 mod in_memory;
 
@@ -32,10 +33,13 @@ fn database(seed: u64, behaviour: Behaviour) -> Outcome {
     simulate(seed, |directory| Database::open(directory, behaviour), number, Database::state)
 }
 
+fn seeds(default: u64) -> u64 {
+    std::env::var("RAFT_HOST_SEEDS").map_or(cases::of(default), |text| text.parse().unwrap())
+}
+
 /// Runs seeds that must pass, from `first` on. Returns a function that sums a count of their reports.
 fn pass(first: u64, run: impl Fn(u64) -> Outcome) -> impl Fn(fn(&Report) -> u64) -> u64 {
-    let count = std::env::var("RAFT_HOST_SEEDS").map_or(cases::of(30), |text| text.parse().unwrap());
-    let reports: Vec<Report> = (first..first + count).map(|seed| run(seed).unwrap()).collect();
+    let reports: Vec<Report> = (first..first + seeds(30)).map(|seed| run(seed).unwrap()).collect();
     move |count| reports.iter().map(count).sum()
 }
 

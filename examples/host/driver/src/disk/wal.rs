@@ -284,7 +284,7 @@ impl Wal {
         let end = self.end.saturating_add(record);
         let mut len = self.len;
         if end > len {
-            len = if record > LONG { end } else { end.next_multiple_of(GROWTH) };
+            len = if record > LONG { end } else { end.next_multiple_of(growth()) };
             bytes.resize(bytes.len() + (len - end) as usize, 0);
         }
         let written = file.write(self.end, &bytes).and_then(|()| file.flush());
@@ -398,6 +398,15 @@ fn begin(
     Ok((segment, file, places, bytes.len() as u64))
 }
 
+/// Returns the step in which files grow. A simulation has thousands of short ones, and no syncs to speed up.
+fn growth() -> u64 {
+    #[cfg(feature = "simulation")]
+    if super::system::simulated::is_active() {
+        return 2 << 10;
+    }
+    GROWTH
+}
+
 /// Turns places in a buffer into places in a file, where the buffer was written at `offset`.
 fn located(segment: &Arc<Segment>, offset: u64, places: Vec<Range<usize>>) -> Vec<Place> {
     places.into_iter().map(|bytes| Place::new(segment, offset, bytes)).collect()
@@ -408,7 +417,7 @@ fn located(segment: &Arc<Segment>, offset: u64, places: Vec<Range<usize>>) -> Ve
 pub(super) fn ends_cleanly(content: &[u8], [first, last]: &[Range<usize>; 2], segment_bytes: u64) -> bool {
     let len = content.len() as u64;
     let is_unpadded = content.len() == last.end && (first == last || last.len() as u64 > LONG);
-    (is_unpadded || len.is_multiple_of(GROWTH))
+    (is_unpadded || len.is_multiple_of(growth()))
         && content.get(last.end..).is_some_and(|rest| rest.iter().all(|byte| *byte == 0))
         && (last.end.saturating_sub(first.end) as u64) < segment_bytes
 }

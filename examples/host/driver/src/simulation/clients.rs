@@ -4,10 +4,11 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use raft_core::{ReadError, ReadMode};
-use raft_proto::{Index, LogPosition, NodeId};
+use raft_proto::{Index, LogPosition};
 
 use super::ledger::Ledger;
 use super::outcome::{Check, Report};
+use super::place::Place;
 use super::reference::{Effect, Reference};
 use super::subject::Comparable;
 use crate::driver::Read;
@@ -17,7 +18,7 @@ use crate::write::{Applied, Write, WriteError};
 
 struct WriteCall<T> {
     number: u64,
-    node: NodeId,
+    node: Place,
     /// The command as it goes into the log.
     command: Bytes,
     /// The last index that was committed before the call.
@@ -27,7 +28,7 @@ struct WriteCall<T> {
 }
 
 struct ReadCall {
-    node: NodeId,
+    node: Place,
     /// The index of the last command that took effect before the call.
     least: Index,
     outcome: Receiver<Result<(), ReadError>>,
@@ -56,7 +57,7 @@ impl<T: Debug> Clients<T> {
     /// Begins a write on a node, when the log is committed up to `after`.
     pub(super) fn write(
         &mut self,
-        node: NodeId,
+        node: Place,
         command: Bytes,
         after: Index,
         is_forwarded: bool,
@@ -69,20 +70,20 @@ impl<T: Debug> Clients<T> {
     }
 
     /// Begins a read on a node, which must see the command at index `least`.
-    pub(super) fn read(&mut self, node: NodeId, mode: ReadMode, least: Index) -> Read {
+    pub(super) fn read(&mut self, node: Place, mode: ReadMode, least: Index) -> Read {
         let (answer, outcome) = oneshot::channel();
         self.reads.push(ReadCall { node, least, outcome });
         Read { mode, answer }
     }
 
     /// Stops waiting for a node. Its writes may still take effect.
-    pub(super) fn abandon(&mut self, node: NodeId) {
+    pub(super) fn abandon(&mut self, node: Place) {
         self.writes.retain(|call| call.node != node);
         self.reads.retain(|call| call.node != node);
     }
 
     /// Describes a call that waits on this node, if there is one.
-    pub(super) fn waiting_on(&self, node: NodeId) -> Option<String> {
+    pub(super) fn waiting_on(&self, node: Place) -> Option<String> {
         let write = self.writes.iter().find(|call| call.node == node);
         let read = || self.reads.iter().any(|call| call.node == node).then(|| "a read".to_owned());
         write.map(|call| format!("write {}", call.number)).or_else(read)
@@ -96,16 +97,21 @@ impl<T: Debug> Clients<T> {
     /// Checks and returns the calls that have ended on a node, whose machine has applied this index.
     pub(super) fn collect<M: Machine<Output = T>, V: Comparable>(
         &mut self,
-        (node, applied): (NodeId, Index),
+        (node, applied): (Place, Index),
         reference: &Reference<'_, M, V>,
         report: &mut Report,
     ) -> Check<Vec<Ended>> {
         let mut ended = Vec::new();
+        if !self.writes.iter().any(|call| call.node == node)
+            && !self.reads.iter().any(|call| call.node == node)
+        {
+            return Ok(ended);
+        }
         for mut call in std::mem::take(&mut self.writes) {
             let outcome = match (call.node == node).then(|| call.outcome.try_recv()) {
                 Some(Ok(outcome)) => outcome,
                 Some(Err(TryRecvError::Closed)) => {
-                    return Err(format!("node {node} drops write {} without an outcome", call.number));
+                    return Err(format!("{node} drops write {} without an outcome", call.number));
                 }
                 Some(Err(TryRecvError::Empty)) | None => {
                     self.writes.push(call);
@@ -116,7 +122,7 @@ impl<T: Debug> Clients<T> {
                 Ok(done) => {
                     self.check_applied(&call, done, applied, reference, report).map_err(|problem| {
                         let (number, index) = (call.number, done.index);
-                        format!("node {node} acknowledges write {number} at index {index}, but {problem}")
+                        format!("{node} acknowledges write {number} at index {index}, but {problem}")
                     })?
                 }
                 Err(error) => self.check_error(&call, error, reference, report)?,
@@ -127,7 +133,7 @@ impl<T: Debug> Clients<T> {
             match (call.node == node).then(|| call.outcome.try_recv()) {
                 Some(Ok(Ok(()))) if applied < call.least => {
                     return Err(format!(
-                        "node {node} serves a read at index {applied}, but the command at index {} was \
+                        "{node} serves a read at index {applied}, but the command at index {} was \
                          committed before the read began",
                         call.least
                     ));
@@ -137,7 +143,7 @@ impl<T: Debug> Clients<T> {
                     ended.push(Ended::Read(outcome));
                 }
                 Some(Err(TryRecvError::Closed)) => {
-                    return Err(format!("node {node} drops a read without an outcome"));
+                    return Err(format!("{node} drops a read without an outcome"));
                 }
                 Some(Err(TryRecvError::Empty)) | None => self.reads.push(call),
             }
@@ -185,7 +191,7 @@ impl<T: Debug> Clients<T> {
         reference: &Reference<'_, M, V>,
         report: &mut Report,
     ) -> Check {
-        let told = format!("write {} on node {} failed with \"{error}\"", call.number, call.node);
+        let told = format!("write {} on {} failed with \"{error}\"", call.number, call.node);
         match error {
             WriteError::Unknown(_) => report.unknown += 1,
             WriteError::Expired(_) => {

@@ -14,6 +14,8 @@ pub(super) struct InstallGate {
     /// Each frozen state holds a clone.
     frozen: Arc<()>,
     is_install_next: Arc<AtomicBool>,
+    /// Whether the state is frozen for a digest.
+    pub(super) has_digest: bool,
 }
 
 impl InstallGate {
@@ -25,7 +27,8 @@ impl InstallGate {
 
     /// Returns whether the applier must wait.
     pub(super) fn is_closed(&self) -> bool {
-        self.is_install_next.load(Ordering::Relaxed) && Arc::strong_count(&self.frozen) > 1
+        self.is_install_next.load(Ordering::Relaxed)
+            && (self.has_digest || Arc::strong_count(&self.frozen) > 1)
     }
 
     /// Runs a task, and keeps track of the state that it freezes for a peer.

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use raft_core::ReadMode;
-use raft_proto::NodeId;
 
 use super::clients::Ended;
+use super::cluster::Group;
+use super::damage;
 use super::outcome::Check;
+use super::place::Place;
 use super::requests::Requests;
 use super::settings::TICK;
 use super::subject::Comparable;
-use crate::address_book::members;
 use crate::machine::Machine;
 
 /// The time within which everything must finish, in seconds.
@@ -23,14 +24,15 @@ const PAUSE: u64 = 4 * TICK;
 /// The nodes that have served a client since the faults ended.
 #[derive(Default)]
 struct Served {
-    writes: BTreeSet<NodeId>,
-    reads: BTreeSet<NodeId>,
+    writes: BTreeSet<Place>,
+    reads: BTreeSet<Place>,
 }
 
 /// Ends all faults. Then each member must serve a write and a read, finish its earlier calls, and apply all
-/// commands, and each `write_once` must succeed.
+/// commands, and each `write_once` must succeed. A bad machine must become healthy by itself.
 pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
-    requests.cluster.repair_all()?;
+    requests.cluster.end_all_faults()?;
+    requests.cluster.settings.ids().try_for_each(|id| requests.cluster.upgrade(id))?;
     requests.wait(PAUSE)?;
     let (end, mut served) = (requests.cluster.now() + PATIENCE * 1_000_000, Served::default());
     while let Some(missing) = attempt(requests, &served)? {
@@ -53,34 +55,42 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
     requests: &mut Requests<'_, M, V>,
     served: &Served,
 ) -> Check<Option<String>> {
-    let cluster = &mut requests.cluster;
-    let leader = cluster.leader().and_then(|id| Some((id, cluster.process(id)?)));
-    let Some((leader, process)) = leader else { return Ok(Some("there is no leader".to_owned())) };
-    let members: BTreeSet<NodeId> = members(&process.driver.raft().status().conf_state).collect();
-    let mut missing = None;
-    if let Some(client) = requests.unfinished() {
-        requests.write_once(leader, client, 0)?;
-        missing = Some(format!("the `write_once` of client {client} doesn't succeed"));
+    let (settings, mut missing) = (requests.cluster.settings, None);
+    for group in settings.groups() {
+        let Some(leader) = requests.cluster.leader(group) else {
+            return Ok(Some(format!("there is no leader in group {group}")));
+        };
+        if let Some(client) = requests.unfinished(group) {
+            requests.write_once(leader, client, 0)?;
+            missing = Some(format!("the `write_once` of client {client} doesn't succeed"));
+        }
     }
-    for id in members {
-        let last = requests.cluster.reference.last_effect();
-        let applied =
-            requests.cluster.process(id).map(|process| process.applier.applied()).unwrap_or_default();
-        let waiting = requests.cluster.clients.waiting_on(id);
+    for at in requests.cluster.members() {
+        let Group { clients, reference } = &requests.cluster.groups[at.group];
+        let (last, waiting) = (reference.last_effect(), clients.waiting_on(at));
+        let applier = requests.cluster.replica(at).map(|replica| &replica.applier);
+        let (applied, version) =
+            applier.map(|it| (it.applied(), it.machine.command_version())).unwrap_or_default();
         // A follower learns that a forwarded write was lost from the reply to a later one.
-        if !served.writes.contains(&id) || waiting.is_some() {
-            requests.write(id, 1, 0)?;
+        if !served.writes.contains(&at) || waiting.is_some() {
+            requests.write(at, 1, 0)?;
         }
-        if !served.reads.contains(&id) {
-            requests.read(id, ReadMode::Quorum)?;
+        if !served.reads.contains(&at) {
+            requests.read(at, ReadMode::Quorum)?;
         }
+        let fault = settings.setup.bad_machines.then(|| requests.cluster.node(at.id).fault()).flatten();
         let problems = [
-            (applied < last).then(|| format!("node {id} has applied index {applied} of {last}")),
-            waiting.map(|call| format!("{call} on node {id} doesn't end")),
-            (!served.writes.contains(&id)).then(|| format!("no write succeeds on node {id}")),
-            (!served.reads.contains(&id)).then(|| format!("no read succeeds on node {id}")),
+            fault.map(|fault| format!("node {} {fault}", at.id)),
+            (applied < last).then(|| format!("{at} has applied index {applied} of {last}")),
+            waiting.map(|call| format!("{call} on {at} doesn't end")),
+            (!served.writes.contains(&at)).then(|| format!("no write succeeds on {at}")),
+            (!served.reads.contains(&at)).then(|| format!("no read succeeds on {at}")),
+            (version < M::KNOWN_COMMANDS).then(|| format!("{at} allows only commands of version {version}")),
         ];
         missing = missing.or(problems.into_iter().flatten().next());
+        if missing.is_none() && !damage::has_recovered(&mut requests.cluster, at.id)? {
+            missing = Some(format!("node {} still has a damaged file", at.id));
+        }
     }
-    Ok(missing)
+    Ok(missing.or(requests.changes_members().then(|| "a membership change doesn't end".to_owned())))
 }

@@ -1,158 +1,115 @@
-//! A simulated node: the real driver and the real applier, and what outlives them.
+//! A simulated node: its process, and what outlives that.
 
-use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::ops::Range;
 
-use raft_core::MemoryStorage;
-use raft_proto::{Index, Message, NodeId};
-
+use super::connections::Connections;
 use super::files::Files;
-use super::install_gate::InstallGate;
-use super::log::{Disk, Job, latest_snapshot, open_snapshot};
-use super::outcome::Check;
-use super::reference::Reference;
-use super::subject::{Comparable, Subject};
-use crate::applier::{Applier, OpenError};
-use crate::driver::{Driver, DriverOptions, Offering};
+use super::history::History;
+use super::log::Log;
+use super::replica::Replica;
+use super::settings::QUICK;
+use crate::disk::Unusable;
+use crate::handshake::Identity;
+use crate::health::NodeHealth;
 use crate::machine::Machine;
+use crate::repair::{Manifest, Repair};
 
-const STATE_SURVIVES: &str = "A `StateMachine` must start with the state before the first command, because \
-                              the node applies its log again. To keep the state in files, implement \
-                              `DurableMachine`";
-
-const RECORDS_DIFFER: &str = "A `DurableMachine` must store each batch and its records in one transaction, \
-                              and must keep both once `sync` has returned";
-
-/// The part of a node that a crash ends.
+/// A process that runs its groups.
 pub(super) struct Process<M: Machine> {
-    pub(super) driver: Driver<M, Offering<MemoryStorage>>,
-    pub(super) applier: Applier<M>,
-    pub(super) gate: InstallGate,
-    /// The incarnation of each peer at its last connection, and whether that connection still exists.
-    pub(super) peers: BTreeMap<NodeId, (u64, bool)>,
+    pub(super) replicas: Vec<Replica<M>>,
+    pub(super) log: Log,
+    pub(super) connections: Connections,
+    pub(super) manifest: Manifest,
+    pub(super) ticks: u64,
 }
 
-/// A node that runs or is down. The errors of its methods continue a sentence about it.
+/// A process that can't use its files, and waits for a healthy majority.
+pub(super) struct Waiting {
+    pub(super) repair: Repair,
+    pub(super) unusable: Unusable,
+    pub(super) own: Identity,
+}
+
+pub(super) enum State<M: Machine> {
+    Down,
+    Running(Box<Process<M>>),
+    Waiting(Box<Waiting>),
+}
+
 pub(super) struct Node<M: Machine> {
-    pub(super) id: NodeId,
-    pub(super) process: Option<Process<M>>,
-    /// The number of its starts.
-    pub(super) incarnation: u64,
-    pub(super) disk: Disk,
-    /// The longest times that a disk write and a task of the applier take.
-    pub(super) slowest_write: u64,
+    pub(super) state: State<M>,
+    pub(super) files: Files,
+    /// The log of each group, now and in the copy of the files.
+    pub(super) histories: Vec<History>,
+    pub(super) copied: Option<Vec<History>>,
+    /// Whether it is started as an initial voter, which the documentation forbids after a lost disk.
+    pub(super) bootstraps: bool,
+    /// Whether a fault has changed its files, and it isn't known to have recovered.
+    pub(super) is_damaged: bool,
+    /// Whether any of its files was ever damaged, if only in data that it no longer needs.
+    pub(super) is_harmed: bool,
+    /// Whether it has stopped because it has diverged.
+    pub(super) is_quarantined: bool,
+    /// The latest version of commands that its program knows.
+    pub(super) commands: u32,
+    /// The time that a sync takes.
+    pub(super) sync_time: Range<u64>,
+    /// The longest time that a task of an applier takes.
     pub(super) slowest_task: u64,
-    /// The time until which the applier does nothing.
+    /// The time until which the appliers do nothing.
     pub(super) stalled_until: u64,
-    /// The log while the node is down.
-    log: MemoryStorage,
-    files: Files,
 }
 
-impl<M: Machine<Output: Debug>> Node<M> {
-    pub(super) fn new(id: NodeId, log: MemoryStorage, files: Files) -> Node<M> {
-        let (disk, slowest_write, slowest_task) = (Disk::default(), 0, 0);
+impl<M: Machine> Node<M> {
+    pub(super) fn new(files: Files, groups: usize, bootstraps: bool, commands: u32) -> Node<M> {
         Node {
-            id,
-            process: None,
-            incarnation: 0,
-            disk,
-            slowest_write,
-            slowest_task,
-            stalled_until: 0,
-            log,
+            state: State::Down,
             files,
+            histories: vec![History::default(); groups],
+            copied: None,
+            bootstraps,
+            is_damaged: false,
+            is_harmed: false,
+            is_quarantined: false,
+            commands,
+            sync_time: 0..QUICK,
+            slowest_task: QUICK,
+            stalled_until: 0,
         }
     }
 
-    /// Opens the machine and starts the driver, as `Host::start` does. Returns whether the machine is ahead
-    /// of the stored commit index.
-    pub(super) fn start<V: Comparable>(
-        &mut self,
-        options: DriverOptions,
-        subject: &Subject<'_, M, V>,
-        reference: &Reference<'_, M, V>,
-    ) -> Check<bool> {
-        self.incarnation += 1;
-        let machine = (subject.open)(self.files.path())
-            .map_err(|error| format!("can't open its state machine: {error}"))?;
-        if !M::IS_ON_DISK {
-            let again = |problem| format!("starts and {problem}. {STATE_SURVIVES}");
-            reference.compare(&machine, Index::ZERO).map_err(again)?;
-        }
-        let log = std::mem::take(&mut self.log);
-        let (snapshot, commit) = (latest_snapshot(&log).as_ref().map(open_snapshot), log.hard_state().commit);
-        let opened = Driver::open_storage(options, log, snapshot, machine);
-        let (driver, applier) = opened.map_err(|error| match error {
-            OpenError::Core(_) | OpenError::Disk(_) => format!("stops: {error}"),
-            OpenError::Snapshot(error) => format!("can't restore its snapshot when it starts: {error}"),
-            OpenError::Files(why) => format!("can't start again. {RECORDS_DIFFER}. The node says: {why}"),
-        })?;
-        reference.compare(&applier.machine.read(), applier.applied()).map_err(|problem| {
-            let advice =
-                if M::IS_ON_DISK { RECORDS_DIFFER } else { "Its snapshot must hold the whole state" };
-            format!("starts and {problem}. {advice}")
-        })?;
-        let is_ahead = applier.applied() > commit;
-        let process = self.process.insert(Process {
-            driver,
-            applier,
-            gate: InstallGate::default(),
-            peers: BTreeMap::new(),
-        });
-        process.driver.replace_lost_leaders();
-        Ok(is_ahead)
+    pub(super) fn process(&self) -> Option<&Process<M>> {
+        if let State::Running(process) = &self.state { Some(process) } else { None }
     }
 
-    /// Ends the process after the first few of its disk jobs. If it `is_killed`, the machine's destructors
-    /// don't reach its files.
-    pub(super) fn crash(&mut self, finished: usize, is_killed: bool) -> Check {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
-        self.log = std::mem::take(process.driver.storage_mut().log_mut());
-        self.disk.crash(&mut self.log, finished).map_err(|error| format!("can't write its log: {error}"))?;
-        if is_killed {
-            self.files.kill(process).map_err(|error| format!("has files that can't be copied: {error}"))?;
-        }
-        Ok(())
+    pub(super) fn process_mut(&mut self) -> Option<&mut Process<M>> {
+        if let State::Running(process) = &mut self.state { Some(process) } else { None }
     }
 
-    /// Finishes the oldest disk job. Returns the messages that waited for it.
-    pub(super) fn finish_job(&mut self) -> Check<Vec<Message>> {
-        let (Some(Process { driver, applier, gate, .. }), Some(job)) =
-            (&mut self.process, self.disk.jobs.pop_front())
-        else {
-            return Ok(Vec::new());
-        };
-        let performed = self.disk.perform(driver.storage_mut().log_mut(), &job);
-        performed.map_err(|error| format!("can't write its log: {error}"))?;
-        let Job::Write(write) = job else { return Ok(Vec::new()) };
-        let received = write.batch.snapshot.as_ref().map(open_snapshot);
-        let received = received.inspect(|_| gate.announce(&applier.mailbox));
-        driver.written(write.number, received).map_err(|error| format!("stops: {error}"))?;
-        Ok(write.messages)
-    }
-}
-
-impl<M: Machine<Output: Debug>> Process<M> {
-    /// Runs the applier's next task, and checks the state after it. Returns whether it installed a snapshot.
-    pub(super) fn run_task<V: Comparable>(&mut self, reference: &Reference<'_, M, V>) -> Check<bool> {
-        let restored = |applier: &Applier<M>| applier.mailbox.reports(|reports| reports.restored);
-        let before = restored(&self.applier);
-        self.gate.pass(&self.applier.mailbox.clone(), || _ = self.applier.run_next());
-        if let Some(failure) = self.applier.mailbox.reports(|reports| reports.failure.clone()) {
-            return Err(format!("stops: {failure}"));
+    pub(super) fn identity(&self) -> Option<&Identity> {
+        match &self.state {
+            State::Down => None,
+            State::Running(process) => Some(&process.connections.own),
+            State::Waiting(waiting) => Some(&waiting.own),
         }
-        let has_installed = restored(&self.applier) != before;
-        let compared = reference.compare(&self.applier.machine.read(), self.applier.applied());
-        compared.map(|()| has_installed).map_err(|problem| match has_installed {
-            true => format!(
-                "installs a snapshot and {problem}. A snapshot must hold the whole state, as it was when \
-                 `snapshot` returned"
-            ),
-            false => format!(
-                "{problem}. The effect of a command must depend on nothing but the state, and snapshots and \
-                 restarts must keep all of that"
-            ),
-        })
+    }
+
+    /// Returns the health of all its groups, if they run.
+    pub(super) fn health(&self) -> Option<NodeHealth> {
+        let mut groups = self.process()?.replicas.iter().map(|replica| replica.driver.health());
+        let mut health = groups.next()?;
+        groups.for_each(|group| health.merge(group));
+        Some(health)
+    }
+
+    /// Describes why it isn't healthy, in words that continue a sentence about it.
+    pub(super) fn fault(&self) -> Option<String> {
+        match &self.state {
+            State::Down => Some("is down".to_owned()),
+            State::Waiting(waiting) => {
+                Some(format!("waits for its repair ({:?})", waiting.repair.verdict().err()))
+            }
+            State::Running(_) => Some(format!("isn't healthy ({:?})", self.health()?.fault()?)),
+        }
     }
 }

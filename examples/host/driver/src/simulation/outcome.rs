@@ -31,6 +31,95 @@ pub struct Report {
     pub installed: u64,
     /// The committed changes of the voters or learners.
     pub changes: u64,
+    marks: [u64; Mark::ALL.len()],
+}
+
+impl Report {
+    /// Returns how often a fault or a remedy has occurred.
+    pub fn count(&self, mark: Mark) -> u64 {
+        self.marks[mark as usize]
+    }
+
+    pub(super) fn add(&mut self, mark: Mark) {
+        self.marks[mark as usize] += 1;
+    }
+}
+
+macro_rules! marks {
+    ($(#[$doc:meta] $name:ident,)*) => {
+        /// A coverage mark: a fault or a remedy that a [`Report`] counts.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Mark {
+            $(#[$doc] $name,)*
+        }
+
+        impl Mark {
+            /// All marks.
+            pub const ALL: &[Mark] = &[$(Mark::$name),*];
+        }
+    };
+}
+
+marks! {
+    /// A power failure during a write has lost unsynced sectors.
+    TornWrite,
+    /// A write has found no space, and was repeated.
+    NoSpace,
+    /// The links of a node have passed heartbeats, but no entries.
+    LostLargePackets,
+    /// An idle group has stopped its clock.
+    FellAsleep,
+    /// A command was committed while a member wasn't upgraded.
+    OldMember,
+    /// A command of the latest version was committed.
+    NewCommand,
+    /// A bit has flipped in a file of a running node.
+    FlippedWhileRunning,
+    /// A node has started with a flipped bit.
+    FlippedAtStart,
+    /// A node has started with a truncated file.
+    TruncatedFile,
+    /// A node has started without one of its files.
+    MissingFile,
+    /// A node has lost all of its files.
+    WipedDisk,
+    /// A node was restored from a copy, which was declared.
+    DeclaredCopy,
+    /// A node was restored from a copy, which wasn't declared.
+    UndeclaredCopy,
+    /// A node has applied another command than the others.
+    OtherState,
+    /// A running node has replaced a damaged file.
+    Healed,
+    /// A node has set its files aside.
+    Repaired,
+    /// Damaged nodes without a healthy majority have left their files in place.
+    KeptLastCopy,
+    /// A data directory that was replaced has been kept out of the cluster.
+    RefusedOldDisk,
+    /// A node has computed the digest of its state.
+    Digest,
+    /// A node has stopped because its log has diverged.
+    OtherLogFound,
+    /// A node has stopped because of its digest.
+    OtherStateFound,
+    /// Leadership has left a node with a slow disk.
+    LeftSlowDisk,
+    /// Leadership has left a node with a full disk.
+    LeftFullDisk,
+    /// Leadership has left a node whose state machine hangs.
+    LeftHungMachine,
+    /// Leadership has stayed while all disks were slow.
+    StayedWhileAllSlow,
+    /// Leadership has returned to the preferred node.
+    ReturnedToPreferred,
+    /// A node that called itself healthy has served a write and a read in time.
+    HealthyServed,
+    /// A node has reported a problem instead.
+    Unhealthy,
+    /// A node was stopped because the cluster's health allowed that.
+    StoppedSpareNode,
 }
 
 /// A simulation that found a bug. Print it to see what happened, and how to repeat it.

@@ -35,6 +35,8 @@ pub(super) enum Effect {
 pub(super) struct Reference<'a, M: Machine, V> {
     subject: &'a Subject<'a, M, V>,
     machine: M,
+    /// False once a fault has allowed the nodes to diverge.
+    pub(super) is_binding: bool,
     /// The last entry that is known to be committed.
     last: Index,
     commands: BTreeMap<Index, Committed>,
@@ -54,6 +56,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
             subject,
             first_state: subject.view_of(&machine),
             machine,
+            is_binding: true,
             last: Index::ZERO,
             commands: BTreeMap::new(),
             states: BTreeMap::new(),
@@ -126,6 +129,9 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
     /// Checks the state of a machine that claims to include the log up to `applied`. The error continues a
     /// sentence about its node.
     pub(super) fn compare(&self, machine: &M, applied: Index) -> Check {
+        if !self.is_binding {
+            return Ok(());
+        }
         if applied > self.last {
             return Err(format!("has applied index {applied}, but only {} is committed", self.last));
         }

@@ -8,10 +8,12 @@ use raft_sim::choices::Choices;
 use raft_sim::network::NetworkConditions;
 
 use super::cluster::Cluster;
-use super::outcome::Check;
+use super::outcome::{Check, Mark};
+use super::place::Place;
 use super::requests::{CLIENTS, Requests};
 use super::settings::TICK;
 use super::subject::Comparable;
+use super::{damage, probes};
 use crate::driver::Member;
 use crate::machine::Machine;
 
@@ -20,27 +22,28 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
     requests: &mut Requests<'_, M, V>,
     choices: &mut Choices<'_>,
 ) -> Check {
-    let Some(id) = any_node(&requests.cluster, choices) else { return Ok(()) };
+    let Some(at @ Place { id, group }) = any_place(&requests.cluster, choices) else { return Ok(()) };
     let client = |choices: &mut Choices<'_>| choices.below(CLIENTS);
     let variant = |choices: &mut Choices<'_>| choices.below(256) as u64;
     match choices.below(64) {
         0..12 => requests.wait(choices.pick([1_000, 7_000, 20_000, 60_000, 200_000, 700_000])).map(drop),
-        12..16 => await_leader(requests),
-        16..18 => keep_busy(requests),
-        18..28 => requests.write(id, choices.pick([1, 1, 2, 5]), variant(choices)),
-        28..38 => requests.write_once(id, client(choices), variant(choices)),
-        38..43 => requests.read(id, choices.pick([ReadMode::Quorum, ReadMode::Lease])),
-        43..50 => requests.cluster.repair(id),
-        50 => requests.cluster.repair_all(),
+        12..16 => await_leader(requests, group),
+        16..18 => keep_busy(requests, group),
+        18..28 => requests.write(at, choices.pick([1, 1, 2, 5]), variant(choices)),
+        28..38 => requests.write_once(at, client(choices), variant(choices)),
+        38..43 => requests.read(at, choices.pick([ReadMode::Quorum, ReadMode::Lease])),
+        43..50 => requests.cluster.end_faults(id),
+        50 => requests.cluster.end_all_faults(),
         51..59 => disturb(&mut requests.cluster, id, choices),
         59 => {
-            requests.give_up(client(choices));
+            requests.give_up(at, client(choices));
             Ok(())
         }
-        60 => requests.transfer(id),
+        60 => requests.transfer(at),
         61 | 62 => {
-            let replaces = any_node(&requests.cluster, choices).filter(|_| choices.below(4) == 1);
-            requests.set_member(Member { replaces, ..Member::new(id, choices.below(4) < 3) })
+            let replaces =
+                any_place(&requests.cluster, choices).map(|at| at.id).filter(|_| choices.below(4) == 1);
+            requests.set_member(group, Member { replaces, ..Member::new(id, choices.below(4) < 3) })
         }
         _ if choices.flag() => requests.remove(id),
         // Long enough for an idle group to fall asleep.
@@ -48,31 +51,72 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
     }
 }
 
+/// Sometimes upgrades a node, makes it a bad machine, or checks the nodes' health. Uses no bytes unless the
+/// caller has asked for these.
+pub(super) fn act_on_machine<M: Machine<Output: Debug>, V: Comparable>(
+    requests: &mut Requests<'_, M, V>,
+    choices: &mut Choices<'_>,
+) -> Check {
+    let cluster = &mut requests.cluster;
+    let bad_machines = cluster.settings.setup.bad_machines;
+    if (!bad_machines && cluster.subject.version.is_none()) || choices.below(4) != 1 {
+        return Ok(());
+    }
+    let Some(Place { id, .. }) = any_place(cluster, choices) else { return Ok(()) };
+    match choices.below(8) {
+        0 => cluster.upgrade(id),
+        _ if !bad_machines => Ok(()),
+        1 => damage::back_up(cluster, id),
+        2 => probes::check(requests).map(drop),
+        3 if choices.below(4) == 1 => {
+            cluster.mark(Mark::LostLargePackets, format_args!("the links of node {id} lose large packets"));
+            cluster.network.narrow.insert(id);
+            probes::check(requests).map(drop)
+        }
+        _ => damage::inject(cluster, id, choices),
+    }
+}
+
+pub(super) fn isolate<M: Machine<Output: Debug>, V: Comparable>(cluster: &mut Cluster<'_, M, V>, id: NodeId) {
+    cluster.note(format_args!("node {id} is partitioned from all others"));
+    for peer in cluster.settings.peers(id) {
+        cluster.network.cut(id, peer);
+        cluster.network.cut(peer, id);
+    }
+}
+
 /// Waits up to two seconds for a leader.
-fn await_leader<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
+fn await_leader<M: Machine<Output: Debug>, V: Comparable>(
+    requests: &mut Requests<'_, M, V>,
+    group: usize,
+) -> Check {
     let end = requests.cluster.now() + 2_000_000;
-    while requests.cluster.leader().is_none() && requests.cluster.now() < end {
+    while requests.cluster.leader(group).is_none() && requests.cluster.now() < end {
         requests.wait(TICK)?;
     }
     requests.wait(TICK).map(drop)
 }
 
 /// Writes on all nodes in quick succession, so that the next fault meets writes at each stage.
-fn keep_busy<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
+fn keep_busy<M: Machine<Output: Debug>, V: Comparable>(
+    requests: &mut Requests<'_, M, V>,
+    group: usize,
+) -> Check {
     for id in requests.cluster.settings.ids().cycle().take(10) {
-        requests.write(id, 1, 0)?;
+        requests.write(Place { id, group }, 1, 0)?;
         requests.wait(4_000)?;
     }
     Ok(())
 }
 
-/// Chooses a node. The leader is more likely than the others.
-fn any_node<M: Machine<Output: Debug>, V: Comparable>(
+/// Chooses a group and a node. The leader is more likely than the others.
+fn any_place<M: Machine<Output: Debug>, V: Comparable>(
     cluster: &Cluster<'_, M, V>,
     choices: &mut Choices<'_>,
-) -> Option<NodeId> {
+) -> Option<Place> {
+    let group = if cluster.groups.len() > 1 { choices.below(cluster.groups.len()) } else { 0 };
     let chosen = cluster.settings.ids().nth(choices.below(cluster.settings.nodes + 1));
-    chosen.or_else(|| cluster.leader())
+    chosen.map(|id| Place { id, group }).or_else(|| cluster.leader(group))
 }
 
 /// Injects a fault into a node or into the network.
@@ -83,35 +127,30 @@ fn disturb<M: Machine<Output: Debug>, V: Comparable>(
 ) -> Check {
     match choices.below(12) {
         0 => cluster.crash(id)?,
-        1 | 2 => cluster.crash(id).and_then(|()| cluster.start(id))?,
-        3 => {
-            cluster.note(format_args!("node {id} is partitioned from all others"));
-            for peer in cluster.settings.ids() {
-                cluster.network.cut(id, peer);
-                cluster.network.cut(peer, id);
-            }
-        }
+        1 | 2 => cluster.restart(id)?,
+        3 => isolate(cluster, id),
         4 => {
-            let Some(to) = any_node(cluster, choices) else { return Ok(()) };
+            let Some(Place { id: to, .. }) = any_place(cluster, choices) else { return Ok(()) };
             cluster.note(format_args!("the link from node {id} to node {to} fails"));
             cluster.network.cut(id, to);
         }
         5 => {
             cluster.note(format_args!("the disk of node {id} is slow"));
-            cluster.node(id).slowest_write = choices.pick([20_000, 300_000]);
+            cluster.node_mut(id).sync_time = 0..choices.pick([20_000, 300_000]);
         }
         6 => {
             cluster.note(format_args!("the state machine of node {id} is slow"));
-            cluster.node(id).slowest_task = choices.pick([30_000, 500_000]);
+            cluster.node_mut(id).slowest_task = choices.pick([30_000, 500_000]);
         }
         7 => {
             cluster.note(format_args!("the state machine of node {id} stalls"));
-            cluster.node(id).stalled_until = cluster.now() + choices.pick([1_000_000, 3_000_000, 10_000_000]);
+            cluster.node_mut(id).stalled_until =
+                cluster.now() + choices.pick([1_000_000, 3_000_000, 10_000_000]);
         }
-        8 => cluster.clients.abandon(id),
+        8 => cluster.abandon_calls(id),
         9 => {
-            cluster.note(format_args!("the disk of node {id} is full"));
-            cluster.with(id, |process| process.driver.disk_full(true))?;
+            let has_reserve = !cluster.settings.setup.bad_machines || choices.flag();
+            cluster.fill_disk(id, has_reserve)?;
         }
         _ => {
             let (loss, max_delay) = (choices.pick([0, 30, 200]), choices.pick([3_000, 20_000, 150_000]));

@@ -1,47 +1,96 @@
 //! The size and the settings of a simulated cluster.
 
-use raft_core::{Config, MemoryStorage};
-use raft_proto::NodeId;
+use std::ops::Range;
+
+use fastrand::Rng;
+use raft_core::Config;
+use raft_proto::{ConfState, NodeId};
 use raft_sim::choices::Choices;
 
+use super::place::Place;
 use crate::address_book::Uid;
+use crate::disk;
 use crate::driver::DriverOptions;
 
 /// The time between two ticks. All times are in simulated microseconds.
 pub(super) const TICK: u64 = 50_000;
+pub(super) const SECOND: u64 = 1_000_000;
+pub(super) const ELECTION_TICKS: u64 = 10;
+
+/// The longest time that a disk write or a task of the applier takes without a fault.
+pub(super) const QUICK: u64 = 2_000;
+
+/// A defence against bad machines, which a simulation can run [without](super::Simulation::without).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// A node that can't use its files sets them aside, and catches up.
+    Repair,
+    /// A running node verifies its files, and replaces damaged ones.
+    Healing,
+    /// The operator declares a restored copy.
+    Declaration,
+    /// Nodes compare their logs and their digests.
+    DivergenceDetection,
+    /// Leadership moves to a better node.
+    LeaderPolicy,
+    /// A node's health depends on its progress. Without this, each running node counts as healthy.
+    Health,
+    /// Nodes check the identities of their peers.
+    Handshake,
+}
+
+/// The caller's choices.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setup {
+    pub(super) groups: usize,
+    pub(super) bad_machines: bool,
+    /// A bit for each remedy that is turned off.
+    pub(super) disabled: u32,
+}
 
 /// The settings that all nodes of a run share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
+    pub(super) setup: Setup,
     /// The seed of all decisions that the input doesn't make, such as the delay of each message.
     pub(super) seed: u64,
     /// The number of voters at first.
     voters: usize,
     /// The number of nodes, including those that may join.
     pub(super) nodes: usize,
+    /// The node that should lead.
+    pub(super) preferred: Option<NodeId>,
     snapshot_every: u64,
     /// The number of entries before a snapshot that stay in the log.
-    pub(super) keep_entries: u64,
-    /// Whether reads can use leases. Otherwise an idle group falls asleep.
+    keep_entries: u64,
+    /// Whether reads of the first group can use leases. All other groups fall asleep when they are idle.
     leases: bool,
     max_committed_bytes: u64,
     max_uncommitted_bytes: u64,
 }
 
 impl Settings {
-    pub(super) fn choose(choices: &mut Choices<'_>) -> Settings {
+    pub(super) fn choose(setup: Setup, choices: &mut Choices<'_>) -> Settings {
         let seed = choices.below(1 << 16) as u64;
         let (voters, nodes) = choices.pick([(3, 3), (3, 4), (3, 5), (1, 3), (2, 4), (5, 5)]);
         Settings {
+            setup,
             seed,
-            voters,
+            voters: voters.max(setup.min_voters()),
             nodes,
             snapshot_every: choices.pick([10, 3, 30, 1_000]),
             keep_entries: choices.pick([0, 5]),
             leases: choices.flag(),
             max_committed_bytes: choices.pick([1 << 20, 64]),
             max_uncommitted_bytes: choices.pick([256 << 20, 256 << 20, 256]),
+            preferred: setup.bad_machines.then(|| choices.pick([0, 2])).and_then(NodeId::new),
         }
+    }
+
+    pub(super) fn has(&self, remedy: Remedy) -> bool {
+        (self.setup.bad_machines || matches!(remedy, Remedy::Handshake))
+            && self.setup.disabled & (1 << remedy as u32) == 0
     }
 
     /// Returns the ids of all nodes, which count from 1.
@@ -49,30 +98,58 @@ impl Settings {
         (1..=self.nodes as u64).filter_map(NodeId::new)
     }
 
-    /// Returns the log with which a node begins.
-    pub(super) fn empty_log(&self, id: NodeId) -> MemoryStorage {
-        if id.get() > self.voters as u64 {
-            return MemoryStorage::joining();
-        }
-        MemoryStorage::new_cluster(self.ids().take(self.voters))
+    pub(super) fn peers(&self, id: NodeId) -> impl Iterator<Item = NodeId> + use<> {
+        self.ids().filter(move |peer| *peer != id)
     }
 
-    /// Returns the options for a start of a node.
-    pub(super) fn options(&self, id: NodeId, seed: u64) -> DriverOptions {
+    /// Returns the initial voters of each group.
+    pub(super) fn voters(&self) -> Vec<NodeId> {
+        self.ids().take(self.voters).collect()
+    }
+
+    pub(super) fn groups(&self) -> Range<usize> {
+        0..self.setup.groups
+    }
+
+    pub(super) fn places(&self, id: NodeId) -> impl Iterator<Item = Place> + use<> {
+        self.groups().map(move |group| Place { id, group })
+    }
+
+    /// Returns the limits of a log. Some are so small that it has many files, and reads entries from them.
+    pub(super) fn disk(&self, bootstrap: &ConfState) -> disk::Options {
+        let mut rng = Rng::with_seed(self.seed);
+        let is_small = self.setup.bad_machines || rng.u8(..4) == 0;
+        disk::Options {
+            bootstrap: bootstrap.clone(),
+            keep_entries: self.keep_entries,
+            cache_bytes: if is_small && rng.bool() { 200 } else { 1 << 20 },
+            log_file_bytes: if is_small { rng.u64(2_000..8_000) } else { 32_000 },
+            ..disk::Options::default()
+        }
+    }
+
+    /// Returns the options for a start of a replica.
+    pub(super) fn options(&self, at: Place, directory: Uid, seed: u64) -> DriverOptions {
         let config = Config {
-            lease_reads: self.leases,
+            election_ticks: ELECTION_TICKS as u32,
+            // As in a host, further groups send fewer heartbeats.
+            heartbeat_ticks: if at.group == 0 { 1 } else { 2 },
+            lease_reads: self.leases && at.group == 0,
             lease_drift_ticks: 1,
             max_committed_bytes: self.max_committed_bytes,
             max_uncommitted_bytes: self.max_uncommitted_bytes,
             // As in a host, the end of each transfer is reported, so this never expires.
             snapshot_retry_ticks: 1 << 20,
-            ..Config::new(id, seed)
+            ..Config::new(at.id, seed)
         };
-        DriverOptions { snapshot_every: self.snapshot_every, ..DriverOptions::new(config, data_dir(id)) }
+        let (group, snapshot_every) = (at.group_id(), self.snapshot_every);
+        DriverOptions { group, snapshot_every, ..DriverOptions::new(config, directory) }
     }
 }
 
-/// Returns the identity of a node's data directory.
-pub(super) fn data_dir(id: NodeId) -> Uid {
-    Uid(id.get())
+impl Setup {
+    /// Returns the number of voters that the operator keeps. It takes three to survive one bad machine.
+    pub(super) fn min_voters(&self) -> usize {
+        if self.bad_machines { 3 } else { 1 }
+    }
 }

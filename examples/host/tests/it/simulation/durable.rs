@@ -82,6 +82,8 @@ impl Database {
 impl DurableMachine for Database {
     type Output = u64;
 
+    const COMMAND_VERSION: u32 = 2;
+
     const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
 
     fn records(&mut self) -> io::Result<Vec<Record>> {
@@ -119,6 +121,11 @@ impl DurableMachine for Database {
             }
             Ok(serde_json::to_writer(to, &copy)?)
         }))
+    }
+
+    fn digest(&mut self) -> io::Result<Option<WriteSnapshot>> {
+        let state = self.state();
+        Ok(Some(Box::new(move |to| write!(to, "{state:?}"))))
     }
 
     fn install(&mut self, from: &mut dyn Read) -> io::Result<()> {

@@ -75,6 +75,8 @@ pub(super) struct Chain<const BUG: u8> {
 impl<const BUG: u8> StateMachine for Chain<BUG> {
     type Output = u64;
 
+    const COMMAND_VERSION: u32 = 2;
+
     const OUTPUT_CODEC: Option<Codec<u64>> = Some(match BUG {
         LOSSY_CODEC => {
             Codec::new(|hash| hash.to_be_bytes()[4..].to_vec(), |mut half| Some(half.get_u32().into()))
@@ -90,6 +92,10 @@ impl<const BUG: u8> StateMachine for Chain<BUG> {
 
     fn snapshot(&mut self) -> WriteSnapshot {
         write_number(self.hash)
+    }
+
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        Some(write_number(self.hash))
     }
 
     fn restore(from: &mut dyn Read) -> io::Result<Self> {

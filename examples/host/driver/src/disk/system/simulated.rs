@@ -10,6 +10,8 @@ use std::path::Path;
 
 use fastrand::Rng;
 
+use crate::disk::names::{ACKNOWLEDGED, number_of};
+
 /// The number of bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 
@@ -116,6 +118,9 @@ fn ended() -> io::Error {
 /// Decides the fate of each unsynced sector in a directory, after a crash. Returns the number of lost ones.
 pub(crate) fn settle(dir: &Path, mut is_lost: impl FnMut() -> bool) -> io::Result<u64> {
     let mut paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    // Only these are synced when they are created, so no deleted file with the same inode has left sectors.
+    let is_overwritten = |name: &str| name == ACKNOWLEDGED || number_of(name).is_some();
+    paths.retain(|path| path.file_name().is_some_and(|name| is_overwritten(&name.to_string_lossy())));
     paths.sort();
     let mut lost = 0;
     for path in paths {

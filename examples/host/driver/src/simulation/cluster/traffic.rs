@@ -2,86 +2,223 @@
 
 use std::fmt::Debug;
 
-use raft_proto::{Body, Message, NodeId};
+use raft_proto::{Body, NodeId};
 
-use super::{Cluster, SNAPSHOT_TIME, Timer};
+use super::{Cluster, Timer};
+use crate::handshake::Identity;
 use crate::machine::Machine;
-use crate::simulation::network::Packet;
-use crate::simulation::node::Process;
-use crate::simulation::outcome::Check;
-use crate::simulation::settings::{TICK, data_dir};
+use crate::neighbours::Change;
+use crate::simulation::connections::{Connection, Connections};
+use crate::simulation::network::{Envelope, Packet};
+use crate::simulation::node::{Process, State};
+use crate::simulation::outcome::{Check, Mark};
+use crate::simulation::place::Place;
+use crate::simulation::replica::Replica;
+use crate::simulation::settings::{ELECTION_TICKS, Remedy, TICK};
 use crate::simulation::subject::Comparable;
 
+/// The ticks between two looks at the connections.
+const NOTICE_TICKS: u64 = 3;
+
 impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
-    /// Tells a node which connections have begun or ended, sometimes late. Returns whether there were any.
-    pub(super) fn notice_connections(&mut self, id: NodeId) -> bool {
-        let mut has_noticed = false;
-        for peer in self.settings.ids().filter(|peer| *peer != id) {
-            let is_connected = self.network.is_open(peer, id) && self.process(peer).is_some();
-            let (incarnation, is_late) = (self.node(peer).incarnation, self.rng.bool());
-            let Some(Process { driver, peers, .. }) = self.process(id) else { continue };
-            let (known, was_connected) = peers.get(&peer).copied().unwrap_or((incarnation, false));
-            if is_late || is_connected == was_connected && (known == incarnation || !is_connected) {
-                continue;
-            }
-            has_noticed = true;
-            if was_connected {
-                driver.on_disconnected(peer);
-            }
-            peers.insert(peer, (if is_connected { incarnation } else { known }, is_connected));
-            if is_connected {
-                if known != incarnation {
-                    driver.on_restarted(peer);
-                }
-                driver.knows_commands(peer, M::KNOWN_COMMANDS);
-                driver.on_connected(peer, data_dir(peer));
-            }
-        }
-        has_noticed
+    fn connections(&self, id: NodeId) -> Option<&Connections> {
+        Some(&self.node(id).process()?.connections)
     }
 
-    pub(super) fn send_relays(&mut self, id: NodeId) {
-        for (to, relay) in self.process(id).map(|process| process.driver.relays()).unwrap_or_default() {
-            let Some(Process { driver, peers, .. }) = self.process(id) else { return };
-            if peers.get(&to).is_some_and(|(_, is_connected)| *is_connected) {
-                self.send(id, to, Packet::Relay(relay));
+    /// Passes a group's new members to the handshake and to the manifest.
+    pub(super) fn publish_members(&mut self, at: Place) -> Check {
+        let Some(Process { replicas, connections, manifest, .. }) = self.process(at.id) else {
+            return Ok(());
+        };
+        let (driver, Connections { own, known, .. }) = (&mut replicas[at.group].driver, connections);
+        if let Some(founders) = driver.founders().filter(|_| at.group == 0) {
+            known.add_founders(founders);
+        }
+        let Some((state, book)) = driver.changed_members() else { return Ok(()) };
+        if at.group == 0 {
+            known.set_members(own, state, book);
+        }
+        if manifest.note(at.group_id(), at.id, state, book) { self.store_manifest(at.id) } else { Ok(()) }
+    }
+
+    /// Tells a node which connections have begun or ended, sometimes late.
+    pub(super) fn notice_connections(&mut self, id: NodeId) -> Check {
+        if self.process(id).is_none_or(|process| !process.ticks.is_multiple_of(NOTICE_TICKS)) {
+            return Ok(());
+        }
+        for peer in self.settings.peers(id) {
+            if self.connections(id).and_then(|it| it.get(peer)).is_some_and(|it| self.holds(it)) {
+                // A node that waits for its repair sends no keepalives.
+                let is_alive = self.node(peer).process().is_some();
+                self.tell_groups(id, |it| is_alive.then(|| it.neighbours.alive(peer)).flatten())?;
             } else {
-                driver.unsent(to, &relay);
+                self.disconnect(id, peer)?;
+                self.connect(id, peer)?;
+            }
+        }
+        self.tell_groups(id, |it| it.neighbours.tick(ELECTION_TICKS / NOTICE_TICKS))
+    }
+
+    /// Returns whether a connection still works, and neither side has learned that it must refuse the other.
+    fn holds(&self, Connection { hello, welcome, .. }: &Connection) -> bool {
+        self.network.is_open(hello.id, welcome.id)
+            && self.node(hello.id).identity().is_some_and(|now| now.process == hello.process)
+            && !self.refutes(welcome.id, hello)
+            && !self.refutes(hello.id, welcome)
+    }
+
+    fn refutes(&self, id: NodeId, other: &Identity) -> bool {
+        self.settings.has(Remedy::Handshake)
+            && self.connections(id).is_some_and(|it| it.own.check(other, &it.known).is_err())
+    }
+
+    fn admits(&self, id: NodeId, other: &Identity) -> bool {
+        match &self.node(id).state {
+            State::Down => false,
+            State::Waiting(waiting) => waiting.repair.admits(other.cluster_uid, other.your_directory),
+            State::Running(process) => {
+                let Connections { own, known, .. } = &process.connections;
+                !self.settings.has(Remedy::Handshake) || own.admit(other, known).is_ok()
             }
         }
     }
 
-    /// Sends the messages of a driver's work. A machine on disk writes its state for a snapshot first.
-    pub(super) fn send_messages(&mut self, id: NodeId, messages: Vec<Message>) {
-        for message in messages {
-            let to = message.to;
-            if !M::IS_ON_DISK || !matches!(message.body, Body::InstallSnapshot(_)) {
-                self.send(id, to, Packet::Message(message));
-                continue;
+    /// Opens a connection from a peer to a running node, if the link works and both admit each other.
+    fn connect(&mut self, id: NodeId, peer: NodeId) -> Check {
+        let reached = self.connections(id).filter(|_| self.network.is_open(peer, id));
+        let Some(welcome) = reached.map(|it| it.introduce(peer)) else { return Ok(()) };
+        let hello = match &self.node(peer).state {
+            State::Down => return Ok(()),
+            State::Running(process) => process.connections.introduce(id),
+            State::Waiting(it) => {
+                Identity { directory: welcome.your_directory.unwrap_or(it.own.directory), ..it.own.clone() }
             }
-            let offer = self.process(id).and_then(|process| process.driver.take_offer(to));
-            let after = self.rng.u64(0..SNAPSHOT_TIME);
-            self.set_timer(id, after, offer.map_or(Timer::Sent(to, false), |job| Timer::Offer(message, job)));
+        };
+        if !self.admits(id, &hello) || !self.admits(peer, &welcome) {
+            return Ok(());
+        }
+        if let State::Waiting(waiting) = &self.node(peer).state {
+            for (group, request) in waiting.repair.requests(id) {
+                self.send(Place::new(peer, group), id, Packet::Message(request));
+            }
+        }
+        self.tell_groups(id, |it| it.open(hello))
+    }
+
+    pub(super) fn disconnect(&mut self, id: NodeId, peer: NodeId) -> Check {
+        self.tell_groups(id, |it| it.close(peer))
+    }
+
+    /// Ends the connections of a node that is down, and loses the packets in them.
+    pub(in crate::simulation) fn reset_connections(&mut self, id: NodeId) -> Check {
+        let own = self.hardware.flights().filter(|it| it.cargo.from == id || it.cargo.to.id == id);
+        for number in own.map(|flight| flight.number).collect::<Vec<_>>() {
+            self.hardware.lose(number);
+        }
+        self.settings.peers(id).try_for_each(|peer| self.disconnect(peer, id))
+    }
+
+    fn tell_groups<I: IntoIterator<Item = Change>>(
+        &mut self,
+        id: NodeId,
+        event: impl FnOnce(&mut Connections) -> I,
+    ) -> Check {
+        let Some(process) = self.process(id) else { return Ok(()) };
+        let changes = event(&mut process.connections);
+        // Only the remedies need reports.
+        let reports = self.settings.setup.bad_machines;
+        for change in changes {
+            self.with_all(id, |Replica { driver, .. }| match change {
+                Change::Connected(peer, directory, versions) => {
+                    driver.knows_protocol(peer, if reports { versions.protocol } else { 0 });
+                    driver.knows_commands(peer, versions.commands);
+                    driver.on_connected(peer, directory);
+                }
+                Change::Disconnected(peer) => driver.on_disconnected(peer),
+                Change::Restarted(peer) => driver.on_restarted(peer),
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn send_relays(&mut self, at: Place) {
+        for (to, relay) in self.replica_mut(at).map(|replica| replica.driver.relays()).unwrap_or_default() {
+            // The two directions of a link have separate connections.
+            let is_open = |id, peer| self.connections(id).is_some_and(|it| it.get(peer).is_some());
+            if is_open(at.id, to) || is_open(to, at.id) {
+                self.send(at, to, Packet::Relay(relay));
+            } else if let Some(replica) = self.replica_mut(at) {
+                replica.driver.unsent(to, &relay);
+            }
         }
     }
 
     /// Sends a packet. The sender of a snapshot learns later whether the transfer has succeeded.
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, packet: Packet) {
-        let delays = self.network.delays((from, to), &packet, &mut self.rng);
-        if packet.is_snapshot() {
+    pub(super) fn send(&mut self, at: Place, to: NodeId, packet: Packet) {
+        let Some(&Identity { process, directory, .. }) = self.node(at.id).identity() else { return };
+        let delays = self.network.delays((at.id, to), &packet, &mut self.rng);
+        if matches!(packet, Packet::Snapshot(_)) {
             let is_received = !delays.is_empty() && self.process(to).is_some();
-            self.set_timer(from, delays.first().copied().unwrap_or(TICK), Timer::Sent(to, is_received));
+            self.set_timer(at, delays.first().copied().unwrap_or(TICK), Timer::Sent(to, is_received));
         }
-        for delay in delays {
-            self.hardware.send(None, delay, (from, to, packet.clone()));
+        for (packet, delay) in std::iter::repeat_n(packet, delays.len()).zip(delays) {
+            self.hardware.send(
+                None,
+                delay,
+                Envelope { from: at.id, process, directory, to: at.on(to), packet },
+            );
         }
     }
 
-    pub(super) fn receive(&mut self, (from, to, packet): (NodeId, NodeId, Packet)) -> Check {
-        self.with(to, |Process { driver, .. }| match packet {
-            Packet::Message(message) => driver.step(message),
-            Packet::Relay(relay) => driver.on_relay(from, relay),
-            Packet::Sleep(sleep) => driver.sleep(from, sleep),
-        })
+    /// Delivers a packet if the receiver has admitted its sender. It may be that of an earlier process.
+    pub(super) fn receive(&mut self, Envelope { from, process, directory, to, packet }: Envelope) -> Check {
+        let Some(connections) = self.connections(to.id) else {
+            self.receive_while_waiting(to, packet);
+            return Ok(());
+        };
+        if connections.get(from).is_none_or(|it| it.hello.process != process) {
+            self.connect(to.id, from)?;
+        }
+        let hello = self.connections(to.id).and_then(|it| Some(&it.incoming.get(&from)?.hello));
+        if !hello.is_some_and(|it| {
+            (it.process == process || it.directory == directory) && !self.refutes(to.id, it)
+        }) {
+            return Ok(());
+        }
+        let is_prefix = self.may_diverge() && self.follows(to, from);
+        match packet {
+            Packet::Message(message) => self.with(to, |it| it.driver.step(message))?,
+            Packet::Snapshot(transfer) => self.receive_snapshot(to, *transfer)?,
+            Packet::Relay(relay) => self.with(to, |it| it.driver.on_relay(from, relay))?,
+            Packet::Sleep(sleep) => self.with(to, |it| it.driver.sleep(from, sleep))?,
+        }
+        if is_prefix && self.node(to.id).is_quarantined && self.report.count(Mark::OtherState) == 0 {
+            return Err(format!(
+                "{to} raises a false alarm: its leader, node {from}, has all of its entries"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a node leads, and has the whole log of a replica that isn't writing.
+    fn follows(&self, at: Place, leader: NodeId) -> bool {
+        let entries = |id| &self.node(id).histories[at.group].entries;
+        self.replica(at.on(leader)).is_some_and(Replica::leads)
+            && self.node(at.id).process().is_some_and(|process| process.log.current.is_empty())
+            && entries(at.id)
+                .last()
+                .is_none_or(|last| entries(leader).get(entries(at.id).len() - 1) == Some(last))
+    }
+
+    /// Passes a control message to a node that waits for its repair.
+    fn receive_while_waiting(&mut self, at: Place, packet: Packet) {
+        if let Packet::Message(message) = packet
+            && !matches!(message.body, Body::AppendEntries(_))
+            && self.connections(message.from).is_some_and(|it| self.admits(at.id, &it.introduce(at.id)))
+            && let State::Waiting(waiting) = &mut self.node_mut(at.id).state
+            && let Some(request) = waiting.repair.step(at.group_id(), &message)
+        {
+            self.send(at, request.to, Packet::Message(request));
+        }
     }
 }

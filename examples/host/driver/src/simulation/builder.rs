@@ -1,0 +1,123 @@
+//! Sets up a simulation, and runs its phases.
+
+use std::fmt::Debug;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use raft_sim::choices::Choices;
+
+use super::cluster::Cluster;
+use super::files::unusable;
+use super::outcome::{Check, Failure, Report};
+use super::requests::Requests;
+use super::settings::{Remedy, Settings, Setup};
+use super::slots::Slot;
+use super::subject::Subject;
+use super::trail::Trail;
+use super::{liveness, script, trials};
+use crate::disk::system::simulated::Guard;
+use crate::machine::Machine;
+
+/// The number of bytes that a seed stands for. They make several hundred requests and faults.
+const SEED_BYTES: usize = 1_500;
+
+/// A simulation with further settings. Without any, it runs like [`simulate`](super::simulate).
+#[must_use]
+pub struct Simulation<'a, M: Machine, V> {
+    subject: Subject<'a, M, V>,
+    setup: Setup,
+}
+
+impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
+    /// Creates a simulation from the three functions that [`simulate`](super::simulate) describes.
+    pub fn new<C: Into<Bytes>>(
+        open: impl Fn(&Path) -> io::Result<M> + 'a,
+        command: impl Fn(&mut Rng) -> C + 'a,
+        view: impl Fn(&M::State) -> V + 'a,
+    ) -> Self {
+        let command = Box::new(move |rng: &mut Rng| command(rng).into());
+        let subject = Subject { open: Box::new(open), command, view: Box::new(view), version: None };
+        Simulation { subject, setup: Setup { groups: 1, bad_machines: false, disabled: 0 } }
+    }
+
+    /// Runs this many groups on each node, each with its own machine and members. Default and minimum 1.
+    pub fn groups(mut self, count: usize) -> Self {
+        self.setup.groups = count.max(1);
+        self
+    }
+
+    /// Adds the faults and checks of [bad machines](super#bad-machines), and enables each [`Remedy`]. Default
+    /// false.
+    pub fn bad_machines(mut self, enabled: bool) -> Self {
+        self.setup.bad_machines = enabled;
+        self
+    }
+
+    /// Simulates a rolling upgrade. `version` returns the `COMMAND_VERSION` that has introduced a command.
+    ///
+    /// Some nodes announce the previous version until they are upgraded, though all run your current type.
+    /// Clients write only the commands that their node's `command_version` allows. No member may get a
+    /// command that it doesn't know, and the latest version must be allowed in the end.
+    pub fn command_versions(mut self, version: impl Fn(&Bytes) -> u32 + 'a) -> Self {
+        self.subject.version = Some(Box::new(version));
+        self
+    }
+
+    /// Turns a remedy off, to show what it prevents. The faults and checks stay, so some runs fail.
+    pub fn without(mut self, remedy: Remedy) -> Self {
+        self.setup.disabled |= 1 << remedy as u32;
+        self
+    }
+
+    /// Runs the requests and faults that follow from `seed`.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] in the same cases as [`simulate`](super::simulate).
+    pub fn simulate(&self, seed: u64) -> Result<Report, Failure> {
+        let mut rng = Rng::with_seed(seed);
+        let data: Vec<u8> = std::iter::repeat_with(|| rng.u8(..)).take(SEED_BYTES).collect();
+        self.simulate_bytes(&data).map_err(|failure| Failure { seed: Some(seed), ..failure })
+    }
+
+    /// Runs the requests and faults that `data` chooses, like [`simulate_bytes`](super::simulate_bytes).
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] in the same cases as [`simulate`](super::simulate). Any bytes are valid.
+    pub fn simulate_bytes(&self, data: &[u8]) -> Result<Report, Failure> {
+        let (_slot, mut trail) = (Slot::wait(), Trail::default());
+        let root = tempfile::tempdir().map_err(|error| Failure {
+            seed: None,
+            reason: unusable(error),
+            trail: Vec::new(),
+        })?;
+        let run = AssertUnwindSafe(|| self.run(data, root.path(), &mut trail));
+        let result = catch_unwind(run).unwrap_or_else(|panic| {
+            let message = panic.downcast_ref::<String>().map(String::as_str);
+            let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+            Err(format!("a node panics: {}", message.unwrap_or("no message")))
+        });
+        // The directory has another name in each run.
+        let repeatable = |text: String| text.replace(&*root.path().to_string_lossy(), ".");
+        let trail = trail.into_lines().into_iter().map(repeatable);
+        result.map_err(|reason| Failure { seed: None, reason: repeatable(reason), trail: trail.collect() })
+    }
+
+    fn run(&self, data: &[u8], root: &Path, trail: &mut Trail) -> Check<Report> {
+        let mut choices = Choices::new(data);
+        let trial = self.setup.bad_machines.then(|| choices.below(trials::COUNT));
+        let settings = Settings::choose(self.setup, &mut choices);
+        let _system = Guard::new(settings.seed.rotate_left(32));
+        let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?);
+        settings.ids().try_for_each(|id| requests.cluster.start(id))?;
+        while !choices.is_empty() {
+            script::act(&mut requests, &mut choices)?;
+            script::act_on_machine(&mut requests, &mut choices)?;
+        }
+        liveness::check(&mut requests)?;
+        trial.map_or(Ok(()), |trial| trials::run(&mut requests, trial))?;
+        Ok(requests.cluster.report)
+    }
+}

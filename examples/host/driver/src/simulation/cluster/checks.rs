@@ -1,0 +1,89 @@
+//! Compares the commits and the answers of the replicas with the reference.
+
+use std::fmt::Debug;
+
+use raft_proto::{ConfChangeKind, Entry, Payload};
+
+use super::{Cluster, Group};
+use crate::driver::admin::change_of;
+use crate::machine::Machine;
+use crate::simulation::clients::Ended;
+use crate::simulation::outcome::{Check, Mark};
+use crate::simulation::place::Place;
+use crate::simulation::subject::Comparable;
+
+impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
+    /// Allows the nodes to diverge from now on. No single history is right then, so these checks end.
+    pub(in crate::simulation) fn allow_divergence(&mut self) {
+        self.groups.iter_mut().for_each(|group| group.reference.is_binding = false);
+    }
+
+    pub(super) fn may_diverge(&self) -> bool {
+        !self.groups[0].reference.is_binding
+    }
+
+    /// Passes the entries that a replica is the first to know as committed to the reference.
+    pub(super) fn learn_commits(&mut self, at: Place) -> Check {
+        let Some(replica) = self.replica(at).filter(|_| !self.may_diverge()) else { return Ok(()) };
+        let (raft, known) = (replica.driver.raft(), self.groups[at.group].reference.last());
+        if raft.commit_index() <= known {
+            return Ok(());
+        }
+        let end = raft.commit_index().min(raft.basic_status().durable);
+        let entries = self.node(at.id).histories[at.group].up_to(end);
+        let new = entries.get(known.get() as usize..).unwrap_or_default().to_vec();
+        for entry in &new {
+            if let Payload::Normal(command) = &entry.payload {
+                self.groups[at.group].clients.on_committed(command)?;
+                self.check_version(at, self.subject.version_of(command))?;
+            }
+            self.report.changes += u64::from(changes_members(entry));
+            self.groups[at.group].reference.commit(entry)?;
+        }
+        self.report.commands = self.groups.iter().map(|group| group.reference.effects()).sum();
+        Ok(())
+    }
+
+    /// Checks that all members know the version of a command that is committed now.
+    fn check_version(&mut self, at: Place, version: u32) -> Check {
+        // A follower may still have an earlier configuration.
+        let current = self.replica(at).filter(|replica| replica.driver.raft().has_applied_in_term());
+        let members = self.settings.ids().filter(|id| current.is_some_and(|it| it.has_member(*id)));
+        let Some((known, id)) = members.map(|id| (self.node(id).commands, id)).min() else { return Ok(()) };
+        if known < version {
+            return Err(format!("{at} commits a command of version {version}, which node {id} doesn't know"));
+        }
+        if known < M::KNOWN_COMMANDS {
+            self.report.add(Mark::OldMember);
+        } else if version > 1 && version == known {
+            self.report.add(Mark::NewCommand);
+        }
+        Ok(())
+    }
+
+    /// Checks the calls that have ended on a replica.
+    pub(super) fn collect(&mut self, at: Place) -> Check {
+        let Some(replica) = self.replica(at).filter(|_| !self.may_diverge()) else { return Ok(()) };
+        let applied = replica.applier.applied();
+        let Group { clients, reference } = &mut self.groups[at.group];
+        for ended in clients.collect((at, applied), reference, &mut self.report)? {
+            match &ended {
+                Ended::Write(number, _, Ok(index)) => {
+                    self.note(format_args!("write {number} on {at} is applied at index {index}"));
+                }
+                Ended::Write(number, _, Err(error)) => {
+                    self.note(format_args!("write {number} on {at} fails: {error}"));
+                }
+                Ended::Read(_) => {}
+            }
+            self.ended.push((at, ended));
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether an entry changes the voters or the learners, and not only the address book.
+fn changes_members(entry: &Entry) -> bool {
+    let changes = change_of(entry).map(|change| change.changes).unwrap_or_default();
+    changes.iter().any(|change| change.kind != ConfChangeKind::Update)
+}

@@ -1,0 +1,80 @@
+//! Bad machines, together with several groups and a rolling upgrade.
+
+use std::fmt::Debug;
+
+use raft_host::Machine;
+use raft_host::simulation::{Mark, Remedy, Rng, Simulation};
+
+use super::durable::{Behaviour, Database};
+use super::in_memory::{CORRECT, Chain};
+use super::{Outcome, number, seeds};
+
+fn bad<M: Machine<Output: Debug>, V: PartialEq + Debug>(
+    simulation: Simulation<'_, M, V>,
+) -> Simulation<'_, M, V> {
+    simulation.bad_machines(true).command_versions(|command| 1 + u32::from(command[0] % 2))
+}
+
+fn chain() -> Simulation<'static, Chain<CORRECT>, u64> {
+    bad(Simulation::new(|_| Ok(Chain::default()), number, |chain: &Chain<CORRECT>| chain.hash))
+}
+
+/// Runs either kind of machine, with one to three groups.
+pub(crate) fn mixed(seed: u64) -> Outcome {
+    let groups = [1, 2, 1, 2, 3][seed as usize % 5];
+    if seed % 3 > 0 {
+        return chain().groups(groups).simulate(seed);
+    }
+    let behaviour = [Behaviour::WritesEachBatch, Behaviour::WritesAtSync][seed as usize % 2];
+    let database = Simulation::new(|directory| Database::open(directory, behaviour), number, Database::state);
+    bad(database).groups(groups).simulate(seed)
+}
+
+/// Returns this many random bytes, after the one that chooses the lasting fault.
+fn input(lasting: u8, seed: u64, len: usize) -> Vec<u8> {
+    let mut rng = Rng::with_seed(seed);
+    [lasting].into_iter().chain((0..len).map(|_| rng.u8(..))).collect()
+}
+
+#[test]
+fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
+    let mut reports: Vec<_> = (0..seeds(12)).map(|seed| mixed(seed).unwrap()).collect();
+    // Shorter runs try each lasting fault in turn, until all marks are reached.
+    let mut more = 0..200;
+    for &mark in Mark::ALL {
+        while reports.iter().all(|report| report.count(mark) == 0) {
+            let next = more.next().unwrap_or_else(|| panic!("never reached: {mark:?}"));
+            reports.push(chain().simulate_bytes(&input(next, next.into(), 400)).unwrap());
+        }
+    }
+    assert!(reports.iter().any(|it| it.changes > 0 && it.installed > 0 && it.count(Mark::Repaired) > 0));
+}
+
+#[test]
+fn a_seed_determines_the_whole_run() {
+    assert_eq!(mixed(6).unwrap(), mixed(6).unwrap());
+}
+
+#[test]
+fn the_checks_fail_without_each_remedy() {
+    for (remedy, lasting, len, words) in [
+        (Remedy::Repair, 5, 500, "can't use its files"),
+        (Remedy::Healing, 5, 300, "still has a damaged file"),
+        (Remedy::Declaration, 5, 1_500, ""),
+        (Remedy::LeaderPolicy, 0, 10, "got a slow disk"),
+        (Remedy::LeaderPolicy, 2, 10, "got a hung state machine"),
+        (Remedy::LeaderPolicy, 4, 10, "the preferred node 2 doesn't lead"),
+        (Remedy::Health, 2, 10, "calls itself healthy"),
+        (Remedy::Handshake, 7, 10, "a data directory that was replaced"),
+        (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
+        (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
+    ] {
+        let fails = |data: &Vec<u8>| {
+            chain().without(remedy).simulate_bytes(data).is_err_and(|it| it.reason.contains(words))
+        };
+        let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
+        chain()
+            .simulate_bytes(&data.unwrap_or_else(|| panic!("not found without {remedy:?}: {words}")))
+            .unwrap();
+    }
+}
