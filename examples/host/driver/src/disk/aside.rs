@@ -124,9 +124,10 @@ impl Marks {
 pub struct Unusable(Arc<DataDir>);
 
 impl Unusable {
-    /// Returns the identity of the directory, if it is readable.
+    /// Returns the identity of the directory, if it is readable. Returns `None` for a declared copy, because
+    /// the cluster may have recorded a later directory since.
     pub fn uid(&self) -> Option<Uid> {
-        data_dir::stored_uid(self.0.dir())
+        data_dir::stored_uid(self.0.dir()).filter(|_| !Marks::of(self.0.dir()).is_restored())
     }
 
     /// Returns whether a crash has interrupted [`set_aside`](Unusable::set_aside). Call that again at once,
@@ -264,6 +265,16 @@ mod tests {
         }
         fs::write(&path, intact.replace("format ", "format 1").replace("checksum ", "checksum 1")).unwrap();
         assert!(!open(dir.path()).unwrap_err().is_damage());
+    }
+
+    #[test]
+    fn a_declared_copy_need_not_be_the_directory_on_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let (uid, marks) = (open(dir.path()).unwrap().uid(), Marks::of(dir.path()));
+        let unusable = marks.lock().unwrap();
+        assert_eq!(unusable.uid(), Some(uid));
+        marks.declare_restored().unwrap();
+        assert_eq!(unusable.uid(), None);
     }
 
     #[test]
