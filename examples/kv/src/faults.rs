@@ -95,6 +95,8 @@ pub(crate) enum Line {
     Links(Vec<Fault>),
     /// Lets the election timeout pass.
     Timeout,
+    /// Blocks the state machine for this many milliseconds.
+    Hang(u64),
 }
 
 /// The faults of the links between nodes.

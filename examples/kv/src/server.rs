@@ -392,6 +392,7 @@ async fn obey(node: Host<Replica>, mut lines: mpsc::UnboundedReceiver<Line>) {
             Line::Links(faults) => node.set_link_faults(Links::of(faults).to_host()),
             // The parent process sees in the status whether there is an election.
             Line::Timeout => drop(node.campaign().await),
+            Line::Hang(millis) => drop(node.hang(Duration::from_millis(millis))),
         }
     }
 }

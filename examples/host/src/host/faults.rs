@@ -1,4 +1,7 @@
-//! Faults of the links between nodes, and a record of their messages, for tests and demonstrations.
+//! Faults of links and of the state machine, and a record of messages, for tests and demonstrations.
+
+use std::time::Duration;
+use std::{io, thread};
 
 use raft_driver::Machine;
 use raft_proto::NodeId;
@@ -24,6 +27,20 @@ impl<M: Machine> Host<M> {
     /// requests shouldn't reach it, either.
     pub fn is_cut_off(&self, other: NodeId) -> bool {
         self.node.transport.is_cut_off(other)
+    }
+
+    /// Blocks this group's state machine for some time, as an `apply` that hangs would: nothing is applied,
+    /// and reads wait. Returns at once.
+    ///
+    /// # Errors
+    /// Returns an error if the system refuses to start a thread.
+    pub fn hang(&self, time: Duration) -> io::Result<()> {
+        let machine = self.group.machine.clone();
+        let hold = move || {
+            let _locked = machine.write();
+            thread::sleep(time);
+        };
+        thread::Builder::new().name("hang".to_owned()).spawn(hold).map(drop)
     }
 
     /// Starts to record the messages of the first group between this node and the others.

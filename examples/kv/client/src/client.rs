@@ -169,10 +169,10 @@ fn cause(error: &dyn Error) -> String {
 /// An HTTP client. Clones share its connections.
 #[derive(Clone)]
 pub struct Client {
-    connector: Connector,
+    pub(crate) connector: Connector,
     http: HttpClient,
     scheme: &'static str,
-    token: Option<HeaderValue>,
+    pub(crate) token: Option<HeaderValue>,
     /// How much longer than the server's timeout it waits.
     grace: Duration,
 }

@@ -120,7 +120,7 @@ impl Connector {
             .build(self)
     }
 
-    async fn connect(self, server: Uri) -> io::Result<TokioIo<Pin<Open>>> {
+    pub(crate) async fn connect(self, server: Uri) -> io::Result<TokioIo<Pin<Open>>> {
         let late = |why| io::Error::new(io::ErrorKind::TimedOut, why);
         let permitted = async {
             let opening = self.opening.acquire_owned().await.map_err(io::Error::other)?;

@@ -2,6 +2,7 @@
 //!
 //! * [`client`]: sends requests to a server
 //! * [`connect`]: opens the connections, encrypted or not
+//! * [`grpc`]: makes calls of etcd's protocol
 //! * [`json_lines`]: reads streams of events
 //! * [`output`]: prints, although the reader may leave
 //! * [`ports`]: reserves ports for servers on this machine
@@ -10,6 +11,7 @@
 pub mod client;
 pub mod connect;
 mod exit;
+pub mod grpc;
 pub mod json_lines;
 pub mod output;
 pub mod ports;

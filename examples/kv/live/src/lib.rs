@@ -5,7 +5,9 @@
 //! * [`bench`](mod@bench): measures throughput and latency
 //!
 //! They are commands of the program `raft-kv`, because they start it again for each server.
+//! `torture` shares [`machines`] with the comparison in `fuzz/clients/faults`.
 
 pub mod bench;
+pub mod machines;
 pub mod scenario;
 pub mod torture;

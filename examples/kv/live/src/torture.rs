@@ -4,7 +4,6 @@
 //! history of every key is linearizable: a single map could have given the same answers. Lists and
 //! backups count as reads of all keys. The servers encrypt all connections, and clients need a token.
 //!
-//! * `network`: namespaces, links and cuts
 //! * `servers`: the processes and the faults
 //! * `load`: the clients of the HTTP API
 //! * `history`: the check of their answers
@@ -15,7 +14,6 @@
 mod etcd;
 mod history;
 mod load;
-mod network;
 mod report;
 mod save;
 mod servers;
@@ -23,7 +21,9 @@ mod servers;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ use raft_kv_client::time::seconds;
 use raft_kv_client::{Exit, Signals, say};
 use tokio::time::{Instant, sleep};
 
+use crate::machines;
 use etcd::Clients;
 use history::{Call, Operation, Outcome, contradiction};
 use load::{Histories, Load};
@@ -88,6 +89,22 @@ pub enum Fault {
     LoseDisk,
     /// Remove a node, delete its data, and add it again under its id.
     Replace,
+    /// Flip a bit in the log of a running node, and restart the node later.
+    FlipBit,
+    /// Kill a node, damage, truncate or delete a log file, and start it again.
+    DamageFile,
+    /// Delay each sync of a node by 300 ms. Needs `strace`.
+    SlowDisk,
+    /// Fill a node's disk.
+    FullDisk,
+    /// Block a node's state machine.
+    Hang,
+    /// Drop a node's packets of more than 1,400 bytes. Needs `nft`.
+    LargePackets,
+    /// Restore a node's data from an older copy, and start it with --restored-copy.
+    DeclaredCopy,
+    /// Restore a node's data from an older copy, once a majority has all writes without it.
+    UndeclaredCopy,
 }
 
 impl Fault {
@@ -95,6 +112,25 @@ impl Fault {
     fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
+}
+
+/// Returns the chosen faults, or by default all whose tools work here.
+fn possible(chosen: &[Fault]) -> Result<Vec<Fault>, Exit> {
+    let mut faults = if chosen.is_empty() { Fault::value_variants() } else { chosen }.to_vec();
+    let tools = [(Fault::SlowDisk, "strace", "true"), (Fault::LargePackets, "nft", "list tables")];
+    for (fault, tool, argument) in tools {
+        if faults.contains(&fault)
+            && let Err(error) = machines::run(Command::new(tool).arg(argument))
+        {
+            let why = format!("the fault {} needs `{tool}`: {}", fault.name(), error.message());
+            if !chosen.is_empty() {
+                return Err(Exit::Failed(why));
+            }
+            say!("left out: {why}");
+            faults.retain(|other| *other != fault);
+        }
+    }
+    Ok(faults)
 }
 
 /// Returns the values of these keys in a backup, or the reason why it can't be read.
@@ -105,7 +141,8 @@ pub type ReadBackup = fn(backup: Bytes, keys: &[String]) -> Result<Vec<Option<St
 /// # Errors
 /// Returns an error if an answer was wrong or the cluster didn't recover. Keeps the servers' data then.
 pub fn run(options: &Options, read_backup: ReadBackup) -> Result<(), Exit> {
-    network::enter()?;
+    machines::enter()?;
+    let options = &Options { fault: possible(&options.fault)?, ..options.clone() };
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(1..1_000_000));
     let dir = tempfile::Builder::new().prefix("raft-kv-torture-").tempdir();
     let dir = dir.map_err(|error| Exit::failed(format!("can't create a temporary directory: {error}")))?;
@@ -153,6 +190,7 @@ async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup)
     say!("  watched events  {}", totals.etcd.events);
     say!("  leases          {}", totals.etcd.leases);
     say!("  own writes      {}", totals.etcd.own_writes);
+    say!("  gRPC calls      {}", load.grpc_calls.load(Ordering::Relaxed));
     say!("  slowest return  {:.1} s until writes worked again", totals.slowest.as_secs_f64());
     for (name, count) in &totals.faults {
         say!("  {name:<15} {count}");
@@ -173,17 +211,16 @@ async fn rounds(
     let failed = |path: &Path, error| Exit::failed(format!("{}: {error}", path.display()));
     let saved = options.histories.as_deref().map(|path| {
         let file = File::create(path).map_err(|error| failed(path, error))?;
-        Ok((path, file))
+        Ok::<_, Exit>((path, file))
     });
     let saved = saved.transpose()?;
     servers.start().await?;
     let (mut random, start) = (Rng::with_seed(seed), Instant::now());
-    let faults = if options.fault.is_empty() { Fault::value_variants() } else { &options.fault };
     for round in 1_u64.. {
         if start.elapsed() >= options.time && round > 1 {
             break;
         }
-        let Some(fault) = random.choice(faults) else { break };
+        let Some(fault) = random.choice(&options.fault) else { break };
         *stage = format!("round {round} (with the fault {})", fault.name());
         let prefix = format!("{round}-");
         // The other clients don't influence the choice of faults.

@@ -102,6 +102,7 @@ fn all_answers_are_right_despite_faults() {
         arguments.into_iter().chain(faults.iter().flat_map(|fault| ["--fault", fault])).collect();
     let Some(text) = torture(&arguments) else { return };
     assert!(text.contains("No acknowledged write was lost"), "{text}");
+    assert!(text.lines().any(|line| line.contains("gRPC calls") && !line.ends_with(" 0")), "{text}");
     assert!(judge(&std::fs::read_to_string(histories).unwrap()) > 100);
 }
 

@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use raft_etcd::messages::{PutRequest, PutResponse};
+use raft_kv_client::grpc::Links;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -88,7 +89,12 @@ impl Clients {
     /// # Errors
     /// Returns an answer that no server should give.
     pub(super) async fn start(load: &Arc<Load>, prefix: &str, random: &mut Rng) -> Result<Clients, String> {
-        let mut caller = || Caller { load: Arc::clone(load), http: load.http.clone(), random: random.fork() };
+        let mut caller = || Caller {
+            load: Arc::clone(load),
+            http: load.http.clone(),
+            grpc: Links::new(&load.http),
+            random: random.fork(),
+        };
         let (mut main, pairs) = (caller(), format!("{prefix}pair-"));
         let listed = timeout(PATIENCE, main.list(&pairs, 0)).await;
         let first = revision(listed.map_err(|_| "no server answers by etcd's protocol")??.header) + 1;

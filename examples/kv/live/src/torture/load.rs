@@ -42,6 +42,8 @@ pub(super) struct Load {
     answered: AtomicU64,
     /// The number of complete backups.
     backups: AtomicU64,
+    /// The number of successful calls by gRPC.
+    pub(super) grpc_calls: AtomicU64,
     stop: AtomicBool,
 }
 
@@ -61,6 +63,7 @@ impl Load {
             values: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             backups: AtomicU64::new(0),
+            grpc_calls: AtomicU64::new(0),
             stop: AtomicBool::new(false),
         }
     }

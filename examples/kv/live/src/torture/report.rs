@@ -19,9 +19,9 @@ pub(super) async fn print(servers: &Servers) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     for id in 1..=servers.count() {
         say!("node {id}: {}", state(servers, id).await);
-        let log = std::fs::read(servers.log(id)).unwrap_or_default();
+        let log = servers.log(id);
         let count = LINES / usize::try_from(servers.count()).unwrap_or(LINES);
-        last(&String::from_utf8_lossy(&log), count.max(2), now).iter().for_each(|line| say!("  {line}"));
+        last(&log, count.max(2), now).iter().for_each(|line| say!("  {line}"));
     }
 }
 

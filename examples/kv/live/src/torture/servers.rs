@@ -6,7 +6,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,12 +15,11 @@ use fastrand::Rng;
 use hyper::Method;
 use raft_kv_client::client::{Ask, Client, bearer};
 use raft_kv_client::{Exit, this_program};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::network::{Network, ip};
 use super::{Fault, PATIENCE, etcd};
+use crate::machines::{Condition, Damage, Machines, files, ip};
 
 const HTTP: u16 = 8000;
 const RAFT: u16 = 7000;
@@ -28,6 +27,8 @@ const TICK_MS: u64 = 50;
 /// The length of a cut after which TCP itself would be silent for another half minute.
 const LONG_CUT: Duration = Duration::from_secs(30);
 
+/// The number of bytes at the end of a log that can be damaged. Some are before the snapshot, some after it.
+const RECENT: usize = 64 << 10;
 /// The time that a removed node gets to learn of its removal. It never does if the leader changes just then.
 const NOTICE: Duration = Duration::from_secs(2);
 /// How much longer than a server's timeout a client waits.
@@ -37,26 +38,13 @@ const TOKENS: &str = "tokens";
 /// The name of the file with the authority's certificate.
 const CA: &str = "ca.pem";
 
-struct Server {
-    dir: PathBuf,
-    child: Option<Child>,
-}
-
 /// The servers 1 to n.
 pub(super) struct Servers {
-    servers: Vec<Server>,
+    machines: Machines,
     /// The directory with certificates and tokens.
     credentials: PathBuf,
     http: Client,
     starts: Arc<AtomicU64>,
-    // Dropped last, because the servers run in its namespaces.
-    network: Network,
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        (1..=self.count()).for_each(|id| self.kill(id));
-    }
 }
 
 impl Servers {
@@ -75,9 +63,7 @@ impl Servers {
         let http = Client::for_restarts(Some(&credentials.join(CA)), bearer(&token));
         let http = http.map_err(Exit::Failed)?.with_grace(GRACE);
 
-        let server = |id| Server { dir: dir.join(format!("node-{id}")), child: None };
-        let servers = (1..=count).map(server).collect();
-        Ok(Servers { servers, credentials, http, starts: Arc::default(), network: Network::new(count)? })
+        Ok(Servers { machines: Machines::new(count, dir)?, credentials, http, starts: Arc::default() })
     }
 
     /// Starts a new cluster and waits until it works.
@@ -85,12 +71,12 @@ impl Servers {
     /// # Errors
     /// Returns an error if a server can't be started.
     pub(super) async fn start(&mut self) -> Result<(), Exit> {
-        (1..=self.count()).try_for_each(|id| self.launch(id, false))?;
+        (1..=self.count()).try_for_each(|id| self.launch(id, &[]))?;
         self.recovered().await.map(drop)
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.servers.len() as u64
+        self.machines.count()
     }
 
     pub(super) fn addr(id: u64) -> Result<SocketAddr, Exit> {
@@ -111,25 +97,18 @@ impl Servers {
         (1..=self.count()).map(Servers::addr).collect()
     }
 
-    fn server(&mut self, id: u64) -> Result<&mut Server, Exit> {
-        let at = usize::try_from(id - 1).unwrap_or(usize::MAX);
-        self.servers.get_mut(at).ok_or_else(|| Exit::failed(format!("node {id} doesn't exist")))
+    /// Returns everything that a server has logged.
+    pub(super) fn log(&self, id: u64) -> String {
+        self.machines.log(id)
     }
 
-    /// Returns the file with everything that a server has logged. It outlives the server's data.
-    pub(super) fn log(&self, id: u64) -> PathBuf {
-        self.credentials.with_file_name(format!("node-{id}.log"))
-    }
-
-    fn launch(&mut self, id: u64, join: bool) -> Result<(), Exit> {
+    fn launch(&mut self, id: u64, flags: &[&str]) -> Result<(), Exit> {
         self.starts.fetch_add(1, Ordering::SeqCst);
         let program = this_program().map_err(Exit::failed)?;
         let members: Vec<String> = (1..=self.count()).map(|id| format!("{id}/{}:{RAFT}", ip(id))).collect();
         let credential = |name: &str| self.credentials.join(name);
-        let log = File::options().create(true).append(true).open(self.log(id)).map_err(Exit::failed)?;
-        let mut command = self.network.command(id);
+        let mut command = Command::new(program);
         command
-            .arg(program)
             .args(["serve", "--stop-on-stdin-eof", "--https", "--cluster-id", "torture"])
             .args([OsStr::new("--raft-ca"), credential(CA).as_os_str()])
             .args([OsStr::new("--raft-cert"), credential(&format!("node-{id}.pem")).as_os_str()])
@@ -140,51 +119,8 @@ impl Servers {
             .args(["--etcd-addr", &format!("{}:{}", ip(id), etcd::PORT)])
             .args(["--raft-addr", &format!("{}:{RAFT}", ip(id))])
             .args(["--tick-ms", &TICK_MS.to_string(), "--snapshot-every", "300", "--log-to", "stderr"])
-            .args(join.then_some("--join"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log);
-        let server = self.server(id)?;
-        command.arg("--data-dir").arg(&server.dir);
-        let child = command.spawn();
-        server.child = Some(child.map_err(|error| Exit::failed(format!("can't start node {id}: {error}")))?);
-        Ok(())
-    }
-
-    /// Kills a server, like `kill -9`.
-    fn kill(&mut self, id: u64) {
-        if let Ok(Server { child, .. }) = self.server(id)
-            && let Some(mut child) = child.take()
-        {
-            // Fails only if the process has already ended.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-
-    fn signal(&mut self, id: u64, signal: Signal) -> Result<(), Exit> {
-        let child = self.server(id)?.child.as_ref();
-        let pid = child.and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
-        let pid = pid.ok_or_else(|| Exit::failed(format!("node {id} doesn't run")))?;
-        kill_process(pid, signal).map_err(|error| Exit::failed(format!("can't signal node {id}: {error}")))
-    }
-
-    /// Kills a server and deletes its data.
-    fn destroy(&mut self, id: u64) -> Result<(), Exit> {
-        self.kill(id);
-        let dir = &self.server(id)?.dir;
-        std::fs::remove_dir_all(dir)
-            .map_err(|error| Exit::failed(format!("can't delete {}: {error}", dir.display())))
-    }
-
-    /// Cuts or mends all ways between the servers for which `chosen` holds.
-    fn cut(&self, cut: bool, chosen: impl Fn(u64, u64) -> bool) -> Result<(), Exit> {
-        for from in 1..=self.count() {
-            for to in (1..=self.count()).filter(|to| *to != from && chosen(from, *to)) {
-                self.network.set_cut(from, to, cut)?;
-            }
-        }
-        Ok(())
+            .args(flags);
+        self.machines.start(id, &command)
     }
 
     /// Injects a fault and ends it. Returns a description.
@@ -194,64 +130,184 @@ impl Servers {
     pub(super) async fn inject(&mut self, fault: Fault, random: &mut Rng) -> Result<String, Exit> {
         let id = random.u64(1..=self.count());
         let hold = Duration::from_millis(random.u64(200..2_000));
+        // Often long enough for the leader to be replaced.
+        let is_gradual = matches!(fault, Fault::SlowDisk | Fault::Hang | Fault::LargePackets);
+        let hold = if is_gradual { hold * 5 } else { hold };
         let time = format!("{:.1} s", hold.as_secs_f64());
         Ok(match fault {
             Fault::Kill => {
-                self.kill(id);
+                self.machines.kill(id);
                 sleep(hold).await;
-                self.launch(id, false)?;
+                self.launch(id, &[])?;
                 format!("node {id} was killed and down for {time}")
             }
             Fault::KillAll => {
-                (1..=self.count()).for_each(|id| self.kill(id));
-                (1..=self.count()).try_for_each(|id| self.launch(id, false))?;
+                (1..=self.count()).for_each(|id| self.machines.kill(id));
+                (1..=self.count()).try_for_each(|id| self.launch(id, &[]))?;
                 "all nodes were killed".to_owned()
             }
             Fault::Pause => {
-                self.signal(id, Signal::STOP)?;
-                sleep(hold).await;
-                self.signal(id, Signal::CONT)?;
+                self.endure(id, Condition::Paused, hold).await?;
                 format!("node {id} was suspended for {time}")
             }
             Fault::CutOff => {
-                self.cut(true, |from, to| from == id || to == id)?;
+                self.machines.cut(true, &|from, to| from == id || to == id)?;
                 sleep(hold).await;
-                self.cut(false, |_, _| true)?;
+                self.machines.cut(false, &|_, _| true)?;
                 format!("node {id} was cut off for {time}")
             }
             Fault::OneWay => {
                 let next = id % self.count() + 1;
-                self.cut(true, |from, to| (from, to) == (id, next))?;
+                self.machines.cut(true, &|from, to| (from, to) == (id, next))?;
                 sleep(hold).await;
-                self.cut(false, |_, _| true)?;
+                self.machines.cut(false, &|_, _| true)?;
                 format!("node {id} couldn't reach node {next} for {time}")
             }
             Fault::Apart => {
-                self.cut(true, |_, _| true)?;
+                self.machines.cut(true, &|_, _| true)?;
                 sleep(LONG_CUT).await;
-                self.cut(false, |_, _| true)?;
+                self.machines.cut(false, &|_, _| true)?;
                 format!("no node could reach another for {} s", LONG_CUT.as_secs())
             }
             Fault::Transfer => {
-                let body = json!({ "to": id });
-                self.administer(id, Method::POST, "/transfer", &body).await?;
+                self.transfer(id).await?;
                 format!("leadership was transferred to node {id}")
             }
             Fault::LoseDisk => {
-                self.destroy(id)?;
-                self.launch(id, true)?;
+                self.machines.wipe(id)?;
+                self.launch(id, &["--join"])?;
                 format!("node {id} lost its disk")
             }
             Fault::Replace => {
                 let other = id % self.count() + 1;
                 self.remove(id, other).await?;
-                self.destroy(id)?;
-                self.launch(id, true)?;
+                self.machines.wipe(id)?;
+                self.launch(id, &["--join"])?;
                 let body = json!({ "id": id, "role": "voter", "raft_addr": format!("{}:{RAFT}", ip(id)) });
                 self.administer(other, Method::POST, "/members", &body).await?;
                 format!("node {id} was removed, and added again without data")
             }
+            Fault::FlipBit => {
+                self.damage(id, Damage::Flipped, random)?;
+                sleep(hold).await;
+                // Unnoticed damage would add to that of the next rounds.
+                self.check_running()?;
+                self.machines.kill(id);
+                self.launch(id, &[])?;
+                format!("node {id} ran with a flipped bit for {time}")
+            }
+            Fault::DamageFile => {
+                let damage = [Damage::Flipped, Damage::Truncated, Damage::Missing][random.usize(..3)];
+                self.machines.kill(id);
+                self.damage(id, damage, random)?;
+                self.launch(id, &[])?;
+                format!("node {id} started with a damaged log file ({damage:?})")
+            }
+            Fault::SlowDisk => {
+                self.endure(id, Condition::SlowSyncs, hold).await?;
+                format!("node {id} had a slow disk for {time}")
+            }
+            Fault::FullDisk => {
+                self.machines.set_small_disk(id, true)?;
+                self.launch(id, &[])?;
+                self.recovered().await?;
+                // After its restart, the node would hardly ever lead.
+                if random.bool() {
+                    self.transfer(id).await?;
+                }
+                self.endure(id, Condition::FullDisk, hold).await?;
+                self.recovered().await?;
+                self.machines.set_small_disk(id, false)?;
+                self.launch(id, &[])?;
+                format!("node {id} had a full disk for {time}")
+            }
+            Fault::Hang => {
+                let end = Instant::now() + hold;
+                self.machines.hang(id, hold)?;
+                while self.write(id, "1").await? {
+                    if Instant::now() > end + hold {
+                        return Err(Exit::failed(format!("the state machine of node {id} doesn't hang")));
+                    }
+                }
+                sleep_until(end).await;
+                format!("the state machine of node {id} hung for {time}")
+            }
+            Fault::LargePackets => {
+                self.endure(id, Condition::LargePacketsLost, hold).await?;
+                format!("node {id} lost its large packets for {time}")
+            }
+            Fault::DeclaredCopy => {
+                self.restore_copy(id, hold).await?;
+                self.launch(id, &["--restored-copy"])?;
+                format!("node {id} started with a declared copy that was {time} old")
+            }
+            Fault::UndeclaredCopy => {
+                self.restore_copy(id, hold).await?;
+                // Otherwise acknowledged writes could be lost, which no server can prevent.
+                self.wait_for_write().await?;
+                self.launch(id, &[])?;
+                format!("node {id} started with an undeclared copy that was {time} old")
+            }
         })
+    }
+
+    /// Begins a condition, waits until it has an effect, and ends it after `hold`.
+    async fn endure(&mut self, id: u64, condition: Condition, hold: Duration) -> Result<(), Exit> {
+        let start = Instant::now();
+        self.machines.begin(id, condition)?;
+        while !self.machines.has_effect(id, condition)? {
+            if start.elapsed() > PATIENCE {
+                return Err(Exit::failed(format!("{condition:?} has no effect on node {id}")));
+            }
+            if matches!(condition, Condition::FullDisk | Condition::LargePacketsLost) {
+                // The clients' values are tiny.
+                self.write(id, &"1".repeat(2_000)).await?;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+        sleep(hold).await;
+        self.machines.end(id, condition)
+    }
+
+    /// Damages a recent record of a server's log.
+    fn damage(&self, id: u64, damage: Damage, random: &mut Rng) -> Result<(), Exit> {
+        let file = files(&self.machines.data(id), "log-").into_iter().rfind(|it| it.extension().is_none());
+        let file = file.ok_or_else(|| Exit::failed(format!("node {id} has no log file")))?;
+        // The file is extended with zeros in advance.
+        let end = std::fs::read(&file).map_err(Exit::failed)?.iter().rposition(|byte| *byte != 0);
+        let end = end.unwrap_or_default();
+        damage.apply(&file, end - random.usize(..RECENT) % (end + 1))
+    }
+
+    /// Kills a server, and replaces its data with a copy of this age.
+    async fn restore_copy(&mut self, id: u64, age: Duration) -> Result<(), Exit> {
+        self.machines.copy(id)?;
+        sleep(age).await;
+        self.machines.restore(id)
+    }
+
+    async fn transfer(&self, id: u64) -> Result<(), Exit> {
+        self.administer(id, Method::POST, "/transfer", &json!({ "to": id })).await
+    }
+
+    /// Returns whether a server acknowledges a write.
+    async fn write(&self, id: u64, value: &str) -> Result<bool, Exit> {
+        let answer = self.http.send(Servers::addr(id)?, &Ask::put("probe", value).within(500)).await;
+        Ok(answer.is_ok_and(|answer| answer.status == 204))
+    }
+
+    /// Waits until any server acknowledges a write.
+    async fn wait_for_write(&mut self) -> Result<(), Exit> {
+        let (start, mut id) = (Instant::now(), 1);
+        while !self.write(id, "1").await? {
+            self.check_running()?;
+            if start.elapsed() > PATIENCE {
+                return Err(Exit::failed(format!("no write succeeded within {} s", PATIENCE.as_secs())));
+            }
+            sleep(Duration::from_millis(10)).await;
+            id = id % self.count() + 1;
+        }
+        Ok(())
     }
 
     /// Removes a member through another one, and checks that it then serves no watches.
@@ -285,17 +341,7 @@ impl Servers {
     /// Returns an error if either takes too long.
     pub(super) async fn recovered(&mut self) -> Result<Duration, Exit> {
         let start = Instant::now();
-        let write = Ask::put("recovered", "1").within(500);
-        let mut servers = self.addrs()?.into_iter().cycle();
-        while let Some(server) = servers.next()
-            && !self.http.send(server, &write).await.is_ok_and(|answer| answer.status == 204)
-        {
-            self.check_running()?;
-            if start.elapsed() > PATIENCE {
-                return Err(Exit::failed(format!("no write succeeded within {} s", PATIENCE.as_secs())));
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
+        self.wait_for_write().await?;
         let took = start.elapsed();
         for id in 1..=self.count() {
             while !self.is_whole(id).await? {
@@ -307,14 +353,18 @@ impl Servers {
                 }
                 sleep(Duration::from_millis(20)).await;
             }
+            // A node stops repairing itself if too many of these are left.
+            for dir in files(&self.machines.data(id), "set-aside-") {
+                std::fs::remove_dir_all(dir).map_err(Exit::failed)?;
+            }
         }
         Ok(took)
     }
 
     /// Checks that no server has ended by itself.
     fn check_running(&mut self) -> Result<(), Exit> {
-        for (id, server) in (1..).zip(&mut self.servers) {
-            if let Some(status) = server.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
+        for id in 1..=self.count() {
+            if let Some(status) = self.machines.exit_status(id) {
                 return Err(Exit::failed(format!("node {id} ended unexpectedly: {status}")));
             }
         }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use prost::Message;
 use raft_etcd::Error;
 use raft_etcd::messages::{KeyValue, LeaseLeasesRequest, LeaseLeasesResponse, RangeRequest, RangeResponse};
+use raft_kv_client::grpc::Failure;
 
-use super::grpc::{Etcd, Failure};
+use super::grpc::Etcd;
 use crate::Exit;
 
 /// The number of calls about leases that are in flight.

@@ -13,11 +13,12 @@ use raft_etcd::check::MAX_TXN_OPS;
 use raft_etcd::messages::{KeyValue, LeaseGrantRequest, PutRequest, Request, RequestOp, TxnRequest};
 use raft_kv::backup::Reader;
 use raft_kv::command::import::{Item, far_above};
+use raft_kv_client::grpc::Failure;
 use serde_json::json;
 
 use super::compare::{Leases, backup_of, compare, describe, describe_later, next_key, unusable};
 use super::etcd::{AT_ONCE, Pages};
-use super::grpc::{Etcd, Failure};
+use super::grpc::Etcd;
 use crate::Exit;
 use crate::commands::backups::Summary;
 use crate::commands::progress::{Progress, keys_and_leases};

@@ -1,26 +1,24 @@
 //! A client for etcd's calls that have one request and one response. It retries, so they must be repeatable.
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, Request, Uri};
-use bytes::{Buf, Bytes, BytesMut};
-use h2::client::SendRequest;
+use axum::http::Uri;
+use bytes::Bytes;
 use prost::Message;
 use raft_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
-use raft_etcd::{Code, Error, wire};
+use raft_etcd::{Error, wire};
 use raft_host::files::{read_certificates, read_private_key, read_text};
 use raft_kv_client::connect::Stream;
+use raft_kv_client::grpc::{Failure, Link, parse, within};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsConnector;
 
 use crate::Exit;
 use crate::options::EtcdOptions;
-use crate::web::text::decode;
 
 /// Timeout for connecting.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -30,56 +28,6 @@ const ATTEMPT: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Pause before the next attempt.
 const AGAIN: Duration = Duration::from_millis(200);
-/// The window of HTTP/2, in bytes.
-const WINDOW: u32 = 8 << 20;
-/// The largest accepted response, in bytes.
-const MAX_RESPONSE: usize = 64 << 20;
-
-/// The reason why a call failed.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// No member can serve the call now.
-    Unavailable(String),
-    /// The response is too large.
-    TooLarge,
-    /// etcd refuses the call with this message.
-    Refused(String),
-}
-
-impl Failure {
-    /// Returns whether etcd has responded with this error.
-    pub(super) fn is(&self, error: &Error) -> bool {
-        matches!(self, Failure::Refused(text) if *text == error.text)
-    }
-
-    fn broken(error: impl Display) -> Failure {
-        Failure::Unavailable(error.to_string())
-    }
-}
-
-impl From<Failure> for Exit {
-    fn from(failure: Failure) -> Exit {
-        let is_denied = [Error::USER_EMPTY, Error::PERMISSION_DENIED].iter().any(|error| failure.is(error));
-        match failure {
-            Failure::Unavailable(why) => Exit::Unavailable(format!("etcd isn't available: {why}")),
-            Failure::TooLarge => {
-                Exit::failed(format!("a response of etcd is too large (limit {MAX_RESPONSE} bytes)"))
-            }
-            Failure::Refused(why) if is_denied => {
-                Exit::failed(format!("{why}; name a user who may access all keys with --etcd-user"))
-            }
-            Failure::Refused(why) => Exit::Failed(why),
-        }
-    }
-}
-
-/// A connection to a member.
-#[derive(Clone)]
-struct Link {
-    member: Uri,
-    requests: SendRequest<Bytes>,
-    token: Option<String>,
-}
 
 /// See the [module](self).
 pub(super) struct Etcd {
@@ -160,11 +108,7 @@ impl Etcd {
             }
             None => Box::new(stream),
         };
-        let mut builder = h2::client::Builder::new();
-        builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW);
-        let (requests, connection) = builder.handshake(stream).await.map_err(Failure::broken)?;
-        tokio::spawn(connection);
-        let mut link = Link { member: member.clone(), requests, token: None };
+        let mut link = Link::open(stream, member.to_string()).await?;
         if let Some(user) = &self.user {
             match link.clone().exchange("Auth/Authenticate", wire::reply(user)).await {
                 Err(failure) if failure.is(&Error::AUTH_NOT_ENABLED) => {}
@@ -173,66 +117,6 @@ impl Etcd {
         }
         Ok(link)
     }
-}
-
-impl Link {
-    /// Sends a message with its prefix. Returns the response without one.
-    async fn exchange(self, method: &str, message: Bytes) -> Result<Bytes, Failure> {
-        let mut request = Request::post(format!("{}etcdserverpb.{method}", self.member))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers");
-        if let Some(token) = &self.token {
-            request = request.header("token", token);
-        }
-        let request = request.body(()).map_err(Failure::broken)?;
-        let mut requests = self.requests.ready().await.map_err(Failure::broken)?;
-        let (response, mut sent) = requests.send_request(request, false).map_err(Failure::broken)?;
-        // If the server has refused the call already, the response says why.
-        let _ = sent.send_data(message, true);
-        let (head, mut body) = response.await.map_err(Failure::broken)?.into_parts();
-        if head.headers.contains_key("grpc-status") {
-            check(&head.headers)?;
-        }
-        let mut received = BytesMut::new();
-        while let Some(data) = body.data().await.transpose().map_err(Failure::broken)? {
-            body.flow_control().release_capacity(data.len()).map_err(Failure::broken)?;
-            received.extend_from_slice(&data);
-            if received.len() > MAX_RESPONSE {
-                return Err(Failure::TooLarge);
-            }
-        }
-        check(&body.trailers().await.map_err(Failure::broken)?.unwrap_or_default())?;
-        match (received.try_get_u8(), received.try_get_u32()) {
-            (Ok(0), Ok(length)) if length as usize == received.len() => Ok(received.freeze()),
-            _ => Err(Failure::broken("the response isn't one message")),
-        }
-    }
-}
-
-/// Checks the status at the end of a response.
-fn check(trailers: &HeaderMap) -> Result<(), Failure> {
-    let field = |name| trailers.get(name).and_then(|value| value.to_str().ok());
-    let code = field("grpc-status").and_then(|code| code.parse::<i32>().ok());
-    let code = code.ok_or_else(|| Failure::broken("the server doesn't speak gRPC"))?;
-    let text = decode(field("grpc-message").unwrap_or_default(), false).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text).into_owned();
-    // A new connection also gets a new token.
-    let is_temporary = [Code::Unavailable, Code::Unauthenticated].iter().any(|it| *it as i32 == code);
-    match code {
-        0 => Ok(()),
-        _ if is_temporary || text == Error::TOO_MANY_REQUESTS.text => Err(Failure::Unavailable(text)),
-        _ if text.contains("trying to send message larger") => Err(Failure::TooLarge),
-        _ => Err(Failure::Refused(text)),
-    }
-}
-
-fn parse<A: Message + Default>(response: Bytes) -> Result<A, Failure> {
-    A::decode(response).map_err(|error| Failure::Refused(format!("etcd's response is invalid: {error}")))
-}
-
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let late = |_| Err(Failure::broken(format!("no response in {} s", limit.as_secs())));
-    timeout(limit, work).await.unwrap_or_else(late)
 }
 
 /// Parses the URL of a member. The result ends with a slash.

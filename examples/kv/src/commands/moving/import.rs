@@ -7,11 +7,12 @@ use futures_util::future::try_join_all;
 use raft_etcd::messages::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
 use raft_kv::backup::Reader;
 use raft_kv::command::import::{Begin, Item};
+use raft_kv_client::grpc::Failure;
 use serde_json::json;
 
 use super::compare::{Leases, backup_of, compare, describe, describe_later, next_key, unusable};
 use super::etcd::{AT_ONCE, Pages, State};
-use super::grpc::{Etcd, Failure};
+use super::grpc::Etcd;
 use crate::Exit;
 use crate::commands::progress::{Progress, keys_and_leases};
 use crate::commands::requests;

@@ -1,8 +1,9 @@
-//! Calls of etcd's protocol, in their JSON form.
+//! Calls of etcd's protocol, by gRPC or in their JSON form.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,9 @@ use hyper::Method;
 use prost::Message;
 use raft_etcd::json::{self, from_json, to_json};
 use raft_etcd::messages::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
+use raft_etcd::wire;
 use raft_kv_client::client::{Ask, Client};
+use raft_kv_client::grpc::{Failure, Links, parse};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -21,6 +24,8 @@ use crate::torture::load::Load;
 
 /// The time that a client waits for an answer, in milliseconds. The servers go on for longer.
 const TIMEOUT: u64 = 700;
+/// The timeout of a call by gRPC, including its connection.
+pub(super) const GRPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The code of errors that say nothing about the outcome of a write.
 const UNAVAILABLE: i64 = raft_etcd::Code::Unavailable as i64;
 
@@ -34,10 +39,11 @@ pub(super) enum Answer<A> {
     Unknown,
 }
 
-/// A client that sends each call to any of the servers.
+/// A client that sends each call to any of the servers, in either form.
 pub(super) struct Caller {
     pub(super) load: Arc<Load>,
     pub(super) http: Client,
+    pub(super) grpc: Links,
     pub(super) random: Rng,
 }
 
@@ -66,11 +72,19 @@ impl Caller {
     /// # Errors
     /// Returns an answer that isn't one of the protocol.
     pub(super) async fn call_at<A: Message + Default>(
-        &self,
+        &mut self,
         server: SocketAddr,
         name: &str,
         request: &impl Message,
     ) -> Result<Answer<A>, String> {
+        if self.random.bool() {
+            return Ok(match self.call_by_grpc(server, name, wire::reply(request)).await.and_then(parse) {
+                Ok(response) => Answer::Done(response),
+                Err(Failure::Unavailable(_)) => Answer::Unknown,
+                Err(Failure::Refused(error)) => Answer::Refused(error),
+                Err(Failure::TooLarge) => return Err(format!("the response to {name} is too large")),
+            });
+        }
         let ask = ask(name, [request])?;
         let Ok(answer) = self.http.send(server, &ask).await else {
             // The server is probably down, so the next call waits.
@@ -79,6 +93,22 @@ impl Caller {
         };
         let read = read_first(name, answer.status, &answer.json());
         read.map_err(|why| format!("{} -> {}: {why}", ask.describe(), answer.describe()))
+    }
+
+    async fn call_by_grpc(
+        &mut self,
+        server: SocketAddr,
+        name: &str,
+        request: Bytes,
+    ) -> Result<Bytes, Failure> {
+        let method = json::call(&format!("/v3/{name}")).map_or(name, |call| call.method);
+        let method = method.trim_start_matches("/etcdserverpb.");
+        let response = self.grpc.exchange(server, method, request, GRPC_TIMEOUT).await;
+        match response {
+            Ok(_) => drop(self.load.grpc_calls.fetch_add(1, Ordering::Relaxed)),
+            Err(_) => sleep(Duration::from_millis(10)).await,
+        }
+        response
     }
 
     /// Makes a call until there is an answer.

@@ -40,9 +40,9 @@ pub(super) async fn run(
         };
         writes.push(Write { from, to: caller.load.now(), term: header.raft_term });
         let shown = if caller.random.bool() {
-            read(&caller, server, &put).await?
+            read(&mut caller, server, &put).await?
         } else {
-            watch(&caller, server, &put).await?
+            watch(&mut caller, server, &put).await?
         };
         // A node that has restarted must catch up first.
         if caller.load.starts() == starts {
@@ -55,7 +55,7 @@ pub(super) async fn run(
 /// The revisions that a node has shown, each with the place where it stood.
 type Shown = Vec<(&'static str, i64)>;
 
-async fn read(caller: &Caller, server: SocketAddr, put: &PutRequest) -> Result<Shown, String> {
+async fn read(caller: &mut Caller, server: SocketAddr, put: &PutRequest) -> Result<Shown, String> {
     let range = RangeRequest { key: put.key.clone(), serializable: true, ..RangeRequest::default() };
     match caller.call_at(server, "kv/range", &range).await? {
         Answer::Done(response) => Ok(shown_by_read(&response)),
@@ -64,10 +64,10 @@ async fn read(caller: &Caller, server: SocketAddr, put: &PutRequest) -> Result<S
     }
 }
 
-async fn watch(caller: &Caller, server: SocketAddr, put: &PutRequest) -> Result<Shown, String> {
+async fn watch(caller: &mut Caller, server: SocketAddr, put: &PutRequest) -> Result<Shown, String> {
     let create = WatchCreateRequest { key: put.key.clone(), ..WatchCreateRequest::default() };
     let mut shown = Shown::new();
-    if let Some(mut stream) = Stream::open(&caller.http, server, create).await? {
+    if let Some(mut stream) = Stream::open(&caller.http, server, create, caller.random.bool()).await? {
         // The watch is created, and then reports its progress.
         for _ in 0..2 {
             let Some(response) = timeout(WAIT, stream.next()).await.unwrap_or(Ok(None))? else { break };

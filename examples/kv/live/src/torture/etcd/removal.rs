@@ -11,8 +11,8 @@ use crate::torture::PATIENCE;
 
 /// Opens a watch that has no events. Returns `None` if the server doesn't respond.
 pub(in crate::torture) async fn watch(http: &Client, server: SocketAddr) -> Result<Option<Stream>, String> {
-    Stream::open(http, server, WatchCreateRequest { key: "unused".into(), ..WatchCreateRequest::default() })
-        .await
+    let create = WatchCreateRequest { key: "unused".into(), ..WatchCreateRequest::default() };
+    Stream::open(http, server, create, false).await
 }
 
 /// Checks that a node which knows of its removal ends this earlier watch, and creates no new one.

@@ -1,20 +1,25 @@
-//! A stream with one watch, in its JSON form.
+//! A stream with one watch, by gRPC or in its JSON form.
 
 use std::net::SocketAddr;
 
 use raft_etcd::messages::{
     RequestUnion, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
+use raft_etcd::wire;
 use raft_kv_client::client::Client;
+use raft_kv_client::grpc::{Failure, Link, Responses, parse, within};
 use raft_kv_client::json_lines::JsonLines;
 
-use super::calls::{Answer, ask, read, read_first};
+use super::calls::{Answer, GRPC_TIMEOUT, ask, read, read_first};
 
 /// The responses of a watch.
-pub(in crate::torture) struct Stream {
-    lines: JsonLines,
-    /// The HTTP status, until the first response is read.
-    status: Option<u16>,
+pub(in crate::torture) enum Stream {
+    Grpc(Responses),
+    Json {
+        lines: JsonLines,
+        /// The HTTP status, until the first response is read.
+        status: Option<u16>,
+    },
 }
 
 impl Stream {
@@ -23,12 +28,18 @@ impl Stream {
         http: &Client,
         server: SocketAddr,
         create: WatchCreateRequest,
+        by_grpc: bool,
     ) -> Result<Option<Stream>, String> {
         let requests =
             [RequestUnion::CreateRequest(create), RequestUnion::ProgressRequest(WatchProgressRequest {})]
                 .map(|request| WatchRequest { request_union: Some(request) });
+        if by_grpc {
+            let requests = requests.map(|request| wire::reply(&request)).concat().into();
+            let begin = async { Link::like(http, server).await?.begin("Watch/Watch", requests).await };
+            return within(GRPC_TIMEOUT, begin).await.map(|it| Some(Stream::Grpc(it))).or_else(ended);
+        }
         let response = http.begin(&server.to_string(), &ask("watch", &requests)?).await.ok();
-        Ok(response.map(|response| Stream {
+        Ok(response.map(|response| Stream::Json {
             status: Some(response.status().as_u16()),
             lines: JsonLines::new(response.into_body()),
         }))
@@ -39,13 +50,19 @@ impl Stream {
     /// # Errors
     /// Returns a response that no server should give.
     pub(super) async fn next(&mut self) -> Result<Option<WatchResponse>, String> {
+        let (lines, status) = match self {
+            Stream::Grpc(responses) => {
+                return responses.next().await.and_then(|next| next.map(parse).transpose()).or_else(ended);
+            }
+            Stream::Json { lines, status } => (lines, status),
+        };
         // The body of a refusal may lack the end of its line, so only the status is certain.
-        if let Some(status) = self.status.filter(|status| ![200, 503].contains(status)) {
+        if let Some(status) = status.filter(|status| ![200, 503].contains(status)) {
             return Err(format!("a watch was refused with HTTP {status}"));
         }
-        let Some(line) = self.lines.next().await else { return Ok(None) };
+        let Some(line) = lines.next().await else { return Ok(None) };
         let line = line.map_err(|error| format!("a response isn't JSON: {error}"))?;
-        let answer = match self.status.take() {
+        let answer = match status.take() {
             Some(status) => read_first("watch", status, &line),
             None => read("watch", &line),
         };
@@ -54,5 +71,13 @@ impl Stream {
             Answer::Refused(error) => Err(format!("a watch ended: {error}")),
             Answer::Unknown => Ok(None),
         }
+    }
+}
+
+/// Accepts only an unavailable server as the reason for a failure.
+fn ended<T>(failure: Failure) -> Result<Option<T>, String> {
+    match failure {
+        Failure::Unavailable(_) => Ok(None),
+        failure => Err(format!("a watch ended: {failure:?}")),
     }
 }

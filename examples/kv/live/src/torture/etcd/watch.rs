@@ -38,7 +38,7 @@ pub(super) async fn run(
         };
         let limit = if moves { Duration::from_millis(caller.random.u64(1..STREAM)) } else { Duration::MAX };
         if let Some(server) = caller.server()
-            && let Some(mut stream) = Stream::open(&caller.http, server, create).await?
+            && let Some(mut stream) = Stream::open(&caller.http, server, create, caller.random.bool()).await?
         {
             let receive = async {
                 while !watch.ended

@@ -6,7 +6,6 @@
 //! Namespaces need root rights or user namespaces, so the program starts itself again in one. Everything is
 //! gone when the processes end.
 
-use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
@@ -17,17 +16,17 @@ const INSIDE: &str = "RAFT_KV_TORTURE_INSIDE";
 /// A hardware address that no server has.
 const NOWHERE: &str = "02:00:00:00:ff:ff";
 
-/// Starts this program again within its own network, unless that has happened already.
+/// Starts this program again with its own network and mounts, unless that has happened already.
 ///
 /// # Errors
 /// Returns an error if the system doesn't allow it.
-pub(super) fn enter() -> Result<(), Exit> {
+pub fn enter() -> Result<(), Exit> {
     if std::env::var_os(INSIDE).is_some() {
         return Ok(());
     }
     let program = std::env::current_exe().map_err(|error| Exit::failed(error.to_string()))?;
-    for rights in [&["--net"][..], &["--net", "--user", "--map-root-user"]] {
-        if run("unshare", rights.iter().chain(&["ip", "link"])).is_ok() {
+    for rights in [&["--net", "--mount"][..], &["--net", "--mount", "--user", "--map-root-user"]] {
+        if run(Command::new("unshare").args(rights).args(["ip", "link"])).is_ok() {
             let mut again = Command::new("unshare");
             again.args(rights).arg(&program).args(std::env::args_os().skip(1)).env(INSIDE, "1");
             return Err(Exit::failed(format!("can't start again: {}", again.exec())));
@@ -46,7 +45,7 @@ pub(super) struct Network {
 }
 
 /// Returns the address of a server. The bridge has the last address.
-pub(super) fn ip(id: u64) -> String {
+pub fn ip(id: u64) -> String {
     format!("10.77.0.{id}")
 }
 
@@ -67,7 +66,7 @@ impl Network {
             "addr add 10.77.0.254/24 dev br0",
             "link set br0 up",
         ] {
-            run("ip", command.split(' '))?;
+            run(Command::new("ip").args(command.split(' ')))?;
         }
         for id in 1..=servers {
             // It ends when its standard input closes, which is when this process ends.
@@ -77,8 +76,9 @@ impl Network {
                 .push(keeper.map_err(|error| Exit::failed(format!("can't run unshare: {error}")))?);
             network.wait_for_namespace(id)?;
             let (cable, pid) = (format!("cable{id}"), network.pid(id));
-            run("ip", format!("link add {cable} type veth peer name eth0 netns {pid}").split(' '))?;
-            run("ip", format!("link set {cable} master br0 up").split(' '))?;
+            run(Command::new("ip")
+                .args(format!("link add {cable} type veth peer name eth0 netns {pid}").split(' ')))?;
+            run(Command::new("ip").args(format!("link set {cable} master br0 up").split(' ')))?;
             network.at(id, "link set lo up")?;
             network.at(id, &format!("link set eth0 address {} up", hardware(id)))?;
             network.at(id, &format!("addr add {}/24 dev eth0", ip(id)))?;
@@ -111,8 +111,7 @@ impl Network {
     }
 
     fn at(&self, id: u64, command: &str) -> Result<(), Exit> {
-        let pid = self.pid(id).to_string();
-        run("nsenter", ["--target", &pid, "--net", "ip"].into_iter().chain(command.split(' ')))
+        run(self.command(id).arg("ip").args(command.split(' '))).map(drop)
     }
 
     /// Cuts the way from one server to another, or mends it. The way back isn't changed.
@@ -122,6 +121,27 @@ impl Network {
     pub(super) fn set_cut(&self, from: u64, to: u64, cut: bool) -> Result<(), Exit> {
         let target = if cut { NOWHERE.to_owned() } else { hardware(to) };
         self.at(from, &format!("neigh replace {} lladdr {target} dev eth0 nud permanent", ip(to)))
+    }
+
+    /// Drops a server's packets of more than 1,400 bytes. The receivers do it, so the sender gets no error.
+    pub(super) fn drop_large_packets(&self, from: u64) -> Result<(), Exit> {
+        let chain = "add table ip large; add chain ip large in { type filter hook input priority 0; }";
+        let rule = format!("add rule ip large in ip saddr {} meta length gt 1400 counter drop", ip(from));
+        self.filter(&format!("{chain}; {rule}")).map(drop)
+    }
+
+    pub(super) fn has_dropped_large_packets(&self) -> Result<bool, Exit> {
+        let rules = self.filter("list table ip large")?;
+        Ok(rules.split("counter packets ").skip(1).any(|count| !count.starts_with('0')))
+    }
+
+    pub(super) fn pass_large_packets(&self) -> Result<(), Exit> {
+        self.filter("delete table ip large").map(drop)
+    }
+
+    /// Runs a command of the packet filter in each server's namespace, and returns all output.
+    fn filter(&self, command: &str) -> Result<String, Exit> {
+        (1..=self.keepers.len() as u64).map(|id| run(self.command(id).args(["nft", command]))).collect()
     }
 }
 
@@ -135,12 +155,16 @@ impl Drop for Network {
     }
 }
 
-fn run(program: &str, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Result<(), Exit> {
-    let mut command = Command::new(program);
-    let output = command.args(arguments).stdin(Stdio::null()).output();
+/// Runs a command, and returns its output.
+///
+/// # Errors
+/// Returns an error with the command's message if it fails.
+pub fn run(command: &mut Command) -> Result<String, Exit> {
+    let output = command.stdin(Stdio::null()).output();
+    let program = command.get_program().display();
     let output = output.map_err(|error| Exit::failed(format!("can't run {program}: {error}")))?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let why = String::from_utf8_lossy(&output.stderr);
     Err(Exit::failed(format!("{command:?} failed: {}", why.trim())))

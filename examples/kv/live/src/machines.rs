@@ -1,0 +1,314 @@
+//! Machines that run one server each, and the faults that can be injected into any server from outside.
+//!
+//! A machine is a network namespace, a directory and a process. All functions that return a `Result` fail if
+//! the system refuses an operation, and name it.
+//!
+//! * `network`: namespaces, links and packet filters
+
+mod network;
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use raft_kv_client::Exit;
+use rustix::process::{Pid, Signal, kill_process};
+
+use network::Network;
+pub use network::{enter, ip, run};
+
+/// A fault that lasts until it is ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// The process is suspended.
+    Paused,
+    /// Each sync takes 300 ms longer. Needs `strace`.
+    SlowSyncs,
+    /// Syncs of this file in the data directory don't return. Needs `strace`.
+    StuckSyncs(&'static str),
+    /// Another file takes all free space. Needs [`Machines::set_small_disk`].
+    FullDisk,
+    /// Packets of more than 1,400 bytes to the other machines are lost. Needs `nft`.
+    LargePacketsLost,
+}
+
+/// Damage to a file, at an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// One bit changes.
+    Flipped,
+    /// The file ends there.
+    Truncated,
+    /// The whole file is deleted.
+    Missing,
+}
+
+impl Damage {
+    /// Damages a file in place, so that a running server sees it too.
+    pub fn apply(self, path: &Path, offset: usize) -> Result<(), Exit> {
+        let (offset, mut byte) = (offset as u64, [0]);
+        let damaged = File::options().read(true).write(true).open(path).and_then(|file| match self {
+            Damage::Flipped => {
+                file.read_exact_at(&mut byte, offset)?;
+                file.write_all_at(&[byte[0] ^ 1], offset)
+            }
+            Damage::Truncated => file.set_len(offset),
+            Damage::Missing => fs::remove_file(path),
+        });
+        damaged.map_err(|error| failed(path, &error))
+    }
+}
+
+/// A process that is killed when it is dropped.
+struct Process(Child);
+
+impl Process {
+    fn spawn(command: &mut Command) -> Result<Process, Exit> {
+        command.spawn().map(Process).map_err(|error| failed(command.get_program().as_ref(), &error))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Fails only if the process has already ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[derive(Default)]
+struct Machine {
+    // Dropped first, because a traced process can't be reaped.
+    tracer: Option<Process>,
+    server: Option<Process>,
+    has_small_disk: bool,
+    /// The length of the log when the last condition began.
+    logged: usize,
+}
+
+/// The machines 1 to n. Call [`enter`] first.
+pub struct Machines {
+    machines: Vec<Machine>,
+    dir: PathBuf,
+    network: Network,
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for id in 1..=self.count() {
+            self.kill(id);
+            if self.machine(id).has_small_disk {
+                // Keeps the data for inspection, and lets the directory be deleted.
+                let _ = self.set_small_disk(id, false);
+            }
+        }
+    }
+}
+
+impl Machines {
+    /// Creates machines that keep their files in `dir`.
+    pub fn new(count: u64, dir: &Path) -> Result<Machines, Exit> {
+        let machines = (0..count).map(|_| Machine::default()).collect();
+        Ok(Machines { machines, dir: dir.to_owned(), network: Network::new(count)? })
+    }
+
+    /// Returns the number of machines.
+    pub fn count(&self) -> u64 {
+        self.machines.len() as u64
+    }
+
+    fn machine(&mut self, id: u64) -> &mut Machine {
+        &mut self.machines[id as usize - 1]
+    }
+
+    fn path(&self, id: u64, suffix: &str) -> PathBuf {
+        self.dir.join(format!("node-{id}{suffix}"))
+    }
+
+    /// Returns a server's data directory.
+    pub fn data(&self, id: u64) -> PathBuf {
+        self.path(id, "/data")
+    }
+
+    /// Returns everything that a server has written to standard error. It outlives the server's data.
+    pub fn log(&self, id: u64) -> String {
+        read(&self.path(id, ".log"))
+    }
+
+    /// Starts a server with the program and arguments of `command`, and with `--data-dir`.
+    pub fn start(&mut self, id: u64, command: &Command) -> Result<(), Exit> {
+        let log = File::options().create(true).append(true).open(self.path(id, ".log"));
+        let mut inside = self.network.command(id);
+        inside.arg(command.get_program()).args(command.get_args()).arg("--data-dir").arg(self.data(id));
+        inside.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log.map_err(Exit::failed)?);
+        self.machine(id).server = Some(Process::spawn(&mut inside)?);
+        Ok(())
+    }
+
+    /// Kills a server, like `kill -9`.
+    pub fn kill(&mut self, id: u64) {
+        self.machine(id).tracer = None;
+        self.machine(id).server = None;
+    }
+
+    /// Returns the status of a server that has ended by itself.
+    pub fn exit_status(&mut self, id: u64) -> Option<ExitStatus> {
+        self.machine(id).server.as_mut()?.0.try_wait().ok()?
+    }
+
+    fn child(&mut self, id: u64) -> Result<&mut Child, Exit> {
+        let runs = self.exit_status(id).is_none();
+        let server = self.machine(id).server.as_mut().filter(|_| runs);
+        server.map(|server| &mut server.0).ok_or_else(|| Exit::failed(format!("node {id} doesn't run")))
+    }
+
+    fn signal(&mut self, id: u64, signal: Signal) -> Result<(), Exit> {
+        kill_process(Pid::from_child(self.child(id)?), signal).map_err(Exit::failed)
+    }
+
+    /// Tells a server of raft-kv to block its state machine, which no outside fault can single out.
+    pub fn hang(&mut self, id: u64, time: Duration) -> Result<(), Exit> {
+        let input = self.child(id)?.stdin.as_mut().ok_or_else(|| Exit::failed("the input is closed"))?;
+        writeln!(input, r#"{{"hang":{}}}"#, time.as_millis()).map_err(Exit::failed)
+    }
+
+    /// Kills a server and deletes its data.
+    pub fn wipe(&mut self, id: u64) -> Result<(), Exit> {
+        self.kill(id);
+        fs::remove_dir_all(self.data(id)).map_err(|error| failed(&self.data(id), &error))
+    }
+
+    /// Copies the data of a running server at one moment, like a snapshot of its volume.
+    pub fn copy(&mut self, id: u64) -> Result<(), Exit> {
+        self.begin(id, Condition::Paused)?;
+        // Each thread first finishes its system call.
+        while !self.has_effect(id, Condition::Paused)? {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        run(Command::new("cp").arg("-aT").arg(self.data(id)).arg(self.path(id, ".copy")))?;
+        self.end(id, Condition::Paused)
+    }
+
+    /// Kills a server, and replaces its data with the [`copy`](Machines::copy).
+    pub fn restore(&mut self, id: u64) -> Result<(), Exit> {
+        self.wipe(id)?;
+        fs::rename(self.path(id, ".copy"), self.data(id)).map_err(|error| failed(&self.data(id), &error))
+    }
+
+    /// Kills a server, and moves its data to a file system of 192 MiB in memory, or back.
+    pub fn set_small_disk(&mut self, id: u64, small: bool) -> Result<(), Exit> {
+        self.kill(id);
+        let (disk, moving) = (self.path(id, ""), self.path(id, ".moving"));
+        run(Command::new("mv").arg(self.data(id)).arg(&moving))?;
+        if small {
+            run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=192m", "none"]).arg(disk))?;
+        } else {
+            run(Command::new("umount").arg(disk))?;
+        }
+        self.machine(id).has_small_disk = small;
+        run(Command::new("mv").arg(moving).arg(self.data(id))).map(drop)
+    }
+
+    /// Cuts or mends each direction between two machines for which `chosen(from, to)` holds.
+    pub fn cut(&self, cut: bool, chosen: &dyn Fn(u64, u64) -> bool) -> Result<(), Exit> {
+        for from in 1..=self.count() {
+            for to in (1..=self.count()).filter(|to| *to != from && chosen(from, *to)) {
+                self.network.set_cut(from, to, cut)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a condition.
+    pub fn begin(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
+        self.machine(id).logged = self.log(id).len();
+        match condition {
+            Condition::Paused => self.signal(id, Signal::STOP),
+            Condition::SlowSyncs => self.delay_syncs(id, "300ms", None),
+            Condition::StuckSyncs(file) => self.delay_syncs(id, "3600s", Some(self.data(id).join(file))),
+            Condition::FullDisk => self.fill(id),
+            Condition::LargePacketsLost => self.network.drop_large_packets(id),
+        }
+    }
+
+    /// Returns whether there is evidence that a condition has affected the server since it began.
+    pub fn has_effect(&mut self, id: u64, condition: Condition) -> Result<bool, Exit> {
+        Ok(match condition {
+            Condition::Paused => {
+                let threads = fs::read_dir(format!("/proc/{}/task", self.child(id)?.id()));
+                let mut threads = threads.map_err(Exit::failed)?.flatten();
+                threads.all(|thread| read(&thread.path().join("status")).contains("(stopped)"))
+            }
+            Condition::SlowSyncs => read(&self.path(id, ".trace")).contains("(DELAYED)"),
+            Condition::StuckSyncs(_) => read(&self.path(id, ".trace")).contains("sync("),
+            Condition::FullDisk => {
+                let log = self.log(id);
+                let log = log.get(self.machine(id).logged..).unwrap_or_default();
+                // The words of raft-kv and of etcd.
+                log.contains("the disk is full") || log.contains("no space left on device")
+            }
+            Condition::LargePacketsLost => self.network.has_dropped_large_packets()?,
+        })
+    }
+
+    /// Ends a condition.
+    pub fn end(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
+        match condition {
+            Condition::Paused => self.signal(id, Signal::CONT),
+            Condition::SlowSyncs | Condition::StuckSyncs(_) => {
+                self.machine(id).tracer = None;
+                Ok(())
+            }
+            Condition::FullDisk => fs::remove_file(self.path(id, "/ballast")).map_err(Exit::failed),
+            Condition::LargePacketsLost => self.network.pass_large_packets(),
+        }
+    }
+
+    fn delay_syncs(&mut self, id: u64, delay: &str, only: Option<PathBuf>) -> Result<(), Exit> {
+        let mut strace = Command::new("strace");
+        strace.args(["-f", "-qq", "--signal=none", "--trace=fsync,fdatasync"]);
+        strace.arg(format!("--inject=fsync,fdatasync:delay_enter={delay}"));
+        strace.arg(format!("--attach={}", self.child(id)?.id()));
+        if let Some(file) = only {
+            strace.arg("-P").arg(file);
+        }
+        strace.stderr(File::create(self.path(id, ".trace")).map_err(Exit::failed)?);
+        self.machine(id).tracer = Some(Process::spawn(&mut strace)?);
+        Ok(())
+    }
+
+    fn fill(&mut self, id: u64) -> Result<(), Exit> {
+        if !self.machine(id).has_small_disk {
+            return Err(Exit::failed(format!("node {id} has no disk of its own that could be filled")));
+        }
+        let (path, zeros) = (self.path(id, "/ballast"), vec![0; 1 << 20]);
+        let mut ballast = File::create(&path).map_err(|error| failed(&path, &error))?;
+        loop {
+            match ballast.write_all(&zeros) {
+                Ok(()) => {}
+                Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
+                Err(error) => return Err(failed(&path, &error)),
+            }
+        }
+    }
+}
+
+/// Returns the paths in a directory whose names contain `part`, in order.
+pub fn files(dir: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let chosen = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
+    let mut paths: Vec<PathBuf> = chosen.map(|entry| entry.path()).collect();
+    paths.sort_unstable();
+    paths
+}
+
+fn read(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
+fn failed(path: &Path, error: &io::Error) -> Exit {
+    Exit::failed(format!("{}: {error}", path.display()))
+}
