@@ -34,6 +34,10 @@ impl StateMachine for Counter {
         Box::new(move |to| to.write_all(&count.to_be_bytes()))
     }
 
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        Some(self.snapshot())
+    }
+
     fn restore(from: &mut dyn Read) -> io::Result<Counter> {
         let mut count = [0; 8];
         from.read_exact(&mut count)?;
@@ -70,11 +74,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let runtime = Runtime::new()?;
     let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
-    let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
+    let builder = builder.detect_divergence(true).self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
     let node = runtime.block_on(builder.start(Counter::default()))?;
     let watched = node.clone();
     runtime.spawn(async move {
-        if watched.ended().await.is_err() && watched.needs_repair() {
+        let Err(reason) = watched.ended().await else { return };
+        eprintln!("the node failed: {reason}");
+        if watched.needs_repair() {
             eprintln!("can't restart for a repair: {}", raft_host::restart_process());
         }
     });

@@ -10,6 +10,7 @@ use raft_host::{Batch, Bytes, Codec, DurableMachine, Record, WriteSnapshot};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
+use crate::digest;
 use crate::sql::{self, Outcome};
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
@@ -158,6 +159,15 @@ impl DurableMachine for Database {
                 Ok(())
             }) as WriteSnapshot)
         })
+    }
+
+    fn digest(&mut self) -> io::Result<Option<WriteSnapshot>> {
+        let frozen = io(|| Ok((reader(&self.path)?, self.location.clone().try_read_owned()?)))?;
+        Ok(Some(Box::new(move |to| {
+            // Borrows both parts, so that the closure keeps the lock too.
+            let (db, _lock) = &frozen;
+            io(|| digest::write(db, to))
+        })))
     }
 
     /// Receives the files beside the database, merges them, and replaces the database with one rename.

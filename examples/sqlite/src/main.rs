@@ -11,6 +11,7 @@
 //! which a node that has lost its disk must never do.
 
 mod database;
+mod digest;
 mod sql;
 
 use std::error::Error;
@@ -71,7 +72,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
 
     let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
-    let builder = builder.self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
+    let builder = builder.detect_divergence(true).self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
     let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
     let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;
     let location = node.read_stale(|database| database.location.clone());

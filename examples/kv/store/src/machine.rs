@@ -324,6 +324,10 @@ impl StateMachine for Machine {
         Box::new(move |to| frozen.write_to(to))
     }
 
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        Some(self.freeze_digest())
+    }
+
     fn restore(from: &mut dyn Read) -> io::Result<Machine> {
         Machine::restore(from).map_err(io::Error::other)
     }

@@ -276,3 +276,20 @@ fn an_interrupted_install_leaves_the_old_state() {
     receiver.install(&mut &bytes[..]).unwrap();
     assert_eq!(select(&receiver, "SELECT count(*) FROM t"), "[[100]]");
 }
+
+#[test]
+fn a_digest_depends_only_on_the_contents_at_its_start() {
+    let digest = |sql: &str| {
+        let (mut database, _directory) = database("CREATE TABLE 't\"'(a); INSERT INTO 't\"' VALUES (1)");
+        database.db.execute_batch(sql).unwrap();
+        let (write, mut bytes) = (database.digest().unwrap().unwrap(), Vec::new());
+        execute(&mut database, "DROP TABLE 't\"'").unwrap();
+        write(&mut bytes).unwrap();
+        bytes
+    };
+    let local = format!("INSERT INTO raft_records VALUES (0, x'01'); CREATE TABLE t(a); {}", fill(50));
+    assert_eq!(digest(&format!("{local}; DROP TABLE t")), digest(""));
+    for change in ["UPDATE 't\"' SET a = '1'", "DELETE FROM 't\"'", "CREATE VIEW v AS SELECT 1"] {
+        assert_ne!(digest(change), digest(""), "{change}");
+    }
+}

@@ -36,8 +36,8 @@ pub(super) struct Digests {
     latest: BTreeMap<NodeId, (Index, Option<Digest>)>,
     /// The index at which to freeze the state.
     pub(super) wanted: Option<Index>,
-    /// The index of the digest in progress, and the time of its start.
-    running: Option<(Index, u64)>,
+    /// The index of the digest in progress, and the time at which its state was frozen.
+    running: Option<(Index, Option<u64>)>,
     /// The index of the last received snapshot. Earlier digests describe a state that is gone.
     pub(super) replaced: Index,
     disputed: Option<Index>,
@@ -70,9 +70,12 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns a digest to compute. Call this after [`work`](Driver::work) if you
     /// [detect divergence](Driver::detect_divergence).
     pub fn due_digest(&mut self) -> Option<DigestJob> {
-        self.digests.running?;
+        let (_, start) = self.digests.running.as_mut()?;
         match self.mailbox.reports(|reports| reports.digest.take())? {
-            Ok(Some(job)) => return Some(job),
+            Ok(Some(job)) => {
+                *start = Some(self.ticks);
+                return Some(job);
+            }
             Ok(None) => self.end_digest(None),
             Err(error) => self.digest_made(Err(error)),
         }
@@ -124,7 +127,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Has the applier freeze the state, if it has got exactly the entries up to the wanted index.
     pub(super) fn begin_digest(&mut self) {
         if let Some(index) = self.digests.wanted.take_if(|index| *index == self.delivery.handed.index) {
-            self.digests.running = Some((index, self.ticks));
+            self.digests.running = Some((index, None));
             self.mailbox.push(Task::Digest(index));
         }
     }
@@ -132,7 +135,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     fn end_digest(&mut self, digest: Option<Digest>) {
         let Some((index, start)) = self.digests.running.take() else { return };
         // Even the shortest digest may span the end of a tick.
-        let took = self.ticks.saturating_sub(start).saturating_sub(1);
+        let took = start.map_or(0, |start| self.ticks.saturating_sub(start).saturating_sub(1));
         self.digests.rested = self.ticks.saturating_add(took.saturating_mul(REST));
         self.tell_members(&Step::Digest(index.get(), digest));
         self.on_digest(self.raft.id(), index, digest);

@@ -74,6 +74,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         {
             add(ProblemKind::NotMember, format!("node {id} is not a member of the cluster"));
         }
+        if let Some(index) = self.disputed_digest() {
+            let detail = format!("node {id} and another voter have different states at entry {index}");
+            add(ProblemKind::DigestMismatch, detail);
+        }
         if self.disk.is_full() {
             add(ProblemKind::DiskFull, format!("the disk of node {id} is full"));
         }

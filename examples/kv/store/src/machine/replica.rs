@@ -24,6 +24,7 @@ impl Deref for Replica {
 impl StateMachine for Replica {
     type Output = Answer;
     const COMMAND_VERSION: u32 = Machine::COMMAND_VERSION;
+    const DIGEST_VERSION: u32 = Machine::DIGEST_VERSION;
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
         self.0.check(command)
@@ -35,6 +36,10 @@ impl StateMachine for Replica {
 
     fn snapshot(&mut self) -> WriteSnapshot {
         self.0.snapshot()
+    }
+
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        self.0.digest()
     }
 
     fn restore(from: &mut dyn Read) -> io::Result<Replica> {

@@ -116,6 +116,18 @@ impl Machine {
         Box::new(move |to| frozen.write_to(to))
     }
 
+    /// Returns the input of the digest: the revision, the number of leases, and the keys with their values,
+    /// revisions and leases. Freezing them takes constant time.
+    pub(super) fn freeze_digest(&self) -> WriteSnapshot {
+        let (map, revision, leases) =
+            (self.store.clone(), self.revisions.current, self.revisions.leases.len());
+        Box::new(move |mut to| {
+            write_i64s(&mut to, [revision])?;
+            write_u64(&mut to, count(leases))?;
+            map.select(Keys::ALL).try_for_each(|(key, record)| write_key(&mut to, key, record))
+        })
+    }
+
     fn freeze_data(&self) -> Frozen {
         let revisions = &self.revisions;
         Frozen {

@@ -32,7 +32,15 @@ fn in_session(client: &str, serial: u64, operation: Operation) -> Bytes {
 fn restored(machine: &mut Machine) -> Machine {
     let mut stream = Vec::new();
     machine.freeze().write_to(&mut stream).unwrap();
-    Machine::restore(&stream[..]).unwrap()
+    let copy = Machine::restore(&stream[..]).unwrap();
+    assert!(digest(&copy) == digest(machine), "a snapshot changes the digest");
+    copy
+}
+
+fn digest(machine: &Machine) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    machine.freeze_digest()(&mut bytes).unwrap();
+    bytes
 }
 
 fn contents(machine: &mut Machine) -> BTreeMap<Bytes, Versioned> {
@@ -51,6 +59,14 @@ impl At {
         self.1 += 1;
         self.0.apply(Index::new(self.1), command)
     }
+}
+
+#[test]
+fn the_digest_keeps_its_encoding() {
+    let mut at = At(Machine::new(), 6);
+    at.apply(&command(put("a", "1")));
+    let expected = [&[0; 16][..], b"k\x01\0\0\0a\x01\0\0\x001", &7_u64.to_le_bytes()].concat();
+    assert_eq!(digest(&at.0), expected, "raise `DIGEST_VERSION`, or an upgrade stops nodes");
 }
 
 #[test]
