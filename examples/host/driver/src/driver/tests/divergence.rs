@@ -52,6 +52,7 @@ impl Cluster {
         self.cut_off = Some(self.nodes[absent].id);
         (0..3).for_each(|at| self.start(at));
         self.pass_rounds(2);
+        // The candidate has its votes confirmed by notes, so it loses if `is_from_leader` misses their mark.
         self.running(leader).campaign().unwrap();
         for _ in 0..12 {
             if self.running(leader).view().role != RoleKind::Leader {
