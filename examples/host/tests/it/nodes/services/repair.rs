@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use raft_host::disk::Marks;
+use raft_host::health::ProblemKind;
 use raft_host::{GroupId, HostBuilder};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -111,6 +112,7 @@ async fn a_node_repairs_each_kind_of_file_up_to_the_limit() {
         caught_up(&nodes[2]).await;
         assert_eq!(marks(&site, 3).set_aside().count, count);
     }
+    until("the alert", async || nodes[2].health().await.has(ProblemKind::RepairLimit)).await;
     stop(nodes.pop()).await;
     damage(&site, 3, "log-", remove);
     let waiting = waits(builder(&site, 3), "which is the limit").await;
