@@ -269,7 +269,7 @@ struct Parts {
     lines: mpsc::UnboundedReceiver<Line>,
 }
 
-/// Runs the node and its listeners. Sets `needs_repair` if the node ends with damage that a new start repairs.
+/// Runs the server. Sets `needs_repair` if the node ends with damage that a new start repairs.
 async fn run_parts(
     options: &ServeOptions,
     parts: Parts,

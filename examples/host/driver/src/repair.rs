@@ -16,7 +16,7 @@
 //! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
 //!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].
 //! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits).
-//! 4. Once its [`verdict`](Repair::verdict) allows it, [set the files aside](crate::disk::Unusable::set_aside).
+//! 4. After its [`verdict`](Repair::verdict), [set the files aside](crate::disk::Unusable::set_aside).
 //! 5. Start the node with new state machines, as the manifest says.
 
 #[cfg(test)]
