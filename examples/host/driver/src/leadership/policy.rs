@@ -11,9 +11,9 @@ use std::time::Duration;
 /// |---|---|---|
 /// | a full disk | has space | one tick |
 /// | an unreadable log | can read its own | 2 s |
-/// | a disk write or a state machine that hangs | has finished the same work in half the time, or 10 s ago | 3 s |
+/// | a disk or state machine that hangs | finished the same work in half the time, or 10 s ago | 3 s |
 /// | syncs of 40 ms or more, in five seconds with writes | syncs four times as fast | 7 s |
-/// | a lower [priority](LeaderPolicy::priority) | has none of these problems | [10 s](LeaderPolicy::return_after) |
+/// | a lower [priority](LeaderPolicy::priority) | has none of these problems | 10 s |
 ///
 /// So leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
 /// without a target, after the leader's removal, and when a lost leader is replaced early.
