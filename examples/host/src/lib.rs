@@ -128,7 +128,7 @@ pub use raft_driver::{
     RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health, repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
-pub use recovery::Survivor;
+pub use recovery::{Recovery, Survivor};
 pub use transport::PeerLink;
 #[cfg(feature = "tls")]
 pub use transport::crypto_provider;

@@ -3,24 +3,29 @@
 //! This works on the data directories of nodes that don't run. It changes nothing in them that a start of the
 //! node wouldn't change. The new cluster doesn't remember the clients of `write_once`.
 
-use std::fs::{self, File};
-use std::io;
+mod merging;
+mod new_cluster;
+
 use std::path::Path;
 
 use raft_core::Configuration;
-use raft_driver::disk::{self, Disk, DiskError, Identity, ReadError, WriteBatch};
+use raft_driver::disk::{Disk, Identity, ReadError};
 use raft_driver::driver::Applier;
 use raft_driver::internal::change_of;
-use raft_driver::{AddressBook, Fatal, GroupId, StateMachine};
-use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
+use raft_driver::{GroupId, StateMachine};
+use raft_proto::{ConfState, Entry, Index, LogPosition, NodeId};
 use slog::{Discard, Logger, o};
 
 use crate::host::{StartError, not_opened};
+
+pub use merging::Recovery;
 
 /// The number of bytes of entries to read at once.
 const AT_ONCE: u64 = 8 << 20;
 
 /// The data directory of a stopped node. It is locked until this is dropped.
+///
+/// Use [`Recovery`] for damaged directories.
 #[derive(Debug)]
 pub struct Survivor {
     disk: Disk,
@@ -82,11 +87,8 @@ impl Survivor {
 
     /// Returns whether these nodes could elect a leader without the others. Then no data is lost.
     pub fn is_majority(&self, ids: &[NodeId]) -> bool {
-        [&self.members.voters, &self.members.voters_outgoing].into_iter().all(|voters| {
-            let present = voters.iter().filter(|id| ids.contains(id)).count();
-            voters.is_empty() || present > voters.len() / 2
-        })
-    }
+new_cluster::is_majority(&self.members, ids)
+}
 
     /// Returns the state machine with all commands of the log, even if the node didn't know that they were
     /// committed: otherwise the latest acknowledged writes would be missing. `machine` is the state before
@@ -98,11 +100,7 @@ impl Survivor {
         let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
         applier.load(&self.disk.reader, &self.disk.snapshots).map_err(not_opened)?;
         self.for_each_entry(|entry| {
-            let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
-            applier.replay(entry.position(), bytes.clone()).map_err(|error| match error {
-                Fatal::UnknownCommand { reason, .. } => StartError::Restore(reason),
-                error => StartError::Restore(error.to_string()),
-            })
+new_cluster::replay(&mut applier, entry)
         })?;
         applier.machine.into_inner().ok_or_else(|| self.failed("the state machine is still in use"))
     }
@@ -115,42 +113,8 @@ impl Survivor {
     /// # Errors
     /// Returns an error if `dir` exists, or can't be written.
     pub fn begin_cluster<M: StateMachine>(&self, machine: &mut M, dir: &Path) -> Result<(), StartError> {
-        let io = |doing| {
-            let path = dir.to_path_buf();
-            move |source| StartError::Disk(DiskError::Io { doing, path, source })
-        };
-        if dir.exists() {
-            return Err(io("creating")(io::ErrorKind::AlreadyExists.into()));
-        }
-        let mut unfinished = dir.as_os_str().to_owned();
-        unfinished.push(".unfinished");
-        let unfinished = Path::new(&unfinished);
-        if unfinished.exists() {
-            fs::remove_dir_all(unfinished).map_err(io("removing the unfinished copy of"))?;
-        }
-        self.write_cluster(machine, unfinished)?;
-        fs::rename(unfinished, dir).map_err(io("creating"))?;
-        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = File::open(parent.unwrap_or(Path::new(".")));
-        parent.and_then(|parent| parent.sync_all()).map_err(io("flushing the parent directory of"))
-    }
-
-    fn write_cluster<M: StateMachine>(&self, machine: &mut M, dir: &Path) -> Result<(), StartError> {
-        let conf_state = ConfState::of_voters([self.id()]);
-        let options = disk::Options { bootstrap: conf_state.clone(), ..disk::Options::default() };
-        let mut new = Disk::open(dir, &self.identity, options).map_err(StartError::Disk)?;
-        let LogPosition { term, index } = self.last();
-        let metadata = SnapshotMetadata { conf_state, index, term };
-        let book = AddressBook::founded_by(self.id(), new.uid());
-        let failed = |error: &dyn std::fmt::Display| StartError::Restore(error.to_string());
-        let mut file = new.snapshots.create(metadata, book.encode()).map_err(|error| failed(&error))?;
-        machine.snapshot()(&mut file).map_err(|error| failed(&error))?;
-        let snapshot = file.finish().map_err(|error| failed(&error))?;
-        let hard_state = HardState { term, commit: index, ..HardState::default() };
-        let batch =
-            WriteBatch { snapshot: Some(snapshot), hard_state: Some(hard_state), ..WriteBatch::default() };
-        new.writer.write(&[batch], true).and_then(|()| new.writer.close()).map_err(StartError::Disk)
-    }
+new_cluster::create(&self.identity, self.last(), machine, dir)
+}
 
     /// Calls a function for each entry after the latest snapshot.
     fn for_each_entry(

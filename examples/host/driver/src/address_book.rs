@@ -116,7 +116,8 @@ impl AddressBook {
 
     /// Takes over the facts of a membership change, then removes those about nodes that aren't members any
     /// more.
-    pub(crate) fn update(&mut self, change: AddressBook, now: &ConfState) {
+    #[doc(hidden)]
+    pub fn update(&mut self, change: AddressBook, now: &ConfState) {
         self.cluster = self.cluster.or(change.cluster);
         self.commands = self.commands.max(change.commands);
         self.addrs.extend(change.addrs);

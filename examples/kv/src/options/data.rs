@@ -141,7 +141,8 @@ pub(crate) struct EtcdOptions {
 /// Options of `raft-kv recover`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RecoverOptions {
-    /// Data directories of the nodes that survived. Stop these nodes first.
+    /// Data directories of the nodes that survived, even if they are damaged or were set aside. Their intact
+    /// parts are merged. Stop these nodes first.
     #[arg(required = true, value_name = "DIR")]
     pub(crate) survivors: Vec<PathBuf>,
     /// Data directory to create. Without it, the command only shows what the survivors have.

@@ -90,3 +90,29 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
     assert_eq!(cluster.nodes[0].get("/kv/new").unwrap().text(), "1");
     assert_eq!(header(0), [id, revision]);
 }
+
+#[test]
+fn damaged_directories_are_merged_and_a_loss_is_named() {
+    let mut cluster = Cluster::new(3, &[]);
+    cluster.start_all();
+    let leader = cluster.leader();
+    for number in 0..9 {
+        let node = &cluster.nodes[leader];
+        assert_eq!(node.put(&format!("/kv/{number}"), format!("value-{number}")).unwrap().status, 204);
+        cluster.wait_applied(node.status().unwrap()["commit"].as_u64().unwrap());
+    }
+    for node in &mut cluster.nodes {
+        node.kill();
+        let (path, value) = (node.dir.join("log-1"), format!("value-{}", node.id));
+        let mut log = std::fs::read(&path).unwrap();
+        let at = log.windows(value.len()).position(|it| it == value.as_bytes()).unwrap();
+        log[at] ^= 1;
+        std::fs::write(path, log).unwrap();
+    }
+    let [one, two, three] = [0, 1, 2].map(|place| cluster.nodes[place].dir.as_path());
+    let (to, yes) = (Path::new("--to"), Path::new("--yes"));
+    let (code, text) = recover(&[three, to, &one.with_file_name("part"), yes]);
+    assert!(code == 0 && text.contains("no usable copy of entry") && text.contains("with 3 keys"), "{text}");
+    let (code, text) = recover(&[one, two, three, to, &one.with_file_name("all"), yes]);
+    assert!(code == 0 && text.contains("No acknowledged write is") && text.contains("with 9 keys"), "{text}");
+}
