@@ -15,6 +15,7 @@ mod handle;
 // The methods of `Host`. The empty lines keep the order in which its documentation shows them.
 mod start;
 
+mod verify_thread;
 mod writes;
 
 mod reads;

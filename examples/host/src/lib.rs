@@ -77,7 +77,7 @@
 //! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
-//! | rescue the data after most disks are lost | [`Survivor`] |
+//! | rescue the data after most disks are lost or damaged | [`Recovery`] |
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` has without tokio |
 //!
 //! Your state machine runs on threads of its own. A slow command or query delays its own group on that node,

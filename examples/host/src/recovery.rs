@@ -87,8 +87,8 @@ impl Survivor {
 
     /// Returns whether these nodes could elect a leader without the others. Then no data is lost.
     pub fn is_majority(&self, ids: &[NodeId]) -> bool {
-new_cluster::is_majority(&self.members, ids)
-}
+        new_cluster::is_majority(&self.members, ids)
+    }
 
     /// Returns the state machine with all commands of the log, even if the node didn't know that they were
     /// committed: otherwise the latest acknowledged writes would be missing. `machine` is the state before
@@ -99,9 +99,7 @@ new_cluster::is_majority(&self.members, ids)
     pub fn state_machine<M: StateMachine>(&self, machine: M) -> Result<M, StartError> {
         let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
         applier.load(&self.disk.reader, &self.disk.snapshots).map_err(not_opened)?;
-        self.for_each_entry(|entry| {
-new_cluster::replay(&mut applier, entry)
-        })?;
+        self.for_each_entry(|entry| new_cluster::replay(&mut applier, entry))?;
         applier.machine.into_inner().ok_or_else(|| self.failed("the state machine is still in use"))
     }
 
@@ -113,8 +111,8 @@ new_cluster::replay(&mut applier, entry)
     /// # Errors
     /// Returns an error if `dir` exists, or can't be written.
     pub fn begin_cluster<M: StateMachine>(&self, machine: &mut M, dir: &Path) -> Result<(), StartError> {
-new_cluster::create(&self.identity, self.last(), machine, dir)
-}
+        new_cluster::create(&self.identity, self.last(), machine, dir)
+    }
 
     /// Calls a function for each entry after the latest snapshot.
     fn for_each_entry(

@@ -34,6 +34,7 @@ pub(super) struct Settings {
     pub(super) detect_divergence: bool,
     pub(super) stop_on_drop: bool,
     pub(super) self_repair: bool,
+    pub(super) verify_rate: Option<u64>,
     pub(super) is_restored_copy: bool,
     pub(super) copy_label: Option<String>,
     pub(super) on_repair_wait: Option<Callback>,
@@ -126,6 +127,16 @@ impl<M> HostBuilder<M> {
     /// A machine on disk is repaired only if you use [`start_on_disk`](HostBuilder::start_on_disk).
     pub fn self_repair(mut self, enabled: bool) -> HostBuilder<M> {
         self.settings.self_repair = enabled;
+        self
+    }
+
+    /// Sets the rate at which a node with [`self_repair`](HostBuilder::self_repair) verifies its log and its
+    /// snapshots in the background. It pauses for 10 s after each pass. Default 4 MiB per second.
+    ///
+    /// The node replaces damaged files from its own state. With a rate of zero, it heals only the damage that
+    /// its start or a read finds.
+    pub fn verify_rate(mut self, bytes_per_second: u64) -> HostBuilder<M> {
+        self.settings.verify_rate = Some(bytes_per_second);
         self
     }
 

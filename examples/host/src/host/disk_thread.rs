@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use raft_driver::disk::{DiskError, LogWriter, SnapshotStore, WriteBatch};
+use raft_driver::disk::{DiskError, LogWriter, Need, SnapshotStore, WriteBatch};
 use raft_driver::driver::{DiskWrite, StoredSnapshot};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
@@ -30,6 +30,8 @@ pub(super) enum Job {
     /// A snapshot made by this node. The group's log up to it can be discarded, except for the entries after
     /// this index.
     Record(GroupId, Snapshot, Option<Index>),
+    /// A step of healing. The sender gets the snapshots that it waits for.
+    Heal(Sender<Vec<Need>>),
 }
 
 /// The maximum number of batches in one write, and the number of bytes after which no more are added.
@@ -65,6 +67,7 @@ pub(super) struct Jobs {
     sync: bool,
     messages: Vec<(GroupId, Message)>,
     record: Option<(GroupId, Snapshot, Option<Index>)>,
+    heal: Option<Sender<Vec<Need>>>,
 }
 
 impl Jobs {
@@ -81,6 +84,10 @@ impl Jobs {
                     self.batches.push(batch);
                 }
                 !last
+            }
+            Job::Heal(answer) => {
+                self.heal = Some(answer);
+                true
             }
             Job::Record(group, snapshot, keep_after) => {
                 self.record = Some((group, snapshot, keep_after));
@@ -254,6 +261,15 @@ impl<M: Machine> DiskThread<M> {
             self.store(|writer| writer.record_snapshot(group, &snapshot, keep_after))?;
             let index = snapshot.metadata.index.get();
             info!(self.log, "compacted the log"; "group" => group.0, "snapshot" => index);
+        }
+        // Copies would use up the space that is left for votes.
+        if let Some(answer) = jobs.heal.filter(|_| self.full_at.is_none()) {
+            let _unfinished = self.measured.begin_write();
+            match self.writer.heal() {
+                Ok(needs) => drop(answer.send(needs)),
+                Err(error) if error.is_temporary() => {}
+                Err(error) => return Err(error.to_string()),
+            }
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use raft_driver::disk::SnapshotStore;
+use raft_driver::disk::{Need, SnapshotStore};
 use raft_driver::driver::{Fatal, ReceivedCall, Relay, SnapshotJob};
 use raft_driver::health::NodeHealth;
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
@@ -224,6 +224,7 @@ impl<M: Machine> EventLoop<M> {
                     self.disk_full = full;
                     self.with_all(|group| group.driver.disk_full(full));
                 }
+                Input::Heal(need) => self.heal(need)?,
                 Input::Applied(id) => self.with(id, |_| ()),
                 Input::Failed(reason) => return Err(reason),
                 Input::SnapshotMade(id, made) => self.snapshot_made(id, made),
@@ -330,6 +331,12 @@ impl<M: Machine> EventLoop<M> {
         mark(&mut group, &mut self.due);
         self.groups.insert(group.id, group);
         true
+    }
+
+    fn heal(&mut self, need: Need) -> Result<(), String> {
+        let Some(group) = self.groups.get_mut(&need.group()) else { return Ok(()) };
+        mark(group, &mut self.due);
+        group.driver.heal(need).map_err(|error| explain(&error, &self.snapshots))
     }
 
     fn persisted(&mut self, writes: Vec<Persisted>) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! The events for the event loop, except for those from other nodes.
 
+use raft_driver::disk::Need;
 use raft_driver::driver::StoredSnapshot;
 use raft_driver::health::NodeHealth;
 use raft_driver::{GroupId, Machine};
@@ -23,6 +24,8 @@ pub(super) enum Input<M: Machine> {
     Persisted(Vec<Persisted>),
     /// The disk has become full, or has space again.
     DiskFull(bool),
+    /// A group must replace damaged data by a snapshot.
+    Heal(Need),
     /// A group's applier has a report for which its driver waits.
     Applied(GroupId),
     /// Another thread of the node has failed.

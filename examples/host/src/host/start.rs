@@ -22,6 +22,7 @@ use super::input::Input;
 use super::options::Options;
 use super::repair::Preparation;
 use super::starter::on_own_thread;
+use super::verify_thread::{DEFAULT_RATE, VerifyThread};
 use super::{manifest, serve};
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
@@ -180,7 +181,7 @@ impl<M: Machine> Host<M> {
             let listener = listener.map_err(|error| StartError::Listen(options.listen.clone(), error));
             listener.and_then(|listener| assemble(&options, settings.clone(), disk, listener, machine))
         };
-        let Assembled { event_loop, disk_thread, queues, starter, first, calls } = match assembled {
+        let Assembled { event_loop, mut disk_thread, queues, starter, first, calls } = match assembled {
             Ok(assembled) => assembled,
             Err(error) => {
                 // The caller's thread must not wait for the end of another runtime.
@@ -214,6 +215,19 @@ impl<M: Machine> Host<M> {
             });
             Arc::new(guard)
         });
+        let (running, is_running) = std::sync::mpsc::channel();
+        if settings.self_repair {
+            let verify = VerifyThread {
+                verifier: disk_thread.writer.verifier(),
+                rate: settings.verify_rate.unwrap_or(DEFAULT_RATE),
+                reader: node.starter.reader.clone(),
+                jobs: event_loop.jobs.clone(),
+                inbox: node.inputs.clone(),
+                measured: node.measured.clone(),
+                log: options.log.clone(),
+            };
+            pool.run_aside("verify", move || verify.run(&is_running)).map_err(StartError::Thread)?;
+        }
         let thread = |name: &str| thread::Builder::new().name(name.to_owned());
         let inbox = event_loop.inbox.clone();
         let run = move || {
@@ -225,6 +239,7 @@ impl<M: Machine> Host<M> {
         let disk = thread("disk").spawn(run).map_err(StartError::Thread)?;
         let run = move || {
             let result = caught(|| event_loop.run(&runtime, queues));
+            drop(running);
             // Dropping the event loop closed the queue. The disk thread still writes the jobs in it, and the
             // connections send what depends on them.
             let written = runtime.block_on(async {

@@ -48,7 +48,8 @@ impl<M: Machine> VerifyThread<M> {
                 unhealed = Some(damage);
             }
             if let Some(damage) = self.reader.damage().first() {
-                self.measured.raise(ProblemKind::Damaged, format!("{damage}; the node is replacing the file"));
+                self.measured
+                    .raise(ProblemKind::Damaged, format!("{damage}; the node is replacing the file"));
                 self.heal(step);
             } else if let Some(damage) = unhealed.take() {
                 info!(self.log, "the damage is healed");

@@ -37,9 +37,12 @@ impl Recovery {
     pub fn merge(remains: Vec<Remains>) -> Result<Recovery, StartError> {
         if let Some(dir) = remains.iter().find(|dir| dir.groups().iter().any(|group| *group != GROUP)) {
             let dir = dir.path().display();
-            return Err(StartError::Options(format!("{dir} has several groups, and only one can be recovered")));
+            return Err(StartError::Options(format!(
+                "{dir} has several groups, and only one can be recovered"
+            )));
         }
-        let merged = Merged::of(&remains, GROUP).map_err(|error: MergeError| StartError::Options(error.to_string()))?;
+        let merged = Merged::of(&remains, GROUP)
+            .map_err(|error: MergeError| StartError::Options(error.to_string()))?;
         let (members, mut book) = match merged.snapshot().map_err(failed)? {
             Some(file) => (file.metadata().conf_state.clone(), AddressBook::decode(file.attachment())),
             None => (merged.bootstrap().clone(), AddressBook::default()),
@@ -98,7 +101,8 @@ impl Recovery {
             let is_retired = dir.uid().is_some_and(|uid| self.book.is_retired(uid));
             counts(dir) && !(is_empty || is_retired || dir.is_outdated() || dir.hard_state(GROUP).catching_up)
         };
-        let ids: Vec<_> = self.remains.iter().filter(remembers).filter_map(|dir| Some(dir.identity()?.node)).collect();
+        let ids: Vec<_> =
+            self.remains.iter().filter(remembers).filter_map(|dir| Some(dir.identity()?.node)).collect();
         !self.voters().is_empty() && is_majority(&self.members, &ids)
     }
 
@@ -111,7 +115,9 @@ impl Recovery {
         let mut applier = Applier::new(machine, Uid(0), GROUP, Logger::root(Discard, o!()));
         if let Some(file) = self.merged.snapshot().map_err(failed)? {
             let (metadata, book) = (file.metadata().clone(), AddressBook::decode(file.attachment()));
-            applier.open(Some(&mut StoredSnapshot::new(metadata, book, file)), |_| None).map_err(not_opened)?;
+            applier
+                .open(Some(&mut StoredSnapshot::new(metadata, book, file)), |_| None)
+                .map_err(not_opened)?;
         }
         for entries in self.merged.entries() {
             entries.map_err(StartError::Disk)?.iter().try_for_each(|entry| replay(&mut applier, entry))?;
@@ -124,9 +130,16 @@ impl Recovery {
     ///
     /// # Errors
     /// Returns an error if the history is empty, if `dir` exists, or if it can't be written.
-    pub fn begin_cluster<M: StateMachine>(&self, owner: &Identity, machine: &mut M, dir: &Path) -> Result<(), StartError> {
+    pub fn begin_cluster<M: StateMachine>(
+        &self,
+        owner: &Identity,
+        machine: &mut M,
+        dir: &Path,
+    ) -> Result<(), StartError> {
         if self.merged.last().index.is_zero() {
-            return Err(failed("neither a snapshot nor the first entry is intact; add other directories, or use a backup"));
+            return Err(failed(
+                "neither a snapshot nor the first entry is intact; add other directories, or use a backup",
+            ));
         }
         create(owner, self.merged.last(), machine, dir)
     }

@@ -96,7 +96,10 @@ pub(super) async fn send(
             peer.counters.snapshots_failed.fetch_add(1, Ordering::Relaxed);
             warn!(log, "can't send a snapshot"; "reason" => %error, "index" => snapshot_index(&message));
             // Errors of the network have another type.
-            if error.get_ref().is_some_and(|error| error.is::<SnapshotError>()) {
+            if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<SnapshotError>()) {
+                if let Ok(file) = descriptor(&message) {
+                    transport.store.group(group).note_failure(&file, error);
+                }
                 let _ = transport.events.send(PeerEvent::SnapshotDamaged(group)).await;
             }
             tokio::time::sleep(AFTER_FAILURE).await;

@@ -48,7 +48,8 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
         )));
     }
     say(&outcome(&recovery))?;
-    let (merged, bounds) = (recovery.merged(), |it: &RangeInclusive<Index>| [it.start().get(), it.end().get()]);
+    let (merged, bounds) =
+        (recovery.merged(), |it: &RangeInclusive<Index>| [it.start().get(), it.end().get()]);
     let mut result = json!({
         "survivors": recovery.remains().iter().map(to_json).collect::<Value>(),
         "index": merged.last().index.get(),
@@ -81,7 +82,9 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
     machine.begin_cluster(revision);
     recovery.begin_cluster(owner, &mut machine, to).map_err(Exit::failed)?;
     let (keys, revision) = (machine.len(), revision.unwrap_or(before));
-    for (name, value) in [("from", json!(old)), ("to", json!(to)), ("keys", json!(keys)), ("revision", json!(revision))] {
+    for (name, value) in
+        [("from", json!(old)), ("to", json!(to)), ("keys", json!(keys)), ("revision", json!(revision))]
+    {
         result[name] = value;
     }
     show(options.json, &result, &next_steps(owner.node, old, to, keys, revision))
@@ -104,7 +107,10 @@ fn to_json(survivor: &Remains) -> Value {
 fn outcome(recovery: &Recovery) -> String {
     let (merged, last) = (recovery.merged(), recovery.merged().last());
     let voters = if recovery.voters().is_empty() { "unknown".to_owned() } else { list(recovery.voters()) };
-    let mut text = format!("\nThe intact data reaches position {}/{}. The voters were {voters}.\n", last.term, last.index);
+    let mut text = format!(
+        "\nThe intact data reaches position {}/{}. The voters were {voters}.\n",
+        last.term, last.index
+    );
     if let Some(lost) = merged.lost() {
         let gaps: Vec<String> = merged.gaps().iter().map(entries).collect();
         // Writing to a string can't fail.
@@ -149,7 +155,9 @@ fn describe(survivor: &Remains) -> String {
         text.push_str("\n  its last writes are unreadable, and may have had more entries");
     }
     if Marks::of(survivor.path()).set_aside().count > 0 {
-        text.push_str("\n  its subdirectories set-aside-* have earlier data, which counts only if you name them");
+        text.push_str(
+            "\n  its subdirectories set-aside-* have earlier data, which counts only if you name them",
+        );
     }
     text
 }

@@ -102,6 +102,9 @@ pub(crate) struct ServeOptions {
     /// Data directory. It is created if it doesn't exist.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
+    /// Verify this many bytes of the data directory per second, in the background. 0 turns that off.
+    #[arg(long, default_value_t = 4 << 20, value_name = "BYTES")]
+    pub(crate) verify_rate: u64,
     /// Encrypt clients' connections, with the certificate of --raft-cert.
     #[arg(long, requires = "raft_cert")]
     pub(crate) https: bool,

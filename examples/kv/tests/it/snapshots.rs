@@ -77,7 +77,7 @@ fn a_failed_snapshot_is_retried_without_another_write() {
 /// One bit of the leader's snapshot file has flipped on disk.
 #[test]
 fn a_damaged_snapshot_is_replaced_by_a_new_one() {
-    let mut cluster = Cluster::start(3, &["--snapshot-every", "50"]);
+    let mut cluster = Cluster::start(3, &["--snapshot-every", "50", "--verify-rate", "0"]);
     let leader = cluster.leader();
     let behind = cluster.followers()[0];
     cluster.nodes[behind].kill();

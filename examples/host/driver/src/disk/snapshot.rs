@@ -130,8 +130,9 @@ impl SnapshotStore {
         }
     }
 
-    /// Notes that a file can't be read, unless a later snapshot has replaced it.
-    pub(super) fn note_failure(&self, file: &SnapshotDescriptor, error: &SnapshotError) {
+    /// Counts a failed read as [damage](super::LogReader::damage), unless a later snapshot has replaced the
+    /// file.
+    pub fn note_failure(&self, file: &SnapshotDescriptor, error: &SnapshotError) {
         let complete = self.complete.lock();
         let is_needed = complete.get(&self.group).is_some_and(|files| files.contains(file));
         if is_needed && !matches!(error, SnapshotError::Io(error) if !shows_damage(error)) {

@@ -3,6 +3,7 @@
 mod digests;
 mod events;
 mod forwarding;
+mod healing;
 mod health;
 mod leading;
 mod machines;

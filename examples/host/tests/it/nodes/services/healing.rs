@@ -36,7 +36,11 @@ async fn write<M: Kind>(node: &Host<M>, times: u64) {
 }
 
 async fn healed<M: Kind>(node: &Host<M>) {
-    until("the healing", async || node.health().await.has(ProblemKind::Repaired)).await;
+    until("the healing", async || {
+        let health = node.health().await;
+        health.has(ProblemKind::Repaired) && !health.has(ProblemKind::Damaged)
+    })
+    .await;
 }
 
 async fn follower_needs_a_damaged_entry<M: Kind>() {
@@ -75,7 +79,11 @@ async fn files_are_deleted<M: Kind>() {
     let log = || fs::read(site.data_dir(1).join("log-1")).unwrap();
     until("the record of the snapshot", async || log().windows(4).any(|it| it == b"KVS1")).await;
     let is_data = |path: &PathBuf| !path.ends_with("LOCK") && path.extension().is_none();
-    files().filter(is_data).for_each(|path| fs::remove_file(path).unwrap());
+    // A pass may begin meanwhile. It then removes files too, and leaves some of the damage to the next one.
+    files().filter(is_data).collect::<Vec<_>>().into_iter().for_each(|path| drop(fs::remove_file(path)));
+    for name in ["IDENTITY", "ACKNOWLEDGED", &format!("snapshot-{}-", GroupId::FIRST), "snapshot-7-"] {
+        until(name, async || files().any(|path| path.to_string_lossy().contains(name))).await;
+    }
     healed(&node).await;
     stop([node, group]).await;
 
