@@ -156,7 +156,7 @@ impl<M: Machine> Applier<M> {
             }
             Task::Install(mut snapshot) => {
                 let index = snapshot.metadata.index;
-                self.install(&mut snapshot).map_err(Fatal::machine("restore a snapshot"))?;
+                self.install(&mut snapshot).map_err(|error| snapshot.explain(error))?;
                 info!(self.log, "restored a snapshot"; "index" => index.get());
                 self.mailbox.reports(|reports| reports.restored = index);
                 self.mailbox.set_applied(index);

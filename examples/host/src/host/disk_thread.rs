@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use raft_driver::disk::{DiskError, LogWriter, Need, SnapshotStore, WriteBatch};
+use raft_driver::disk::{DiskError, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
 use raft_driver::driver::{DiskWrite, StoredSnapshot};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
@@ -222,6 +222,10 @@ impl<M: Machine> DiskThread<M> {
     /// Waits before another attempt. If that can't help, or the node stops, returns the reason for the
     /// failure.
     fn wait(&self, error: DiskError) -> Result<(), String> {
+        if matches!(error, DiskError::Corrupt { .. } | DiskError::Refused(WriteRefusal::SnapshotMissing(_))) {
+            // A new snapshot was damaged before it was used. Without the mark, the node only ends.
+            let _ = self.snapshots.marks().damaged(&error.to_string());
+        }
         if !error.is_temporary() || self.inbox.is_closed() {
             return Err(error.to_string());
         }
