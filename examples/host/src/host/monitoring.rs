@@ -70,8 +70,8 @@ impl<M: Machine> Host<M> {
     /// Returns the metrics of the node and of this group, or `None` if it doesn't respond within a second.
     /// Add those of your service, and encode them for Prometheus with the crate `prometheus-client`.
     ///
-    /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a second
-    /// if a member has just stopped responding.
+    /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a
+    /// second if a member has just stopped responding.
     pub async fn metrics(&self) -> Option<Registry> {
         let status = self.status().await?;
         let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
