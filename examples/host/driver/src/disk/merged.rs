@@ -170,8 +170,8 @@ impl Merged {
     }
 
     /// Returns the entries that existed and aren't in the history: all from the first gap on, because each
-    /// command depends on those before it. Other nodes and [unreadable last writes](Remains::has_end) may have
-    /// had more.
+    /// command depends on those before it. Other nodes and [unreadable last writes](Remains::has_end) may
+    /// have had more.
     pub fn lost(&self) -> Option<RangeInclusive<Index>> {
         self.gaps.first().map(|gap| *gap.start()..=self.end)
     }

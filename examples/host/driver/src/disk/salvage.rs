@@ -35,13 +35,16 @@ pub(super) struct Salvaged {
     log: Fragment,
     /// Entries from before or within unreadable writes, which the next state may confirm.
     pending: Vec<Fragment>,
+    /// The intact entries of a damaged write, as long as no unreadable write follows it.
+    latest: Option<Fragment>,
     /// Entries that may have been overwritten.
     doubtful: Vec<Fragment>,
 }
 
 impl Salvaged {
     pub(super) fn fragments(&self) -> impl Iterator<Item = &Fragment> {
-        let others = self.pending.iter().chain(&self.doubtful).filter(|it| !it.slots.is_empty());
+        let others =
+            self.pending.iter().chain(&self.latest).chain(&self.doubtful).filter(|it| !it.slots.is_empty());
         [&self.log].into_iter().chain(others)
     }
 
@@ -54,6 +57,7 @@ impl Salvaged {
         if std::mem::take(&mut self.is_current) {
             self.pending.push(self.log.split_uncommitted());
         }
+        self.pending.extend(self.latest.take());
     }
 
     fn on_write(&mut self, state: State, new: Fragment) {
@@ -65,6 +69,7 @@ impl Salvaged {
                 None => {}
             }
         }
+        log.slots.extend(self.latest.take().into_iter().flat_map(|fragment| fragment.slots));
         if base.index > log.commit && log.slots.get(&base.index).is_none_or(|slot| slot.term != base.term) {
             // A received snapshot can replace entries that were never committed.
             let mut replaced = log.split_uncommitted();
@@ -230,7 +235,7 @@ impl Salvage {
         self.has_all_groups |= begins_file && rest.is_complete && (rest.is_explained || groups.len() == 1);
         for (group, entries) in rest.parts {
             if rest.is_explained {
-                self.groups.entry(group).or_default().pending.push(file.fragment(entries));
+                self.groups.entry(group).or_default().latest = Some(file.fragment(entries));
             } else {
                 self.unattributed.extend((group == GroupId::FIRST).then(|| file.fragment(entries)));
             }

@@ -196,6 +196,15 @@ fn an_overwritten_entry_does_not_fill_a_gap() {
 }
 
 #[test]
+fn the_other_entries_of_a_damaged_write_outlast_a_new_term() {
+    let (group, mut nodes) = (GroupId::FIRST, [Node::new()]);
+    nodes[0].accept(group, 1, &entries(1, 1..6), 0, false);
+    nodes[0].accept(group, 2, &[entries(1, 1..6), entries(2, 6..7)].concat(), 6, false);
+    rot(nodes[0].dir.path(), 4, 1);
+    assert_eq!(Merged::of(&remains(&mut nodes), group).unwrap().gaps(), [Index::new(4)..=Index::new(4)]);
+}
+
+#[test]
 fn other_clusters_and_other_histories_are_refused() {
     let merge = |histories: [(u64, u64); 2]| {
         let mut nodes = histories.map(|(cluster, term)| {
