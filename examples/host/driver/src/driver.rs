@@ -50,6 +50,7 @@ mod healing;
 mod health;
 mod late_snapshot;
 mod leading;
+mod lost_appends;
 mod machine_health;
 mod membership;
 mod offers;
@@ -91,6 +92,7 @@ use disk_health::DiskHealth;
 use divergence::Divergence;
 use forwarding::Forwarding;
 use late_snapshot::LateSnapshot;
+use lost_appends::LostAppends;
 use machine_health::MachineHealth;
 use peers::Peers;
 use progress::Stages;
@@ -141,6 +143,7 @@ pub struct Driver<M: Machine, S> {
     reporting: Reporting,
     leadership: Leadership,
     succession: Succession,
+    lost_appends: LostAppends,
     divergence: Divergence,
     digests: Digests,
     late_snapshot: LateSnapshot,
@@ -238,6 +241,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             reporting: Reporting::default(),
             leadership: Leadership::new(raft.config().election_ticks),
             succession: Succession::default(),
+            lost_appends: LostAppends::default(),
             divergence: Divergence::default(),
             digests: Digests::default(),
             late_snapshot: LateSnapshot::default(),
@@ -278,6 +282,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let own = self.send_report();
         self.review_leadership(&own);
+        self.watch_appends();
         self.complete_address_book();
         if self.raft.leader().is_some()
             && let Some(snapshot) = self.late_snapshot.take()
@@ -325,6 +330,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let from = message.from;
         self.peers.last_active.insert(from, self.ticks);
+        if self.hides_lost_appends(&message) {
+            return;
+        }
         let (now, new) = (self.raft.term().get(), message.term.get());
         let refused = if new.saturating_sub(now) > LONGEST_LEAP {
             Err(format!("it has term {new}, which can't follow term {now}"))

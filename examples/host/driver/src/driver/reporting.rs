@@ -124,6 +124,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     pub(super) fn on_report(&mut self, from: NodeId, report: Box<Report>) {
         if self.peers.connected.contains(&from) {
+            self.notice_step_down(from, &report);
             self.reporting.received.insert(from, (report, self.ticks));
         }
     }

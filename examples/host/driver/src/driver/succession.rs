@@ -3,7 +3,7 @@
 //! The connections of a process close as soon as it ends. The other voters then ask for votes in turn, one
 //! in each tick. A voter that still follows the leader ignores such a request, so the first ones only give up
 //! the leader. The one that completes a majority wins. With a leader policy, the best voter gets that turn,
-//! and a leader that has stepped down after its removal is replaced in the same way.
+//! and a leader that has stepped down is replaced in the same way.
 //!
 //! The voters that hear from a leader protect it. So one that still works is replaced only if its connections
 //! to a majority break together, and aren't back after a tick or two.
@@ -17,6 +17,7 @@ use raft_proto::{NodeId, Term};
 use super::Driver;
 use crate::leadership::favourite;
 use crate::machine::Machine;
+use crate::report::Report;
 
 /// Whether this node replaces a lost leader early, and which one.
 #[derive(Debug, Default)]
@@ -73,6 +74,19 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let leader = self.other_leader().filter(|id| !self.roster.conf_state.voters.contains(id))?;
         let report = self.report_of(leader).filter(|_| self.leadership.has_policy())?;
         (report.term == self.raft.term() && report.leader.is_none()).then_some(leader)
+    }
+
+    /// Handles a report before it replaces the last one. Both are needed, because a candidate also reports
+    /// that its term has no leader.
+    pub(super) fn notice_step_down(&mut self, from: NodeId, report: &Report) {
+        let names = |report: &Report, leader| (report.term, report.leader) == (self.raft.term(), leader);
+        if self.leadership.has_policy()
+            && self.other_leader() == Some(from)
+            && self.report_of(from).is_some_and(|last| names(last, Some(from)))
+            && names(report, None)
+        {
+            self.begin_succession(from, true);
+        }
     }
 
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).

@@ -20,6 +20,7 @@ struct Server {
     syncs: SyncTimes,
     hangs: bool,
     is_down: bool,
+    loses_entries: bool,
 }
 
 /// Three servers, of which the first leads at the start.
@@ -49,8 +50,19 @@ impl Site {
                 driver.knows_protocol(id(other), protocol);
                 driver.on_connected(id(other), Uid(other));
             }
-            let (syncing, queued, sync_ticks, syncs, hangs, is_down) = Default::default();
-            Server { driver, applier, disk, syncing, queued, sync_ticks, syncs, hangs, is_down }
+            let (syncing, queued, sync_ticks, syncs, hangs, is_down, loses_entries) = Default::default();
+            Server {
+                driver,
+                applier,
+                disk,
+                syncing,
+                queued,
+                sync_ticks,
+                syncs,
+                hangs,
+                is_down,
+                loses_entries,
+            }
         };
         let mut site = Site { servers: (1..).zip(priorities).map(server).collect(), now: 0, is_idle: false };
         site.driver(0).campaign().unwrap();
@@ -90,6 +102,10 @@ impl Site {
                 messages.extend(write.messages);
             }
             has_worked = true;
+        }
+        if server.loses_entries {
+            messages
+                .retain(|it| !matches!(&it.body, Body::AppendEntries(append) if !append.entries.is_empty()));
         }
         for (to, relay) in server.driver.relays() {
             self.driver(to.get() as usize - 1).on_relay(id(at as u64 + 1), relay);
@@ -159,6 +175,27 @@ fn leadership_leaves_a_preferred_node_while_it_has_a_problem() {
         site.stays(9 * SECOND);
         site.until_led_by(0, 8 * SECOND);
     }
+}
+
+#[test]
+fn a_leader_whose_entries_get_lost_is_replaced_within_four_seconds() {
+    for phase in 0..SECOND {
+        let mut site = Site::new([2, 0, 1]);
+        site.stays(phase);
+        site.servers[0].loses_entries = true;
+        site.until_led_by(2, 4 * SECOND);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_entries_are_lost_briefly_or_wait_for_disks() {
+    let mut site = Site::new([0; 3]);
+    site.servers[0].loses_entries = true;
+    site.stays(SECOND + SECOND / 2);
+    site.servers[0].loses_entries = false;
+    site.stays(5 * SECOND);
+    site.servers[1..].iter_mut().for_each(|server| server.sync_ticks = 4 * SECOND);
+    site.stays(20 * SECOND);
 }
 
 #[test]
