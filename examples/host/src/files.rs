@@ -4,12 +4,16 @@
 
 #[cfg(feature = "tls")]
 mod pem;
+#[cfg(feature = "tls")]
+mod refusals;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 #[cfg(feature = "tls")]
 pub use pem::{read_certificates, read_private_key};
+#[cfg(feature = "tls")]
+pub use refusals::explain_tls_error;
 
 /// The files for encrypted connections between nodes, in the PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +26,19 @@ pub struct TlsFiles {
     pub cert: PathBuf,
     /// The private key of this certificate.
     pub key: PathBuf,
+}
+
+impl TlsFiles {
+    /// Returns the paths `ca.pem`, `node-ID.pem` and `node-ID-key.pem` in this directory, as
+    /// `certificates::Authority` issues them.
+    pub fn of_node(dir: &Path, id: u64) -> TlsFiles {
+        TlsFiles::named(dir, &format!("node-{id}"))
+    }
+
+    pub(crate) fn named(dir: &Path, name: &str) -> TlsFiles {
+        let (cert, key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}-key.pem")));
+        TlsFiles { ca: dir.join("ca.pem"), cert, key }
+    }
 }
 
 /// The reason why other nodes refuse a node's certificate. Displays what to do.

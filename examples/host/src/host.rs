@@ -22,6 +22,7 @@ mod reads;
 
 mod events;
 
+mod administration;
 mod calls;
 mod damage;
 mod joining;
@@ -56,6 +57,7 @@ mod starter;
 mod tests;
 mod ticks;
 
+pub use administration::Administration;
 pub use builder::HostBuilder;
 pub use calls::Calls;
 pub use damage::restart_process;
@@ -64,7 +66,6 @@ pub(crate) use error::not_opened;
 pub use events::{Event, Events};
 pub use handle::Host;
 pub use joining::CatchUp;
-pub use monitoring::Inspection;
 pub use options::Options;
 pub use reads::Consistency;
 pub use request::Call;

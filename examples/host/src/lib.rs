@@ -68,10 +68,13 @@
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
 //! | prefer a leader, and replace one that is slow or stuck | [`HostBuilder::leader_policy`] |
+//! | shorten the pause when a leader crashes or stops | [`HostBuilder::replace_lost_leaders`], [`Host::step_down`] |
 //! | follow changes | [`Host::events`] |
 //! | test or fuzz your state machine under crashes | `simulation::simulate` |
 //! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
-//! | connect nodes through a network | [`Options::tls`] |
+//! | connect nodes through a network | [`Options::tls`], `certificates::Authority` |
+//! | offer the requests of operators in your own protocol | [`admin`], [`Host::administer`] |
+//! | choose where log lines go | [`HostBuilder::log`], [`logging`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | divide the data among many logs | [`Host::group`] |
 //! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
@@ -98,15 +101,22 @@
 //! |---|---|---|
 //! | `aws-lc-rs` | yes | encrypts the connections between nodes; compiles C code |
 //! | `ring` | no | the same with a library that builds faster, and supports fewer kinds of keys |
+//! | `certificates` | no | adds the module `certificates`, which issues them; needs one of the two above |
 //! | `faults` | yes | lets tests partition nodes, delay messages and record them |
 //! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
 
+pub mod admin;
+#[cfg(feature = "certificates")]
+pub mod certificates;
 mod connect;
 pub mod files;
 mod host;
+pub mod logging;
 mod recovery;
 mod transport;
 
+#[doc(inline)]
+pub use admin::Inspection;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use connect::{connect, resolve};
@@ -115,7 +125,7 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{
-    Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Inspection, Options, StartError,
+    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Options, StartError,
     restart_process,
 };
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
@@ -134,6 +144,8 @@ pub use transport::PeerLink;
 pub use transport::crypto_provider;
 #[cfg(feature = "faults")]
 pub use transport::{LinkFault, LinkFaults, Recording, Sent, Traffic};
+#[doc(no_inline)]
+pub use {prometheus_client, slog};
 
 /// The earlier name of [`AddressBook`].
 #[deprecated(note = "renamed to `AddressBook`")]

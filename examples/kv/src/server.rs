@@ -12,7 +12,6 @@ mod error;
 mod etcd;
 mod http;
 mod live;
-mod logging;
 mod narrator;
 mod peers;
 mod service;
@@ -28,6 +27,7 @@ use std::time::Duration;
 
 use raft_host::disk::{Disk, DiskError};
 use raft_host::files::CertificateError;
+use raft_host::logging::json::{self as logging, LevelSwitch, LogWriter};
 use raft_host::{Host, LeaderPolicy, Options, StartError};
 use raft_kv::machine::Replica;
 use raft_kv_client::connect::NAME;
@@ -46,7 +46,6 @@ use crate::web::watch::Monitor;
 use crate::{Exit, output};
 use credentials::{Credentials, tls_files};
 use live::Live;
-use logging::{LevelSwitch, LogWriter};
 use service::{Service, Settings};
 
 /// Timeout for transferring leadership when the server stops.
@@ -279,7 +278,6 @@ async fn run_parts(
     let Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines } =
         parts;
     let log = node.log.clone();
-    let raft_addr = node.advertise.clone().unwrap_or_default();
     // etcd's clients don't repeat writes that fail during an election.
     let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
     let builder = builder.leader_policy(LeaderPolicy::new().priority(options.leader_priority));
@@ -308,7 +306,6 @@ async fn run_parts(
     let (sender, credentials) = watch::channel(Arc::new(credentials));
     let settings = Settings {
         id: options.id,
-        raft_addr,
         etcd_url: options.etcd_url(),
         https: options.https,
         encrypts_peers: options.raft_ca.is_some(),
@@ -365,7 +362,7 @@ async fn run_parts(
         }
     }
     // If this node leads, the others needn't wait for an election timeout. Without a successor it just stops.
-    let _ = node.transfer(None, Instant::now() + LAST_TRANSFER).await;
+    let _ = node.step_down(Instant::now() + LAST_TRANSFER).await;
     // Finish the requests before the node stops, because they still need it.
     drain.send_replace(true);
     for mut listener in [http].into_iter().chain(etcd) {

@@ -179,6 +179,13 @@ impl<M> HostBuilder<M> {
         self
     }
 
+    /// Sends the log lines to this logger, such as one from [`logging`](crate::logging). Default:
+    /// [`Options::log`] if you have set it, or else warnings and errors on standard error.
+    pub fn log(mut self, log: slog::Logger) -> HostBuilder<M> {
+        self.options.log = log;
+        self
+    }
+
     /// Uses a data directory that you have opened with [`Options::open_disk`].
     pub fn disk(mut self, disk: Disk) -> HostBuilder<M> {
         self.disk = Some(disk);

@@ -138,8 +138,8 @@ impl<M: Machine> Host<M> {
     /// Returns the output of the first job that finishes, or `None` when the node has ended.
     ///
     /// A leader learns late that it was replaced, so the jobs of two nodes can overlap for a moment. If that
-    /// matters, write through a handle that doesn't forward, and give other systems the term as a fencing
-    /// token.
+    /// matters, write through a handle [`without_forwarding`](Host::without_forwarding), and give other
+    /// systems the term as a fencing token.
     pub async fn while_leading<F: Future>(&self, mut job: impl FnMut(Term) -> F) -> Option<F::Output> {
         loop {
             let view = self.when(|now| now.is_established).await?;

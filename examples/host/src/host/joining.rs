@@ -98,10 +98,24 @@ impl<M: Machine> Host<M> {
         &self,
         id: NodeId,
         addr: impl Into<String>,
-        mut report: impl FnMut(&CatchUp),
+        report: impl FnMut(&CatchUp),
     ) -> Result<Changed, AdminError> {
         let mut member = Member::new(id, true);
         member.addr = Some(addr.into());
+        self.set_member_with(member, report).await
+    }
+
+    /// Like [`set_member`](Host::set_member), but waits as long as the node makes progress, and calls
+    /// `report` about once a second meanwhile. Use it to replace a voter.
+    ///
+    /// # Errors
+    /// Returns the errors of [`set_member`](Host::set_member).
+    pub async fn set_member_with(
+        &self,
+        member: Member,
+        mut report: impl FnMut(&CatchUp),
+    ) -> Result<Changed, AdminError> {
+        let id = member.id;
         let pause = REPORT.min(self.node.starter.options.timeout / 4);
         let mut furthest = Furthest::default();
         loop {

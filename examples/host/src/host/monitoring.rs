@@ -7,30 +7,15 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use raft_driver::driver::Status;
 use raft_driver::{GroupId, Machine, Uid};
-use raft_proto::NodeId;
+use raft_proto::{Index, NodeId};
 
 use super::handle::Host;
 use super::metrics::register_health;
+use crate::admin::{Inspection, ListedMember, MemberList, Role};
 use crate::transport::PeerLink;
 
 /// Timeout for [`Host::status`].
 const STATUS: Duration = Duration::from_secs(1);
-
-/// The state of a node and one of its groups, from [`Host::inspect`]. Later versions add fields.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Inspection {
-    /// The group's role, log and members.
-    pub status: Status,
-    /// The connections to the other nodes: see [`Host::links`].
-    pub links: Vec<PeerLink>,
-    /// The identity of the cluster: see [`Host::cluster_uid`].
-    pub cluster_uid: Option<Uid>,
-    /// The version of commands that all members know: see [`Host::command_version`].
-    pub command_version: u32,
-    /// The age of a disk write that takes too long: see [`Host::stalled_write`].
-    pub stalled_write: Option<Duration>,
-}
 
 /// # Monitoring
 impl<M: Machine> Host<M> {
@@ -52,6 +37,28 @@ impl<M: Machine> Host<M> {
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
     }
 
+    /// Returns the members of this group as far as this node has applied them, or `None` if it doesn't
+    /// respond within a second. Call [`confirm`](Host::confirm) first to include every acknowledged change.
+    pub async fn members(&self) -> Option<MemberList> {
+        let Status { conf_state: now, leader, applied, .. } = self.status().await?;
+        let roles = [
+            (Role::Voter, now.voters),
+            (Role::Learner, now.learners),
+            (Role::OutgoingVoter, now.voters_outgoing),
+        ];
+        let mut members = Vec::new();
+        for (role, ids) in roles {
+            for id in ids.into_iter().filter_map(NodeId::new) {
+                let (raft_addr, service_addr) = (self.node.transport.raft_addr(id), self.service_addr(id));
+                members.push(ListedMember { id, role, raft_addr, service_addr });
+            }
+        }
+        // A voter in both halves of a joint configuration keeps its first role.
+        members.sort_by_key(|member| member.id);
+        members.dedup_by_key(|member| member.id);
+        Some(MemberList { leader: leader.and_then(NodeId::new), applied: Index::new(applied), members })
+    }
+
     /// Returns the random identity of the cluster. It is the same on all nodes and never changes, and a
     /// cluster that is rebuilt or recovered gets another one. `None` until this node has applied the first
     /// leader's record.
@@ -68,7 +75,7 @@ impl<M: Machine> Host<M> {
     }
 
     /// Returns the metrics of the node and of this group, or `None` if it doesn't respond within a second.
-    /// Add those of your service, and encode them for Prometheus with the crate `prometheus-client`.
+    /// Add those of your service, and encode them for Prometheus with the re-exported [`prometheus_client`].
     ///
     /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a
     /// second if a member has just stopped responding.

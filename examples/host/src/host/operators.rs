@@ -172,6 +172,19 @@ impl<M: Machine> Host<M> {
         self.operate(Operation::Transfer(to), deadline, || self.transfer_here(to, deadline)).await
     }
 
+    /// Transfers leadership to the best voter if this node leads this group, and does nothing otherwise. It
+    /// is never forwarded. Call it before [`stop`](Host::stop), so that the others needn't time out.
+    ///
+    /// # Errors
+    /// Returns an [`AdminError`] if no other voter takes over by the deadline. You can still stop the node.
+    pub async fn step_down(&self, deadline: Instant) -> Result<(), AdminError> {
+        match self.transfer_here(None, deadline).await {
+            Err(AdminError::NotLeader) => Ok(()),
+            Err(AdminError::TakenBy(leader)) if leader != self.node.starter.node => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     pub(super) async fn transfer_here(
         &self,
         to: Option<NodeId>,

@@ -74,7 +74,8 @@ pub struct Options {
     /// Whether to assert that the data directory has lost nothing, so that a new cluster can start without
     /// all of its voters. If one did lose something, acknowledged writes can be lost. Default false.
     pub vouch: bool,
-    /// Receives the log lines. The level `debug` has every step of every write. Default: none.
+    /// Receives the log lines. The level `debug` has every step of every write. Default: none, but see
+    /// [`HostBuilder::log`](crate::HostBuilder::log).
     pub log: Logger,
 }
 

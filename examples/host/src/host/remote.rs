@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use raft_driver::AddressBook;
-use raft_driver::driver::{AdminError, Changed, Member};
+use raft_driver::driver::{AdminError, Member};
 use raft_proto::{ConfChangeSingle, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -50,18 +50,6 @@ impl Operation {
     }
 }
 
-/// An [`AdminError`] as it travels.
-#[derive(Serialize, Deserialize)]
-enum Failure {
-    NotLeader,
-    Refused(String),
-    NotDone(String),
-    Unreachable(String),
-    StillLearner { id: NodeId, changed: Box<Changed>, responds: bool, why: String },
-    TakenBy(NodeId),
-    Unknown,
-}
-
 const UNREADABLE: AdminError = AdminError::Unknown("the leader's reply can't be read");
 
 pub(super) fn to_json(value: &impl Serialize) -> Bytes {
@@ -74,38 +62,17 @@ pub(super) fn from_json<T: DeserializeOwned>(reply: &[u8]) -> Result<T, AdminErr
 }
 
 pub(super) fn encode_reply(result: Result<Bytes, AdminError>) -> Bytes {
-    let failure = match result {
-        Ok(reply) => return [&[0], &reply[..]].concat().into(),
-        Err(AdminError::NotLeader) => Failure::NotLeader,
-        Err(AdminError::Refused(why)) => Failure::Refused(why),
-        Err(AdminError::NotDone(why)) => Failure::NotDone(why),
-        Err(AdminError::Unreachable(why)) => Failure::Unreachable(why),
-        Err(AdminError::StillLearner { id, changed, responds, why }) => {
-            Failure::StillLearner { id, changed, responds, why }
-        }
-        Err(AdminError::TakenBy(id)) => Failure::TakenBy(id),
-        Err(_) => Failure::Unknown,
-    };
-    [&[1], &to_json(&failure)[..]].concat().into()
+    match result {
+        Ok(reply) => [&[0], &reply[..]].concat().into(),
+        Err(error) => [&[1], &to_json(&error)[..]].concat().into(),
+    }
 }
 
 pub(super) fn decode_reply(mut reply: Bytes) -> Result<Bytes, AdminError> {
     if reply.try_get_u8().map_err(|_| UNREADABLE)? == 0 {
         return Ok(reply);
     }
-    Err(match from_json(&reply)? {
-        Failure::NotLeader => AdminError::NotLeader,
-        Failure::Refused(why) => AdminError::Refused(why),
-        Failure::NotDone(why) => AdminError::NotDone(why),
-        Failure::Unreachable(why) => AdminError::Unreachable(why),
-        Failure::StillLearner { id, changed, responds, why } => {
-            AdminError::StillLearner { id, changed, responds, why }
-        }
-        Failure::TakenBy(id) => AdminError::TakenBy(id),
-        Failure::Unknown => {
-            AdminError::Unknown("the leader doesn't know whether the request has taken effect")
-        }
-    })
+    Err(from_json(&reply)?)
 }
 
 /// Returns the reply to a call for which the leader has no room.
@@ -116,6 +83,7 @@ pub(super) fn overloaded() -> Bytes {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use raft_driver::driver::Changed;
     use raft_proto::{ConfChangeV2, ConfState, Index};
 
     use super::*;
@@ -136,6 +104,13 @@ mod tests {
         for result in [Ok(Bytes::new()), Ok("\u{1}".into()), Err(AdminError::NotLeader), Err(learner)] {
             assert_eq!(decode_reply(encode_reply(result.clone())), result);
         }
+    }
+
+    #[test]
+    fn an_unknown_outcome_has_its_released_encoding() {
+        let reply = encode_reply(Err(AdminError::Unknown("late")));
+        assert_eq!(reply, "\u{1}\"Unknown\"");
+        assert!(matches!(decode_reply(reply), Err(error @ AdminError::Unknown(_)) if error != UNREADABLE));
     }
 
     proptest! {

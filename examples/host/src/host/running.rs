@@ -14,8 +14,8 @@ use crate::transport::Tls;
 /// # Stopping, groups and certificates
 impl<M: Machine> Host<M> {
     /// Finishes the pending disk writes and the running commands, and stops the node. The port and the data
-    /// directory are free again once all handles are dropped. Call [`transfer`](Host::transfer) first if it
-    /// leads, or the cluster has no leader for an election timeout.
+    /// directory are free again once all handles are dropped. Call [`step_down`](Host::step_down) first, or
+    /// the cluster may have no leader for an election timeout.
     ///
     /// # Errors
     /// Returns the reason if the node has failed.

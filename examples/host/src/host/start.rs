@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use raft_driver::disk::Disk;
 use raft_driver::{DurableMachine, Machine, OnDisk};
+use slog::{Drain, Level, o};
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
@@ -24,6 +25,7 @@ use super::repair::Preparation;
 use super::starter::on_own_thread;
 use super::verify_thread::{DEFAULT_RATE, VerifyThread};
 use super::{manifest, serve};
+use crate::logging;
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.
@@ -140,17 +142,21 @@ impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
 
 /// # Starting
 impl<M: Machine> Host<M> {
-    /// Returns a builder, which takes further settings and starts the node.
-    pub fn builder(options: Options) -> HostBuilder<M> {
+    /// Returns a builder, which takes further settings and starts the node. If [`Options::log`] discards
+    /// everything, the node prints its warnings and errors to standard error: see [`HostBuilder::log`].
+    pub fn builder(mut options: Options) -> HostBuilder<M> {
+        if !options.log.is_enabled(Level::Critical) {
+            options.log = logging::stderr(Level::Warning).new(o!("node" => options.id));
+        }
         HostBuilder::new(options)
     }
 
-    /// Starts a node. Shorthand for [`HostBuilder::start`] without further settings.
+    /// Starts a node without further settings. Unlike [`builder`](Host::builder), it logs nothing by default.
     ///
     /// # Errors
     /// Returns a [`StartError`] that says what to do.
     pub async fn start(options: Options, machine: M) -> Result<Host<M>, StartError> {
-        Host::builder(options).start(machine).await
+        HostBuilder::new(options).start(machine).await
     }
 
     /// Starts a node. Shorthand for a builder with a [`disk`](HostBuilder::disk) and a
@@ -264,5 +270,12 @@ impl<M: Machine> Host<M> {
     #[must_use]
     pub fn with_forwarding(self) -> Host<M> {
         Host { forwards: true, ..self }
+    }
+
+    /// Disables [`HostBuilder::forwarding`] for this handle and its clones, so that their writes are accepted
+    /// only while this node leads.
+    #[must_use]
+    pub fn without_forwarding(self) -> Host<M> {
+        Host { forwards: false, ..self }
     }
 }

@@ -62,7 +62,7 @@ pub(crate) struct Transfers {
 }
 
 /// The connections between this node and another one.
-#[derive(Clone, Debug, serde::Serialize)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct PeerLink {
     /// The other node's id.
     pub id: u64,

@@ -108,6 +108,11 @@ impl Transport {
         self.known().iter().map(|peer| peer.link()).collect()
     }
 
+    /// Returns the address at which a node accepts messages from the others.
+    pub(crate) fn raft_addr(&self, id: NodeId) -> Option<String> {
+        if id == self.own.id { Some(self.own.addr.clone()) } else { self.peer(id)?.link().raft_addr }
+    }
+
     /// Returns a node's service address. Other nodes report theirs when they connect.
     pub(crate) fn service_addr(&self, id: NodeId) -> Option<String> {
         if id == self.own.id {

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::stream::Stream;
-use crate::files::{CertificateError, TlsFiles, read_certificates, read_private_key};
+use crate::files::{CertificateError, TlsFiles, explain_tls_error, read_certificates, read_private_key};
 use certificate::Certificate;
 
 impl TlsFiles {
@@ -72,7 +72,7 @@ impl Tls {
     pub(crate) fn load(files: &TlsFiles) -> Result<Tls, String> {
         let failed = |path: &Path| {
             let path = path.display().to_string();
-            move |error: rustls::Error| format!("{path}: {error}")
+            move |error: rustls::Error| format!("{path}: {}", explain_tls_error(&error))
         };
         let mut roots = RootCertStore::empty();
         for cert in read_certificates(&files.ca)? {

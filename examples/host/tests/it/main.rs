@@ -15,7 +15,8 @@ use raft_host::{Host, HostBuilder, Machine, Options, StartError};
 /// Sets up a node that ends with its test.
 fn builder<M: Machine>(options: Options) -> HostBuilder<M> {
     cases::raise_file_limit();
-    Host::builder(options).stop_on_drop(true)
+    let log = options.log.clone();
+    Host::builder(options).log(log).stop_on_drop(true)
 }
 
 async fn start<M: Machine>(options: Options, machine: M) -> Result<Host<M>, StartError> {

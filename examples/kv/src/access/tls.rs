@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft_host::crypto_provider;
-use raft_host::files::{read_certificates, read_private_key};
+use raft_host::files::{explain_tls_error, read_certificates, read_private_key};
 use rustls::ServerConfig;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -24,7 +24,7 @@ fn config(cert: &Path, key: &Path, clients: Option<&Authority>) -> Result<Server
         rustls::Error::General(_) => {
             format!("{key}: the key is damaged, or isn't one of P-256, P-384, Ed25519 or RSA with 2,048 bits or more")
         }
-        error => format!("{cert}: {error}"),
+        error => format!("{cert}: {}", explain_tls_error(&error)),
     })
 }
 

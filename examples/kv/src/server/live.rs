@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use raft_host::Host;
+use raft_host::logging::json::LevelSwitch;
 use raft_kv::machine::Replica;
 use slog::{Logger, error, info, warn};
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
 use super::credentials::{Credentials, tls_files};
-use super::logging::LevelSwitch;
 use crate::config;
 use crate::options::{Cli, Command, ServeOptions};
 

@@ -215,6 +215,11 @@ fn every_procedure_works_as_written() {
             assert_eq!(file.permissions().mode() & 0o077, 0, "others can read {secret} on machine {machine}");
         }
     }
+    // etcd's clients check the host in a renewed certificate, and in that of a new machine.
+    for machine in [2, 4] {
+        let files = raft_host::TlsFiles::of_node(&machines.root(machine).join("etc/raft-kv"), machine.into());
+        assert_eq!(files.check(&format!("{}{machine}", machines.network)), Ok(()));
+    }
     let found = machines.run(1, "raft-kv get greeting; raft-kv member list");
     assert!(found.starts_with("hello") && found.contains("node 4") && !found.contains("node 2"), "{found}");
     for machine in [1, 4] {

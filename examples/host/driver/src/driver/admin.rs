@@ -49,7 +49,7 @@ pub struct Changed {
 }
 
 /// The reason why a change or transfer wasn't done, or may not have been.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AdminError {
     /// This node doesn't lead. Nothing was done.
@@ -74,17 +74,24 @@ pub enum AdminError {
     },
     /// This node became leader instead of the requested one.
     TakenBy(NodeId),
-    /// The outcome is unknown. The request may still take effect.
-    Unknown(&'static str),
+    /// The outcome is unknown. The request may still take effect. The text isn't serialized.
+    Unknown(#[serde(skip, default = "unknown_elsewhere")] &'static str),
+    /// `Host::administer` has reached no leader with a majority, for this reason. Nothing was done.
+    NoLeader(String),
+}
+
+fn unknown_elsewhere() -> &'static str {
+    "it is unknown whether the request has taken effect"
 }
 
 impl fmt::Display for AdminError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AdminError::NotLeader => f.write_str("this node isn't the leader"),
-            AdminError::Refused(reason) | AdminError::NotDone(reason) | AdminError::Unreachable(reason) => {
-                f.write_str(reason)
-            }
+            AdminError::Refused(reason)
+            | AdminError::NotDone(reason)
+            | AdminError::Unreachable(reason)
+            | AdminError::NoLeader(reason) => f.write_str(reason),
             AdminError::StillLearner { id, why, .. } => write!(
                 f,
                 "node {id} is a learner and hasn't caught up yet ({why}); repeat the request to make it a voter"

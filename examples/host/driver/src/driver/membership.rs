@@ -35,6 +35,7 @@ pub struct Member {
     pub replaces: Option<NodeId>,
     /// Whether to add it as a learner even if it doesn't respond, because it will be started later. Default
     /// false.
+    #[serde(default)]
     pub may_be_down: bool,
 }
 

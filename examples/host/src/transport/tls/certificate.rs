@@ -11,7 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError as Refusal, Error, RootCertStore};
 
-use crate::files::{CertificateError, TlsFiles};
+use crate::files::{CertificateError, TlsFiles, explain_tls_error};
 
 /// The time before the end of a certificate from which the log warns.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -112,7 +112,7 @@ impl Certificate {
             Refusal::InvalidPurpose | Refusal::InvalidPurposeContext { .. } => {
                 format!("{path}: the certificate must allow the authentication of servers and of clients")
             }
-            refusal => format!("{path}: other nodes refuse this certificate: {refusal}"),
+            refusal => format!("{path}: {}", explain_tls_error(&Error::from(refusal.clone()))),
         }
     }
 

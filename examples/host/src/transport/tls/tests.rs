@@ -10,7 +10,7 @@ use rustls::pki_types::UnixTime;
 
 use super::Tls;
 use super::certificate::reminder;
-use crate::files::{CertificateError, TlsFiles};
+use crate::files::{CertificateError, TlsFiles, explain_tls_error, read_certificates};
 
 const DAY: u64 = 24 * 3600;
 /// The days since 1970 on which the certificates begin and end.
@@ -83,6 +83,24 @@ fn a_refused_certificate_is_reported_with_the_reason() {
     assert!(Tls::load(&good).err().unwrap().contains("the key doesn't belong to the certificate"));
     std::fs::write(&good.key, "-----BEGIN PRIVATE KEY-----\nMAA=\n-----END PRIVATE KEY-----\n").unwrap();
     assert!(Tls::load(&good).err().unwrap().contains("of a kind that isn't supported"));
+}
+
+#[test]
+fn certificates_that_openssl_issues_by_default_are_refused_with_the_fix() {
+    let (ours, dir) = (Authority::new(), tempfile::tempdir().unwrap());
+    let files = ours.files(dir.path(), &ours, &[]);
+    // Changes the version, which is checked before the signature.
+    let mut der = read_certificates(&files.cert).unwrap()[0].to_vec();
+    let at = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).unwrap();
+    der[at + 4] = 0;
+    let verifier = Tls::load(&files).unwrap().certificate.of_clients();
+    let error = verifier.verify_client_cert(&der.into(), &[], UnixTime::now()).unwrap_err();
+    assert!(explain_tls_error(&std::io::Error::other(error)).contains("-extfile"));
+
+    std::fs::write(&files.cert, &ours.1).unwrap();
+    std::fs::write(&files.key, ours.0.key().serialize_pem()).unwrap();
+    let error = files.check("node-1.raft").unwrap_err().to_string();
+    assert!(error.contains("marked as a CA") && error.contains("CA:FALSE"), "{error}");
 }
 
 #[test]

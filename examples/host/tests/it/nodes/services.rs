@@ -1,5 +1,6 @@
 //! Runs nodes as a service would: with slow code, with state on disk, and with requests on any node.
 
+mod admin;
 mod digests;
 mod events;
 mod forwarding;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use raft_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 use raft_etcd::{Error, wire};
-use raft_host::files::{read_certificates, read_private_key, read_text};
+use raft_host::files::{explain_tls_error, read_certificates, read_private_key, read_text};
 use raft_kv_client::connect::Stream;
 use raft_kv_client::grpc::{Failure, Link, parse, within};
 use rustls::pki_types::ServerName;
@@ -58,8 +58,12 @@ impl Etcd {
                 _ => return Ok(etcd),
             }
         }
-        let advice = "Check the URL, and whether etcd needs --etcd-ca, --etcd-cert and --etcd-key";
-        Err(Failure::Unavailable(format!("{}. {advice}", reasons.join("; "))).into())
+        let advice = match (&options.etcd_ca, &options.etcd_cert) {
+            (None, _) => ". Check the URL, and whether etcd needs --etcd-ca, --etcd-cert and --etcd-key",
+            (_, None) => ". Also check the URL, and whether etcd needs --etcd-cert and --etcd-key",
+            _ => "",
+        };
+        Err(Failure::Unavailable(format!("{}{advice}", reasons.join("; "))).into())
     }
 
     /// Makes a call, such as `KV/Range`.
@@ -104,7 +108,8 @@ impl Etcd {
             Some(tls) => {
                 let host = member.host().unwrap_or_default().trim_matches(['[', ']']);
                 let name = ServerName::try_from(host.to_owned()).map_err(Failure::broken)?;
-                Box::new(tls.connect(name, stream).await.map_err(Failure::broken)?)
+                let stream = tls.connect(name, stream).await;
+                Box::new(stream.map_err(|error| Failure::broken(explain_tls_error(&error)))?)
             }
             None => Box::new(stream),
         };
@@ -149,6 +154,7 @@ fn tls(options: &EtcdOptions) -> Result<Option<TlsConnector>, String> {
     let mut config = match (&options.etcd_cert, &options.etcd_key) {
         (Some(cert), Some(key)) => builder
             .with_client_auth_cert(read_certificates(cert)?, read_private_key(key)?)
+            .map_err(|error| explain_tls_error(&error))
             .map_err(|error| format!("{} can't be used with {}: {error}", key.display(), cert.display()))?,
         _ => builder.with_no_client_auth(),
     };

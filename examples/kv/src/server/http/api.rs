@@ -6,12 +6,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
+use raft_host::logging::json::LevelSwitch;
 use raft_lab::view::Event;
 use tokio::sync::broadcast;
 
 use super::request::Head;
 use crate::server::budget::Held;
-use crate::server::logging::LevelSwitch;
 use crate::server::service::Service;
 use crate::web::failure::Failure;
 

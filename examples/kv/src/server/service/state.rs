@@ -32,8 +32,6 @@ const LEADERLESS_STREAM: Duration = Duration::from_secs(2);
 /// The settings that both protocols need.
 pub(in crate::server) struct Settings {
     pub(in crate::server) id: NodeId,
-    /// The address at which other nodes reach this one.
-    pub(in crate::server) raft_addr: String,
     /// The URL at which clients of etcd's protocol reach this node.
     pub(in crate::server) etcd_url: Option<String>,
     /// Whether the nodes serve clients with HTTPS.

@@ -138,7 +138,7 @@ impl Pool {
         use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         if matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented)) {
-            self.refuse_certificate(address, &error.to_string());
+            self.refuse_certificate(address, &raft_host::files::explain_tls_error(error));
         }
     }
 

@@ -32,7 +32,7 @@ async fn a_stuck_machine_shows_in_the_health_and_in_the_metrics() {
     let node = site.run::<Durable>().await.remove(0);
     let has_metric = async |line: &str| {
         let (mut text, all) = (String::new(), node.metrics().await.unwrap_or_default());
-        prometheus_client::encoding::prometheus_text::encode(&mut text, &all).unwrap();
+        raft_host::prometheus_client::encoding::prometheus_text::encode(&mut text, &all).unwrap();
         text.lines().any(|found| found == line)
     };
     site.places[0].applying.set_closed(true);

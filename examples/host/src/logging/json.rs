@@ -1,8 +1,8 @@
 //! The structured log: one JSON object per line, written by its own thread.
 //!
 //! Every line has `ts` (milliseconds since 1970, with a fraction), `level` and `msg`, which is a fixed
-//! string. Further keys hold the data; `node` is on every line of a server. Logging never blocks a server: if
-//! the disk can't keep up, lines are dropped, and a later line gives their number.
+//! string. Further keys hold the data. Logging never blocks a node: if the disk can't keep up, lines are
+//! dropped, and a later line gives their number.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -21,7 +21,7 @@ const QUEUE: usize = 16_384;
 
 /// Changes the level of a log while it is in use.
 #[derive(Clone, Debug)]
-pub(crate) struct LevelSwitch(Arc<AtomicUsize>);
+pub struct LevelSwitch(Arc<AtomicUsize>);
 
 impl LevelSwitch {
     fn new(level: Level) -> LevelSwitch {
@@ -29,18 +29,19 @@ impl LevelSwitch {
     }
 
     /// Logs only what has at least this level.
-    pub(crate) fn set(&self, level: Level) {
+    pub fn set(&self, level: Level) {
         self.0.store(level.as_usize(), Ordering::Relaxed);
     }
 
     /// Returns the current level.
-    pub(crate) fn get(&self) -> Level {
+    pub fn get(&self) -> Level {
         Level::from_usize(self.0.load(Ordering::Relaxed)).unwrap_or(Level::Info)
     }
 }
 
-/// The thread that writes the log. [`LogWriter::finish`] waits until everything is written.
-pub(crate) struct LogWriter {
+/// The thread that writes the log. Keep it: dropping it [finishes](LogWriter::finish) the log.
+#[derive(Debug)]
+pub struct LogWriter {
     queue: Option<SyncSender<Line>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -53,11 +54,11 @@ enum Line {
 /// The size at which a log file is rotated, in bytes.
 const FILE_BYTES: u64 = 64 << 20;
 
-/// Creates a log in a file. At [`FILE_BYTES`] the file is renamed to `NAME.1`, replacing the previous one.
+/// Creates a log in a file. At 64 MiB the file is renamed to `NAME.1`, replacing the previous one.
 ///
 /// # Errors
 /// Returns an error if the file can't be opened or the thread can't be started.
-pub(crate) fn to_file(path: &Path, level: Level) -> io::Result<(Logger, LevelSwitch, LogWriter)> {
+pub fn to_file(path: &Path, level: Level) -> io::Result<(Logger, LevelSwitch, LogWriter)> {
     start(LogFile::open(path, FILE_BYTES)?, level)
 }
 
@@ -100,7 +101,7 @@ impl Write for LogFile {
 ///
 /// # Errors
 /// Returns an error if the thread can't be started.
-pub(crate) fn to_stderr(level: Level) -> io::Result<(Logger, LevelSwitch, LogWriter)> {
+pub fn to_stderr(level: Level) -> io::Result<(Logger, LevelSwitch, LogWriter)> {
     start(io::stderr(), level)
 }
 
@@ -147,7 +148,7 @@ fn write_lines(mut sink: impl Write, lines: &Receiver<Line>, dropped: &AtomicU64
 
 impl LogWriter {
     /// Writes all waiting lines and stops. Lines logged later are lost.
-    pub(crate) fn finish(mut self) {
+    pub fn finish(mut self) {
         self.stop();
     }
 

@@ -1,0 +1,74 @@
+//! The requests of operators, as a service's own protocol would carry them.
+
+use raft_host::AdminError;
+use raft_host::admin::{Request, Response};
+
+use super::machines::InMemory;
+use super::*;
+
+/// Sends a request and its result through JSON, and returns the result as text.
+async fn ask<M: Machine>(node: &Host<M>, line: &str) -> Result<String, AdminError> {
+    let request = serde_json::to_vec(&line.parse::<Request>()?).unwrap();
+    let result = soon(node.administer(serde_json::from_slice(&request).unwrap()).into_future()).await;
+    let result: Result<Response, _> = serde_json::from_slice(&serde_json::to_vec(&result).unwrap()).unwrap();
+    result.map(|response| response.to_string())
+}
+
+#[tokio::test]
+async fn a_follower_that_does_not_forward_administers_the_cluster() {
+    let site = Site::new(3);
+    let mut nodes = site.run::<InMemory>().await;
+    nodes.push(site.start(4).await.unwrap());
+    let follower = nodes[1].clone().without_forwarding();
+    assert!(follower.write("+1").await.is_err());
+    for (line, part) in [
+        ("status", r#""role":"follower""#),
+        ("health", "healthy"),
+        ("cluster-health", "the cluster survives 1 more failure"),
+        ("can-stop 3", "node 3 can be stopped"),
+        ("ready", "the cluster can lose a node"),
+        ("metrics", "\nraft_healthy 1\n"),
+        ("members", &format!("node 1 leads; voter 1 at {}; voter 2 at {};", site.addr(1), site.addr(2))),
+    ] {
+        until(line, async || ask(&follower, line).await.is_ok_and(|text| text.contains(part))).await;
+    }
+    assert_eq!(ask(&follower, "remove 4").await, Err(AdminError::Refused("node 4 is not a member".into())));
+    let replaced = ask(&follower, &format!("replace 3 4 {}", site.addr(4))).await.unwrap();
+    assert!(
+        replaced.starts_with("node 4 has replaced node 3") && replaced.ends_with("[1, 2, 4]"),
+        "{replaced}"
+    );
+    assert_eq!(ask(&follower, "remove 4").await.unwrap(), "node 4 is removed; voters: [1, 2]");
+    level(&nodes, 2).await;
+    assert!(matches!(ask(&follower, "can-stop 1").await, Err(AdminError::NotDone(_))));
+    assert_eq!(ask(&follower, "transfer 2").await.unwrap(), "leadership was transferred to node 2");
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_change_waits_for_a_leader_until_its_deadline() {
+    let site = Site::new(2);
+    let mut nodes = vec![site.start::<InMemory>(1).await.unwrap()];
+    let mut learner = raft_host::Member::new(id(3), false);
+    (learner.addr, learner.may_be_down) = (Some(site.addr(3).to_owned()), true);
+    let add = || nodes[0].administer(Request::SetMember(learner.clone()));
+    let patient = tokio::spawn(add().into_future());
+    let hasty = add().deadline(tokio::time::Instant::now() + Duration::from_millis(200)).await;
+    assert_eq!(hasty.unwrap_err(), AdminError::NoLeader("no leader is known".to_owned()));
+    nodes.push(site.start(2).await.unwrap());
+    starts::elect(&nodes).await;
+    assert_eq!(patient.await.unwrap().unwrap().to_string(), "node 3 is added as a learner; voters: [1, 2]");
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn only_a_leader_steps_down() {
+    let site = Site::new(2);
+    let nodes = site.run::<InMemory>().await;
+    level(&nodes, 2).await;
+    for (node, leader) in [(&nodes[1], 1), (&nodes[0], 2)] {
+        node.step_down(deadline()).await.unwrap();
+        assert_eq!(nodes[0].view().leader, Some(id(leader)));
+    }
+    stop(nodes).await;
+}
