@@ -12,9 +12,13 @@ use tokio::sync::RwLock;
 
 use crate::digest;
 use crate::sql::{self, Outcome};
+use crate::work::within_limits;
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
 pub(crate) type Location = Arc<RwLock<PathBuf>>;
+
+/// The SQL of a transaction so far, with each command's limit on values.
+type Done = Vec<(String, Option<i32>)>;
 
 /// The files that a repair sets aside.
 pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
@@ -36,22 +40,31 @@ fn wal(path: &Path) -> PathBuf {
     path.with_extension("sqlite-wal")
 }
 
+/// Opens a connection, even if commands of version 1 have left a schema that needs the writer's functions.
+fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
+    let db = Connection::open_with_flags(path, flags)?;
+    sql::load_schema(&db).or_else(|_| sql::replace_functions(&db))?;
+    Ok(db)
+}
+
 /// Opens the connection that writes. Its commits aren't synced, because Raft's log has the commands.
 fn writer(path: &Path) -> rusqlite::Result<Connection> {
     let db = Connection::open(path)?;
+    sql::replace_functions(&db)?;
+    // On macOS, an ordinary sync doesn't flush the drive's cache.
+    db.execute_batch("PRAGMA fullfsync = ON")?;
     // A deferred foreign key would fail the commit of a whole batch, and batches differ between nodes.
     db.execute_batch(
         "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16000000;
         PRAGMA foreign_keys = OFF;
         CREATE TABLE IF NOT EXISTS raft_records(key INTEGER PRIMARY KEY, value BLOB NOT NULL)",
     )?;
-    sql::replace_functions(&db)?;
     Ok(db)
 }
 
 /// Opens a connection that sees the current state until it is closed.
 fn reader(path: &Path) -> rusqlite::Result<Connection> {
-    let db = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+    let db = connect(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     db.execute_batch("BEGIN; PRAGMA schema_version")?;
     Ok(db)
 }
@@ -59,7 +72,9 @@ fn reader(path: &Path) -> rusqlite::Result<Connection> {
 /// Runs a query on this node's state. Blocks the thread, but not the writes.
 pub(crate) fn query(location: &Location, sql: &str) -> io::Result<Outcome> {
     let path = location.blocking_read();
-    sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql)))
+    within_limits(|length| {
+        sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql, Some(length))))
+    })
 }
 
 impl Database {
@@ -73,18 +88,26 @@ impl Database {
     }
 
     /// Runs a command in the open transaction, entirely or not at all. `done` has the transaction's commands.
-    fn execute(&mut self, command: &Bytes, done: &mut Vec<Bytes>) -> io::Result<Outcome> {
+    fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
+        let command = str::from_utf8(command).map_err(io::Error::other)?;
+        match command.strip_prefix(sql::VERSION_2) {
+            Some(sql) => within_limits(|length| self.attempt(sql, Some(length), done)),
+            None => self.attempt(command, None, done),
+        }
+    }
+
+    fn attempt(&mut self, sql: &str, length: Option<i32>, done: &mut Done) -> io::Result<Outcome> {
         io(|| {
             self.db.execute_batch("SAVEPOINT command")?;
-            let outcome = sql::outcome(sql::run(&mut self.db, str::from_utf8(command)?))?;
+            let outcome = sql::outcome(sql::run(&mut self.db, sql, length))?;
             if outcome.is_ok() {
                 self.db.execute_batch("RELEASE command")?;
-                done.push(command.clone());
+                done.push((sql.to_owned(), length));
             } else if self.db.is_autocommit() {
-                // `OR ROLLBACK`, `RAISE(ROLLBACK)` or the limit on steps has undone the earlier commands too.
+                // `OR ROLLBACK`, `RAISE(ROLLBACK)` or a limit has undone the earlier commands too.
                 self.db.execute_batch("BEGIN")?;
-                for earlier in done {
-                    sql::run(&mut self.db, str::from_utf8(earlier)?)?;
+                for (earlier, length) in done {
+                    sql::run(&mut self.db, earlier, *length)?;
                 }
             } else {
                 self.db.execute_batch("ROLLBACK TO command; RELEASE command")?;
@@ -97,9 +120,11 @@ impl Database {
 impl DurableMachine for Database {
     type Output = Outcome;
     const OUTPUT_CODEC: Option<Codec<Outcome>> = Some(Codec::JSON);
+    const COMMAND_VERSION: u32 = 2;
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
-        let is_text = str::from_utf8(command).is_ok_and(|sql| !sql.contains('\0'));
+        let sql = command.strip_prefix(sql::VERSION_2.as_bytes()).unwrap_or(command);
+        let is_text = str::from_utf8(sql).is_ok_and(|sql| !sql.contains('\0'));
         if is_text { Ok(()) } else { Err("SQL must be UTF-8 without NUL".to_owned()) }
     }
 
@@ -178,7 +203,7 @@ impl DurableMachine for Database {
             io::copy(&mut from.take(u64::from_be_bytes(wal_size)), &mut File::create(wal(&incoming))?)?;
             io::copy(from, &mut File::create(&incoming)?)?;
             // Leaving WAL mode merges the WAL into the database, and deletes it.
-            Connection::open(&incoming)?.execute_batch("PRAGMA journal_mode = OFF")?;
+            connect(&incoming, OpenFlags::default())?.execute_batch("PRAGMA journal_mode = OFF")?;
             File::open(&incoming)?.sync_all()?;
 
             let path = self.location.blocking_write();

@@ -15,10 +15,21 @@ pub(crate) fn write(db: &Connection, to: &mut dyn Write) -> Written {
     let list = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name != 'raft_records' ORDER BY name";
     let tables: Vec<String> = db.prepare(list)?.query([])?.map(|row| row.get(0)).collect()?;
     for table in tables {
+        // Virtual columns aren't stored, and computing them can fail.
+        let mut stored = Vec::new();
+        db.pragma(None, "table_xinfo", &table, |column| {
+            let name: String = column.get("name")?;
+            stored.extend((column.get::<_, u8>("hidden")? != 2).then(|| quoted(&name)));
+            Ok(())
+        })?;
         // The order of a scan depends only on the schema and the keys, as writes with `SELECT` also assume.
-        write_rows(db, &format!("SELECT * FROM \"{}\" NOT INDEXED", table.replace('"', "\"\"")), to)?;
+        write_rows(db, &format!("SELECT {} FROM {} NOT INDEXED", stored.join(","), quoted(&table)), to)?;
     }
     Ok(())
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 fn write_rows(db: &Connection, select: &str, to: &mut dyn Write) -> Written {

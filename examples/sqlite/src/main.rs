@@ -13,26 +13,50 @@
 mod database;
 mod digest;
 mod sql;
+mod work;
 
 use std::error::Error;
 use std::io::stdin;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId};
 use tokio::runtime::Runtime;
+use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use database::{Database, Location};
 
 type Node = Host<OnDisk<Database>>;
 
+/// Encodes SQL in the latest version that all members know.
+async fn command(node: &Node, sql: &str) -> Result<String, Box<dyn Error>> {
+    // A new cluster agrees on its version just after its first election, so the first command waits for that.
+    static DEADLINE: OnceCell<Instant> = OnceCell::const_new();
+    let elected = async || {
+        node.confirm(Consistency::Linearizable).await.map(|_| Instant::now() + Duration::from_secs(2))
+    };
+    while node.command_version() < 2 {
+        if *DEADLINE.get_or_try_init(elected).await? < Instant::now() {
+            return Ok(sql.to_owned());
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+    Ok([sql::VERSION_2, sql].concat())
+}
+
 async fn respond(node: &Node, location: Location, line: &str) -> Result<String, Box<dyn Error>> {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     match (verb, &rest.splitn(3, ' ').collect::<Vec<_>>()[..]) {
-        ("execute", _) => Ok(node.write(rest.to_owned()).await??),
+        ("execute", _) => {
+            let command = command(node, rest).await?;
+            Ok(node.write(command).await??)
+        }
         ("once", [client, serial, sql]) => {
             let id = RequestId { client: client.parse()?, serial: serial.parse()? };
-            Ok(node.write_once(id, sql.to_string()).await??)
+            let command = command(node, sql).await?;
+            Ok(node.write_once(id, command).await??)
         }
         ("query", _) => {
             node.confirm(Consistency::Linearizable).await?;

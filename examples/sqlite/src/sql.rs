@@ -12,13 +12,17 @@ use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Batch, Connection, Error, ErrorCode, Result, ffi, params_from_iter};
 use serde_json::json;
 
+use crate::work::{MAX_LENGTH, WORK, Work, unit_steps};
+
 /// The rows that the SQL returned, as JSON, or the reason why it failed and changed nothing.
 pub(crate) type Outcome = Result<String, String>;
 
 /// The largest size of the rows, in bytes.
 const MAX_ROWS: usize = 1 << 20;
-/// The number of steps of SQLite's virtual machine after which a statement fails. An endless statement would
-/// otherwise block every node, also after a restart. A timeout would differ between nodes.
+/// Precedes the SQL in a command of version 2. Commands of version 1 keep their rules and their errors,
+/// because other nodes may have applied them already.
+pub(crate) const VERSION_2: &str = "\0\x02";
+/// The only limit on the work of a statement of version 1, in steps of SQLite's virtual machine.
 const MAX_STEPS: i32 = if cfg!(test) { 1_000_000 } else { 1_000_000_000 };
 
 fn refusal(reason: &str) -> Error {
@@ -26,12 +30,15 @@ fn refusal(reason: &str) -> Error {
 }
 
 /// Replaces the functions that depend on more than their arguments. Unlike the authorizer, this covers the
-/// default values of columns.
+/// default values of columns. Doesn't read the schema, which may be valid only with these functions.
 pub(crate) fn replace_functions(db: &Connection) -> Result<()> {
     let pure = FunctionFlags::SQLITE_DETERMINISTIC;
     let list = "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND flags & ? = 0";
-    let impure: Vec<(String, i32)> =
-        db.prepare(list)?.query([pure.bits()])?.map(|row| row.try_into()).collect()?;
+    let impure: Vec<(String, i32)> = Connection::open_in_memory()?
+        .prepare(list)?
+        .query([pure.bits()])?
+        .map(|row| row.try_into())
+        .collect()?;
     for (name, arity) in impure {
         let reason = format!("{name}() would differ between nodes: pass a value instead");
         let refuse = move |_: &mut Context| Err::<Value, _>(refusal(&reason));
@@ -46,6 +53,9 @@ pub(crate) fn replace_functions(db: &Connection) -> Result<()> {
 
 /// Calls a date function in a generated column, where SQLite refuses to read the clock or the time zone.
 fn without_clock(scratch: &Connection, name: &str, call: &Context) -> Result<Value> {
+    if WORK.with_borrow_mut(Work::count_date) {
+        return Err(refusal("too many calls of date functions"));
+    }
     let columns: String = (0..call.len()).map(|at| format!(", a{at}")).collect();
     let (table, arguments) = (format!("t{}", call.len()), columns.trim_start_matches(','));
     let create = format!("CREATE TABLE IF NOT EXISTS {table}(id{columns}, r AS ({name}({arguments})))");
@@ -60,28 +70,42 @@ fn without_clock(scratch: &Connection, name: &str, call: &Context) -> Result<Val
 }
 
 /// Allows only actions on the tables, indexes, views and triggers of the main database.
-fn authorize(context: AuthContext) -> Authorization {
+fn authorize(context: &AuthContext, may_check: bool) -> Result<Authorization, &'static str> {
     use AuthAction::*;
+    const LOCAL: &str = "ATTACH, ANALYZE, and temporary or virtual objects would differ between nodes";
     let table = match context.action {
         // The layout of the file differs between nodes, so this column reads as NULL.
-        Read { table_name: "sqlite_master", column_name: "rootpage" } => return Authorization::Ignore,
-        // An exhausted AUTOINCREMENT reports a full disk, which would stop every node.
-        CreateTable { table_name: "sqlite_sequence" } => return Authorization::Deny,
-        Insert { .. } if context.database_name == Some("temp") => return Authorization::Deny,
+        Read { table_name: "sqlite_master", column_name: "rootpage" } => return Ok(Authorization::Ignore),
+        CreateTable { table_name: "sqlite_sequence" } => {
+            return Err("an exhausted AUTOINCREMENT would stop every node; use INTEGER PRIMARY KEY alone");
+        }
+        Insert { .. } if context.database_name == Some("temp") => return Err(LOCAL),
+        // ALTER TABLE checks the existing rows against a new constraint in this way.
+        Pragma { pragma_name: "quick_check", .. } if may_check => "",
+        Pragma { .. } => return Err("PRAGMA would differ between nodes; sqlite_schema describes the tables"),
+        Transaction { .. } | Savepoint { .. } => {
+            return Err("each command is a transaction already; separate its statements with semicolons");
+        }
         Select | Recursive | Function { .. } | Reindex { .. } | CreateView { .. } | DropView { .. } => "",
         Read { table_name, .. } | Insert { table_name } | Update { table_name, .. } => table_name,
         Delete { table_name } | CreateTable { table_name } | DropTable { table_name } => table_name,
         AlterTable { table_name, .. } => table_name,
         CreateIndex { table_name, .. } | DropIndex { table_name, .. } => table_name,
         CreateTrigger { table_name, .. } | DropTrigger { table_name, .. } => table_name,
-        _ => return Authorization::Deny,
+        _ => return Err(LOCAL),
     };
     let is_local = ["raft_records", "dbstat"].iter().any(|local| local.eq_ignore_ascii_case(table));
-    if is_local { Authorization::Deny } else { Authorization::Allow }
+    if is_local { Err("raft_records and dbstat differ between nodes") } else { Ok(Authorization::Allow) }
 }
 
-/// Runs the statements in `sql`, and returns their rows. The caller rolls back if they fail.
-pub(crate) fn run(db: &mut Connection, sql: &str) -> Result<String> {
+/// Reads the schema, unless the connection has it already.
+pub(crate) fn load_schema(db: &Connection) -> Result<()> {
+    db.prepare("SELECT 1 FROM sqlite_schema").map(drop)
+}
+
+/// Runs statements with this limit on values and rows, or else by the rules of version 1. Returns their rows.
+/// The caller rolls back if they fail.
+pub(crate) fn run(db: &mut Connection, sql: &str, length: Option<i32>) -> Result<String> {
     // SQLite doesn't ask the authorizer about columns that only a join compares.
     let text = sql.to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
@@ -92,11 +116,25 @@ pub(crate) fn run(db: &mut Connection, sql: &str) -> Result<String> {
     let (before, last_rowid) = (schema(db)?, Arc::new(AtomicBool::new(false)));
     let used = last_rowid.clone();
     db.update_hook(Some(move |_: Action, _: &str, _: &str, id| _ = used.fetch_or(id == i64::MAX, Relaxed)))?;
-    db.set_limit(Limit::SQLITE_LIMIT_LENGTH, 16 << 20)?;
-    db.progress_handler(MAX_STEPS, Some(|| true))?;
-    db.authorizer(Some(authorize))?;
-    let rows = rows(db, sql);
+    // Only some nodes have to read it, so that must not count as work.
+    load_schema(db)?;
+    let is_exhausted = move || length.is_none() || WORK.with_borrow_mut(Work::count_unit);
+    db.progress_handler(length.map_or(MAX_STEPS, unit_steps), Some(is_exhausted))?;
+    db.authorizer(Some(move |context: AuthContext| {
+        WORK.with_borrow_mut(|work| {
+            work.note(&context.action);
+            authorize(&context, work.alters && length.is_some()).unwrap_or_else(|reason| {
+                work.refusal = Some(format!("not authorized: {reason}"));
+                Authorization::Deny
+            })
+        })
+    }))?;
+    let rows = rows(db, sql, length);
+    let reason = WORK.take().refusal.filter(|_| length.is_some());
+    let rows = rows.map_err(|error| reason.map_or(error, |reason| refusal(&reason)));
     db.authorizer(None::<fn(AuthContext) -> Authorization>)?;
+    db.progress_handler(0, None::<fn() -> bool>)?;
+    db.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_LENGTH)?;
     if last_rowid.load(Relaxed) {
         return Err(refusal("rowid 9223372036854775807 is reserved, because later ones would be random"));
     }
@@ -109,9 +147,28 @@ pub(crate) fn run(db: &mut Connection, sql: &str) -> Result<String> {
     rows
 }
 
-fn rows(db: &Connection, sql: &str) -> Result<String> {
+/// Checks that SQLite accepts a table and its indexes without the replaced functions, which are more lenient.
+fn check_definition(db: &Connection, table: &str) -> Result<()> {
+    let list = "SELECT sql FROM sqlite_schema
+        WHERE tbl_name = ? AND type IN ('table', 'index') AND sql NOT NULL ORDER BY type DESC, name";
+    let definitions: Vec<String> = db.prepare(list)?.query([table])?.map(|row| row.get(0)).collect()?;
+    let plain = Connection::open_in_memory()?;
+    definitions.iter().try_for_each(|sql| plain.execute_batch(sql)).map_err(|error| {
+        let is_local = error.sqlite_error_code() == Some(ErrorCode::OutOfMemory);
+        if is_local { error } else { refusal(&error.to_string()) }
+    })
+}
+
+fn rows(db: &Connection, sql: &str, length: Option<i32>) -> Result<String> {
     let (mut statements, mut all) = (Batch::new(db, sql), String::new());
-    while let Some(mut statement) = statements.next()? {
+    loop {
+        db.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_LENGTH)?;
+        if let (Some(table), Some(_)) = (WORK.take().defines, length) {
+            check_definition(db, &table)?;
+        }
+        Work::begin(length);
+        let Some(mut statement) = statements.next()? else { break };
+        db.set_limit(Limit::SQLITE_LIMIT_LENGTH, WORK.with_borrow(|work| work.length).unwrap_or(MAX_LENGTH))?;
         if statement.is_explain() != 0 && !db.is_readonly("main")? {
             return Err(refusal("EXPLAIN would differ between nodes"));
         }

@@ -14,7 +14,8 @@ fn database(sql: &str) -> (Database, TempDir) {
 fn batch(database: &mut Database, commands: &[&str]) -> io::Result<Vec<Outcome>> {
     database.db.execute_batch("BEGIN").unwrap();
     let mut done = Vec::new();
-    let outcomes = commands.iter().map(|sql| database.execute(&sql.to_string().into(), &mut done));
+    let outcomes =
+        commands.iter().map(|sql| database.execute(&[sql::VERSION_2, sql].concat().into(), &mut done));
     let outcomes = outcomes.collect::<io::Result<_>>()?;
     database.db.execute_batch("COMMIT").unwrap();
     Ok(outcomes)
@@ -129,7 +130,7 @@ fn state_outside_the_replicated_tables_is_refused() {
 #[test]
 fn tables_that_differ_between_nodes_are_out_of_reach() {
     assert_refused(
-        "is prohibited",
+        "differ between nodes",
         &["SELECT pageno FROM dbstat", "UPDATE t SET a = (SELECT value FROM raft_records)"],
     );
     assert_refused(
@@ -197,7 +198,8 @@ fn a_failed_command_undoes_only_itself_wherever_the_batch_ends() {
         "UPDATE t SET a = a + 10",
         "INSERT INTO t VALUES (4)",
         "CREATE TABLE u(a REFERENCES t(a) DEFERRABLE INITIALLY DEFERRED); INSERT INTO u VALUES (9)",
-        "INSERT INTO t VALUES (5)",
+        "CREATE TABLE big(a); WITH n(i) AS (VALUES (1) UNION ALL SELECT i FROM n LIMIT 99)
+        INSERT INTO big SELECT zeroblob(9000) FROM n; INSERT INTO t VALUES (5)",
     ];
     for size in 1..=commands.len() {
         let (mut database, _directory) = database("");
@@ -292,4 +294,108 @@ fn a_digest_depends_only_on_the_contents_at_its_start() {
     for change in ["UPDATE 't\"' SET a = '1'", "DELETE FROM 't\"'", "CREATE VIEW v AS SELECT 1"] {
         assert_ne!(digest(change), digest(""), "{change}");
     }
+}
+
+#[test]
+fn a_refusal_says_why() {
+    assert_refused("INTEGER PRIMARY KEY alone", &["CREATE TABLE u(id INTEGER PRIMARY KEY AUTOINCREMENT)"]);
+    assert_refused("a transaction already", &["BEGIN", "SAVEPOINT s"]);
+    assert_refused("PRAGMA would", &["PRAGMA table_info(t)", "ALTER TABLE t ADD b; PRAGMA quick_check"]);
+    assert_refused("temporary", &["CREATE TEMP TABLE u(a)"]);
+}
+
+#[test]
+fn an_added_constraint_holds_for_old_and_new_rows() {
+    let commands = [
+        "ALTER TABLE t ADD d DEFAULT 0 CHECK (d > 0)",
+        "ALTER TABLE t ADD d CHECK (d > 0); UPDATE t SET d = 0",
+    ];
+    assert_refused("CHECK constraint failed", &commands);
+    database(
+        "CREATE TABLE t(a); INSERT INTO t VALUES (1); ALTER TABLE t ADD d CHECK (d); UPDATE t SET d = 1",
+    );
+}
+
+const WRONG_CALLS: [&str; 4] = [
+    "CREATE TABLE e(a, d AS (timediff(a)))",
+    "CREATE TABLE e(a CHECK (timediff(a, a, a)))",
+    "CREATE TABLE e(a); CREATE INDEX i ON E(timediff(a))",
+    "CREATE TABLE e(a); INSERT INTO e VALUES (1); ALTER TABLE E ADD d AS (timediff(a))",
+];
+
+#[test]
+fn no_function_leaves_a_schema_that_sqlite_rejects() {
+    assert_refused("wrong number of arguments", &WRONG_CALLS);
+    let ((mut database, directory), mut calls) = (database(""), Vec::new());
+    let note = |row: &rusqlite::Row| {
+        let (name, arity): (String, i8) = (row.get("name")?, row.get("narg")?);
+        calls.push(format!("\"{name}\"({})", vec!["a"; arity.unsigned_abs().into()].join(",")));
+        Ok(())
+    };
+    database.db.pragma_query(None, "function_list", note).unwrap();
+    for call in calls {
+        let _ = execute(&mut database, &format!("DROP TABLE IF EXISTS e; CREATE TABLE e(a CHECK ({call}))"));
+        sql::load_schema(&Connection::open(&database.path).unwrap()).expect(&call);
+    }
+    execute(&mut database, "CREATE TABLE pragma_function_list(a)").unwrap();
+    drop(database);
+    let db = Database::open(directory.path()).unwrap().db;
+    assert_eq!(db.query_row("PRAGMA fullfsync", [], |row| row.get(0)), Ok(true));
+}
+
+#[test]
+fn commands_of_version_1_keep_their_effect_and_their_schema_opens() {
+    for sql in WRONG_CALLS {
+        let (mut old, directory) = database("CREATE TABLE t(a)");
+        let mut apply = |sql: &'static str| old.execute(&sql.into(), &mut Vec::new()).unwrap();
+        assert_eq!(apply("ALTER TABLE t ADD d CHECK (d > 0)").unwrap_err(), "not authorized");
+        apply(sql).unwrap();
+        drop(old);
+        let (mut database, mut bytes) = (Database::open(directory.path()).unwrap(), Vec::new());
+        execute(&mut database, "CREATE TABLE u(a); INSERT INTO t VALUES (1)").unwrap();
+        database.digest().unwrap().unwrap()(&mut io::sink()).unwrap();
+        database.snapshot().unwrap()(&mut bytes).unwrap();
+        database.install(&mut &bytes[..]).unwrap();
+        assert_eq!(select(&database, "SELECT * FROM t"), "[[1]]");
+        execute(&mut database, "DROP TABLE e").unwrap();
+        sql::load_schema(&Connection::open(&database.path).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn expensive_steps_count_as_more_work() {
+    let rounds = |count: u32, next: &str| {
+        format!(
+            "WITH RECURSIVE n(i, s) AS (VALUES (1, '') UNION ALL SELECT i + 1, {next} FROM n WHERE i < {count})
+            INSERT INTO t SELECT length(s) FROM n"
+        )
+    };
+    database(&format!("CREATE TABLE t(a); {}", rounds(5_000, "s")));
+    assert_refused("recursion", &[&rounds(5_000, "s || '/node'"), &rounds(5_000, "date(i)")]);
+    let many = "INSERT INTO t SELECT a FROM t;".repeat(8);
+    assert_refused("split it", &[&(many + "SELECT count(zeroblob(400000 + t.a)) FROM t, t u")]);
+}
+
+#[test]
+fn long_values_have_the_same_result_as_without_attempts() {
+    #[rustfmt::skip]
+    let expressions = [
+        "a || a", "printf('%s%s', a, a)", "format('%9000d', 1)", "printf('%.9000c', 'x')", "hex(a)",
+        "quote(CAST(a AS BLOB))", "replace(a, '0', '00')", "concat(a, a)", "concat_ws(a, a, a)",
+        "group_concat(a)", "group_concat(a) OVER ()", "json_array(a, a)", "jsonb_array(a, a)",
+        "json_group_array(a)", "json_set('{}', '$.a', a, '$.b', a)", "json_pretty('[[1]]', a)", "trim(a, a)",
+        "strftime(replace(a, '00', '%F'), 0)", "unistr_quote(replace(a, '0', char(1)))",
+    ];
+    let fill = "CREATE TABLE t(a); INSERT INTO t VALUES (hex(zeroblob(1500))), (hex(zeroblob(1500)))";
+    let (mut database, _directory) = database(&format!("{fill}; CREATE TABLE u(a DEFAULT '{:9000}')", ""));
+    let steps = "WITH n(i) AS (VALUES (1) UNION ALL SELECT i FROM n LIMIT 99) SELECT count(*) FROM n";
+    for value in expressions {
+        let sql = format!("{steps}; SELECT length({value}) FROM t");
+        let expected = database.execute(&sql.clone().into(), &mut Vec::new()).unwrap().unwrap();
+        assert_eq!(select(&database, &sql), expected, "{value}");
+        let outcome = execute(&mut database, &format!("INSERT INTO u VALUES (1); {sql}"));
+        assert_eq!(outcome, Ok(expected), "{value}");
+    }
+    execute(&mut database, "ALTER TABLE u RENAME TO v").unwrap();
+    assert_eq!(select(&database, "SELECT count(*) FROM v"), format!("[[{}]]", expressions.len()));
 }
