@@ -51,7 +51,8 @@ pub struct Report {
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
     pub requested_term: Term,
-    /// From a leader: the problems of members that they can't see themselves.
+    /// From a leader: the problems of members that they can't see themselves. From any node: that the
+    /// receiver is no member.
     pub verdicts: Vec<(NodeId, ProblemKind)>,
 }
 

@@ -20,7 +20,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (id, is_first) = (self.raft.id(), self.group == GroupId::FIRST);
         let mut health = NodeHealth::new(id, None);
         health.version = Some(env!("CARGO_PKG_VERSION").to_owned());
-        if !is_first && !self.is_member() {
+        if !is_first && (!self.is_member() || self.has_missed_removal()) {
             return health;
         }
         for problem in self.problems() {
@@ -67,6 +67,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         members(&self.roster.conf_state).any(|id| id == self.raft.id())
     }
 
+    /// Returns whether a peer with a later configuration says that this node is no member. A node that is
+    /// removed while it is down never gets that entry.
+    fn has_missed_removal(&self) -> bool {
+        let (removed, commit) = ((self.raft.id(), ProblemKind::NotMember), self.raft.commit_index());
+        self.active_leader().is_none()
+            && self.reporting.all().any(|it| it.applied > commit && it.verdicts.contains(&removed))
+    }
+
     pub(super) fn problems(&self) -> Vec<Problem> {
         let (id, mut all) = (self.raft.id(), self.raised.clone());
         let mut add = |kind, detail: String| all.push(Problem::new(kind, detail));
@@ -80,6 +88,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         if self.disk.is_full() {
             add(ProblemKind::DiskFull, format!("the disk of node {id} is full"));
+        }
+        if let Some(leader) =
+            self.active_leader().filter(|id| self.report_of(*id).is_some_and(|it| it.disk_full))
+        {
+            add(ProblemKind::LeaderDiskFull, format!("node {leader} leads, and its disk is full"));
         }
         let waited = self.disk.wait(self.ticks);
         if waited > u64::from(self.election_ticks()) {

@@ -10,6 +10,8 @@ use raft_proto::NodeId;
 
 use super::Driver;
 use crate::address_book::members;
+use crate::group::GroupId;
+use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::relay::Relay;
 use crate::report::Report;
@@ -123,6 +125,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, report: Box<Report>) {
+        // Only the node that is ahead replies, so two nodes never keep replying to each other.
+        if self.group != GroupId::FIRST
+            && self.delivery.applied > report.commit
+            && !self.raft.membership().contains(from)
+        {
+            let reply = Report { verdicts: vec![(from, ProblemKind::NotMember)], ..self.own_report() };
+            self.forwarding.post(from, Relay::Report(Box::new(reply)));
+        }
         if self.peers.connected.contains(&from) {
             self.notice_step_down(from, &report);
             self.reporting.received.insert(from, (report, self.ticks));

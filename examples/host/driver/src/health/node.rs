@@ -78,7 +78,8 @@ impl NodeHealth {
     /// Returns the reason why clients should use another node. That is any fault except a full disk, with
     /// which a node still serves reads.
     pub fn why_not_serving(&self) -> Option<&Problem> {
-        self.problems.iter().find(|problem| problem.is_fault && problem.kind != ProblemKind::DiskFull)
+        let serves_reads = |kind| matches!(kind, ProblemKind::DiskFull | ProblemKind::LeaderDiskFull);
+        self.problems.iter().find(|problem| problem.is_fault && !serves_reads(problem.kind))
     }
 
     /// Returns the node's problem of this kind.

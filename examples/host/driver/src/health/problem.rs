@@ -56,6 +56,8 @@ kinds! {
     Lagging = "lagging",
     /// The node knows of no commit in the current term, or a commit takes more than three election timeouts.
     NoCommit = "no_commit",
+    /// The leader refuses writes, because its disk is full.
+    LeaderDiskFull = "leader_disk_full",
     /// A warning: a file is damaged, and isn't replaced yet.
     Damaged = "damaged",
     /// A warning: the node has reached a limit on repairs, or on the files that it sets aside.

@@ -42,7 +42,10 @@ pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(
                 return false;
             }
             let Some(replica) = cluster.replica(*at).filter(|it| it.has_member(at.id)) else { return false };
-            let is_healthy = !settings.has(Remedy::Health) || replica.driver.health().is_healthy();
+            let health = replica.driver.health();
+            // A node may learn of its removal only from its peers, and then makes no claim about the group.
+            let is_healthy =
+                !settings.has(Remedy::Health) || (health.is_healthy() && !health.groups.is_empty());
             if !is_healthy {
                 cluster.report.add(Mark::Unhealthy);
             }

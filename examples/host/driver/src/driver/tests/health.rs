@@ -156,3 +156,27 @@ fn a_learner_tells_a_lost_leader_from_one_that_sleeps() {
     assert_eq!(cluster.fault(learner), Some(ProblemKind::NoLeader));
     assert_eq!((cluster.node(learner).view().leader, cluster.node(learner).status(0).leader), (None, None));
 }
+
+#[test]
+fn the_followers_of_a_leader_with_a_full_disk_serve_only_reads() {
+    let (mut cluster, [leader, follower, _]) = Reporting::new();
+    cluster.node(leader).disk_full(true);
+    cluster.run(DETECTION, |message| matches!(message.body, Body::TimeoutNow));
+    assert_eq!(cluster.fault(follower), Some(ProblemKind::LeaderDiskFull));
+    assert_eq!(cluster.node(follower).health().why_not_serving(), None);
+    cluster.node(leader).disk_full(false);
+    cluster.recovers();
+}
+
+#[test]
+fn a_node_that_has_missed_its_removal_from_a_further_group_is_healthy() {
+    let (mut cluster, nodes @ [leader, removed, _]) = Reporting::new();
+    nodes.into_iter().for_each(|id| cluster.node(id).group = GroupId(1));
+    let changes = vec![ConfChangeSingle { kind: ConfChangeKind::Remove, node: Some(removed) }];
+    let (answer, _outcome) = oneshot::channel();
+    cluster.node(leader).change(Change { changes, book: AddressBook::default(), force: true, answer });
+    cluster.node(removed).wake();
+    cluster.run(DETECTION, |message| message.to == removed);
+    let is_member = [leader, removed].map(|id| cluster.node(id).raft().membership().contains(removed));
+    assert_eq!((is_member, cluster.fault(removed)), ([false, true], None));
+}
