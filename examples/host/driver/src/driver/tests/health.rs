@@ -14,9 +14,8 @@ impl Reporting {
     /// Returns a healthy cluster, and its nodes with the leader first.
     fn new() -> (Reporting, [NodeId; 3]) {
         let mut cluster = Reporting(Cluster::new(1));
-        for driver in cluster.0.nodes.iter_mut().flat_map(|node| &mut node.driver) {
-            (1..=NODES).for_each(|peer| driver.knows_protocol(id(peer), PROTOCOL));
-        }
+        // The nodes run already, so this only sets the protocol of their connections.
+        cluster.0.programs.fill(Program::Undetecting);
         cluster.run(200, |_| false);
         assert!(cluster.0.is_asleep());
         assert_eq!(cluster.health().tolerance, Some(1));
