@@ -7,7 +7,7 @@
 //! RAFT_HOST_SEEDS=1000 cargo test --release -p raft-host --test it simulation
 //! ```
 
-pub(crate) mod bad_machines;
+mod bad_machines;
 mod durable;
 mod in_memory;
 

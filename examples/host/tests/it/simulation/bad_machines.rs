@@ -20,7 +20,7 @@ fn chain() -> Simulation<'static, Chain<CORRECT>, u64> {
 }
 
 /// Runs either kind of machine, with one to three groups.
-pub(crate) fn mixed(seed: u64) -> Outcome {
+fn mixed(seed: u64) -> Outcome {
     let groups = [1, 2, 1, 2, 3][seed as usize % 5];
     if seed % 3 > 0 {
         return chain().groups(groups).simulate(seed);
