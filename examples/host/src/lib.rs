@@ -75,6 +75,8 @@
 //! | connect nodes through a network | [`Options::tls`], `certificates::Authority` |
 //! | offer the requests of operators in your own protocol | [`admin`], [`Host::administer`] |
 //! | choose where log lines go | [`HostBuilder::log`], [`logging`] |
+//! | give a call a deadline | [`Host::write_with`], [`Host::read_with`] |
+//! | keep a rollback possible during an upgrade | [`Host::hold_upgrade`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | divide the data among many logs | [`Host::group`] |
 //! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
@@ -125,8 +127,8 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{
-    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Options, StartError,
-    restart_process,
+    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Options,
+    ReadOptions, StartError, WriteOptions, Written, restart_process,
 };
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 #[cfg(feature = "simulation")]

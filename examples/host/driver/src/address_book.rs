@@ -11,6 +11,7 @@ use bytes::Bytes;
 use raft_proto::{ConfState, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::fatal::Fatal;
 use crate::timeline::Timeline;
 
 /// The first version of commands, which every program knows.
@@ -44,6 +45,12 @@ pub struct AddressBook {
     /// commands. Zero if no node has noted one.
     #[serde(default)]
     pub(crate) commands: u32,
+    /// Whether all members know stamped request ids. It never becomes false again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stamps: bool,
+    /// Whether the operator keeps `commands` and `stamps` from rising.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) held: Option<bool>,
     /// In a snapshot: its contents.
     #[serde(default, skip_serializing_if = "Layout::is_state")]
     pub(crate) layout: Layout,
@@ -114,12 +121,19 @@ impl AddressBook {
         self.commands.max(FIRST_VERSION)
     }
 
+    /// Checks that a program which knows this version of commands can use the state.
+    pub(crate) fn admit_version(&self, known: u32) -> Result<(), Fatal> {
+        if self.commands > known { Err(Fatal::Outdated { used: self.commands, known }) } else { Ok(()) }
+    }
+
     /// Takes over the facts of a membership change, then removes those about nodes that aren't members any
     /// more.
     #[doc(hidden)]
     pub fn update(&mut self, change: AddressBook, now: &ConfState) {
         self.cluster = self.cluster.or(change.cluster);
         self.commands = self.commands.max(change.commands);
+        self.stamps |= change.stamps;
+        self.held = change.held.or(self.held);
         self.addrs.extend(change.addrs);
         for id in change.renewed {
             if let Some(old) = self.directories.remove(&id)

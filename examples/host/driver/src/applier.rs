@@ -10,12 +10,14 @@
 
 mod digest;
 mod error;
+mod failure;
 mod mailbox;
 mod pairing;
 mod shared;
 mod stored;
 
 use std::io::{self, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,15 +28,23 @@ use crate::address_book::{AddressBook, Layout, Uid};
 use crate::disk::{LogReader, SnapshotStore};
 use crate::fatal::Fatal;
 use crate::group::GroupId;
-use crate::machine::{Batch, Bookmark, Command, Machine, Sessions};
+use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 use crate::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
+use failure::APPLYING;
+pub use failure::describe_panic;
 pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
 use pairing::Start;
+use shared::Failure;
 pub use shared::Shared;
 pub use stored::StoredSnapshot;
+
+/// The number of characters of a reason from `check` that a leader sends to a follower.
+const MAX_REASON: usize = 256;
+
+type ApplyBatch<M> = fn(&mut M, &mut Batch<'_, <M as Machine>::Output>) -> Result<(), Fatal>;
 
 /// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,
 /// and takes and installs snapshots. Give it a thread of its own if a slow command must delay no heartbeat.
@@ -51,6 +61,9 @@ pub struct Applier<M: Machine> {
     is_foreign: bool,
     /// Whether a machine on disk has shown that it stores its records.
     stores_records: bool,
+    /// The machine's functions. The simulation replaces them to inject faults.
+    pub(crate) apply_batch: ApplyBatch<M>,
+    pub(crate) check_command: fn(&M, &Bytes) -> Result<(), String>,
     log: Logger,
 }
 
@@ -65,6 +78,8 @@ impl<M: Machine> Applier<M> {
             bookmark: Bookmark { directory, group, position: LogPosition::ZERO },
             is_foreign: false,
             stores_records: !M::IS_ON_DISK,
+            apply_batch: M::apply_batch,
+            check_command: M::check_command,
             log,
         }
     }
@@ -80,6 +95,9 @@ impl<M: Machine> Applier<M> {
         snapshot: Option<&mut StoredSnapshot<dyn Read>>,
         term: impl Fn(Index) -> Option<Term>,
     ) -> Result<(), OpenError> {
+        if let Some(snapshot) = &snapshot {
+            snapshot.book.admit_version(M::KNOWN_COMMANDS).map_err(OpenError::Outdated)?;
+        }
         if M::IS_ON_DISK {
             let unread = |error| OpenError::Files(format!("its records can't be read: {error}"));
             let found = self.load_records().map_err(unread)?;
@@ -167,9 +185,24 @@ impl<M: Machine> Applier<M> {
                 let write = if is_past { Ok(None) } else { M::freeze_digest(&mut self.machine.write()) };
                 self.mailbox.reports(|reports| reports.digest = Some(write.map(|it| it.map(DigestJob))));
             }
+            Task::Check(commands) => {
+                let refused = self.check(&commands);
+                self.mailbox.reports(|reports| reports.checked.push(refused));
+            }
             Task::Run(run) => run(),
         }
         Ok(())
+    }
+
+    /// Returns the position of each forwarded command that the machine refuses, and the reason.
+    fn check(&self, commands: &[Bytes]) -> Vec<(u32, String)> {
+        let machine = self.machine.read();
+        let refusal = |(position, command)| {
+            let opened = Envelope::open(command).filter(|_| M::OUTPUTS.is_some());
+            let reason = (self.check_command)(&machine, opened.as_ref().map_or(command, |it| &it.1)).err()?;
+            Some((position, reason.chars().take(MAX_REASON).collect()))
+        };
+        (0..).zip(commands).filter_map(refusal).collect()
     }
 
     /// Applies the commands that the machine doesn't include yet, and answers their callers.
@@ -204,10 +237,22 @@ impl<M: Machine> Applier<M> {
         let bookmark = Bookmark { position, ..self.bookmark };
         let mut batch = Batch::new(commands, &mut self.sessions, M::OUTPUTS, bookmark);
         let mut machine = self.machine.write();
-        M::apply_batch(&mut machine, &mut batch)?;
-        let broken = Fatal::machine::<&str>("apply commands");
-        let Some(outputs) = batch.finish() else {
-            return Err(broken("`apply` must call `Batch::run`, and return its error"));
+        let applied = catch_unwind(AssertUnwindSafe(|| (self.apply_batch)(&mut machine, &mut batch)));
+        let all = (commands.first().map_or(position, |first| first.position).index, position.index);
+        let entries = batch.interrupted_at().map_or(all, |index| (index, index));
+        let fail = |failure: Failure| {
+            let error = failure.error.clone();
+            self.machine.fail(failure);
+            error
+        };
+        let broken = |why: &str| fail(Failure::of_error(Fatal::machine(APPLYING)(why), entries));
+        let outputs = match (applied, batch.finish()) {
+            (Ok(Ok(())), Some(outputs)) => outputs,
+            (Ok(Ok(())), None) => return Err(broken("`apply` must call `Batch::run`, and return its error")),
+            // The machine hasn't begun that command, so its state is intact.
+            (Ok(Err(unknown @ Fatal::UnknownCommand { .. })), _) => return Err(unknown),
+            (Ok(Err(error)), _) => return Err(fail(Failure::of_error(error, entries))),
+            (Err(panic), _) => return Err(fail(Failure::of_panic(&*panic, entries))),
         };
         // Without its records, the machine would get the same commands again after a restart.
         if !std::mem::replace(&mut self.stores_records, true) {

@@ -61,6 +61,7 @@ mod proposing;
 mod reporting;
 mod requested;
 mod roster;
+mod screening;
 mod sleep;
 mod snapshots;
 mod status;
@@ -68,6 +69,7 @@ mod succession;
 #[cfg(test)]
 mod tests;
 mod types;
+mod upgrades;
 mod versions;
 mod waiting;
 mod write_trace;
@@ -98,6 +100,7 @@ use peers::Peers;
 use progress::Stages;
 use reporting::Reporting;
 use roster::Roster;
+use screening::Screening;
 use sleep::Clock;
 use snapshots::Snapshots;
 use succession::Succession;
@@ -115,6 +118,7 @@ pub use crate::fatal::Fatal;
 pub use crate::leadership::LeaderPolicy;
 pub use crate::relay::{Refusal, Relay};
 pub use crate::report::{PROTOCOL, Report};
+pub use crate::retries::{WriteRetries, is_transient};
 pub use crate::sync_times::{SyncTime, SyncTimes};
 pub use crate::write::{Applied, Write, WriteError};
 pub use admin::{AdminError, Change, Changed, Transfer};
@@ -124,6 +128,7 @@ pub use offers::Offering;
 pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name};
 pub use sleep::Sleep;
 pub use types::{DiskWrite, DriverOptions, Read, State, View, Work};
+pub use versions::Formats;
 
 /// The most by which a message may raise the term. Each election raises it by one, so even a node that missed
 /// a thousand elections per second for a month accepts the current term. A term near the largest number would
@@ -151,6 +156,7 @@ pub struct Driver<M: Machine, S> {
     // The callers.
     callers: Callers<M::Output>,
     forwarding: Forwarding<M::Output>,
+    screening: Screening,
     admin: admin::Admin,
 
     // The disk.
@@ -247,6 +253,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             late_snapshot: LateSnapshot::default(),
             callers: Callers::new(),
             forwarding: Forwarding::new(seed),
+            screening: Screening::default(),
             admin: admin::Admin::default(),
             disk: DiskHealth::default(),
             catch_up: CatchUp::new(raft.basic_status().standing == Standing::CatchingUp),
@@ -264,7 +271,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             log,
         };
         driver.mailbox.set_applied(index);
-        driver.note_command_version();
+        driver.machine.publish(&driver.roster.book);
         Ok(driver)
     }
 
@@ -275,6 +282,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.raft.tick();
         self.ticks = self.ticks.saturating_add(1);
         self.time_stages();
+        self.tick_screening();
         self.replace_leader();
         if self.ticks.is_multiple_of(u64::from(self.election_ticks())) {
             self.prune_callers();
@@ -357,14 +365,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Lets the service use the version of commands and the identity that the address book names.
-    fn note_command_version(&self) {
-        if let Some(cluster) = self.roster.book.cluster {
-            self.machine.cluster.get_or_init(|| cluster);
-        }
-        self.machine.set_command_version(self.roster.book.command_version().min(M::KNOWN_COMMANDS));
-    }
-
     /// Handles that the latest snapshot can't be sent, because its file is damaged. The next one is made at
     /// once.
     pub fn snapshot_damaged(&mut self) {
@@ -393,7 +393,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn written(&mut self, number: u64, snapshot: Option<StoredSnapshot>) -> Result<(), AckError> {
         if let Some(snapshot) = snapshot {
             self.skip_to(&snapshot.metadata, &snapshot.book);
-            self.mailbox.push(Task::Install(snapshot));
+            // Otherwise `work` stops the node.
+            if self.check_version().is_ok() {
+                self.mailbox.push(Task::Install(snapshot));
+            }
         }
         let done = self.disk.on_persisted(number, self.ticks);
         self.catch_up.on_persisted(number);

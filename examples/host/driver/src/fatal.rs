@@ -46,6 +46,14 @@ pub enum Fatal {
         /// The index at which the states were compared.
         index: Index,
     },
+    /// The cluster uses a later [version of commands](crate::StateMachine::COMMAND_VERSION) than this program
+    /// knows, so the node could misread the state.
+    Outdated {
+        /// The cluster's version.
+        used: u32,
+        /// This program's version.
+        known: u32,
+    },
 }
 
 impl Fatal {
@@ -64,6 +72,11 @@ impl Fatal {
 impl fmt::Display for Fatal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Fatal::Outdated { used, known } => write!(
+                f,
+                "the cluster uses version {used} of the commands, and this program knows only version \
+                 {known}: upgrade this node, then start it again"
+            ),
             Fatal::Ack(error) => error.fmt(f),
             Fatal::Damaged { reason } => write!(f, "this node needs a repair: {reason}"),
             Fatal::Machine { doing, reason } => write!(f, "the state machine failed to {doing}: {reason}"),

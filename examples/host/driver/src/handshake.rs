@@ -42,6 +42,10 @@ impl Identity {
         if !other.relays {
             return Err(Refusal::Outdated(other.id));
         }
+        // A node of a later protocol stops by itself, once it has received the cluster's version.
+        if other.protocol == 0 && (known.book.stamps || (1..known.book.commands).contains(&other.commands)) {
+            return Err(Refusal::RolledBack(other.id));
+        }
         // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
         if other.founding && known.cluster.is_some() && !known.has_member(other) {
             return Err(Refusal::OwnHistory { founder: other.id, other: self.id });

@@ -38,6 +38,7 @@ pub mod neighbours;
 mod relay;
 pub mod repair;
 mod report;
+mod retries;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod sync_times;
@@ -65,7 +66,7 @@ pub use write::{Applied, MAX_COMMAND, WriteError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address_book::members;
-    pub use crate::applier::{Mailbox, Progress};
+    pub use crate::applier::{Mailbox, Progress, describe_panic};
     pub use crate::disk::files::needs_open_files;
     pub use crate::disk::identity::new_uid;
     pub use crate::driver::admin::change_of;

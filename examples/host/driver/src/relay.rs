@@ -11,6 +11,7 @@
 //! 7, 0, JSON                                                                 Report
 //! 8, 0, JSON                                                                 Compare
 //! 12, id                                                                     Inquiry
+//! 13, id, index, then for each refusal its position (4), length (4), text    Screened
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted.
@@ -43,6 +44,15 @@ pub enum Relay {
         id: u64,
         /// The index of the first command.
         first: Index,
+    },
+    /// The leader's `check` has refused some of the commands. The others are in the log, as with `Appended`.
+    Screened {
+        /// The number of the request.
+        id: u64,
+        /// The index of the first accepted command, or zero.
+        first: Index,
+        /// The position of each refused command in the request, in ascending order, and the reason.
+        refused: Vec<(u32, String)>,
     },
     /// None of the commands is in the log.
     Refused {
@@ -100,7 +110,10 @@ pub enum Refusal {
 impl Relay {
     /// Returns the version of the [protocol](crate::driver::PROTOCOL) that the receiver must know.
     pub fn protocol(&self) -> u32 {
-        u32::from(matches!(self, Relay::Report(_) | Relay::Compare(_) | Relay::Inquiry { .. }))
+        u32::from(matches!(
+            self,
+            Relay::Report(_) | Relay::Compare(_) | Relay::Inquiry { .. } | Relay::Screened { .. }
+        ))
     }
 
     /// Appends the encoding to `out`.
@@ -121,6 +134,15 @@ impl Relay {
             Relay::Appended { id, first } => {
                 begin(1, id);
                 out.put_u64(first.get());
+            }
+            Relay::Screened { id, first, refused } => {
+                begin(13, id);
+                out.put_u64(first.get());
+                for (position, reason) in refused {
+                    out.put_u32(*position);
+                    out.put_u32(reason.len() as u32);
+                    out.put_slice(reason.as_bytes());
+                }
             }
             Relay::Refused { id, reason } => {
                 begin(2, id);
@@ -175,6 +197,15 @@ impl Relay {
             7 => Relay::Report(Box::new(Report::decode(&std::mem::take(&mut from))?)),
             8 => Relay::Compare(Comparison::decode(&std::mem::take(&mut from))?),
             12 => Relay::Inquiry { id },
+            13 => {
+                let (first, mut refused) = (from.try_get_u64().ok()?.into(), Vec::new());
+                while !from.is_empty() {
+                    let (position, len) = (from.try_get_u32().ok()?, from.try_get_u32().ok()? as usize);
+                    let reason = (len <= from.len()).then(|| from.split_to(len))?;
+                    refused.push((position, String::from_utf8(reason.into()).ok()?));
+                }
+                Relay::Screened { id, first, refused }
+            }
             _ => return None,
         };
         from.is_empty().then_some(relay)
@@ -203,6 +234,11 @@ mod tests {
             Relay::Reply { id: 6, reply: Some(Bytes::new()) },
             Relay::Reply { id: 7, reply: None },
             Relay::Inquiry { id: 10 },
+            Relay::Screened {
+                id: 11,
+                first: Index::new(3),
+                refused: vec![(0, "new".into()), (2, "".into())],
+            },
             Relay::Poll { id: 8, commit: Index::new(9) },
             Relay::Report(Box::new(Report { disk_wait: 10, ..Report::default() })),
         ] {
@@ -213,7 +249,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_are_refused_or_have_one_meaning(
-            bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..13_u8], 0..32),
+            bytes in prop::collection::vec(prop_oneof![3 => Just(0), 1 => 0..14_u8], 0..32),
         ) {
             let again = Relay::decode(bytes.clone().into()).map(|relay| encoded(&relay));
             prop_assert!(again.is_none_or(|again| again == bytes));

@@ -57,7 +57,7 @@
 //! # Faults
 //!
 //! Clients write and read on all nodes. If your machine has an `OUTPUT_CODEC`, they also use `write_once`,
-//! and repeat it on other nodes. Meanwhile:
+//! and repeat it on other nodes, in some runs with room for only one or two clients. Meanwhile:
 //!
 //! - Messages are lost, delayed, reordered and duplicated, and links are partitioned.
 //! - Nodes crash, also in the middle of a write, and lose any unsynced sectors of their log. Each machine
@@ -104,6 +104,10 @@
 //! | 7 | a disk returns that was replaced | the others refuse it |
 //! | 8 | a node applies another command | it alone stops, if your machine has a `digest` |
 //! | 9, 10, 11 | undeclared copies, between further crashes, partitions and membership changes | no node follows a leader with another history or takes its snapshot, and none stops whose leader has its whole log |
+//! | 12 | the leader crashes or transfers leadership during reads | they all succeed, with a `Host`'s retries |
+//! | 13 | the leader doesn't know a follower's commands | it refuses them |
+//! | 14 | a node is rolled back to the previous version | it refuses to run |
+//! | 15 | `apply` panics or fails | reads and backups fail, and the error names the entry |
 //!
 //! [`Report::count`] tells which faults and remedies have occurred.
 //!
@@ -115,7 +119,7 @@
 //! function that writes a snapshot.
 //!
 //! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
-//! log, but no file names. The code of `Host` itself doesn't run: its threads, sockets and retries.
+//! log, but no file names. The code of `Host` itself doesn't run: its threads, sockets and timers.
 //!
 //! All files are in a temporary directory, so a `TMPDIR` in memory makes runs faster. Runs on several threads
 //! are queued if the process may open fewer than 64 files for each.
@@ -137,6 +141,7 @@ mod outcome;
 mod place;
 mod probes;
 mod reference;
+mod remembered;
 mod replica;
 mod requests;
 mod script;

@@ -67,6 +67,11 @@ pub enum WriteError {
     /// This write with a [`RequestId`](crate::RequestId) had no effect, and the cluster no longer knows the
     /// result of an earlier one with the same id.
     Expired(&'static str),
+    /// This write had no effect, because another command was applied with its
+    /// [`RequestId`](crate::RequestId).
+    IdReused,
+    /// The write was not proposed, because this node's state machine has failed for this reason.
+    MachineFailed(String),
 }
 
 impl fmt::Display for WriteError {
@@ -85,6 +90,8 @@ impl fmt::Display for WriteError {
                 "not committed: the leader changed, and another entry took its place in the log \
                  (term {term}, index {index})"
             ),
+            WriteError::IdReused => f.write_str("another command has used this request id: use a new one"),
+            WriteError::MachineFailed(why) => f.write_str(why),
             WriteError::Refused(why) => write!(f, "the command was refused: {why}"),
             WriteError::Unknown(why) | WriteError::Expired(why) => f.write_str(why),
         }

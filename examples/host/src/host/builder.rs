@@ -41,6 +41,9 @@ pub(super) struct Settings {
     /// The files that a repair sets aside with the log. `None` for a machine on disk that hasn't named them.
     pub(super) machine_files: Option<Vec<PathBuf>>,
     pub(super) assumed_command_version: u32,
+    pub(super) trust_command_versions: bool,
+    pub(super) manual_upgrades: bool,
+    pub(super) remembered_clients: Option<u32>,
 }
 
 impl Settings {
@@ -183,6 +186,33 @@ impl<M> HostBuilder<M> {
     /// [`Options::log`] if you have set it, or else warnings and errors on standard error.
     pub fn log(mut self, log: slog::Logger) -> HostBuilder<M> {
         self.options.log = log;
+        self
+    }
+
+    /// Skips the leader's [`check`](crate::StateMachine::check) of a forwarded command if the follower
+    /// announces no later version of commands. That saves two thread switches for each batch, and is safe if
+    /// you raise the version with each new command. Default false: the leader skips that check only while its
+    /// state machine has been busy for four ticks.
+    pub fn trust_command_versions(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.trust_command_versions = enabled;
+        self
+    }
+
+    /// Makes every upgrade wait for [`Host::confirm_upgrade`](crate::Host::confirm_upgrade). Enable this on
+    /// all nodes. Default false: new commands are enabled as soon as the last member is upgraded.
+    pub fn manual_upgrades(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.manual_upgrades = enabled;
+        self
+    }
+
+    /// Sets the number of clients of [`Host::write_once`](crate::Host::write_once) that each group remembers,
+    /// with 32 MiB of outputs for every 65,536. Default 65,536; values are clamped to between 1 and 2²⁴.
+    ///
+    /// With one client for each request, choose the requests per second times the seconds for which they may
+    /// be repeated. The number travels with each write, and a group keeps the largest that it has applied. So
+    /// nodes with different settings agree, and the table never shrinks.
+    pub fn remembered_clients(mut self, clients: u32) -> HostBuilder<M> {
+        self.settings.remembered_clients = Some(clients);
         self
     }
 

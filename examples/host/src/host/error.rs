@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use raft_driver::disk::DiskError;
 use raft_driver::driver::OpenError;
+use raft_driver::internal::describe_panic;
 
 /// The reason why a node can't start.
 #[derive(Debug)]
@@ -20,6 +21,8 @@ pub enum StartError {
     Core(raft_core::StartError),
     /// The state machine can't be restored from its snapshot.
     Restore(String),
+    /// The cluster uses a later version of commands than this program knows. The data is intact.
+    Outdated(String),
     /// The files of a [`DurableMachine`](crate::DurableMachine) can't be read, or don't belong to the data
     /// directory.
     Machine(String),
@@ -38,7 +41,7 @@ impl StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::Options(why) => f.write_str(why),
+            StartError::Options(why) | StartError::Outdated(why) => f.write_str(why),
             StartError::Listen(addr, error) => write!(f, "can't listen on {addr}: {error}"),
             StartError::Disk(error) => error.fmt(f),
             StartError::Core(error) => write!(f, "the node can't start: {error}"),
@@ -57,6 +60,7 @@ pub(crate) fn not_opened(error: OpenError) -> StartError {
         OpenError::Disk(error) => StartError::Disk(error),
         OpenError::Core(error) => StartError::Core(error),
         OpenError::Snapshot(error) => StartError::Restore(error.to_string()),
+        OpenError::Outdated(error) => StartError::Outdated(error.to_string()),
         OpenError::Files(why) => StartError::Machine(why),
         other => StartError::Machine(other.to_string()),
     }
@@ -67,9 +71,5 @@ pub(crate) fn not_opened(error: OpenError) -> StartError {
 /// # Errors
 /// Returns the reason if the part fails or panics.
 pub(super) fn caught(run: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    std::panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let why = panic.downcast_ref::<String>().map(String::as_str);
-        let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown");
-        Err(format!("the node panicked: {why}"))
-    })
+    std::panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| Err(describe_panic(&*panic)))
 }

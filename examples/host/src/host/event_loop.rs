@@ -21,7 +21,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use raft_driver::disk::{Need, SnapshotStore};
-use raft_driver::driver::{Fatal, ReceivedCall, Relay, SnapshotJob};
+use raft_driver::driver::{Fatal, Formats, ReceivedCall, Relay, SnapshotJob};
 use raft_driver::health::NodeHealth;
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
 use raft_driver::{GroupId, Machine};
@@ -213,6 +213,7 @@ impl<M: Machine> EventLoop<M> {
         events: &mut Vec<PeerEvent>,
         inputs: &mut Vec<Input<M>>,
     ) -> Result<bool, String> {
+        let formats = self.formats();
         events.drain(..).for_each(|event| self.handle(event));
         let mut stop = false;
         for input in inputs.drain(..) {
@@ -238,12 +239,24 @@ impl<M: Machine> EventLoop<M> {
         // Keeps the memory of the list.
         due.append(&mut self.due);
         self.due = due;
+        if let Some(new) = self.formats().filter(|new| Some(*new) != formats) {
+            self.with_all(|group| {
+                if group.id != GroupId::FIRST {
+                    group.driver.limit_formats(new);
+                }
+            });
+        }
         for ((id, _), notice) in self.notices.due(Instant::now()) {
             // The core sends what is missing again, so a lost notice needs no answer.
             self.transport.send(id, [notice]);
         }
         self.measured.groups(self.groups.len(), self.awake.len());
         Ok(stop)
+    }
+
+    /// Returns the formats that the first group has enabled, which limit those of the others.
+    fn formats(&self) -> Option<Formats> {
+        self.groups.get(&GroupId::FIRST).map(|first| first.driver.formats())
     }
 
     fn handle(&mut self, event: PeerEvent) {
@@ -328,6 +341,9 @@ impl<M: Machine> EventLoop<M> {
             group.connect(peer, directory, versions);
         }
         group.driver.disk_full(self.disk_full);
+        if let Some(first) = self.formats() {
+            group.driver.limit_formats(first);
+        }
         mark(&mut group, &mut self.due);
         self.groups.insert(group.id, group);
         true

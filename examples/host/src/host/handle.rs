@@ -124,6 +124,16 @@ impl<M: Machine> Host<M> {
         self.is_led(deadline).await
     }
 
+    /// Like `may_retry`, for a read or a write. It leaves the last attempt some time, because a timeout would
+    /// turn a refusal into an unknown outcome.
+    pub(super) async fn may_resend(&self, before: View, deadline: Instant, fail_fast: bool) -> bool {
+        tokio::select! {
+            biased;
+            _ = self.when(|now| now.excludes(self.node.starter.node)), if fail_fast => false,
+            may = self.may_retry(before, deadline) => may && Instant::now() + RETRY < deadline,
+        }
+    }
+
     /// Looks at the driver. Returns `None` if the node has stopped.
     pub(super) async fn query<T: Send + 'static>(
         &self,

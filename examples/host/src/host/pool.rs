@@ -130,6 +130,7 @@ impl<M: Machine> Pool<M> {
             } else if group.mailbox.must_wake() {
                 let _ = self.inbox.blocking_send(Input::Applied(group.id));
             }
+            group.readers.give_way();
             unfinished = group.mailbox.keep_claim().then_some(group);
         }
     }

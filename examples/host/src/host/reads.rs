@@ -1,43 +1,70 @@
 //! Reads of the state machine.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use raft_core::{ReadError, ReadMode};
-use raft_driver::driver::Read;
+use raft_driver::driver::{Read, is_transient};
 use raft_driver::{Machine, WriteSnapshot};
+use raft_proto::Index;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::call_options::{Consistency, ReadOptions};
 use super::handle::Host;
 use super::request::Request;
 
-/// How a read is confirmed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Consistency {
-    /// The read includes every write that was acknowledged to any client before. Works on every node.
-    #[default]
-    Linearizable,
-    /// The same, without asking the other nodes, as long as the leader's lease lasts. Relies on clocks that
-    /// run at nearly the same rate: see [`ReadMode::Lease`].
-    Lease,
-    /// The read returns what this node has applied, which may be old.
-    Stale,
-}
+/// The time after which a read stops relying on a shared round trip alone. The caller that makes it may have
+/// stopped polling.
+const SHARED_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// # Reading
 impl<M: Machine> Host<M> {
-    /// Reads the state machine. Works on every node, and waits if no leader is known.
+    /// Reads the state machine. Works on every node, and retries through elections and transfers until
+    /// [`Options::timeout`](crate::Options::timeout). Concurrent reads share their round trips.
     ///
-    /// `read` runs on the caller's thread, which blocks while a batch of commands is applied. The group
-    /// applies no commands on this node while `read` runs, but heartbeats and replication continue. Don't
-    /// call the `Host` from it.
+    /// The call waits for a busy state machine without blocking. Then `read` runs on the caller's thread. The
+    /// group applies no commands on this node meanwhile, but heartbeats and replication continue. Don't call
+    /// the `Host` from it.
     ///
     /// # Errors
-    /// Returns a [`ReadError`] if the read can't be confirmed in time.
+    /// Returns a [`ReadError`] if the read can't be confirmed in time, or after an error or a panic in
+    /// `apply`.
     pub async fn read<T>(
         &self,
         consistency: Consistency,
         read: impl FnOnce(&M::State) -> T,
     ) -> Result<T, ReadError> {
-        self.confirm(consistency).await.map(|()| self.read_stale(read))
+        self.read_with(ReadOptions::new(consistency), read).await
+    }
+
+    /// Like [`read`](Host::read), with options such as a deadline.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] in the same cases.
+    pub async fn read_with<T>(
+        &self,
+        options: ReadOptions,
+        read: impl FnOnce(&M::State) -> T,
+    ) -> Result<T, ReadError> {
+        self.confirm_with(options).await?;
+        let mut read = Some(read);
+        let mut attempt = || {
+            let result = self.group.machine.try_read(|state| read.take().map(|read| read(state)));
+            let result = result.map(Option::flatten).transpose();
+            if M::IS_ON_DISK && result.is_some() {
+                self.group.readers.wake_next();
+            }
+            result
+        };
+        if let Some(result) = attempt() {
+            return result;
+        }
+        let waited = Box::pin(self.group.readers.wait(attempt));
+        match options.deadline {
+            Some(deadline) => timeout_at(deadline, waited).await.unwrap_or(Err(ReadError::TimedOut)),
+            None => waited.await,
+        }
     }
 
     /// Waits as [`read`](Host::read) does, but takes no lock. Afterwards you can query a
@@ -46,30 +73,67 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns a [`ReadError`] if the read can't be confirmed in time.
     pub async fn confirm(&self, consistency: Consistency) -> Result<(), ReadError> {
-        let deadline = self.deadline();
-        let mode = match consistency {
+        self.confirm_with(ReadOptions::new(consistency)).await
+    }
+
+    /// Like [`confirm`](Host::confirm), with options such as a deadline.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] in the same cases as [`read`](Host::read).
+    pub async fn confirm_with(&self, options: ReadOptions) -> Result<(), ReadError> {
+        let mode = match options.consistency {
             Consistency::Linearizable => ReadMode::Quorum,
             Consistency::Lease => ReadMode::Lease,
-            Consistency::Stale => return Ok(()),
+            Consistency::Stale => return self.group.machine.check_intact(),
         };
-        loop {
-            match self.confirm_read(mode, deadline).await {
-                Err(ReadError::NoLeader) if self.is_led(deadline).await => {}
-                confirmed => return confirmed,
+        let deadline = options.deadline.unwrap_or_else(|| self.deadline());
+        let confirmed = loop {
+            let before = self.view();
+            let confirmed = match mode {
+                _ if before.leader.is_none() => Err(ReadError::NoLeader),
+                ReadMode::Quorum => self.confirm_shared(deadline).await,
+                _ => Box::pin(self.confirm_read(mode, deadline)).await,
+            };
+            if !confirmed.is_err_and(is_transient)
+                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
+            {
+                break confirmed;
             }
+        };
+        self.group.machine.check_intact().and(confirmed)
+    }
+
+    async fn confirm_shared(&self, deadline: Instant) -> Result<(), ReadError> {
+        let mut shared = pin!(self.group.rounds.join(|| self.request_read(ReadMode::Quorum)));
+        if let Ok(confirmed) = timeout_at(deadline.min(Instant::now() + SHARED_TIMEOUT), &mut shared).await {
+            return confirmed;
+        }
+        self.group.rounds.close();
+        tokio::select! {
+            confirmed = shared => confirmed,
+            confirmed = Box::pin(self.confirm_read(ReadMode::Quorum, deadline)) => confirmed,
         }
     }
 
-    /// Reads the state that this node has applied, which may be old. The same rules apply as for
-    /// [`read`](Host::read).
+    /// Returns the index up to which this node has applied the log.
+    pub fn applied_index(&self) -> Index {
+        self.group.progress.borrow().applied
+    }
+
+    /// Reads the state that this node has applied, which may be old. Blocks while a batch is applied, and
+    /// can't report an error of `apply`, so prefer [`read`](Host::read) with [`Consistency::Stale`].
+    ///
+    /// # Panics
+    /// Panics if `apply` has panicked, because the state may include a part of a command.
     pub fn read_stale<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
         self.group.machine.with_state(read)
     }
 
     /// Takes a snapshot of the state that this node has applied, for example for a backup. Call
-    /// [`confirm`](Host::confirm) first to include every acknowledged write.
+    /// [`confirm`](Host::confirm) first to include every acknowledged write. After an error or a panic in
+    /// `apply`, the function returns an error that names the entry.
     pub fn snapshot(&self) -> WriteSnapshot {
-        M::freeze_state(&mut self.group.machine.write()).unwrap_or_else(|error| Box::new(|_| Err(error)))
+        self.group.machine.freeze().unwrap_or_else(|error| Box::new(|_| Err(error)))
     }
 
     /// Waits until [`read_stale`](Host::read_stale) returns a state that includes every write which was
@@ -79,15 +143,14 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns a [`ReadError`] if the core can't confirm the read by the deadline.
     pub async fn confirm_read(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
+        let confirmed = timeout_at(deadline, self.request_read(mode)).await;
+        self.group.machine.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
+    }
+
+    async fn request_read(&self, mode: ReadMode) -> Result<(), ReadError> {
         let (answer, answered) = oneshot::channel();
-        let asked = async {
-            self.node
-                .inputs
-                .send(self.request(Request::Read(Read { mode, answer })))
-                .await
-                .map_err(|_| ReadError::NoLeader)?;
-            answered.await.unwrap_or(Err(ReadError::NoLeader))
-        };
-        timeout_at(deadline, asked).await.unwrap_or(Err(ReadError::TimedOut))
+        // If the node has stopped, this drops the answer.
+        drop(self.node.inputs.send(self.request(Request::Read(Read { mode, answer }))).await);
+        answered.await.unwrap_or(Err(ReadError::NoLeader))
     }
 }

@@ -23,6 +23,9 @@ pub(super) enum Operation {
         book: AddressBook,
         force: bool,
     },
+    Upgrade {
+        hold: bool,
+    },
     Transfer(Option<NodeId>),
     CatchUp(NodeId),
     /// A request of the service itself.

@@ -46,6 +46,7 @@ async fn carry_out<M: Machine>(host: &Host<M>, from: NodeId, request: Bytes) -> 
         Operation::Change { changes, book, force } => {
             to_json(&host.change_here(changes, book, force, deadline).await?)
         }
+        Operation::Upgrade { hold } => to_json(&host.upgrade_here(hold, deadline).await?),
         Operation::Transfer(to) => to_json(&host.transfer_here(to, deadline).await?),
         Operation::CatchUp(id) => to_json(&host.catch_up_here(id).await?),
     })

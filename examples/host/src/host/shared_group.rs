@@ -10,7 +10,9 @@ use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
 use tokio::sync::{mpsc, watch};
 
+use super::readers::Readers;
 use super::request::Call;
+use super::rounds::Rounds;
 
 /// The state of a group that changes rarely.
 #[derive(Clone, Debug)]
@@ -42,6 +44,8 @@ pub(super) struct SharedGroup<M: Machine> {
     pub(super) published: watch::Sender<Published>,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) machine: Shared<M>,
+    pub(super) readers: Readers,
+    pub(super) rounds: Rounds,
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
     pub(super) applier: Mutex<Applier<M>>,
@@ -75,6 +79,8 @@ impl<M: Machine> SharedGroup<M> {
             progress,
             published: watch::Sender::new(published),
             machine: applier.machine.clone(),
+            readers: Readers::default(),
+            rounds: Rounds::default(),
             mailbox: applier.mailbox.clone(),
             applier: Mutex::new(applier),
             unchecked: AtomicUsize::new(0),

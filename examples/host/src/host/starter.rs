@@ -67,6 +67,12 @@ impl Starter {
             driver.detect_divergence();
         }
         driver.assume_command_version(self.settings.assumed_command_version);
+        if self.settings.trust_command_versions {
+            driver.trust_command_versions();
+        }
+        if self.settings.manual_upgrades {
+            driver.upgrade_manually();
+        }
         if let Some(policy) = self.settings.leader_policy {
             driver.set_leader_policy(policy, self.options.tick);
         }

@@ -1,15 +1,18 @@
 //! Writes: checks them, queues them, and retries those that have had no effect.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::ProposeError;
-use raft_driver::driver::Write;
+use raft_driver::driver::{Write, WriteRetries};
 use raft_driver::internal::Answer;
 use raft_driver::{Applied, MAX_COMMAND, Machine, RequestId, WriteError};
+use raft_proto::{Index, NodeId, Term};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::call_options::WriteOptions;
 use super::handle::Host;
 use super::input::Input;
 use super::request::Request;
@@ -22,38 +25,41 @@ const OVERHEAD: usize = 512;
 /// The number of election timeouts after which [`Host::write_once`] sends a write again.
 const REPEAT: u32 = 2;
 
+/// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
+const WATCH_AFTER: Duration = Duration::from_millis(200);
+
+const TIMED_OUT: &str = "the write was not applied on this node in time; it may be committed nevertheless";
+
+/// The result of [`Host::write_with`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Written<T> {
+    /// The term of the command's entry.
+    pub term: Term,
+    /// The index of that entry.
+    pub index: Index,
+    /// The state machine's answer.
+    pub output: T,
+    /// The leader, as this node knew it when it sent the command.
+    pub leader: Option<NodeId>,
+    /// Whether an earlier attempt had an unknown outcome, so that the log may have the command again.
+    pub is_resent: bool,
+}
+
 /// A write, before it is checked.
-#[derive(Clone)]
 struct Attempt {
     number: u64,
     command: Bytes,
-    once: Option<RequestId>,
+    /// The command with its request id, if it has one.
+    entry: Bytes,
     forwards: bool,
+    /// Whether to fail after the check, because no leader is known.
+    is_leaderless: bool,
 }
 
 impl Attempt {
-    /// Returns whether another attempt is safe, and may succeed.
-    fn is_worth_repeating(&self, error: &WriteError) -> bool {
-        match error {
-            WriteError::NotProposed(
-                ProposeError::NoLeader
-                | ProposeError::Campaigning
-                | ProposeError::OverUncommittedLimit { .. },
-            )
-            | WriteError::Overloaded => true,
-            WriteError::NotProposed(ProposeError::Transferring { .. } | ProposeError::NotInConfiguration)
-            | WriteError::Superseded { .. } => self.forwards,
-            WriteError::Unknown(_) => self.once.is_some(),
-            _ => false,
-        }
-    }
-
     fn into_request<M: Machine>(self, answer: Answer<M::Output>) -> Request<M> {
-        let command = match self.once {
-            Some(id) => id.wrap(&self.command),
-            None => self.command,
-        };
-        Request::Write(Write { number: self.number, command, answer }, self.forwards)
+        Request::Write(Write { number: self.number, command: self.entry, answer }, self.forwards)
     }
 }
 
@@ -72,13 +78,7 @@ impl<M: Machine> Host<M> {
     /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do
     /// so later.
     pub async fn write(&self, command: impl Into<Bytes>) -> Result<M::Output, WriteError> {
-        let attempt = Attempt {
-            number: self.next_write(),
-            command: command.into(),
-            once: None,
-            forwards: self.forwards,
-        };
-        self.insist(attempt).await
+        Ok(self.write_with(command, WriteOptions::new()).await?.output)
     }
 
     /// Like [`write`](Host::write), but a command with the same `id` takes effect only once, and later calls
@@ -90,60 +90,94 @@ impl<M: Machine> Host<M> {
     /// only once all members know that version.
     ///
     /// A group remembers only the last write of each client, so a client must have one write in progress at a
-    /// time. It remembers the 65,536 clients that wrote last, and 32 MiB of their outputs. It refuses the
-    /// later writes of a client that it has forgotten, but would take a repetition of serial 1 for a new
-    /// client.
+    /// time. For one key per request, use the key as the client, with serial 1.
+    ///
+    /// **One call never takes effect twice.** A later call is recognised while its client is among the
+    /// [`remembered_clients`](crate::HostBuilder::remembered_clients). After that it is `Expired`, except
+    /// that serial 1 looks like a new client unless you pass [`WriteOptions::since`].
+    ///
+    /// Until an upgrade from commit 59cd4ac8 is complete, a call with serial 1 doesn't retry after an unknown
+    /// outcome, and a reused id isn't noticed.
     ///
     /// # Errors
     /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and
-    /// command.
+    /// command. After [`WriteError::Expired`], the command has taken effect once or not at all. Another
+    /// command with the same `id` gets [`WriteError::IdReused`].
     pub async fn write_once(
         &self,
         id: RequestId,
         command: impl Into<Bytes>,
     ) -> Result<M::Output, WriteError> {
-        if M::OUTPUTS.is_none() {
-            return Err(WriteError::Refused(
-                "`write_once` needs the state machine's `OUTPUT_CODEC`".to_owned(),
-            ));
-        }
-        self.insist(Attempt {
-            number: self.next_write(),
-            command: command.into(),
-            once: Some(id),
-            forwards: true,
-        })
-        .await
+        Ok(self.write_with(command, WriteOptions::new().id(id)).await?.output)
     }
 
-    async fn insist(&self, attempt: Attempt) -> Result<M::Output, WriteError> {
-        let (start, deadline, options) = (Instant::now(), self.deadline(), &self.node.starter.options);
-        let mut patience = options.tick.saturating_mul(options.election_ticks.saturating_mul(REPEAT));
-        let mut unknown = None;
+    /// Like [`write`](Host::write), with options such as a deadline or an id. Also returns the position of
+    /// the command in the log. The other calls for writing are shorthands for this one.
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`], which says whether the command may still take effect.
+    pub async fn write_with(
+        &self,
+        command: impl Into<Bytes>,
+        options: WriteOptions,
+    ) -> Result<Written<M::Output>, WriteError> {
+        let (command, start, timing) = (command.into(), Instant::now(), &self.node.starter.options);
+        let deadline = options.deadline.unwrap_or_else(|| start + timing.timeout);
+        let number = options.number.unwrap_or_else(|| self.next_write());
+        let mut retries = self.retries(&options);
+        let mut resend_after = timing.tick.saturating_mul(timing.election_ticks.saturating_mul(REPEAT));
         let result = loop {
-            // A forwarded write can get lost with its connection.
-            let until =
-                if attempt.once.is_some() { deadline.min(Instant::now() + patience) } else { deadline };
             let before = self.view();
-            let error = match self.propose(until, attempt.clone()).await {
-                Ok(applied) => break Ok(applied.output),
+            let applied = options.id.map_or(Index::ZERO, |_| self.applied_index());
+            let tried = match retries.prepare(&self.group.machine, applied, &command) {
+                Ok(entry) => {
+                    // A forwarded write can get lost with its connection.
+                    let resends = retries.is_deduplicated() && !options.single_attempt;
+                    let until = if resends { deadline.min(Instant::now() + resend_after) } else { deadline };
+                    let is_leaderless = before.leader.is_none() && !options.single_attempt;
+                    let (command, forwards) = (command.clone(), retries.forwards);
+                    let attempt = Attempt { number, command, entry, forwards, is_leaderless };
+                    self.propose(attempt, until, options.leaderless_timeout).await
+                }
+                Err(error) => Err(error),
+            };
+            let error = match tried {
+                Ok(Applied { term, index, output }) => {
+                    break Ok(Written {
+                        term,
+                        index,
+                        output,
+                        leader: before.leader,
+                        is_resent: retries.is_in_doubt(),
+                    });
+                }
                 Err(error) => error,
             };
             if let WriteError::Unknown(_) = error {
-                (unknown, patience) = (Some(error.clone()), patience.saturating_mul(2).min(options.timeout));
+                resend_after = resend_after.saturating_mul(2).min(timing.timeout);
             }
-            if !attempt.is_worth_repeating(&error) || !self.may_retry(before, deadline).await {
-                // An earlier attempt may still take effect.
-                break Err(unknown.filter(|_| !matches!(error, WriteError::Expired(_))).unwrap_or(error));
+            if options.single_attempt
+                || !retries.may_retry(&error)
+                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
+            {
+                break Err(retries.give_up(error));
             }
         };
         self.node.measured.write(start.elapsed(), result.is_ok());
         result
     }
 
-    /// Like [`write`](Host::write), with a deadline and a number from [`next_write`](Host::next_write). Also
-    /// returns the position of the command in the log. Makes one attempt, so it fails at once if no leader is
-    /// known.
+    fn retries(&self, options: &WriteOptions) -> WriteRetries {
+        let mut retries = WriteRetries::default();
+        retries.forwards = self.forwards || options.id.is_some();
+        retries.clients = self.node.starter.settings.remembered_clients;
+        (retries.id, retries.since) = (options.id, options.since);
+        (retries.idempotent, retries.fail_fast) = (options.idempotent, options.fail_fast);
+        retries
+    }
+
+    /// Calls [`write_with`](Host::write_with) with a deadline, a [number](WriteOptions::number) and a
+    /// [single attempt](WriteOptions::single_attempt).
     ///
     /// # Errors
     /// Returns a [`WriteError`], which says whether the command may still take effect.
@@ -153,11 +187,9 @@ impl<M: Machine> Host<M> {
         number: u64,
         command: Bytes,
     ) -> Result<Applied<M::Output>, WriteError> {
-        let start = Instant::now();
-        let result =
-            self.propose(deadline, Attempt { number, command, once: None, forwards: self.forwards }).await;
-        self.node.measured.write(start.elapsed(), result.is_ok());
-        result
+        let options = WriteOptions::new().deadline(deadline).number(number).single_attempt(true);
+        let Written { term, index, output, .. } = self.write_with(command, options).await?;
+        Ok(Applied { term, index, output })
     }
 
     /// Returns a number for the next write, which identifies it in the log lines.
@@ -171,15 +203,23 @@ impl<M: Machine> Host<M> {
         self.group.machine.command_version()
     }
 
-    async fn propose(&self, deadline: Instant, attempt: Attempt) -> Result<Applied<M::Output>, WriteError> {
+    async fn propose(
+        &self,
+        attempt: Attempt,
+        deadline: Instant,
+        leaderless_timeout: Option<Duration>,
+    ) -> Result<Applied<M::Output>, WriteError> {
         if attempt.command.len() > MAX_COMMAND {
             return Err(WriteError::TooLarge { bytes: attempt.command.len(), limit: MAX_COMMAND });
         }
-        let (answer, answered) = oneshot::channel();
+        let (answer, mut answered) = oneshot::channel();
         // A write doesn't overtake those that wait for their check.
         let is_first = self.group.unchecked.load(Ordering::Acquire) == 0;
         if let Some(checked) = is_first.then(|| self.group.machine.try_check(&attempt.command)).flatten() {
             checked?;
+            if attempt.is_leaderless {
+                return Err(WriteError::NotProposed(ProposeError::NoLeader));
+            }
             match timeout_at(deadline, self.node.inputs.reserve()).await {
                 Ok(Ok(place)) => place.send(self.request(attempt.into_request(answer))),
                 Ok(Err(_)) => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
@@ -188,10 +228,21 @@ impl<M: Machine> Host<M> {
         } else {
             self.check_later(attempt, answer)?;
         }
-        match timeout_at(deadline, answered).await {
+        let until = leaderless_timeout.map_or(deadline, |_| deadline.min(Instant::now() + WATCH_AFTER));
+        let mut outcome = timeout_at(until, &mut answered).await;
+        if let Some(timeout) = leaderless_timeout.filter(|_| outcome.is_err()) {
+            outcome = tokio::select! {
+                biased;
+                outcome = timeout_at(deadline, answered) => outcome,
+                () = Box::pin(self.leaderless_for(timeout)) => {
+                    return Err(WriteError::Unknown("the leader was lost before the write was committed"));
+                }
+            };
+        }
+        match outcome {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(WriteError::Unknown("the server stopped before the write was committed")),
-            Err(_) => Err(WriteError::Unknown("the write was not committed in time")),
+            Ok(Err(_)) => Err(WriteError::Unknown("the server stopped before it had applied the write")),
+            Err(_) => Err(WriteError::Unknown(TIMED_OUT)),
         }
     }
 

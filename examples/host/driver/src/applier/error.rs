@@ -3,6 +3,7 @@
 use std::{fmt, io};
 
 use crate::disk::DiskError;
+use crate::fatal::Fatal;
 
 /// The reason why a group can't start from its stored data.
 #[derive(Debug)]
@@ -16,12 +17,15 @@ pub enum OpenError {
     Snapshot(io::Error),
     /// The files of a machine on disk can't be read, or don't belong to the log. The text says what to do.
     Files(String),
+    /// The program is [older](Fatal::Outdated) than the data, which is intact.
+    Outdated(Fatal),
 }
 
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OpenError::Disk(error) => error.fmt(f),
+            OpenError::Outdated(error) => error.fmt(f),
             OpenError::Core(error) => write!(f, "the node can't start: {error}"),
             OpenError::Snapshot(error) => write!(f, "can't restore the state machine: {error}"),
             OpenError::Files(why) => write!(f, "can't start the state machine: {why}"),

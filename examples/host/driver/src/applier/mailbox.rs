@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
+use bytes::Bytes;
 use raft_proto::{Index, SnapshotMetadata};
 
 use super::digest::DigestJob;
@@ -34,6 +35,8 @@ pub(crate) enum Task<T> {
     Install(StoredSnapshot),
     /// Prepare a digest of the state at this index.
     Digest(Index),
+    /// Check commands that a follower has forwarded.
+    Check(Vec<Bytes>),
     /// Run other code that may have to wait for the state machine.
     Run(Box<dyn FnOnce() + Send>),
 }
@@ -51,6 +54,8 @@ pub(crate) struct Reports {
     pub(crate) snapshot: Option<SnapshotJob>,
     /// The outcome of a [`Task::Digest`].
     pub(crate) digest: Option<io::Result<Option<DigestJob>>>,
+    /// The refused commands of each [`Task::Check`], in order.
+    pub(crate) checked: Vec<Vec<(u32, String)>>,
     /// The reason why the applier has stopped.
     pub(crate) failure: Option<Fatal>,
 }
@@ -123,6 +128,11 @@ impl<T> Mailbox<T> {
         }
         match (contents.tasks.back_mut(), task) {
             (Some(Task::Apply(waiting)), Task::Apply(commands)) => waiting.extend(commands),
+            // A check doesn't depend on the state, so it needn't wait for that batch or end it.
+            (Some(last @ Task::Apply(_)), check @ Task::Check(_)) => {
+                let batch = std::mem::replace(last, check);
+                contents.tasks.push_back(batch);
+            }
             (_, task) => contents.tasks.push_back(task),
         }
     }
@@ -212,6 +222,6 @@ impl<T> Mailbox<T> {
         let Contents { reports, awaited, .. } = &mut *self.contents();
         let is_applied = awaited.take_if(|index| reports.applied >= *index).is_some();
         let has_job = reports.offer.is_some() || reports.snapshot.is_some() || reports.digest.is_some();
-        is_applied || has_job || reports.failure.is_some()
+        is_applied || has_job || !reports.checked.is_empty() || reports.failure.is_some()
     }
 }

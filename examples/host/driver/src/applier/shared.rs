@@ -1,40 +1,51 @@
 //! The lock around a state machine.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
 use bytes::Bytes;
+use raft_core::ReadError;
+use raft_proto::Index;
 
-use crate::address_book::{FIRST_VERSION, Uid};
-use crate::machine::{Machine, RequestId};
+use crate::address_book::{AddressBook, FIRST_VERSION, Uid};
+use crate::fatal::Fatal;
+use crate::machine::{Envelope, Machine, WriteSnapshot};
 use crate::write::WriteError;
 
 /// A handle to a driver's state machine, for reading it on any thread.
 pub struct Shared<M> {
     pub(super) machine: Arc<RwLock<M>>,
-    /// The version of commands that all members know.
-    commands: Arc<AtomicU32>,
-    /// The identity of the cluster, once it is known.
-    pub(crate) cluster: Arc<OnceLock<Uid>>,
+    facts: Arc<Facts>,
+}
+
+/// The facts that callers need without the lock. All but the failure come from the address book.
+#[derive(Default)]
+struct Facts {
+    commands: AtomicU32,
+    stamps: AtomicBool,
+    is_held: AtomicBool,
+    cluster: OnceLock<Uid>,
+    failure: OnceLock<Failure>,
+}
+
+/// A batch that may be applied in part.
+pub(super) struct Failure {
+    pub(super) index: Index,
+    pub(super) error: Fatal,
+    pub(super) is_panic: bool,
 }
 
 impl<M> Clone for Shared<M> {
     fn clone(&self) -> Shared<M> {
-        Shared {
-            machine: self.machine.clone(),
-            commands: self.commands.clone(),
-            cluster: self.cluster.clone(),
-        }
+        Shared { machine: self.machine.clone(), facts: self.facts.clone() }
     }
 }
 
 impl<M> Shared<M> {
     pub(super) fn new(machine: M) -> Shared<M> {
-        Shared {
-            machine: Arc::new(RwLock::new(machine)),
-            commands: Arc::new(AtomicU32::new(FIRST_VERSION)),
-            cluster: Arc::default(),
-        }
+        let facts = Facts { commands: FIRST_VERSION.into(), ..Facts::default() };
+        Shared { machine: Arc::new(RwLock::new(machine)), facts: Arc::new(facts) }
     }
 
     /// Returns the state machine. No commands are applied until the result is dropped.
@@ -45,16 +56,48 @@ impl<M> Shared<M> {
     /// Returns the latest version of commands that all members know: see
     /// [`StateMachine::COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION).
     pub fn command_version(&self) -> u32 {
-        self.commands.load(Ordering::Acquire)
+        self.facts.commands.load(Ordering::Acquire)
     }
 
     /// Returns the identity of the cluster, once this node knows it.
     pub fn cluster(&self) -> Option<Uid> {
-        self.cluster.get().copied()
+        self.facts.cluster.get().copied()
     }
 
-    pub(crate) fn set_command_version(&self, version: u32) {
-        self.commands.store(version, Ordering::Release);
+    /// Returns whether an operator [holds back](crate::driver::Driver::hold_upgrade) new commands.
+    pub fn is_upgrade_held(&self) -> bool {
+        self.facts.is_held.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn has_stamps(&self) -> bool {
+        self.facts.stamps.load(Ordering::Acquire)
+    }
+
+    /// Returns the error or the panic with which `apply` has ended. It names the entry. The state may include
+    /// a part of that entry, so don't use it.
+    pub fn failure(&self) -> Option<&Fatal> {
+        self.facts.failure.get().map(|failure| &failure.error)
+    }
+
+    /// Checks that the state may be read.
+    ///
+    /// # Errors
+    /// Returns an error after a [`failure`](Shared::failure).
+    pub fn check_intact(&self) -> Result<(), ReadError> {
+        self.facts.failure.get().map_or(Ok(()), |&Failure { index: _index, .. }| Err(ReadError::NoLeader))
+    }
+
+    /// Ends all reads. The caller must still hold the lock under which the batch has failed.
+    pub(super) fn fail(&self, failure: Failure) {
+        self.facts.failure.get_or_init(|| failure);
+    }
+
+    fn try_lock(&self) -> Option<RwLockReadGuard<'_, M>> {
+        match self.machine.try_read() {
+            Ok(machine) => Some(machine),
+            Err(TryLockError::Poisoned(machine)) => Some(machine.into_inner()),
+            Err(TryLockError::WouldBlock) => None,
+        }
     }
 
     /// Returns the state machine, unless there is another handle.
@@ -71,8 +114,46 @@ impl<M> Shared<M> {
 
 impl<M: Machine> Shared<M> {
     /// Calls `read` with the state of a machine in memory or on disk. No commands are applied meanwhile.
+    ///
+    /// # Panics
+    /// Panics if `apply` has panicked. [`try_read`](Shared::try_read) returns an error instead.
     pub fn with_state<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
-        M::lend_state(&self.read(), read)
+        let machine = self.read();
+        if let Some(Failure { error, is_panic: true, .. }) = self.facts.failure.get() {
+            panic!("{error}");
+        }
+        M::lend_state(&machine, read)
+    }
+
+    /// Like [`with_state`](Shared::with_state), but returns `None` instead of waiting for the state machine.
+    ///
+    /// # Errors
+    /// Returns an error after a [`failure`](Shared::failure).
+    pub fn try_read<T>(&self, read: impl FnOnce(&M::State) -> T) -> Result<Option<T>, ReadError> {
+        let Some(machine) = self.try_lock() else { return Ok(None) };
+        self.check_intact().map(|()| M::try_lend_state(&machine, read))
+    }
+
+    /// Returns a function that writes the present state. Waits while a batch is applied.
+    ///
+    /// # Errors
+    /// Returns the state machine's error, or its earlier [`failure`](Shared::failure).
+    pub fn freeze(&self) -> io::Result<WriteSnapshot> {
+        let mut machine = self.write();
+        match self.failure() {
+            Some(failure) => Err(io::Error::other(failure.clone())),
+            None => M::freeze_state(&mut machine),
+        }
+    }
+
+    /// Lets callers use the versions and the identity in an address book.
+    pub(crate) fn publish(&self, book: &AddressBook) {
+        self.facts.stamps.store(book.stamps, Ordering::Release);
+        self.facts.is_held.store(book.held == Some(true), Ordering::Release);
+        if let Some(cluster) = book.cluster {
+            self.facts.cluster.get_or_init(|| cluster);
+        }
+        self.facts.commands.store(book.command_version().min(M::KNOWN_COMMANDS), Ordering::Release);
     }
 
     /// Checks a client's command before you [`submit`](crate::driver::Driver::submit) it. Waits while a batch
@@ -87,11 +168,7 @@ impl<M: Machine> Shared<M> {
 
     /// Like [`check`](Shared::check), but returns `None` instead of waiting for the state machine.
     pub fn try_check(&self, command: &Bytes) -> Option<Result<(), WriteError>> {
-        let machine = match self.machine.try_read() {
-            Ok(machine) => machine,
-            Err(TryLockError::Poisoned(machine)) => machine.into_inner(),
-            Err(TryLockError::WouldBlock) => return None,
-        };
+        let machine = self.try_lock()?;
         if let Err(error) = refuse_envelope::<M>(command) {
             return Some(Err(error));
         }
@@ -101,7 +178,7 @@ impl<M: Machine> Shared<M> {
 
 /// Keeps a client from passing its bytes off as a request id and another command, which nothing has checked.
 fn refuse_envelope<M: Machine>(command: &Bytes) -> Result<(), WriteError> {
-    if M::OUTPUTS.is_some() && RequestId::unwrap(command).is_some() {
+    if M::OUTPUTS.is_some() && Envelope::open(command).is_some() {
         return Err(WriteError::Refused("its first eight bytes are reserved for request ids".to_owned()));
     }
     Ok(())

@@ -70,6 +70,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub(super) fn deliver(&mut self) -> Result<(), Fatal> {
         self.begin_digest();
         loop {
+            self.check_version()?;
             self.take_reports()?;
             if !self.pass_on()? {
                 return Ok(());
@@ -89,6 +90,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.delivery.applied < self.delivery.handed.index
             || self.snapshots.is_busy()
             || self.digests.is_running()
+            || self.screening.is_busy()
     }
 
     /// Catches up with the applier. Runs it first, if it belongs to this driver.
@@ -133,6 +135,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 commands.push(Command { position, bytes, caller });
             } else {
                 self.apply_own(&entry)?;
+                self.check_version()?;
             }
             // All nodes decide this at the same entries, so their snapshots have the same bytes. If a leader
             // fails while it sends one, the next leader can continue.
@@ -186,7 +189,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             if let Ok(now) = &changed {
                 self.digests.hurry();
                 self.roster.on_change_applied(now, AddressBook::decode(&change.context), self.ticks);
-                self.note_command_version();
+                self.machine.publish(&self.roster.book);
             }
             info!(self.log, "membership change applied"; "index" => entry.index.get(),
                 "refused" => changed.as_ref().err().map(ToString::to_string),
@@ -208,7 +211,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.delivery.committed.retain(|entry| entry.index > index);
         let book = AddressBook { layout: Layout::State, ..book.clone() };
         self.roster.replace(metadata.conf_state.clone(), book, position);
-        self.note_command_version();
+        self.machine.publish(&self.roster.book);
         self.snapshots.on_restored(index);
         self.digests.replaced = index;
         self.admin.covered(position);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   follower                                   leader of term T
-//!   Propose: T, commands               ──►     appends them, if it still leads T
+//!   Propose: T, commands               ──►     checks and appends them, if it still leads T
 //!   waits for these positions          ◄──     Appended: the first index
 //!   answers from its own state machine ◄──     the entries, and their commit index
 //! ```
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use raft_core::{ProposeError, RoleKind, Storage};
 use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 
+use super::screening::Forwarded;
 use super::{AdminError, Driver};
 use crate::machine::Machine;
 use crate::oneshot;
@@ -247,6 +248,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns the relays to send. Send them before the messages of the next `work`, through the same
     /// connection as entries.
     pub fn relays(&mut self) -> Vec<(NodeId, Relay)> {
+        self.take_checked();
         self.begin_comparisons();
         std::mem::take(&mut self.forwarding.outbox)
     }
@@ -264,6 +266,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
             }
             Relay::Appended { .. }
+            | Relay::Screened { .. }
             | Relay::Refused { .. }
             | Relay::Reply { .. }
             | Relay::Compare(_)
@@ -279,14 +282,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         match relay {
             Relay::Compare(comparison) => self.on_comparison(from, comparison),
             Relay::Report(report) => self.on_report(from, report),
-            Relay::Propose { id, term, commands } => {
-                let reply = match self.propose_for(from, term, commands) {
-                    Ok(first) => Relay::Appended { id, first },
-                    Err(reason) => Relay::Refused { id, reason },
-                };
-                self.forwarding.outbox.push((from, reply));
-            }
-            Relay::Appended { id, first } => self.on_appended(from, id, first),
+            Relay::Propose { id, term, commands } => self.screen(Forwarded { from, id, term, commands }),
+            Relay::Appended { id, first } => self.on_appended(from, id, first, Vec::new()),
+            Relay::Screened { id, first, refused } => self.on_appended(from, id, first, refused),
             Relay::Refused { id, reason } => {
                 let error = match reason {
                     Refusal::NotLeader => WriteError::NotProposed(ProposeError::NoLeader),
@@ -313,11 +311,16 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns whether this node is the leader of another one. A node that was removed would never learn the
     /// outcome.
-    fn leads(&self, follower: NodeId) -> bool {
+    pub(super) fn leads(&self, follower: NodeId) -> bool {
         self.raft.role() == RoleKind::Leader && self.raft.peer(follower).is_some()
     }
 
-    fn propose_for(&mut self, follower: NodeId, term: Term, commands: Vec<Bytes>) -> Result<Index, Refusal> {
+    pub(super) fn propose_for(
+        &mut self,
+        follower: NodeId,
+        term: Term,
+        commands: Vec<Bytes>,
+    ) -> Result<Index, Refusal> {
         if !self.leads(follower) || self.raft.term() != term {
             return Err(Refusal::NotLeader);
         }
@@ -330,14 +333,19 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Ok(first.index)
     }
 
-    fn on_appended(&mut self, leader: NodeId, id: u64, first: Index) {
+    fn on_appended(&mut self, leader: NodeId, id: u64, first: Index, refused: Vec<(u32, String)>) {
         let Some(batch) = self.forwarding.take(leader, id) else { return };
         // Replies come in order, so the earlier ones were lost with their connection.
         for earlier in self.forwarding.take_all(|other, it| other < id && it.term == batch.term) {
             earlier.fail(&WriteError::Unknown(NO_REPLY));
         }
-        let mut index = first;
-        for write in batch.writes {
+        let (mut index, mut refused) = (first, refused.into_iter().peekable());
+        for (position, write) in (0..).zip(batch.writes) {
+            if let Some((_, reason)) = refused.next_if(|(refused, _)| *refused == position) {
+                let reason = format!("{reason} (on the leader, node {leader}, which may need an upgrade)");
+                let _ = write.answer.send(Err(WriteError::Refused(reason)));
+                continue;
+            }
             if index > self.delivery.handed.index {
                 self.callers.add_write(LogPosition::new(batch.term, index), (write.number, write.answer));
             } else {

@@ -3,6 +3,7 @@
 use raft_core::Storage;
 use raft_proto::SnapshotMetadata;
 
+use super::upgrades::check_applied_versions;
 use super::{Driver, DriverOptions, Offering};
 use crate::address_book::AddressBook;
 use crate::applier::{Applier, OpenError, StoredSnapshot};
@@ -61,6 +62,8 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
                 (metadata, AddressBook::default())
             }
         };
+        check_applied_versions(&storage, metadata.index, applier.applied(), M::KNOWN_COMMANDS)
+            .map_err(OpenError::Outdated)?;
         let storage = Offering::new(storage, M::IS_ON_DISK.then(|| applier.applied()));
         let driver = Driver::start(options, storage, metadata, book, &applier).map_err(OpenError::Core)?;
         Ok((driver, applier))

@@ -99,10 +99,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let mut missing = AddressBook::default();
         self.add_identities(&mut missing);
-        let common = self.peers.versions.common(members(&self.roster.conf_state));
-        if common > self.roster.book.command_version() {
-            missing.commands = common;
-        }
+        self.add_formats(&mut missing);
         if missing == AddressBook::default()
             || matches!(self.propose_facts(&missing), Ok(ConfChangeProposal::Appended { .. }))
         {

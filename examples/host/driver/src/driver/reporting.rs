@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{Standing, Storage};
-use raft_proto::NodeId;
+use raft_proto::{NodeId, Term};
 
 use super::Driver;
 use crate::address_book::members;
@@ -53,7 +53,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Handles that a node which connects knows this version of the [protocol](super::PROTOCOL). Without this
     /// call, the node gets only the relays of version 0.
     pub fn knows_protocol(&mut self, id: NodeId, version: u32) {
-        self.reporting.protocols.insert(id, version);
+        if self.reporting.protocols.insert(id, version) != Some(version) {
+            self.roster.completed_in = Term::ZERO;
+        }
         self.reporting.send_soon();
     }
 

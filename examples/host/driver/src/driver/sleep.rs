@@ -107,7 +107,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns whether nothing is left to do until the next message or request.
     fn is_settled(&self) -> bool {
         let last = self.raft.last_index();
-        let waiting = self.waiting() > 0 || self.admin.is_waiting();
+        let waiting = self.waiting() > 0 || self.admin.is_waiting() || self.screening.is_busy();
         self.delivery.applied == last
             && self.disk.is_idle()
             && !self.disk.is_full()

@@ -6,12 +6,23 @@ use raft_proto::NodeId;
 
 use crate::address_book::FIRST_VERSION;
 
+/// The formats that a group may write to its log: see [`Driver::formats`](super::Driver::formats).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Formats {
+    pub(super) commands: u32,
+    pub(super) stamps: bool,
+}
+
 /// The versions of commands that the nodes know, as they said when they connected last.
 #[derive(Debug, Default)]
 pub(super) struct Versions {
     told: BTreeMap<NodeId, u32>,
     /// The version of a node that has not connected, if it is later than the first.
     pub(super) assumed: u32,
+    /// Whether each upgrade needs a confirmation.
+    pub(super) is_manual: bool,
+    /// The formats of the first group, if this is another one.
+    pub(super) limit: Option<Formats>,
 }
 
 impl Versions {

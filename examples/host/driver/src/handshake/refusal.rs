@@ -20,6 +20,8 @@ pub enum Refusal {
     Version(u16),
     /// The other node is older than the previous release.
     Outdated(NodeId),
+    /// The other node doesn't know the commands that the cluster uses, and wouldn't notice that.
+    RolledBack(NodeId),
     /// The certificate belongs to another node.
     OtherCertificate(NodeId),
     /// The nodes belong to clusters with different names.
@@ -78,6 +80,9 @@ impl fmt::Display for Refusal {
                 "node {id} has used another data directory since: start it with that one, or with a new one as a \
                  node that joins"
             ),
+            Refusal::RolledBack(id) => {
+                write!(f, "node {id} runs an earlier version than the cluster uses: upgrade it")
+            }
             Refusal::RunsTwice(id) => write!(f, "node {id} runs twice: stop one of the processes"),
             Refusal::WrongNode { wanted, found } => {
                 write!(f, "expected node {wanted}, found node {found}")

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use raft_proto::{Index, LogPosition};
 
 use super::codec::Codec;
+use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
-use super::sessions::{RequestId, Seen, Sessions};
+use super::sessions::{Seen, Sessions};
 use crate::write::{Answer, WriteError};
 
 /// A committed command.
@@ -81,20 +82,21 @@ impl<'a, T> Batch<'a, T> {
 
     fn each<E>(&mut self, mut apply: impl FnMut(Index, &Bytes) -> Result<T, E>) -> Result<(), E> {
         for Command { position: LogPosition { index, .. }, bytes, .. } in self.commands {
-            let once = self.codec.as_ref().and_then(|codec| Some((codec, RequestId::unwrap(bytes)?)));
-            let Some((codec, (id, command))) = once else {
+            let once = self.codec.as_ref().and_then(|codec| Some((codec, Envelope::open(bytes)?)));
+            let Some((codec, (envelope, command))) = once else {
                 self.outputs.push(Ok(apply(*index, bytes)?));
                 continue;
             };
-            self.outputs.push(match self.sessions.look_up(id) {
+            self.outputs.push(match self.sessions.look_up(envelope, &command) {
                 Seen::New => {
                     let output = apply(*index, &command)?;
-                    self.sessions.note(id, *index, (codec.encode)(&output));
+                    self.sessions.note(envelope, &command, *index, (codec.encode)(&output));
                     Ok(output)
                 }
                 Seen::Repeated(output) => (codec.decode)(output).ok_or(WriteError::Expired(
                     "the write was applied before, but its output can't be decoded",
                 )),
+                Seen::Reused => Err(WriteError::IdReused),
                 Seen::Expired(why) => Err(WriteError::Expired(why)),
             });
         }
@@ -104,9 +106,14 @@ impl<'a, T> Batch<'a, T> {
     /// Returns the commands as the state machine sees them.
     pub(super) fn commands(&self) -> impl Iterator<Item = (Index, Bytes)> {
         self.commands.iter().map(|Command { position, bytes, .. }| {
-            let inner = self.codec.as_ref().and_then(|_| RequestId::unwrap(bytes));
+            let inner = self.codec.as_ref().and_then(|_| Envelope::open(bytes));
             (position.index, inner.map_or_else(|| bytes.clone(), |(_, command)| command))
         })
+    }
+
+    /// Returns the index of the command at which the batch has stopped, if it has stopped at one.
+    pub(crate) fn interrupted_at(&self) -> Option<Index> {
+        self.commands.get(self.outputs.len()).filter(|_| self.bookmark.is_none()).map(|it| it.position.index)
     }
 
     /// Returns the result of each command, or `None` if the batch hasn't run to its end.

@@ -39,6 +39,8 @@ pub trait Machine: sealed::Sealed + Sized + Send + Sync + 'static {
     fn lend_state<T>(this: &Self, read: impl FnOnce(&Self::State) -> T) -> T;
     /// Returns `None` instead of waiting for a reader.
     #[doc(hidden)]
+    fn try_lend_state<T>(this: &Self, read: impl FnOnce(&Self::State) -> T) -> Option<T>;
+    #[doc(hidden)]
     fn try_check_command(this: &Self, command: &Bytes) -> Option<Result<(), String>>;
     #[doc(hidden)]
     fn check_command(this: &Self, command: &Bytes) -> Result<(), String>;
@@ -69,6 +71,10 @@ impl<M: StateMachine> Machine for M {
 
     fn lend_state<T>(this: &M, read: impl FnOnce(&M) -> T) -> T {
         read(this)
+    }
+
+    fn try_lend_state<T>(this: &M, read: impl FnOnce(&M) -> T) -> Option<T> {
+        Some(read(this))
     }
 
     fn try_check_command(this: &M, command: &Bytes) -> Option<Result<(), String>> {
@@ -131,12 +137,16 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
         read(&this.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn try_check_command(this: &Self, command: &Bytes) -> Option<Result<(), String>> {
+    fn try_lend_state<T>(this: &Self, read: impl FnOnce(&D) -> T) -> Option<T> {
         match this.0.try_lock() {
-            Ok(machine) => Some(machine.check(command)),
-            Err(TryLockError::Poisoned(machine)) => Some(machine.into_inner().check(command)),
+            Ok(machine) => Some(read(&machine)),
+            Err(TryLockError::Poisoned(machine)) => Some(read(&machine.into_inner())),
             Err(TryLockError::WouldBlock) => None,
         }
+    }
+
+    fn try_check_command(this: &Self, command: &Bytes) -> Option<Result<(), String>> {
+        Self::try_lend_state(this, |machine| machine.check(command))
     }
 
     fn check_command(this: &Self, command: &Bytes) -> Result<(), String> {

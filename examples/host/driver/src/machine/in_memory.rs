@@ -60,6 +60,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// command that it doesn't know. So encode a new command only if `Host::command_version` has reached its
     /// version. That happens soon after the last member was updated, and stays so. Until then, commands of
     /// earlier versions must leave a state whose snapshot the earlier program can read.
+    /// From then on, the earlier program refuses to run; `Host::hold_upgrade` delays that moment.
     ///
     /// ```
     /// # extern crate raft_driver as raft_host;
@@ -96,8 +97,8 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
 
     /// Checks that this version of the program can apply a command. The result must not depend on the state.
     ///
-    /// A command that this refuses isn't proposed. If another node has proposed it, this node stops before it
-    /// applies the command, and continues when it is started with a later version.
+    /// A command isn't proposed if this refuses it on the caller's node or on the leader. If a leader with a
+    /// later version has proposed it, this node stops before it applies the command, until it is upgraded.
     ///
     /// Refuse all commands that you don't know, so that a node which isn't updated never skips one. See
     /// [`COMMAND_VERSION`](StateMachine::COMMAND_VERSION) for the way to add a kind of command.

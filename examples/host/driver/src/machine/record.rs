@@ -10,7 +10,8 @@ use crate::group::GroupId;
 /// a batch of commands. It replaces an earlier record with the same key.
 ///
 /// One record says up to which index the machine has applied the log, and whose log that is. If you use
-/// `Host::write_once`, there is one more for each client, up to 65,536.
+/// `Host::write_once`, there is one more for each client that the group remembers, and one with the key
+/// 2³¹ − 1 for their limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The key.
@@ -28,7 +29,7 @@ pub(crate) struct Bookmark {
 }
 
 impl Bookmark {
-    /// The key of its record. All other keys belong to clients.
+    /// The key of its record. All other keys belong to the table of clients.
     pub(super) const KEY: u32 = 0;
 
     /// Encodes the bookmark as four big-endian numbers of eight bytes. Later versions may append more.

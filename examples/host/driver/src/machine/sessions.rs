@@ -2,55 +2,51 @@
 //!
 //! The table changes only when a command is applied, so it is the same on all nodes. Numbers are big-endian.
 //!
+//! Until the first [stamped](super::envelope) command, it behaves and is stored as on nodes of protocol 0.
+//!
 //! ```text
-//! command     ENVELOPE, client (8 bytes), serial (8), the state machine's command
-//! record      client (8), serial (8), index (8), then 0, or 1 and the output
+//! client      client (8 bytes), serial (8), index (8), flags (1), the digest (8) if 2, the output if 1
+//! window      the number of clients (4), the horizon (8)
 //! snapshot    the number of records (4), then for each its key (4), length (4) and value
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut};
 use raft_proto::Index;
+use xxhash_rust::xxh3::xxh3_64;
 
+use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
 use crate::address_book::Layout;
 
-/// The first bytes of a command with a [`RequestId`]. They are neither text nor protobuf.
-const ENVELOPE: &[u8; 8] = b"\xff\x00once\xc1\x01";
-/// The maximum number of clients. The one whose last write is oldest gives way to the next.
-const CLIENTS: usize = 65_536;
-/// The maximum total size of the outputs, in bytes. The oldest are dropped, but their clients stay.
+/// The default number of clients. The one whose last write is oldest gives way to the next.
+pub(crate) const CLIENTS: usize = 65_536;
+const MAX_CLIENTS: usize = 1 << 24;
+/// The maximum total size of the outputs, in bytes, for each [`CLIENTS`] clients or part of that. The oldest
+/// are dropped, but their clients stay.
 const OUTPUT_BYTES: usize = 32 << 20;
+/// The key of the [`Window`]'s record. It fits into a signed column.
+const WINDOW_KEY: u32 = i32::MAX as u32;
 
-/// Identifies a write, so that it takes effect once: see `Host::write_once` and [`wrap`](RequestId::wrap).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId {
-    /// A number that no other client uses, for example a random one.
-    pub client: u64,
-    /// The number of the write. Begin with 1, and raise it for each new write of this client.
-    pub serial: u64,
+pub(crate) const FORGOTTEN: &str = "the write may have been applied, because the group has forgotten clients \
+                                    that wrote since it was first sent: raise `remembered_clients`";
+
+/// The extent of the table.
+#[derive(Clone, Copy, Debug)]
+struct Window {
+    /// The maximum number of clients. It never shrinks, because a state machine can't delete records.
+    clients: usize,
+    /// No forgotten client has written after this index. Zero if none is forgotten.
+    horizon: Index,
 }
 
-impl RequestId {
-    /// The number of bytes that [`wrap`](RequestId::wrap) adds.
-    const LEN: usize = ENVELOPE.len() + 16;
-
-    /// Returns a command that takes effect only once, however often you
-    /// [`submit`](crate::driver::Driver::submit) it. Check `command` before you wrap it.
-    ///
-    /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC), and the driver an
-    /// [`Applier`](crate::driver::Applier). A client must have one write in progress at a time.
-    pub fn wrap(self, command: &[u8]) -> Bytes {
-        [ENVELOPE, &self.client.to_be_bytes(), &self.serial.to_be_bytes(), command].concat().into()
-    }
-
-    /// Splits a command of the log, if it has an id.
-    pub(crate) fn unwrap(command: &Bytes) -> Option<(RequestId, Bytes)> {
-        let mut rest = command.strip_prefix(ENVELOPE)?;
-        let id = RequestId { client: rest.try_get_u64().ok()?, serial: rest.try_get_u64().ok()? };
-        Some((id, command.slice(RequestId::LEN..)))
+impl Window {
+    fn record(self) -> Record {
+        let mut value = (self.clients as u32).to_be_bytes().to_vec();
+        value.put_u64(self.horizon.get());
+        Record { key: WINDOW_KEY, value }
     }
 }
 
@@ -61,7 +57,21 @@ struct Session {
     key: u32,
     serial: u64,
     index: Index,
+    /// The hash of the command, if it was stamped.
+    digest: Option<u64>,
     output: Option<Vec<u8>>,
+}
+
+impl Session {
+    fn record(&self, client: u64) -> Record {
+        let output = self.output.as_deref().unwrap_or_default();
+        let mut value = Vec::with_capacity(33 + output.len());
+        [client, self.serial, self.index.get()].into_iter().for_each(|number| value.put_u64(number));
+        value.put_u8(u8::from(self.output.is_some()) + 2 * u8::from(self.digest.is_some()));
+        self.digest.into_iter().for_each(|digest| value.put_u64(digest));
+        value.put_slice(output);
+        Record { key: self.key, value }
+    }
 }
 
 /// The fate of a write.
@@ -73,6 +83,8 @@ pub(super) enum Seen<'a> {
     Repeated(&'a [u8]),
     /// It must not be applied, for this reason.
     Expired(&'static str),
+    /// Another command was applied with its id.
+    Reused,
 }
 
 /// The last write of each client.
@@ -81,6 +93,8 @@ pub(crate) struct Sessions {
     clients: BTreeMap<u64, Session>,
     /// The clients, by the index of their last write.
     by_age: BTreeMap<Index, u64>,
+    /// `None` until a stamped write is applied.
+    window: Option<Window>,
     output_bytes: usize,
     /// No write before this index still has its output.
     outputs_from: Index,
@@ -89,34 +103,58 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub(super) fn look_up(&self, id: RequestId) -> Seen<'_> {
-        let Some(session) = self.clients.get(&id.client) else {
-            let may_be_forgotten = self.clients.len() >= CLIENTS && id.serial > 1;
-            return if may_be_forgotten {
+    fn window(&self) -> Window {
+        self.window.unwrap_or_else(|| {
+            let oldest = self.by_age.keys().next().filter(|_| self.clients.len() >= CLIENTS);
+            Window { clients: CLIENTS, horizon: oldest.copied().unwrap_or_default() }
+        })
+    }
+
+    pub(super) fn look_up(&self, Envelope { id, stamp }: Envelope, command: &[u8]) -> Seen<'_> {
+        let horizon = self.window().horizon;
+        match self.clients.get(&id.client) {
+            Some(last) if id.serial < last.serial => Seen::Expired("the client has sent a later write since"),
+            Some(last) if id.serial == last.serial => match &last.output {
+                _ if last.digest.is_some_and(|digest| digest != xxh3_64(command)) => Seen::Reused,
+                Some(output) => Seen::Repeated(output),
+                None => Seen::Expired("the write was applied before, but its output is no longer stored"),
+            },
+            None if id.serial > 1 && !horizon.is_zero() => {
                 Seen::Expired("the client is unknown or was idle for too long: use a new id, and serial 1")
-            } else {
-                Seen::New
-            };
-        };
-        match &session.output {
-            _ if id.serial > session.serial => Seen::New,
-            _ if id.serial < session.serial => Seen::Expired("the client has sent a later write since"),
-            Some(output) => Seen::Repeated(output),
-            None => Seen::Expired("the write was applied before, but its output is no longer stored"),
+            }
+            // Even a known client may have been forgotten in between.
+            _ if stamp.is_some_and(|stamp| stamp.since < horizon) => Seen::Expired(FORGOTTEN),
+            _ => Seen::New,
         }
     }
 
     /// Notes that a new write was applied.
-    pub(super) fn note(&mut self, id: RequestId, index: Index, output: Vec<u8>) {
-        let is_full = self.clients.len() >= CLIENTS;
-        let oldest = self.by_age.first_key_value().map(|(_, client)| *client).filter(|_| is_full);
-        let replaced = self.remove(id.client).or_else(|| self.remove(oldest?));
+    pub(super) fn note(
+        &mut self,
+        Envelope { id, stamp }: Envelope,
+        command: &[u8],
+        index: Index,
+        output: Vec<u8>,
+    ) {
+        let mut window = self.window();
+        if let Some(stamp) = stamp {
+            let least = self.window.map_or(self.clients.len(), |window| window.clients);
+            window.clients = (stamp.clients as usize).clamp(1, MAX_CLIENTS).max(least);
+        }
+        let is_full = self.clients.len() >= window.clients;
+        let replaced = self.remove(id.client).or_else(|| {
+            let (&last, &oldest) = self.by_age.first_key_value().filter(|_| is_full)?;
+            window.horizon = last;
+            self.remove(oldest)
+        });
+        self.window = (stamp.is_some() || self.window.is_some()).then_some(window);
         let key = replaced.unwrap_or(self.clients.len() as u32 + 1);
-        self.insert(id.client, Session { key, serial: id.serial, index, output: Some(output) });
+        let digest = stamp.map(|_| xxh3_64(command));
+        self.insert(id.client, Session { key, serial: id.serial, index, digest, output: Some(output) });
         self.changed.insert(id.client);
         for (index, client) in self.by_age.range(self.outputs_from..) {
             self.outputs_from = *index;
-            if self.output_bytes <= OUTPUT_BYTES {
+            if self.output_bytes <= OUTPUT_BYTES.saturating_mul(window.clients.div_ceil(CLIENTS)) {
                 break;
             }
             if let Some(output) = self.clients.get_mut(client).and_then(|session| session.output.take()) {
@@ -141,17 +179,11 @@ impl Sessions {
         Some(session.key)
     }
 
-    fn record(&self, client: u64) -> Option<Record> {
-        let session = self.clients.get(&client)?;
-        let mut value = [client, session.serial, session.index.get()].map(u64::to_be_bytes).concat();
-        value.put_u8(session.output.is_some().into());
-        value.extend_from_slice(session.output.as_deref().unwrap_or_default());
-        Some(Record { key: session.key, value })
-    }
-
     /// Returns the records that have changed since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<Record> {
-        std::mem::take(&mut self.changed).into_iter().filter_map(|client| self.record(client)).collect()
+        let window = self.window.filter(|_| !self.changed.is_empty()).map(Window::record);
+        let changed = std::mem::take(&mut self.changed).into_iter();
+        changed.filter_map(|client| Some(self.clients.get(&client)?.record(client))).chain(window).collect()
     }
 
     /// Forgets which records have changed, for a state machine that doesn't store them.
@@ -168,17 +200,26 @@ impl Sessions {
         for Record { key, value } in records.iter().filter(|record| record.key != Bookmark::KEY) {
             let damaged = |_| io::Error::other(format!("the record with the key {key} is damaged"));
             let mut rest = &value[..];
+            if *key == WINDOW_KEY {
+                let clients = rest.try_get_u32().map_err(damaged)? as usize;
+                sessions.window =
+                    Some(Window { clients, horizon: rest.try_get_u64().map_err(damaged)?.into() });
+                continue;
+            }
             let mut number = || rest.try_get_u64().map_err(damaged);
             let (client, serial, index) = (number()?, number()?, number()?.into());
-            let output = (rest.try_get_u8().map_err(damaged)? == 1).then(|| rest.to_vec());
-            sessions.insert(client, Session { key: *key, serial, index, output });
+            let flags = rest.try_get_u8().map_err(damaged)?;
+            let digest = (flags & 2 != 0).then(|| rest.try_get_u64()).transpose().map_err(damaged)?;
+            let output = (flags & 1 != 0).then(|| rest.to_vec());
+            sessions.insert(client, Session { key: *key, serial, index, digest, output });
         }
         Ok(sessions)
     }
 
     /// Returns a function that writes the table to a snapshot, or `None` if the table is empty.
     pub(crate) fn freeze(&self) -> Option<impl FnOnce(&mut dyn Write) -> io::Result<()> + use<>> {
-        let records: Vec<Record> = self.clients.keys().filter_map(|client| self.record(*client)).collect();
+        let clients = self.clients.iter().map(|(client, session)| session.record(*client));
+        let records: Vec<Record> = clients.chain(self.window.map(Window::record)).collect();
         (!records.is_empty()).then_some(move |to: &mut dyn Write| {
             to.write_all(&(records.len() as u32).to_be_bytes())?;
             records.iter().try_for_each(|Record { key, value }| {
@@ -221,9 +262,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::machine::{RequestId, Stamp};
 
-    fn id(client: u64, serial: u64) -> RequestId {
-        RequestId { client, serial }
+    fn id(client: u64, serial: u64) -> Envelope {
+        Envelope { id: RequestId { client, serial }, stamp: None }
+    }
+
+    fn stamped(client: u64, since: u64, clients: u32) -> Envelope {
+        Envelope { stamp: Some(Stamp { since: since.into(), clients }), ..id(client, 1) }
     }
 
     /// A table, and the records as a state machine would store them.
@@ -235,10 +281,10 @@ mod tests {
     }
 
     impl StoredSnapshot {
-        fn write(&mut self, id: RequestId, bytes: usize) {
-            assert_eq!(self.sessions.look_up(id), Seen::New);
+        fn write(&mut self, id: Envelope, bytes: usize) {
+            assert_eq!(self.sessions.look_up(id, b""), Seen::New);
             self.last += 1;
-            self.sessions.note(id, Index::new(self.last), vec![id.serial as u8; bytes]);
+            self.sessions.note(id, b"", Index::new(self.last), vec![id.id.serial as u8; bytes]);
             self.records.extend(self.sessions.take_changes().into_iter().map(|record| (record.key, record)));
         }
 
@@ -258,9 +304,9 @@ mod tests {
         stored.write(id(7, 1), 1);
         stored.write(id(7, 3), 2);
         for sessions in stored.copies() {
-            assert_eq!(sessions.look_up(id(7, 3)), Seen::Repeated(&[3, 3]));
-            assert!(matches!(sessions.look_up(id(7, 2)), Seen::Expired(_)));
-            assert_eq!([id(7, 4), id(8, 3)].map(|id| sessions.look_up(id)), [Seen::New, Seen::New]);
+            assert_eq!(sessions.look_up(id(7, 3), b""), Seen::Repeated(&[3, 3]));
+            assert!(matches!(sessions.look_up(id(7, 2), b""), Seen::Expired(_)));
+            assert_eq!([id(7, 4), id(8, 3)].map(|id| sessions.look_up(id, b"")), [Seen::New, Seen::New]);
         }
     }
 
@@ -272,10 +318,11 @@ mod tests {
         stored.write(id(u64::MAX, 1), 1);
         assert_eq!(stored.records.len(), CLIENTS);
         for sessions in stored.copies() {
-            assert!(matches!(sessions.look_up(id(1, 2)), Seen::Expired(_)));
-            assert_eq!(sessions.look_up(id(0, 3)), Seen::Repeated(&[3]));
-            assert_eq!(sessions.look_up(id(2, 2)), Seen::Repeated(&[2]));
-            assert_eq!(sessions.look_up(id(u64::MAX, 1)), Seen::Repeated(&[1]));
+            assert!(matches!(sessions.look_up(id(1, 2), b""), Seen::Expired(_)));
+            assert_eq!(sessions.look_up(stamped(1, 1, 1), b""), Seen::Expired(FORGOTTEN));
+            assert_eq!(sessions.look_up(id(0, 3), b""), Seen::Repeated(&[3]));
+            assert_eq!(sessions.look_up(id(2, 2), b""), Seen::Repeated(&[2]));
+            assert_eq!(sessions.look_up(id(u64::MAX, 1), b""), Seen::Repeated(&[1]));
         }
     }
 
@@ -285,18 +332,34 @@ mod tests {
         (0..3).for_each(|client| stored.write(id(client, 1), OUTPUT_BYTES / 2));
         for sessions in stored.copies() {
             assert_eq!(sessions.output_bytes, OUTPUT_BYTES);
-            assert!(matches!(sessions.look_up(id(0, 1)), Seen::Expired(_)));
-            assert!(matches!(sessions.look_up(id(1, 1)), Seen::Repeated(_)));
+            assert!(matches!(sessions.look_up(id(0, 1), b""), Seen::Expired(_)));
+            assert!(matches!(sessions.look_up(id(1, 1), b""), Seen::Repeated(_)));
         }
     }
 
-    proptest! {
-        #[test]
-        fn a_command_survives_its_envelope(client: u64, serial: u64, command: Vec<u8>) {
-            let wrapped = id(client, serial).wrap(&command);
-            prop_assert_eq!(RequestId::unwrap(&wrapped), Some((id(client, serial), command.into())));
+    #[test]
+    fn the_largest_size_counts_and_a_forgotten_write_expires() {
+        let mut stored = StoredSnapshot::default();
+        (0..).zip([2, 3, 1, 1]).for_each(|(client, size)| stored.write(stamped(client, 0, size), 1));
+        for sessions in stored.copies() {
+            assert_eq!(sessions.look_up(stamped(0, 0, 9), b""), Seen::Expired(FORGOTTEN));
+            assert_eq!(sessions.look_up(stamped(1, 0, 1), b""), Seen::Repeated(&[1]));
+            assert_eq!(sessions.look_up(stamped(1, 0, 1), b"other"), Seen::Reused);
+            assert_eq!(sessions.look_up(stamped(4, 1, 1), b""), Seen::New);
         }
+    }
 
+    #[test]
+    fn records_keep_their_format_until_a_write_is_stamped() {
+        let mut stored = StoredSnapshot::default();
+        stored.write(id(7, 3), 1);
+        let value = [[7, 3, 1].map(u64::to_be_bytes).concat(), vec![1, 3]].concat();
+        assert_eq!(stored.records.values().collect::<Vec<_>>(), [&Record { key: 1, value }]);
+        stored.write(stamped(8, 0, 2), 1);
+        assert!(stored.copies().iter().all(|it| it.look_up(id(7, 3), b"any") == Seen::Repeated(&[3])));
+    }
+
+    proptest! {
         #[test]
         fn a_table_has_no_more_clients_than_it_announces(
             count in 0..4_u8,

@@ -7,9 +7,10 @@ use raft_core::{ReadError, ReadMode};
 use raft_proto::{Index, LogPosition};
 
 use super::ledger::Ledger;
-use super::outcome::{Check, Report};
+use super::outcome::{Check, Mark, Report};
 use super::place::Place;
-use super::reference::{Effect, Reference};
+use super::reference::Reference;
+use super::remembered::Effect;
 use super::subject::Comparable;
 use crate::driver::Read;
 use crate::machine::Machine;
@@ -180,6 +181,8 @@ impl<T: Debug> Clients<T> {
             Effect::Repeated(right) => {
                 Err(format!("it repeats a `write_once` whose output was {right}, and now returns {output}"))
             }
+            Effect::Forgotten => Err("it may repeat the `write_once` of a forgotten client".to_owned()),
+            Effect::Reused => Err("another command has used its id".to_owned()),
             Effect::Outdated => Err("a later `write_once` of its client came before it".to_owned()),
         }
     }
@@ -192,13 +195,16 @@ impl<T: Debug> Clients<T> {
         report: &mut Report,
     ) -> Check {
         let told = format!("write {} on {} failed with \"{error}\"", call.number, call.node);
+        let had = |effect| {
+            reference.commands_after(call.after).any(|it| it.bytes == call.command && it.effect == effect)
+        };
         match error {
             WriteError::Unknown(_) => report.unknown += 1,
-            WriteError::Expired(_) => {
-                let mut own = reference.commands_after(call.after).filter(|it| it.bytes == call.command);
-                if !own.any(|committed| matches!(committed.effect, Effect::Outdated)) {
-                    return Err(format!("{told}, but it is its client's latest `write_once`"));
-                }
+            WriteError::Expired(_) if had(Effect::Outdated) => {}
+            WriteError::Expired(_) if had(Effect::Forgotten) => report.add(Mark::ForgottenClient),
+            WriteError::IdReused if had(Effect::Reused) => report.add(Mark::ReusedId),
+            WriteError::Expired(_) | WriteError::IdReused => {
+                return Err(format!("{told}, but it is its client's latest `write_once`"));
             }
             _ => {
                 report.never_applied += 1;

@@ -220,6 +220,8 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         self.hardware.tick(id, TICK);
         let Some(process) = self.process(id) else { return self.await_majority(id) };
         process.ticks += 1;
+        let first = process.replicas[0].driver.formats();
+        process.replicas[1..].iter_mut().for_each(|replica| replica.driver.limit_formats(first));
         let sync_time = process.log.sync_times.summary();
         let uptime = Duration::from_micros(self.now());
         self.notice_connections(id)?;

@@ -52,6 +52,8 @@ pub(super) struct Node<M: Machine> {
     pub(super) is_quarantined: bool,
     /// The latest version of commands that its program knows.
     pub(super) commands: u32,
+    /// Whether its program is older than the commands that the cluster uses.
+    pub(super) is_rolled_back: bool,
     /// The time that a sync takes.
     pub(super) sync_time: Range<u64>,
     /// The longest time that a task of an applier takes.
@@ -72,6 +74,7 @@ impl<M: Machine> Node<M> {
             is_harmed: false,
             is_quarantined: false,
             commands,
+            is_rolled_back: false,
             sync_time: 0..QUICK,
             slowest_task: QUICK,
             stalled_until: 0,

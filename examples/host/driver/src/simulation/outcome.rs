@@ -31,17 +31,27 @@ pub struct Report {
     pub installed: u64,
     /// The committed changes of the voters or learners.
     pub changes: u64,
-    marks: [u64; Mark::ALL.len()],
+    marks: Counts,
+}
+
+/// A count for each mark. Arrays of this length have no default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Counts([u64; Mark::ALL.len()]);
+
+impl Default for Counts {
+    fn default() -> Counts {
+        Counts([0; Mark::ALL.len()])
+    }
 }
 
 impl Report {
     /// Returns how often a fault or a remedy has occurred.
     pub fn count(&self, mark: Mark) -> u64 {
-        self.marks[mark as usize]
+        self.marks.0[mark as usize]
     }
 
     pub(super) fn add(&mut self, mark: Mark) {
-        self.marks[mark as usize] += 1;
+        self.marks.0[mark as usize] += 1;
     }
 }
 
@@ -74,6 +84,18 @@ marks! {
     OldMember,
     /// A command of the latest version was committed.
     NewCommand,
+    /// A node that was rolled back has refused to run.
+    RefusedRollback,
+    /// A leader has refused a forwarded command.
+    RefusedForwarded,
+    /// A `write_once` has expired, because the group had forgotten clients.
+    ForgottenClient,
+    /// A `write_once` was refused, because another command had used its id.
+    ReusedId,
+    /// A read has succeeded after a change of the leader had failed an attempt.
+    RetriedRead,
+    /// A node has refused reads and backups after an error or a panic in `apply`.
+    FailedApply,
     /// A bit has flipped in a file of a running node.
     FlippedWhileRunning,
     /// A node has started with a flipped bit.

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use raft_proto::{Entry, Index, LogPosition, Payload};
 
 use super::outcome::Check;
+use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Comparable, Subject};
 use crate::address_book::Uid;
 use crate::group::GroupId;
-use crate::machine::{Batch, Bookmark, Command, Machine, RequestId, Sessions};
+use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 
 /// A committed command.
 pub(super) struct Committed {
@@ -19,16 +20,6 @@ pub(super) struct Committed {
     pub(super) bytes: Bytes,
     pub(super) position: LogPosition,
     pub(super) effect: Effect,
-}
-
-/// The right result of a committed command. Outputs are in their `Debug` form.
-#[derive(Debug)]
-pub(super) enum Effect {
-    Applied(String),
-    /// It repeats its client's last `write_once`, which had this output.
-    Repeated(String),
-    /// Its client has sent a later `write_once` since.
-    Outdated,
 }
 
 /// The truth that nodes and clients are compared with.
@@ -43,8 +34,7 @@ pub(super) struct Reference<'a, M: Machine, V> {
     /// The state before the first command, and after each one that took effect.
     first_state: V,
     states: BTreeMap<Index, V>,
-    /// The serial and the output of each client's last `write_once`. This is the naive twin of [`Sessions`].
-    clients: BTreeMap<u64, (u64, String)>,
+    clients: Remembered,
 }
 
 impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
@@ -60,7 +50,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
             last: Index::ZERO,
             commands: BTreeMap::new(),
             states: BTreeMap::new(),
-            clients: BTreeMap::new(),
+            clients: Remembered::default(),
         })
     }
 
@@ -93,14 +83,18 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
         self.last = entry.index;
         let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
         let position = entry.position();
-        let effect = match RequestId::unwrap(bytes).filter(|_| M::OUTPUTS.is_some()) {
+        let effect = match Envelope::open(bytes).filter(|_| M::OUTPUTS.is_some()) {
             None => Effect::Applied(self.apply(position, bytes.clone())?),
-            Some((id, command)) => match self.clients.get(&id.client) {
-                Some((serial, _)) if id.serial < *serial => Effect::Outdated,
-                Some((serial, output)) if id.serial == *serial => Effect::Repeated(output.clone()),
-                _ => {
-                    let output = self.apply(position, command)?;
-                    self.clients.insert(id.client, (id.serial, output.clone()));
+            Some((envelope, command)) => match self.clients.look_up(envelope, &command) {
+                Some(effect) => effect,
+                None => {
+                    let output = self.apply(position, command.clone())?;
+                    self.clients.note(LastWrite {
+                        envelope,
+                        command,
+                        index: entry.index,
+                        output: output.clone(),
+                    })?;
                     Effect::Applied(output)
                 }
             },

@@ -12,8 +12,8 @@ use super::cluster::{Cluster, Group};
 use super::outcome::Check;
 use super::place::Place;
 use super::subject::Comparable;
-use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
-use crate::machine::{Machine, RequestId};
+use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer, WriteError, WriteRetries};
+use crate::machine::{Envelope, Machine, RequestId};
 use crate::oneshot::{self, Receiver, error::TryRecvError};
 
 /// The number of clients that use `write_once`.
@@ -28,8 +28,9 @@ const OPERATOR_TICKS: u64 = 100;
 /// A client that uses `write_once`.
 #[derive(Default)]
 struct Client {
-    serial: u64,
-    /// Its latest command with its id, until that is acknowledged.
+    /// The id of its latest write, unless it needs a new identity.
+    last: Option<RequestId>,
+    /// Its latest command with its id, until that is acknowledged or has expired.
     unfinished: Option<Bytes>,
 }
 
@@ -69,11 +70,25 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         }
         if self.clients[at.group][client].unfinished.is_none() {
             let Some(command) = self.command(at, variant)? else { return Ok(()) };
-            let Client { serial, unfinished } = &mut self.clients[at.group][client];
-            *serial += 1;
-            *unfinished = Some(RequestId { client: client as u64, serial: *serial }.wrap(&command));
+            self.clients[at.group][client].unfinished = self.identify(at, client, &command);
         }
         self.submit(at, self.clients[at.group][client].unfinished.iter().cloned().collect())
+    }
+
+    /// Puts a client's next id in front of a command, unless the node isn't ready for that. Some requests
+    /// have a key of their own, and some reuse an id by mistake.
+    fn identify(&mut self, at: Place, client: usize, command: &Bytes) -> Option<Bytes> {
+        let (last, mut write) = (&mut self.clients[at.group][client].last, WriteRetries::default());
+        write.id = Some(match (*last, self.rng.u8(..8)) {
+            (None, _) | (_, 0..3) => RequestId { client: self.rng.u64(..), serial: 1 },
+            (Some(id), 3) => id,
+            (Some(id), _) => RequestId { serial: id.serial + 1, ..id },
+        });
+        *last = write.id;
+        // Half of the runs have tiny tables, with settings that differ between the nodes.
+        write.clients = self.cluster.settings.seed.is_multiple_of(2).then_some(1 + at.id.get() as u32 % 2);
+        let applier = &self.cluster.replica(at)?.applier;
+        write.prepare(&applier.machine, applier.applied(), command).ok()
     }
 
     /// Lets a client continue with its next `write_once`, although the last one may still take effect.
@@ -90,9 +105,19 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     pub(super) fn wait(&mut self, micros: u64) -> Check<Vec<(Place, Ended)>> {
         self.cluster.run_for(micros)?;
         for (at, ended) in &self.cluster.ended {
-            let Ended::Write(_, command, Ok(_)) = ended else { continue };
+            let Ended::Write(
+                _,
+                command,
+                outcome @ (Ok(_) | Err(WriteError::Expired(_) | WriteError::IdReused)),
+            ) = ended
+            else {
+                continue;
+            };
             for client in &mut self.clients[at.group] {
-                client.unfinished.take_if(|unfinished| unfinished == command);
+                if client.unfinished.take_if(|unfinished| unfinished == command).is_some() && outcome.is_err()
+                {
+                    client.last = None;
+                }
             }
         }
         Ok(std::mem::take(&mut self.cluster.ended))
@@ -116,7 +141,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
             let Group { clients, reference } = &mut self.cluster.groups[at.group];
             let write = clients.write(at, command.clone(), reference.last(), is_forwarded);
             let number = write.number;
-            match RequestId::unwrap(&command) {
+            match Envelope::open(&command) {
                 Some((once, inner)) => {
                     self.cluster.note(format_args!("write {number} on {at}: {inner:?}, {once:?}"))
                 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::machine::{Machine, RequestId};
+use crate::machine::{Envelope, Machine};
 
 /// A copy of a state that can be compared and shown.
 pub(super) trait Comparable: PartialEq + Debug {}
@@ -31,7 +31,7 @@ impl<M: Machine, V> Subject<'_, M, V> {
 
     /// Returns the version of a command with or without a request id, or zero if versions aren't simulated.
     pub(super) fn version_of(&self, command: &Bytes) -> u32 {
-        let inner = RequestId::unwrap(command).filter(|_| M::OUTPUTS.is_some()).map(|(_, inner)| inner);
+        let inner = Envelope::open(command).filter(|_| M::OUTPUTS.is_some()).map(|(_, inner)| inner);
         self.version.as_ref().map_or(0, |version| version(inner.as_ref().unwrap_or(command)))
     }
 }

@@ -1,6 +1,7 @@
 //! Lasting faults at the end of a run, when the cluster has recovered from all others. Only then is it known
 //! which node must lead, and how soon. Some of them need an operator, so nothing can follow them.
 
+mod calls;
 mod divergence;
 mod leadership;
 
@@ -19,7 +20,7 @@ use crate::health::ClusterHealth;
 use crate::machine::Machine;
 
 /// The number of different trials.
-pub(super) const COUNT: usize = 12;
+pub(super) const COUNT: usize = 16;
 
 /// Runs the trial with this number.
 pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
@@ -42,6 +43,10 @@ pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
         6 => damage_majority(requests, &voters),
         7 => return_replaced_disk(requests, voters[0]),
         8 => divergence::other_state(requests, leader, voters[0]),
+        12 => calls::reads_outlast_leader(requests, leader, &voters),
+        13 => calls::unknown_to_leader(requests, leader, &voters),
+        14 => calls::roll_back(requests, voters[0]),
+        15 => calls::fail_apply(requests, leader.on(voters[0])),
         _ => divergence::undeclared_copies(requests, &voters),
     }
 }

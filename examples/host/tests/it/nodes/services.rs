@@ -10,6 +10,7 @@ mod leading;
 mod machines;
 mod on_disk;
 mod once;
+mod reads;
 mod repair;
 mod slow;
 

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use raft_host::disk::DiskError;
 use raft_host::{
-    Consistency, Host, Index, NodeId, Options, StartError, StateMachine, WriteError, WriteSnapshot,
+    AdminError, Consistency, GroupId, Host, Index, NodeId, Options, StartError, StateMachine, WriteError,
+    WriteSnapshot,
 };
 
 use super::{LIMIT, addresses};
@@ -203,4 +204,73 @@ async fn old_nodes_continue_beside_a_new_leader_that_knows_more_commands() {
     for node in nodes.into_values() {
         node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn an_old_leader_refuses_the_new_command_of_a_follower() {
+    let (dir, members) = (tempfile::tempdir().unwrap(), addresses::free(3));
+    let mut nodes = BTreeMap::new();
+    for id in 1..=3 {
+        nodes.insert(id, Program::start(dir.path(), id, &members, id == 3).await);
+    }
+    lead(&nodes, 1).await;
+    let Program::New(new) = &nodes[&3] else { unreachable!() };
+    let new = new.clone().with_forwarding();
+    let (unknown, known) = tokio::join!(new.write("-"), new.write("+"));
+    assert!(
+        matches!(&unknown, Err(WriteError::Refused(why)) if why.contains("unknown command")),
+        "{unknown:?}"
+    );
+    assert_eq!(known, Ok(1));
+    let confirmed = new.confirm_upgrade((Instant::now() + LIMIT).into()).await;
+    assert!(matches!(&confirmed, Err(AdminError::Refused(why)) if why.contains("node 3")), "{confirmed:?}");
+    for node in nodes.into_values() {
+        node.stop().await;
+    }
+}
+
+/// Starts the only node of a cluster and its second group. Returns once both could have raised their version.
+async fn alone<const KNOWN: u32>(dir: &Path, is_manual: bool) -> Result<[Host<Sum<KNOWN>>; 2], String> {
+    let options = Options { tick: Duration::from_millis(5), timeout: LIMIT, ..Options::new(1, dir) };
+    let started = crate::builder(options).manual_upgrades(is_manual).start(Sum(0)).await;
+    let node = started.map_err(|error| error.to_string())?;
+    if node.confirm(Consistency::Linearizable).await.is_err() {
+        node.ended().await?;
+    }
+    // A new group gets its identity in the tick in which a leader also decides about the version.
+    let new = GroupId(1 + node.write("+").await.unwrap() as u64);
+    let group = node.group(new, NodeId::new(1), Sum(0)).await.unwrap();
+    let start = Instant::now();
+    while group.cluster_uid().and(node.cluster_uid()).is_none() {
+        assert!(start.elapsed() < LIMIT, "the group gets no identity");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    Ok([node, group])
+}
+
+#[tokio::test]
+async fn a_node_can_be_rolled_back_until_its_upgrade_is_confirmed() {
+    async fn stop_at_version<const KNOWN: u32>(groups: [Host<Sum<KNOWN>>; 2], version: u32) {
+        assert_eq!(groups.each_ref().map(Host::command_version), [version; 2]);
+        groups[0].stop().await.unwrap();
+    }
+    let (dir, deadline) = (tempfile::tempdir().unwrap(), Instant::now() + LIMIT);
+    let dir = dir.path();
+    stop_at_version(alone::<1>(dir, false).await.unwrap(), 1).await;
+    stop_at_version(alone::<2>(dir, true).await.unwrap(), 1).await;
+    let old = alone::<1>(dir, false).await.unwrap();
+    assert!(matches!(old[1].hold_upgrade(deadline.into()).await, Err(AdminError::Refused(_))));
+    old[0].hold_upgrade(deadline.into()).await.unwrap();
+    stop_at_version(old, 1).await;
+
+    let new = alone::<2>(dir, false).await.unwrap();
+    assert!(new[0].is_upgrade_held() && new.iter().all(|group| group.command_version() == 1));
+    new[0].confirm_upgrade(deadline.into()).await.unwrap();
+    while new[1].command_version() == 1 && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert!(!new[0].is_upgrade_held());
+    stop_at_version(new, 2).await;
+    let refusal = alone::<1>(dir, false).await.unwrap_err();
+    assert!(refusal.contains("the cluster uses version 2"), "{refusal}");
 }

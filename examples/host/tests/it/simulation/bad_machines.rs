@@ -78,3 +78,18 @@ fn the_checks_fail_without_each_remedy() {
             .unwrap();
     }
 }
+
+#[test]
+fn the_calls_keep_their_promises() {
+    for (lasting, len, mark) in [
+        (12, 10, Mark::RetriedRead),
+        (13, 10, Mark::RefusedForwarded),
+        (14, 10, Mark::RefusedRollback),
+        (15, 10, Mark::FailedApply),
+        (15, 600, Mark::ForgottenClient),
+        (15, 600, Mark::ReusedId),
+    ] {
+        let reports = (0..100).map(|seed| chain().simulate_bytes(&input(lasting, seed, len)).unwrap());
+        assert_eq!(reports.filter(|report| report.count(mark) > 0).take(4).count(), 4, "{mark:?}");
+    }
+}

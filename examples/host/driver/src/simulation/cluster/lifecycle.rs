@@ -124,7 +124,9 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             OpenError::Files(why) => {
                 NotStarted::Damage(format!("can't start again. {RECORDS_DIFFER}. The node says: {why}"))
             }
-            OpenError::Core(_) | OpenError::Snapshot(_) => format!("stops: {error}").into(),
+            OpenError::Core(_) | OpenError::Outdated(_) | OpenError::Snapshot(_) => {
+                format!("stops: {error}").into()
+            }
         })?;
         reference.compare(&applier.machine.read(), applier.applied()).map_err(|problem| {
             let advice =
@@ -196,6 +198,10 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let (node, reason) = (self.node(at.id), fatal.to_string());
         let Some(process) = node.process() else { return Ok(()) };
         let marked = match fatal {
+            Fatal::Outdated { .. } if node.is_rolled_back => {
+                self.mark(Mark::RefusedRollback, format_args!("{at} stops: {reason}"));
+                return self.crash(at.id);
+            }
             Fatal::Damaged { .. } if node.is_damaged => node.files.marks().damaged(&reason),
             _ if fatal.is_divergence() && self.may_diverge() => {
                 process.log.disk.snapshots.quarantine().impose(&reason)

@@ -63,7 +63,7 @@ pub(super) trait Kind: Machine<Output = u64> {
 }
 
 fn check(command: &Bytes) -> Result<(), String> {
-    if command == "+1" { Ok(()) } else { Err("it isn't +1".to_owned()) }
+    if command == "+1" || command == "+01" { Ok(()) } else { Err("it isn't +1".to_owned()) }
 }
 
 pub(super) struct InMemory(u64, Place);
@@ -90,6 +90,7 @@ impl StateMachine for InMemory {
     fn apply(&mut self, _: Index, _: &Bytes) -> u64 {
         self.1.applying.pass();
         self.0 += 1;
+        assert!(!self.1.is_full.load(SeqCst), "the memory is full");
         self.0
     }
 

@@ -86,7 +86,13 @@ async fn an_error_ends_the_node_and_loses_nothing() {
     site.places[0].is_full.store(true, SeqCst);
     assert!(matches!(node.write("+1").await, Err(WriteError::Unknown(_))));
     let reason = soon(node.ended()).await.unwrap_err();
-    assert_eq!(reason, "the state machine failed to apply commands: the database is full");
+    let entry = node.applied_index().next();
+    assert_eq!(
+        reason,
+        format!("the state machine failed to apply commands: the database is full (entry {entry})")
+    );
+    assert!(node.read(raft_host::Consistency::Stale, Durable::count).await.is_err());
+    assert_eq!(node.snapshot()(&mut Vec::new()).unwrap_err().to_string(), reason);
     drop(node);
     site.places[0].is_full.store(false, SeqCst);
     stop([count(&site, 4..=4).await]).await;

@@ -1,6 +1,6 @@
 //! A write with an id takes effect once.
 
-use raft_host::{Event, RequestId, WriteError};
+use raft_host::{Event, RequestId, WriteError, WriteOptions};
 
 use super::machines::{Durable, InMemory};
 use super::*;
@@ -31,6 +31,7 @@ async fn repeat_everywhere<M: Kind>() {
     stop([nodes.remove(1)]).await;
     nodes.push(site.start(2).await.unwrap());
     assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
+    assert_eq!(nodes[3].write_once(second, "+01").await, Err(WriteError::IdReused));
     assert_eq!(nodes[3].write_once(RequestId { client: 8, serial: 1 }, "+1").await, Ok(61));
     stop(nodes).await;
 }
@@ -51,5 +52,28 @@ async fn a_machine_without_a_codec_is_told_what_it_lacks() {
     let node = crate::start(site.options(1), starts::Count::default()).await.unwrap();
     let refusal = node.write_once(RequestId { client: 1, serial: 1 }, "+1").await.unwrap_err();
     assert!(refusal.to_string().contains("OUTPUT_CODEC"), "{refusal}");
+    stop([node]).await;
+}
+
+#[tokio::test]
+async fn more_keys_than_the_table_holds_take_effect_once_each() {
+    let site = Site::new(1);
+    let builder = crate::builder(site.options(1)).remembered_clients(4);
+    let node = builder.start(Durable::at(&site.places[0])).await.unwrap();
+    let first = WriteOptions::new().id(RequestId { client: 0, serial: 1 }).since(node.applied_index());
+    for _ in 0..2 {
+        assert_eq!(node.write_with("+1", first).await.unwrap().output, 1);
+    }
+    let mut writes = tokio::task::JoinSet::new();
+    for (client, node) in (1..=20).zip(std::iter::repeat(node.clone())) {
+        writes.spawn(async move { node.write_once(RequestId { client, serial: 1 }, "+1").await });
+    }
+    // On a busy machine, a call can resend its write, and then can't rule out the first copy.
+    let outcomes = writes.join_all().await;
+    assert!(outcomes.iter().all(|it| matches!(it, Ok(_) | Err(WriteError::Expired(_)))), "{outcomes:?}");
+    assert!(matches!(node.write_with("+1", first).await, Err(WriteError::Expired(_))));
+    let acknowledged = 1 + outcomes.iter().flatten().count() as u64;
+    assert!((acknowledged..=21).contains(&node.read_stale(Durable::count)));
+    assert_eq!(site.places[0].files.lock().unwrap().1.len(), 4 + 2);
     stop([node]).await;
 }

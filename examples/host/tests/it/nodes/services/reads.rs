@@ -1,0 +1,79 @@
+//! Reads outlast elections and busy machines, and show no half-applied command.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::SeqCst;
+
+use raft_host::Consistency::{Linearizable, Stale};
+use raft_host::{ReadError, ReadOptions, WriteError};
+use tokio::task::JoinSet;
+
+use super::machines::{Durable, InMemory};
+use super::*;
+
+#[tokio::test]
+async fn no_read_fails_during_transfers() {
+    let site = Site::new(3);
+    let (nodes, mut readers) = (site.run::<InMemory>().await, JoinSet::new());
+    for node in nodes.iter().cycle().take(9).cloned() {
+        readers.spawn(async move { while node.read(Linearizable, InMemory::count).await.unwrap() < 6 {} });
+    }
+    for round in 1..=6 {
+        let next = Some(id(1 + round % 3));
+        until("the transfer", async || nodes[0].transfer(next, deadline()).await.is_ok()).await;
+        let count = nodes[round % 3].write("+1").await.unwrap();
+        assert_eq!(nodes[(round + 1) % 3].read(Linearizable, InMemory::count).await, Ok(count));
+    }
+    readers.join_all().await;
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_read_that_is_no_longer_polled_stops_no_other() {
+    let site = Site::new(1);
+    let nodes = site.run::<InMemory>().await;
+    {
+        let mut first = std::pin::pin!(nodes[0].confirm(Linearizable));
+        assert!(std::future::poll_fn(|context| first.as_mut().poll(context).is_pending().into()).await);
+        assert_eq!(nodes[0].confirm(Linearizable).await, Ok(()));
+    }
+    stop(nodes).await;
+}
+
+/// The runtime has one thread, so a blocked read would keep the gate closed.
+async fn wait_for_a_batch<M: Kind>() {
+    let site = Site::new(1);
+    let (nodes, gate) = (site.run::<M>().await, &site.places[0].applying);
+    gate.set_closed(true);
+    let reads = async {
+        until("the command", async || gate.waiting() == 1).await;
+        let hasty = ReadOptions::new(Stale).deadline((Instant::now() + Duration::from_millis(30)).into());
+        tokio::join!(nodes[0].read(Stale, M::count), async {
+            assert_eq!(nodes[0].read_with(hasty, M::count).await, Err(ReadError::TimedOut));
+            gate.set_closed(false);
+        })
+    };
+    assert_eq!(tokio::join!(nodes[0].write("+1"), reads), (Ok(1), (Ok(1), ())));
+    stop(nodes).await;
+}
+
+#[tokio::test]
+async fn a_read_waits_for_a_batch_without_blocking() {
+    wait_for_a_batch::<InMemory>().await;
+    wait_for_a_batch::<Durable>().await;
+}
+
+#[tokio::test]
+async fn after_a_panic_all_calls_fail_and_name_the_entry() {
+    let site = Site::new(1);
+    let node = site.run::<InMemory>().await.remove(0);
+    site.places[0].is_full.store(true, SeqCst);
+    assert!(matches!(node.write("+1").await, Err(WriteError::Unknown(_))));
+    let (reason, index) = (soon(node.ended()).await.unwrap_err(), node.applied_index().next());
+    assert!(reason.ends_with(&format!("panicked: the memory is full (entry {index})")), "{reason}");
+    for consistency in [Stale, Linearizable] {
+        assert!(node.read(consistency, InMemory::count).await.is_err());
+    }
+    assert!(catch_unwind(AssertUnwindSafe(|| node.read_stale(InMemory::count))).is_err());
+    assert_eq!(node.snapshot()(&mut Vec::new()).unwrap_err().to_string(), reason);
+    assert_eq!(node.write("+1").await, Err(WriteError::MachineFailed(reason)));
+}
