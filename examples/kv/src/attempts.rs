@@ -1,25 +1,14 @@
 //! Decides whether a server tries a request again, and what it then tells the client.
 //!
-//! Only the leader can carry out a write. A server that passes one on may get no answer, because the leader
-//! fails or the connection breaks. That attempt may have taken effect, or still may. The server can try again
-//! if the write has a session, but a later attempt that is refused says nothing about the earlier one. Its
-//! answer, "nothing was done", would be untrue.
-//!
-//! ```text
-//!                  Unknown                          Decided
-//!   nothing done ───────────► may have taken effect ───────► this answer
-//!        │                       │
-//!        │ Decided, Refused      │ the time is up, or it can't be sent again
-//!        ▼                       ▼
-//!   this answer               the answer of the unknown attempt
-//! ```
-//!
-//! [`Attempts`] has no clock and no connections: the server tells it how each attempt ended.
+//! The server no longer uses this, because [`raft_host::Host::write_with`] makes these decisions.
+
+#![allow(deprecated, reason = "the deprecated types refer to each other")]
 
 use raft_host::WriteError;
 
 /// The result of an attempt, each with the answer for the client if no other attempt follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[deprecated(note = "use `raft_host::Host::write_with`")]
 pub enum Attempt<A> {
     /// The outcome of the request is known, whatever happened to earlier attempts: for example, it was
     /// applied now, or the session shows that it was applied before.
@@ -45,6 +34,9 @@ impl<A> Attempt<A> {
             WriteError::NotProposed(_) => Attempt::NotDone(answer),
             WriteError::Overloaded
             | WriteError::DiskFull
+            | WriteError::Refused(_)
+            | WriteError::MachineFailed(_)
+            | WriteError::IdReused
             | WriteError::TooLarge { .. }
             | WriteError::Superseded { .. } => Attempt::Refused(answer),
             // An error of a later version says nothing about the outcome.
@@ -53,8 +45,9 @@ impl<A> Attempt<A> {
     }
 }
 
-/// The attempts to carry out one request. See the [module](self).
+/// The attempts to carry out one request. A refused one says nothing about an earlier one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[deprecated(note = "use `raft_host::Host::write_with`")]
 pub enum Attempts<A> {
     /// No attempt has had an effect, and none will.
     #[default]
@@ -110,6 +103,7 @@ mod tests {
 
     #[test]
     fn without_doubt_the_first_refusal_is_the_answer() {
+        assert_eq!(Attempt::of_write(&WriteError::Refused(String::new()), (), true), Refused(()));
         assert_eq!(answer(&[Refused("disk full"), Decided("done")]), ("disk full", 1));
         assert_eq!(answer(&[NotDone("no leader"), Refused("disk full"), Decided("done")]), ("disk full", 2));
         assert_eq!(answer(&[NotDone("no leader"), Decided("done")]), ("done", 2));

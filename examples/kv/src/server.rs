@@ -283,7 +283,8 @@ async fn run_parts(
     let builder = builder.leader_policy(LeaderPolicy::new().priority(options.leader_priority));
     let builder = builder.detect_divergence(true);
     // raft-host refuses all releases that lack these commands.
-    let builder = builder.assume_command_version(raft_kv::command::leases::SINCE);
+    let builder =
+        builder.assume_command_version(raft_kv::command::leases::SINCE).trust_command_versions(true);
     let mut builder = builder.self_repair(true).verify_rate(options.verify_rate).listener(raft_listener);
     if let Some(label) = &options.restored_copy {
         builder = builder.restored_copy(label.as_deref());

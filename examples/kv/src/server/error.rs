@@ -15,8 +15,6 @@ pub(super) enum Error {
     Removed,
     /// A write failed. The error says whether it may still take effect.
     Write(WriteError),
-    /// A write may have taken effect, or still may.
-    Unknown(String),
     /// A read wasn't confirmed.
     Read(ReadError),
     /// Nothing was done, because too many large responses or backups are in flight.
@@ -48,7 +46,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::NoLeader(why) | Error::Unknown(why) => f.write_str(why),
+            Error::NoLeader(why) => f.write_str(why),
             Error::Removed => f.write_str("this node is not a member of the cluster"),
             Error::Write(error) => error.fmt(f),
             Error::Read(ReadError::LeasesAreOff) => {

@@ -1,8 +1,7 @@
 //! The store as a typed service. Both protocols translate to it, and it calls [`raft_host`].
 //!
 //! * [`state`]: its settings and parts
-//! * [`replicated`]: writes and the confirmation of reads, retried while that is safe
-//! * [`confirmations`]: the round trips that reads share
+//! * [`replicated`]: writes and the confirmation of reads
 //! * [`keys`]: reads and writes with revisions
 //! * [`pages`]: reads of any number of keys, and their checksum
 //! * [`leases`]: renewals, and the leader's clock
@@ -12,7 +11,6 @@
 //! * [`urls`]: the members' URLs for etcd's clients
 //! * [`metrics`], [`counters`]: the figures for Prometheus
 
-mod confirmations;
 mod counters;
 mod keys;
 mod leases;
@@ -31,7 +29,7 @@ use crate::task::spawn;
 pub(super) use counters::Counted;
 pub(super) use memory::Charged;
 pub(super) use metrics::METRICS_TYPE;
-pub(super) use replicated::{AGAIN, Proposal};
+pub(super) use replicated::AGAIN;
 pub(super) use state::{Service, Settings};
 pub(super) use watches::WatchStream;
 
@@ -39,11 +37,10 @@ impl Service {
     /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
-        let [a, b, c, d, e] = [(); 5].map(|()| self.clone());
+        let [a, b, c, d] = [(); 4].map(|()| self.clone());
         spawn(async move { a.warn_of_space().await });
-        spawn(async move { b.confirmations.run(&b.node, b.settings.request_timeout).await });
-        spawn(async move { c.run_lease_clock().await });
-        spawn(async move { d.dispatch_changes().await });
-        spawn(async move { e.publish_urls().await });
+        spawn(async move { b.run_lease_clock().await });
+        spawn(async move { c.dispatch_changes().await });
+        spawn(async move { d.publish_urls().await });
     }
 }

@@ -142,9 +142,11 @@ impl Failure {
     /// Reports that a write failed on this node.
     pub(crate) fn of_write(error: &WriteError, with_session: bool) -> Failure {
         match error {
-            WriteError::NotProposed(_) | WriteError::Overloaded | WriteError::Superseded { .. } => {
-                Failure::write_refused(error)
-            }
+            WriteError::NotProposed(_)
+            | WriteError::Overloaded
+            | WriteError::Superseded { .. }
+            | WriteError::Refused(_)
+            | WriteError::MachineFailed(_) => Failure::write_refused(error),
             WriteError::DiskFull => Failure::new(StatusCode::INSUFFICIENT_STORAGE, error, Some("none")),
             WriteError::TooLarge { .. } => Failure::value_too_long(error),
             // An error of a later version says nothing about the outcome.

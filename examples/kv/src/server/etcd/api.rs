@@ -144,7 +144,7 @@ impl From<Unserved> for Error {
             Unserved::NoLeader(_)
             | Unserved::Read(_)
             | Unserved::Write(WriteError::NotProposed(_) | WriteError::Superseded { .. }) => Error::NO_LEADER,
-            Unserved::Unknown(_) | Unserved::Write(_) => Error::TIMEOUT_LEADER_FAILED,
+            Unserved::Write(_) => Error::TIMEOUT_LEADER_FAILED,
         }
     }
 }

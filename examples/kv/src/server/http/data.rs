@@ -4,7 +4,7 @@ use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use raft_core::ReadMode;
-use raft_host::Applied;
+use raft_host::{Applied, WriteOptions, Written};
 use raft_kv::command::Operation;
 use raft_kv::machine::{Answer, Outcome};
 use slog::debug;
@@ -14,7 +14,6 @@ use super::request::conditions::{self, Change, Conditions, Current, TaggedChange
 use super::request::{self, Consistency, Head};
 use super::response;
 use crate::server::error::Error;
-use crate::server::service::Proposal;
 use crate::web::failure::{Failure, INDEX, NODE};
 use crate::web::text;
 
@@ -60,9 +59,9 @@ pub(super) async fn write(
 
 /// Replicates a command. Returns its outcome, and the response that reports it.
 async fn commit(api: &Api, head: &Head, number: u64, command: Bytes) -> Result<(Outcome, Response), Error> {
-    let repeatable = head.session.is_some();
-    let proposal = Proposal { command, number, repeatable, impatient: false, deadline: head.deadline };
-    let (Applied { term, index, output }, leader) = api.service.commit(&proposal).await?;
+    let options =
+        WriteOptions::new().deadline(head.deadline).number(number).idempotent(head.session.is_some());
+    let Written { term, index, output, leader, .. } = api.service.commit(command, options).await?;
     let Answer::Plain(output) = output else { return Err(Error::mismatch()) };
     let applied = Applied { term, index, output };
     let mut response = response::of_write(&applied);
@@ -78,8 +77,8 @@ async fn commit_tagged(
     change: &TaggedChange,
 ) -> Result<Response, Error> {
     api.service.confirm(ReadMode::Quorum, head.deadline).await?;
-    let node = &api.service.node;
-    let mut current = node.read_stale(|machine| machine.get(&change.key).map(|found| found.value.clone()));
+    let mut current =
+        api.service.local(|machine| machine.get(&change.key).map(|found| found.value.clone())).await?;
     loop {
         let command = match request::encode(head, change.operation(current)) {
             Ok(command) => command,
@@ -127,7 +126,8 @@ pub(super) async fn read(
     key: &[u8],
 ) -> Result<Response, Failure> {
     confirm(api, head, consistency).await?;
-    let mut response = api.service.node.read_stale(|machine| response::of_read(machine, key));
+    let read = api.service.local(|machine| response::of_read(machine, key));
+    let mut response = read.await.map_err(Failure::read_refused)?;
     conditions::tag(&mut response);
     if head.uri.path() == "/get" {
         response::show_as_text(&mut response);

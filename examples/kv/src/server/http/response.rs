@@ -156,7 +156,6 @@ impl Failure {
     pub(super) fn of_unserved_write(error: Error, with_session: bool) -> Failure {
         match error {
             Error::Write(error) => Failure::of_write(&error, with_session),
-            Error::Unknown(why) => Failure::write_unknown(why, with_session),
             Error::Full => Failure::new(StatusCode::INSUFFICIENT_STORAGE, error, Some("none")),
             error => Failure::write_refused(error),
         }

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use raft_core::ReadMode;
+use raft_host::WriteOptions;
 use raft_kv::command::import::{Import, MAX_LENGTH, SINCE, Step};
 use raft_kv::machine::{Answer, ImportError};
 use serde_json::json;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::api::{Api, Shared};
 use super::request::Head;
 use crate::server::error::Error;
-use crate::server::service::{AGAIN, Proposal};
+use crate::server::service::AGAIN;
 use crate::web::failure::{self, Failure};
 
 /// The time in which the nodes of a new cluster learn each other's version, once they have a leader.
@@ -56,10 +57,9 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
         // The client has asked another node before, so this one probably lags behind.
         return Err(Failure::write_refused("this node doesn't know yet that all nodes can restore"));
     }
-    let (command, number) = (body.bytes.clone(), service.node.next_write());
-    let proposal = Proposal { command, number, repeatable: true, impatient: false, deadline: head.deadline };
+    let options = WriteOptions::new().deadline(head.deadline).idempotent(true);
     let unserved = |error| Failure::of_unserved_write(error, true);
-    let revision = match service.commit(&proposal).await.map_err(unserved)?.0.output {
+    let revision = match service.commit(body.bytes.clone(), options).await.map_err(unserved)?.output {
         Answer::Imported(Ok(revision)) => revision,
         Answer::Imported(Err(error @ ImportError::TooLarge { .. })) => {
             return Err(Failure::conflict(format!("{error}; raise it with `raft-kv limit`")));

@@ -3,6 +3,7 @@
 //! A small read runs under the state machine's lock. Any other runs on a pinned state, so that writes go on.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use raft_core::ReadMode;
 use raft_etcd::messages::{
@@ -10,12 +11,13 @@ use raft_etcd::messages::{
     Written,
 };
 use raft_etcd::{Code, check};
+use raft_host::WriteOptions;
 use raft_kv::command::etcd;
 use raft_kv::machine::{Answer, Cost, MAX_READ_WORK, MAX_RESPONSE, Pinned, View};
 use tokio::time::{Instant, sleep};
 
 use super::memory::{Charged, QUICK, SMALL};
-use super::replicated::{AGAIN, Proposal};
+use super::replicated::AGAIN;
 use super::state::Service;
 use crate::server::error::Error;
 
@@ -25,6 +27,8 @@ pub(super) const UNDER_LOCK: u64 = 1024;
 const MIN_LIMIT: usize = 3 << 19;
 /// The number of leases at which no further one is granted.
 const MAX_LEASES: usize = 1_000_000;
+/// The time without a leader after which a write ends, because etcd's clients prefer an early error.
+const LEADERLESS_WRITE: Duration = Duration::from_millis(700);
 
 type Stored<T> = Result<T, raft_etcd::Error>;
 
@@ -109,7 +113,7 @@ impl Service {
     /// Starts to count revisions, unless this was done before. The other methods need that.
     pub(in crate::server) async fn enable(&self, deadline: Instant) -> Result<(), Error> {
         while !self.is_enabled.load(Ordering::Relaxed) {
-            if self.node.read_stale(|machine| machine.view().is_some()) {
+            if self.local(|machine| machine.view().is_some()).await? {
                 self.is_enabled.store(true, Ordering::Relaxed);
             } else if self.node.command_version() >= etcd::SINCE {
                 Box::pin(self.write(Write::Enable(EnableRequest {}), 1, deadline)).await?;
@@ -157,9 +161,12 @@ impl Service {
         // The size is known only when the write can no longer be refused.
         let most = (MAX_RESPONSE * weight).min(self.settings.max_response_memory);
         let reserved = if is_large { Some(self.reserve(most, deadline).await?) } else { None };
-        let number = self.node.next_write();
-        let proposal = &Proposal { command, number, repeatable: false, impatient: true, deadline };
-        let Answer::Etcd(written) = self.commit(proposal).await?.0.output else {
+        let mut options = WriteOptions::new().deadline(deadline);
+        // A caller that allows more than the usual time needs to know the outcome.
+        if deadline <= self.deadline() {
+            options = options.leaderless_timeout(LEADERLESS_WRITE);
+        }
+        let Answer::Etcd(written) = self.commit(command, options).await?.output else {
             return Err(Error::mismatch());
         };
         let written = written?;
@@ -208,7 +215,7 @@ impl Service {
         weight: u64,
         deadline: Instant,
     ) -> Result<Charged<R::Response>, Error> {
-        let begun = self.node.read_stale(|machine| {
+        let begun = self.local(|machine| {
             let view = machine.view().ok_or(raft_etcd::Error::NO_LEADER)?;
             match request.cost(view, UNDER_LOCK)? {
                 Some(cost) if cost.bytes.saturating_mul(weight) <= SMALL => {
@@ -216,8 +223,8 @@ impl Service {
                 }
                 cost => Ok(Begun::Pinned(machine.pin().ok_or(raft_etcd::Error::NO_LEADER)?, cost)),
             }
-        })?;
-        match begun {
+        });
+        match begun.await?? {
             Begun::Done(response) => Ok(Charged::free(response)),
             Begun::Pinned(pinned, cost) => {
                 Box::pin(self.read_pinned(request, pinned, cost, weight, deadline)).await

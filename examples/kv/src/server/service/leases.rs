@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_etcd::messages::RangeRequest;
+use raft_host::WriteOptions;
 use raft_kv::command::leases::{LeaseCommand, SINCE};
 use raft_kv::machine::{Answer, View};
 use raft_kv_store::ticker::{INTERVAL, Ticker};
@@ -14,7 +15,6 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::memory::Charged;
-use super::replicated::Proposal;
 use super::state::Service;
 use crate::server::error::Error;
 
@@ -60,9 +60,8 @@ impl Service {
     pub(in crate::server) async fn renew(&self, ids: Vec<i64>) -> Result<(i64, Vec<i64>), Error> {
         let deadline = self.deadline();
         self.await_version(SINCE, deadline).await?;
-        let (command, number) = (LeaseCommand::Renew(ids).encode(), self.node.next_write());
-        let proposal = Proposal { command, number, repeatable: true, impatient: false, deadline };
-        match self.commit(&proposal).await?.0.output {
+        let options = WriteOptions::new().deadline(deadline).idempotent(true);
+        match self.commit(LeaseCommand::Renew(ids).encode(), options).await?.output {
             Answer::Renewed(renewed) => Ok((renewed.revision, renewed.ttls)),
             _ => Err(Error::mismatch()),
         }
@@ -135,7 +134,8 @@ impl Service {
                 continue;
             };
             let command = LeaseCommand::Tick(made.tick).encode();
-            let applied = self.here.write_by(self.deadline(), self.here.next_write(), command).await;
+            let options = WriteOptions::new().deadline(self.deadline()).single_attempt(true);
+            let applied = self.here.write_with(command, options).await;
             let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else {
                 // Renewals fail too, for example because the disk is full. So this time must not count.
                 ticker = Ticker::default();

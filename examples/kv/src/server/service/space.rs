@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use raft_host::WriteOptions;
 use raft_kv::command::settings::{self, Setting};
 use raft_kv::machine::{Answer, Outcome, Space};
 use slog::{info, warn};
 use tokio::time::{Instant, sleep};
 
-use super::replicated::Proposal;
 use super::state::Service;
 use crate::server::error::Error;
 
@@ -75,10 +75,9 @@ impl Service {
     /// Changes a setting of the cluster, and waits until this node shows it.
     pub(in crate::server) async fn set(&self, setting: &Setting, deadline: Instant) -> Result<(), Error> {
         self.await_version(settings::SINCE, deadline).await?;
-        let (command, number) = (setting.encode(), self.node.next_write());
         // A late repetition could undo the change of another operator.
-        let proposal = Proposal { command, number, repeatable: false, impatient: false, deadline };
-        let Answer::Plain(Outcome::Done) = self.commit(&proposal).await?.0.output else {
+        let options = WriteOptions::new().deadline(deadline).idempotent(false);
+        let Answer::Plain(Outcome::Done) = self.commit(setting.encode(), options).await?.output else {
             return Err(Error::mismatch());
         };
         info!(self.settings.log, "setting changed"; "to" => ?setting);

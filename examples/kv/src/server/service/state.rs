@@ -13,7 +13,6 @@ use slog::Logger;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::confirmations::Confirmations;
 use super::memory::{Charged, Memory};
 use crate::access::{Denied, Identity, Right};
 use crate::server::budget::Budget;
@@ -71,7 +70,6 @@ pub(in crate::server) struct Service {
     pub(in crate::server) requests: Budget,
     /// A handle that doesn't forward.
     pub(super) here: Host<Replica>,
-    pub(super) confirmations: Confirmations,
     pub(super) responses: Memory,
     pub(super) events: Memory,
     /// A permit for each thread that may do long reads.
@@ -98,7 +96,6 @@ impl Service {
             readers: Arc::new(Semaphore::new(threads)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
             checksums: Semaphore::new(1),
-            confirmations: Confirmations::default(),
             is_enabled: AtomicBool::new(false),
             watches: Mutex::default(),
             opened: Notify::new(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::http::Method;
 use futures_util::future::join_all;
 use raft_core::{ReadMode, RoleKind};
+use raft_host::WriteOptions;
 use raft_kv::command::settings::{MAX_URL, SINCE, Setting};
 use raft_proto::NodeId;
 use slog::info;
@@ -82,7 +83,8 @@ impl Service {
         let (own, url) = (self.settings.id.get(), self.settings.etcd_url.clone());
         let url = url.filter(|url| url.len() <= MAX_URL);
         let publish = |id, url| {
-            self.node.write_by(self.deadline(), self.node.next_write(), Setting::ClientUrl(id, url).encode())
+            let options = WriteOptions::new().deadline(self.deadline()).single_attempt(true);
+            self.node.write_with(Setting::ClientUrl(id, url).encode(), options)
         };
         if self.published(own) != url && self.member_ids().await?.contains(&own) {
             // After a restart, the entry may not be applied yet.
