@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use raft_driver::Uid;
-use raft_driver::driver::{Changed, Status};
+use raft_driver::driver::{Changed, Members, Status};
 use raft_driver::health::{ClusterHealth, NodeHealth};
 use raft_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
@@ -133,7 +133,7 @@ impl fmt::Display for Response {
             }
             Response::Changed(MemberChange { happened, changed, warning }) => {
                 let warning = warning.as_ref().map(|why| format!("; warning: {why}")).unwrap_or_default();
-                write!(f, "{happened}{warning}; voters: {:?}", changed.now.voters)
+                write!(f, "{happened}{warning}; voters: {:?}", Members::of(&changed.now).voters)
             }
             Response::Metrics(text) | Response::Done(text) => f.write_str(text),
         }
