@@ -5,7 +5,9 @@ use std::io::{self, Read, stdin};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_host::{Consistency, GroupId, Host, Index, NodeId, Options, StateMachine, WriteSnapshot};
+use raft_host::{
+    Consistency, GroupId, Host, Index, LeaderPolicy, NodeId, Options, StateMachine, WriteSnapshot,
+};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Runtime;
 
@@ -42,11 +44,11 @@ struct Counters {
 
 impl Counters {
     async fn start(options: Options, groups: u64) -> Result<Counters, Box<dyn Error>> {
-        // A node that joins learns the voters of each group from its leader, or has them on its disk.
-        let initial = options.members.keys().filter(|_| !options.join);
+        // The cluster bootstraps each group once, so a node may pass the voters at each start.
         let (id, voters): (_, Vec<NodeId>) =
-            (options.id, initial.filter_map(|id| NodeId::new(*id)).collect());
-        let first = Host::builder(options).start(Counter::default()).await?;
+            (options.id, options.members.keys().filter_map(|id| NodeId::new(*id)).collect());
+        let builder = Host::builder(options).manage_groups(true).self_repair(true).detect_divergence(true);
+        let first = builder.leader_policy(LeaderPolicy::new()).start(Counter::default()).await?;
         let (mut all, memory_before) = (vec![first.clone()], memory());
         // At the same time, because each waits for its turn on the node's thread.
         let start = |group| {

@@ -136,8 +136,8 @@ pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 pub use raft_driver::simulation;
 #[doc(inline)]
 pub use raft_driver::{
-    AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, MAX_COMMAND, Machine, OnDisk, Record,
-    RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health, repair,
+    AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, GroupList, MAX_COMMAND, Machine,
+    OnDisk, Record, RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health, repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use recovery::{Recovery, Survivor};

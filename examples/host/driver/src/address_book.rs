@@ -12,6 +12,7 @@ use raft_proto::{ConfState, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::fatal::Fatal;
+use crate::group_list::GroupList;
 use crate::timeline::Timeline;
 
 /// The first version of commands, which every program knows.
@@ -51,6 +52,9 @@ pub struct AddressBook {
     /// Whether the operator keeps `commands` and `stamps` from rising.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) held: Option<bool>,
+    /// In the first group: the other groups.
+    #[serde(default, skip_serializing_if = "GroupList::is_blank")]
+    pub(crate) groups: GroupList,
     /// In a snapshot: its contents.
     #[serde(default, skip_serializing_if = "Layout::is_state")]
     pub(crate) layout: Layout,
@@ -111,6 +115,11 @@ impl AddressBook {
         self.directories.get(&id.get()).copied()
     }
 
+    /// Returns the cluster's other groups, if this is the book of the first one.
+    pub fn groups(&self) -> &GroupList {
+        &self.groups
+    }
+
     /// Returns whether this data directory was replaced by another. It must never take part again.
     pub fn is_retired(&self, directory: Uid) -> bool {
         self.retired.contains(&directory)
@@ -135,11 +144,13 @@ impl AddressBook {
         self.stamps |= change.stamps;
         self.held = change.held.or(self.held);
         self.addrs.extend(change.addrs);
+        self.groups.merge(change.groups);
         for id in change.renewed {
             if let Some(old) = self.directories.remove(&id)
                 && change.directories.get(&id) != Some(&old)
             {
                 self.retired.insert(old);
+                self.groups.on_directory_lost(id);
             }
         }
         for (id, directory) in change.directories {
@@ -147,6 +158,7 @@ impl AddressBook {
         }
         let is_member = |id: &u64| members(now).any(|member| member.get() == *id);
         self.addrs.retain(|id, _| is_member(id));
+        self.directories.keys().filter(|id| !is_member(id)).for_each(|id| self.groups.on_directory_lost(*id));
         self.directories.retain(|id, _| is_member(id));
     }
 

@@ -211,6 +211,10 @@ impl Disk {
         let (mut logs, mut latest) = (BTreeMap::new(), BTreeMap::new());
         let cache_bytes = options.cache_bytes / (recovered.groups.len() as u64).max(1);
         for (group, (state, places)) in recovered.groups {
+            // A deleted group ends with this state.
+            if state == State::default() {
+                continue;
+            }
             let view = check_log(&data_dir, state, places, cache_bytes)?;
             check_snapshot(&data_dir, &snapshots.group(group), &view)?;
             latest.extend(view.state.snapshot.clone().map(|snapshot| (group, snapshot)));

@@ -39,6 +39,7 @@
 
 pub(crate) mod admin;
 mod barrier;
+mod bootstrap;
 mod catch_up;
 mod delivery;
 mod digests;
@@ -50,6 +51,7 @@ mod healing;
 mod health;
 mod late_snapshot;
 mod leading;
+mod listing;
 mod lost_appends;
 mod machine_health;
 mod membership;
@@ -94,6 +96,7 @@ use disk_health::DiskHealth;
 use divergence::Divergence;
 use forwarding::Forwarding;
 use late_snapshot::LateSnapshot;
+use listing::Listing;
 use lost_appends::LostAppends;
 use machine_health::MachineHealth;
 use peers::Peers;
@@ -123,6 +126,7 @@ pub use crate::sync_times::{SyncTime, SyncTimes};
 pub use crate::write::{Applied, Write, WriteError};
 pub use admin::{AdminError, Change, Changed, Transfer};
 pub use forwarding::ReceivedCall;
+pub use listing::{Consent, GroupChanges};
 pub use membership::{Member, SetMember};
 pub use offers::Offering;
 pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name};
@@ -153,6 +157,10 @@ pub struct Driver<M: Machine, S> {
     digests: Digests,
     late_snapshot: LateSnapshot,
 
+    // The other groups.
+    listing: Listing,
+    awaits_bootstrap: bool,
+
     // The callers.
     callers: Callers<M::Output>,
     forwarding: Forwarding<M::Output>,
@@ -180,6 +188,10 @@ pub struct Driver<M: Machine, S> {
 
     trace: WriteTrace,
     log: Logger,
+}
+
+fn start_core<S: Storage>(config: Config, storage: S, log: &Logger) -> Result<RawNode<S>, StartError> {
+    RawNode::builder(config).logger(log).sync_changes(true).start(storage)
 }
 
 impl<M: StateMachine, S: Storage> Driver<M, S> {
@@ -224,7 +236,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (id, seed) = (config.id, config.seed);
         // Committed entries are applied without waiting for the disk, so they must be durable before.
         let config = Config { applied: index, async_writes: true, ..config };
-        let raft = RawNode::builder(config).logger(&log).sync_changes(true).start(storage)?;
+        let raft = start_core(config, storage, &log)?;
         let snapshots = if M::IS_ON_DISK {
             Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
         } else {
@@ -238,7 +250,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             AddressBook { layout: Layout::State, ..book },
             LogPosition::new(term, index),
         );
-        let driver = Driver {
+        let mut driver = Driver {
             group,
             ticks: 0,
             clock: Clock::new(!raft.config().lease_reads),
@@ -251,6 +263,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             divergence: Divergence::default(),
             digests: Digests::default(),
             late_snapshot: LateSnapshot::default(),
+            listing: Listing::new(raft.commit_index()),
+            awaits_bootstrap: false,
             callers: Callers::new(),
             forwarding: Forwarding::new(seed),
             screening: Screening::default(),
@@ -272,6 +286,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         };
         driver.mailbox.set_applied(index);
         driver.machine.publish(&driver.roster.book);
+        driver.on_list_changed(index);
         Ok(driver)
     }
 
@@ -292,6 +307,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.review_leadership(&own);
         self.watch_appends();
         self.complete_address_book();
+        self.maintain_list();
         if self.raft.leader().is_some()
             && let Some(snapshot) = self.late_snapshot.take()
         {
@@ -325,6 +341,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// A snapshot is also valid if its sender has been replaced as leader while it sent it, because it holds
     /// only committed entries. The new leader gets the answer.
     pub fn step(&mut self, message: Message) {
+        if self.awaits_bootstrap && !divergence::is_from_leader(&message.body) {
+            return;
+        }
+        self.awaits_bootstrap = false;
         let adopted = self.late_snapshot.adopt(message, self.raft.term(), self.raft.leader());
         let Some(message) = adopted.filter(|message| !self.exceeds_backlog(message)) else { return };
         let Some(message) = self.admit(message) else { return };

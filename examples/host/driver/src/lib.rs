@@ -27,6 +27,7 @@ pub mod disk;
 pub mod driver;
 mod fatal;
 mod group;
+mod group_list;
 #[doc(hidden)]
 pub mod handshake;
 pub mod health;
@@ -55,6 +56,7 @@ pub use address_book::{AddressBook, Uid};
 pub use bytes::Bytes;
 pub use fatal::Fatal;
 pub use group::GroupId;
+pub use group_list::GroupList;
 pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };

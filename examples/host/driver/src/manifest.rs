@@ -13,7 +13,7 @@ use crate::group::GroupId;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     pub(crate) cluster: Option<Uid>,
-    /// The groups that have had a leader.
+    /// The groups that count on this node. The cluster's list doesn't have their members.
     pub(crate) groups: BTreeMap<u64, Membership>,
     pub(crate) is_repaired: bool,
     /// The label of the last restored copy that was set aside.
@@ -23,7 +23,6 @@ pub struct Manifest {
 /// A node's part in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Membership {
-    Outside,
     /// The only member.
     Alone,
     /// One of two voters, with this other one.
@@ -37,7 +36,9 @@ impl Manifest {
     pub fn note(&mut self, group: GroupId, me: NodeId, state: &ConfState, book: &AddressBook) -> bool {
         let Some(cluster) = book.cluster() else { return false };
         let membership = match state.voters[..] {
-            _ if !members(state).any(|id| id == me) => Membership::Outside,
+            _ if group != GroupId::FIRST && !members(state).any(|id| id == me) => {
+                return self.groups.remove(&group.0).is_some();
+            }
             _ if members(state).all(|id| id == me) => Membership::Alone,
             [own, other] | [other, own] if own == me && state.voters_outgoing.is_empty() => {
                 Membership::Pair(other)
@@ -45,7 +46,8 @@ impl Manifest {
             _ => Membership::Member,
         };
         let is_new_cluster = group == GroupId::FIRST && self.cluster.replace(cluster) != Some(cluster);
-        self.groups.insert(group.0, membership) != Some(membership) || is_new_cluster
+        let deleted = book.groups.deleted.iter().filter_map(|group| self.groups.remove(group)).count();
+        self.groups.insert(group.0, membership) != Some(membership) || is_new_cluster || deleted > 0
     }
 
     /// Returns the identity of the cluster, if it is known.
@@ -53,9 +55,8 @@ impl Manifest {
         self.cluster
     }
 
-    /// Returns whether a group has had a leader. **Start such a group without voters**, so that an empty log
-    /// never bootstraps it again.
-    pub fn has_begun(&self, group: GroupId) -> bool {
+    /// Returns whether the node is known to be a member of this group.
+    pub fn contains(&self, group: GroupId) -> bool {
         self.groups.contains_key(&group.0)
     }
 

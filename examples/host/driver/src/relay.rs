@@ -12,6 +12,9 @@
 //! 8, 0, JSON                                                                 Compare
 //! 12, id                                                                     Inquiry
 //! 13, id, index, then for each refusal its position (4), length (4), text    Screened
+//! 20, 0, JSON                                                                Groups
+//! 21, 0                                                                      ListGroups
+//! 22, id, request                                                            MemberCall
 //! ```
 //!
 //! Numbers are big-endian, and have eight bytes unless noted.
@@ -20,6 +23,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, Term};
 
 use crate::comparison::Comparison;
+use crate::group_list::GroupList;
 use crate::report::Report;
 
 /// A request to a leader, its reply, or a report. The requesting node chooses the `id`.
@@ -93,6 +97,17 @@ pub enum Relay {
     Report(Box<Report>),
     /// Compares the logs or the states of any two members.
     Compare(Comparison),
+    /// Facts for the leader's list of groups, or the reply to `ListGroups`.
+    Groups(Box<GroupList>),
+    /// Asks any node for its list of groups.
+    ListGroups,
+    /// A call to a member that needn't lead.
+    MemberCall {
+        /// The number of the request.
+        id: u64,
+        /// The request.
+        request: Bytes,
+    },
 }
 
 /// The reason why a node hasn't proposed commands.
@@ -112,7 +127,13 @@ impl Relay {
     pub fn protocol(&self) -> u32 {
         u32::from(matches!(
             self,
-            Relay::Report(_) | Relay::Compare(_) | Relay::Inquiry { .. } | Relay::Screened { .. }
+            Relay::Report(_)
+                | Relay::Compare(_)
+                | Relay::Inquiry { .. }
+                | Relay::Groups(_)
+                | Relay::ListGroups
+                | Relay::MemberCall { .. }
+                | Relay::Screened { .. }
         ))
     }
 
@@ -158,6 +179,15 @@ impl Relay {
             }
             Relay::Reply { id, reply: None } => begin(5, id),
             Relay::Inquiry { id } => begin(12, id),
+            Relay::Groups(list) => {
+                begin(20, &0);
+                out.put_slice(&list.encode());
+            }
+            Relay::ListGroups => begin(21, &0),
+            Relay::MemberCall { id, request } => {
+                begin(22, id);
+                out.put_slice(request);
+            }
             Relay::Poll { id, commit } => {
                 begin(6, id);
                 out.put_u64(commit.get());
@@ -206,6 +236,9 @@ impl Relay {
                 }
                 Relay::Screened { id, first, refused }
             }
+            20 => Relay::Groups(Box::new(GroupList::decode(&std::mem::take(&mut from))?)),
+            21 => Relay::ListGroups,
+            22 => Relay::MemberCall { id, request: std::mem::take(&mut from) },
             _ => return None,
         };
         from.is_empty().then_some(relay)
@@ -239,6 +272,9 @@ mod tests {
                 first: Index::new(3),
                 refused: vec![(0, "new".into()), (2, "".into())],
             },
+            Relay::Groups(Box::default()),
+            Relay::ListGroups,
+            Relay::MemberCall { id: 11, request: "y".into() },
             Relay::Poll { id: 8, commit: Index::new(9) },
             Relay::Report(Box::new(Report { disk_wait: 10, ..Report::default() })),
         ] {

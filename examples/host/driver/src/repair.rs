@@ -15,7 +15,8 @@
 //! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::Marks::store) it.
 //! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
 //!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].
-//! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits).
+//! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits). Ask them for their
+//!    [lists of groups](Repair::on_groups).
 //! 4. After its [`verdict`](Repair::verdict), [set the files aside](crate::disk::Unusable::set_aside).
 //! 5. Start the node with new state machines, as the manifest says.
 
@@ -30,6 +31,7 @@ use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
 
 use crate::address_book::Uid;
 use crate::group::GroupId;
+use crate::group_list::GroupList;
 pub use crate::manifest::Manifest;
 use crate::manifest::Membership;
 
@@ -67,7 +69,11 @@ impl fmt::Display for Wait {
                 write!(f, "the cluster has no healthy majority without this node. {WAY_OUT}")
             }
             Wait::NoMajority(group) => {
-                write!(f, "group {group} has no healthy majority without this node. {WAY_OUT}")
+                write!(
+                    f,
+                    "group {group} has no healthy majority without this node. {WAY_OUT}. To give up only \
+                     this group, delete it through another node"
+                )
             }
             Wait::Limit => write!(
                 f,
@@ -87,11 +93,16 @@ pub struct Repair {
     sets_aside: usize,
     seed: u64,
     ticks: u64,
-    listen_ticks: u64,
     /// The tick of the first message from a group.
     contacted: Option<u64>,
     /// The groups that have confirmed their majority in this round.
     confirmed: BTreeSet<GroupId>,
+    /// Whether the manifest is lost, so that the node may be a member of any group in the list.
+    is_manifest_lost: bool,
+    /// The lists of the peers, merged.
+    list: Option<GroupList>,
+    /// Whether a peer that keeps a list has connected.
+    expects_list: bool,
 }
 
 impl Repair {
@@ -104,7 +115,7 @@ impl Repair {
         sets_aside: usize,
         seed: u64,
     ) -> Repair {
-        let listen_ticks = if manifest.groups.is_empty() { DISCOVERY_TICKS } else { LISTEN_TICKS };
+        let is_manifest_lost = manifest.groups.is_empty();
         manifest.groups.entry(GroupId::FIRST.0).or_insert(Membership::Alone);
         let confirmed = BTreeSet::new();
         Repair {
@@ -114,7 +125,9 @@ impl Repair {
             sets_aside,
             seed,
             ticks: 0,
-            listen_ticks,
+            is_manifest_lost,
+            list: None,
+            expects_list: false,
             contacted: None,
             confirmed,
         }
@@ -147,6 +160,9 @@ impl Repair {
 
     /// Handles a message from an admitted peer. Returns a message to send to it.
     pub fn step(&mut self, group: GroupId, message: &Message) -> Option<Message> {
+        if self.list.as_ref().is_some_and(|list| list.is_deleted(group)) {
+            return None;
+        }
         let leads = match &message.body {
             Body::Heartbeat(_) | Body::AppendEntries(_) => true,
             // A candidate without entries has a new group, or a new disk.
@@ -171,8 +187,18 @@ impl Repair {
 
     /// Returns the requests to send to a peer when it connects, in case it leads a group that has removed
     /// this node and so doesn't contact it. Send none to a peer with [protocol](crate::driver::PROTOCOL) 0.
-    pub fn requests(&self, to: NodeId) -> Vec<(GroupId, Message)> {
+    pub fn requests(&mut self, to: NodeId) -> Vec<(GroupId, Message)> {
+        self.expects_list = true;
         self.unconfirmed().map(|group| (group, self.request(to))).collect()
+    }
+
+    /// Handles a peer's reply to [`ListGroups`](crate::driver::Relay::ListGroups), which you must send
+    /// together with the [`requests`](Repair::requests). Returns further requests for that peer.
+    pub fn on_groups(&mut self, from: NodeId, list: GroupList) -> Vec<(GroupId, Message)> {
+        let known = self.list.get_or_insert_default();
+        known.merge(list);
+        self.manifest.groups.retain(|group, _| !known.is_deleted(GroupId(*group)));
+        if self.is_manifest_lost { self.requests(from) } else { Vec::new() }
     }
 
     fn request(&self, to: NodeId) -> Message {
@@ -185,9 +211,14 @@ impl Repair {
     }
 
     fn unconfirmed(&self) -> impl Iterator<Item = GroupId> {
-        let groups = self.manifest.groups.iter().map(|(group, membership)| (GroupId(*group), *membership));
-        let needed = groups.filter(|(group, it)| *it != Membership::Outside || *group == GroupId::FIRST);
-        needed.map(|(group, _)| group).filter(|group| !self.confirmed.contains(group))
+        let listed = self.list.iter().filter(|_| self.is_manifest_lost).flat_map(|list| &list.begun);
+        let others = listed.filter(|group| !self.manifest.groups.contains_key(group));
+        self.manifest
+            .groups
+            .keys()
+            .chain(others)
+            .map(|group| GroupId(*group))
+            .filter(|group| !self.confirmed.contains(group))
     }
 
     /// Returns the manifest of the repaired node, if the files may be set aside now.
@@ -203,10 +234,12 @@ impl Repair {
             }
             None => return Err(Wait::NoMajority(GroupId::FIRST)),
         };
+        let listen_ticks = if self.is_manifest_lost { DISCOVERY_TICKS } else { LISTEN_TICKS };
         let is_early = self.ticks % ROUND_TICKS < LISTEN_TICKS;
         match self.unconfirmed().next() {
-            _ if listened < self.listen_ticks || is_early => Err(Wait::Listening),
+            _ if listened < listen_ticks || is_early => Err(Wait::Listening),
             Some(group) => Err(Wait::NoMajority(group)),
+            None if self.is_manifest_lost && self.expects_list && self.list.is_none() => Err(Wait::Listening),
             None if self.sets_aside >= MAX_SET_ASIDE => Err(Wait::Limit),
             None => Ok(Manifest { is_repaired: true, ..self.manifest.clone() }),
         }

@@ -51,6 +51,10 @@ pub struct Report {
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
     pub requested_term: Term,
+    /// In the first group: a digest of the [list of groups](crate::GroupList).
+    pub groups: u64,
+    /// In the first group: whether the node has a group whose first leader that list doesn't record.
+    pub has_unlisted_groups: bool,
     /// From a leader: the problems of members that they can't see themselves. From any node: that the
     /// receiver is no member.
     pub verdicts: Vec<(NodeId, ProblemKind)>,

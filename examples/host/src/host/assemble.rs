@@ -9,7 +9,7 @@ use raft_driver::driver::{PROTOCOL, ReceivedCall};
 use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
 use raft_driver::{GroupId, Machine, Uid};
-use raft_proto::{ConfState, NodeId};
+use raft_proto::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -89,7 +89,8 @@ pub(super) fn assemble<M: Machine>(
         snapshots: snapshots.clone(),
     };
     // Its configuration was set when the directory was created.
-    let mut first = starter.start(GroupId::FIRST, ConfState::default(), machine)?;
+    let mut first = starter.start(GroupId::FIRST, Vec::new(), machine)?;
+    starter.reader.groups().into_iter().for_each(|group| first.driver.on_group_begun(group));
 
     let own = identity(options, &listener, directory, M::KNOWN_COMMANDS)?;
     let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
@@ -125,6 +126,7 @@ pub(super) fn assemble<M: Machine>(
         groups: HashMap::new(),
         awake: BTreeSet::new(),
         due: Vec::new(),
+        reader: starter.reader.clone(),
         neighbours: Neighbours::default(),
         snapshots,
         inbox,
@@ -142,6 +144,6 @@ pub(super) fn assemble<M: Machine>(
     };
     first.publish(&event_loop.transport);
     let shared = first.shared.clone();
-    event_loop.add(first);
+    event_loop.add(first)?;
     Ok(Assembled { event_loop, disk_thread, queues: Queues { inputs, peers }, starter, first: shared, calls })
 }

@@ -33,6 +33,7 @@ pub(super) struct Settings {
     pub(super) leader_policy: Option<LeaderPolicy>,
     pub(super) detect_divergence: bool,
     pub(super) stop_on_drop: bool,
+    pub(super) manage_groups: bool,
     pub(super) self_repair: bool,
     pub(super) verify_rate: Option<u64>,
     pub(super) is_restored_copy: bool,
@@ -159,6 +160,19 @@ impl<M> HostBuilder<M> {
     /// [repair](HostBuilder::self_repair), when the reason changes, and once a minute. It must not block.
     pub fn on_repair_wait(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> HostBuilder<M> {
         self.settings.on_repair_wait = Some(Callback(Arc::new(report)));
+        self
+    }
+
+    /// Lets the first group govern the [other groups](crate::Host::group). Enable this on all nodes. Default
+    /// false.
+    ///
+    /// - A new group holds its first election only after the first group has recorded it. So no group is
+    ///   bootstrapped twice, whatever voters a node with a lost disk passes. That needs a majority, and a
+    ///   leader that is later than commit 59cd4ac8. [`self_repair`](HostBuilder::self_repair) implies it.
+    /// - A node that you [remove](crate::Host::remove) from the first group or replace there leaves all
+    ///   other groups before, unless you force the change.
+    pub fn manage_groups(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.manage_groups = enabled;
         self
     }
 

@@ -30,6 +30,8 @@ pub(super) enum Job {
     /// A snapshot made by this node. The group's log up to it can be discarded, except for the entries after
     /// this index.
     Record(GroupId, Snapshot, Option<Index>),
+    /// Groups that have stopped, and whose data can be discarded.
+    Delete(Vec<GroupId>),
     /// A step of healing. The sender gets the snapshots that it waits for.
     Heal(Sender<Vec<Need>>),
 }
@@ -67,6 +69,7 @@ pub(super) struct Jobs {
     sync: bool,
     messages: Vec<(GroupId, Message)>,
     record: Option<(GroupId, Snapshot, Option<Index>)>,
+    deleted: Vec<GroupId>,
     heal: Option<Sender<Vec<Need>>>,
 }
 
@@ -84,6 +87,10 @@ impl Jobs {
                     self.batches.push(batch);
                 }
                 !last
+            }
+            Job::Delete(groups) => {
+                self.deleted = groups;
+                false
             }
             Job::Heal(answer) => {
                 self.heal = Some(answer);
@@ -265,6 +272,9 @@ impl<M: Machine> DiskThread<M> {
             self.store(|writer| writer.record_snapshot(group, &snapshot, keep_after))?;
             let index = snapshot.metadata.index.get();
             info!(self.log, "compacted the log"; "group" => group.0, "snapshot" => index);
+        }
+        if !jobs.deleted.is_empty() {
+            self.store(|writer| writer.delete_groups(&jobs.deleted))?;
         }
         // Copies would use up the space that is left for votes.
         if let Some(answer) = jobs.heal.filter(|_| self.full_at.is_none()) {

@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 use std::{fmt, io};
 
+use raft_driver::GroupId;
 use raft_driver::disk::DiskError;
 use raft_driver::driver::OpenError;
 use raft_driver::internal::describe_panic;
@@ -28,6 +29,8 @@ pub enum StartError {
     Machine(String),
     /// A thread can't be started.
     Thread(io::Error),
+    /// The group was [deleted](crate::Host::delete_group).
+    Deleted(GroupId),
 }
 
 impl StartError {
@@ -47,6 +50,7 @@ impl fmt::Display for StartError {
             StartError::Core(error) => write!(f, "the node can't start: {error}"),
             StartError::Restore(why) => write!(f, "can't restore the state machine: {why}"),
             StartError::Machine(why) => write!(f, "can't start the state machine: {why}"),
+            StartError::Deleted(id) => write!(f, "group {id} was deleted: use another id for a new group"),
             StartError::Thread(error) => write!(f, "can't start a thread: {error}"),
         }
     }

@@ -13,6 +13,7 @@
 //! message wakes no other thread on its way, and a busy program can't delay it.
 
 mod digest_thread;
+mod groups;
 mod snapshot_thread;
 
 use std::collections::{BTreeSet, HashMap};
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use raft_driver::disk::{Need, SnapshotStore};
+use raft_driver::disk::{LogReader, Need, SnapshotStore};
 use raft_driver::driver::{Fatal, Formats, ReceivedCall, Relay, SnapshotJob};
 use raft_driver::health::NodeHealth;
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
@@ -66,6 +67,7 @@ pub(super) struct EventLoop<M: Machine> {
     /// The groups to look at in this turn.
     pub(super) due: Vec<GroupId>,
     pub(super) neighbours: Neighbours,
+    pub(super) reader: LogReader,
     pub(super) snapshots: SnapshotStore,
     /// Receives the result of snapshots.
     pub(super) inbox: mpsc::Sender<Input<M>>,
@@ -220,6 +222,9 @@ impl<M: Machine> EventLoop<M> {
             match input {
                 Input::Request(id, request) => self.with(id, |group| group.take(request)),
                 Input::Start(group, answer) => drop(answer.send(self.add(*group))),
+                Input::Groups(answer) => {
+                    drop(answer.send(self.groups.values().map(|it| it.shared.clone()).collect()))
+                }
                 Input::Persisted(writes) => self.persisted(writes)?,
                 Input::DiskFull(full) => {
                     self.disk_full = full;
@@ -246,6 +251,7 @@ impl<M: Machine> EventLoop<M> {
                 }
             });
         }
+        self.follow_list().map_err(|error| error.to_string())?;
         for ((id, _), notice) in self.notices.due(Instant::now()) {
             // The core sends what is missing again, so a lost notice needs no answer.
             self.transport.send(id, [notice]);
@@ -332,23 +338,6 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Adds a group. Returns whether it is new.
-    pub(super) fn add(&mut self, mut group: Group<M>) -> bool {
-        if self.groups.contains_key(&group.id) {
-            return false;
-        }
-        for (peer, directory, versions) in self.neighbours.present() {
-            group.connect(peer, directory, versions);
-        }
-        group.driver.disk_full(self.disk_full);
-        if let Some(first) = self.formats() {
-            group.driver.limit_formats(first);
-        }
-        mark(&mut group, &mut self.due);
-        self.groups.insert(group.id, group);
-        true
-    }
-
     fn heal(&mut self, need: Need) -> Result<(), String> {
         let Some(group) = self.groups.get_mut(&need.group()) else { return Ok(()) };
         mark(group, &mut self.due);
@@ -413,7 +402,7 @@ impl<M: Machine> EventLoop<M> {
             }
         }
         self.waiting += group.driver.waiting();
-        group.publish(&self.transport);
+        let has_begun = group.publish(&self.transport);
         let now = group.driver.view();
         let led_by = now.leader.map(|leader| (leader, now.term));
         // A node whose campaign fails knows no leader meanwhile.
@@ -446,6 +435,9 @@ impl<M: Machine> EventLoop<M> {
         }
         if let Some(job) = snapshot {
             self.make_snapshot(id, job);
+        }
+        if has_begun && let Some(first) = self.groups.get_mut(&GroupId::FIRST) {
+            first.driver.on_group_begun(id);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, PoisonError};
 
 use raft_core::RoleKind;
-use raft_driver::driver::{Applier, Read, View, Write};
+use raft_driver::driver::{Applier, Consent, Read, View, Write};
 use raft_driver::internal::neighbours::Versions;
 use raft_driver::repair::Manifest;
 use raft_driver::{GroupId, Machine, Uid};
@@ -19,6 +19,10 @@ pub(super) struct Group<M: Machine> {
     pub(super) driver: HostedDriver<M>,
     pub(super) shared: Arc<SharedGroup<M>>,
     manifest: watch::Sender<Manifest>,
+    /// The request for the first group, if this one awaits its bootstrap.
+    pub(super) bootstrap: Option<(Vec<NodeId>, Consent)>,
+    /// Whether to vouch for the storage after a bootstrap.
+    pub(super) vouches: bool,
     /// The last known leader, and its term.
     pub(super) led_by: Option<(NodeId, Term)>,
     /// The view that the handles know, and whether it is that of an established leader.
@@ -47,6 +51,8 @@ impl<M: Machine> Group<M> {
             driver,
             shared,
             manifest,
+            bootstrap: None,
+            vouches: false,
             led_by: None,
             installing: None,
             writes,
@@ -88,18 +94,20 @@ impl<M: Machine> Group<M> {
     }
 
     /// Tells the handles and the transport what has changed. The members of the first group are the nodes of
-    /// the cluster.
-    pub(super) fn publish(&mut self, transport: &Arc<Transport>) {
+    /// the cluster. Returns whether the change shows that the group has had a leader.
+    pub(super) fn publish(&mut self, transport: &Arc<Transport>) -> bool {
         if self.installing.take_if(|index| *index <= self.driver.applied()).is_some() {
             transport.restored(self.id);
         }
         let is_first = self.id == GroupId::FIRST;
         let me = self.driver.raft().id();
+        let mut has_begun = false;
         let members = self.driver.changed_members().map(|(members, book)| {
             if is_first {
                 transport.set_members(members, book);
             }
             self.manifest.send_if_modified(|manifest| manifest.note(self.id, me, members, book));
+            has_begun = book.cluster().is_some();
             members.clone()
         });
         if let Some(founders) = self.driver.founders().filter(|_| is_first) {
@@ -115,6 +123,7 @@ impl<M: Machine> Group<M> {
                 }
             });
         }
+        has_begun
     }
 }
 

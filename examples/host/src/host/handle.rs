@@ -64,6 +64,7 @@ pub(super) struct Node<M: Machine> {
     pub(super) pool: Arc<Pool<M>>,
     pub(super) measured: Measured,
     pub(super) starter: Starter,
+    pub(super) first: Arc<SharedGroup<M>>,
     pub(super) ended: watch::Receiver<Option<Result<(), String>>>,
     /// Numbers the writes in the log lines.
     pub(super) writes: AtomicU64,

@@ -1,5 +1,7 @@
 //! The events for the event loop, except for those from other nodes.
 
+use std::sync::Arc;
+
 use raft_driver::disk::Need;
 use raft_driver::driver::StoredSnapshot;
 use raft_driver::health::NodeHealth;
@@ -7,8 +9,10 @@ use raft_driver::{GroupId, Machine};
 use raft_proto::Snapshot;
 use tokio::sync::oneshot;
 
+use super::error::StartError;
 use super::group::Group;
 use super::request::Request;
+use super::shared_group::SharedGroup;
 
 /// A group's data is durable up to the write with this number. Includes a received snapshot, if there was
 /// one.
@@ -18,8 +22,10 @@ pub(super) type Persisted = (GroupId, u64, Option<StoredSnapshot>);
 pub(super) enum Input<M: Machine> {
     /// A request to a group.
     Request(GroupId, Request<M>),
-    /// Another group of this node. Answers whether it is new.
-    Start(Box<Group<M>>, oneshot::Sender<bool>),
+    /// Another group of this node.
+    Start(Box<Group<M>>, oneshot::Sender<Result<(), StartError>>),
+    /// A request for the running groups.
+    Groups(oneshot::Sender<Vec<Arc<SharedGroup<M>>>>),
     /// The disk thread has written data.
     Persisted(Vec<Persisted>),
     /// The disk has become full, or has space again.

@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 
 use raft_driver::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
 use raft_driver::{AddressBook, GroupId, Machine};
-use raft_proto::{ConfChangeSingle, ConfChangeV2, NodeId};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::Host;
@@ -30,8 +30,20 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
-    /// [`AdminError::Unknown`].
+    /// [`AdminError::Unknown`], and in the [other groups](crate::HostBuilder::manage_groups).
     pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
+        if self.node.starter.settings.manage_groups {
+            self.replace_in_groups(&member, Some(deadline), |_| ()).await?;
+        }
+        self.set_own_member(member, deadline).await
+    }
+
+    /// Changes a member of this group alone.
+    pub(super) async fn set_own_member(
+        &self,
+        member: Member,
+        deadline: Instant,
+    ) -> Result<Changed, AdminError> {
         let here = || self.set_member_here(member.clone(), deadline);
         self.operate(Operation::SetMember(member.clone()), deadline, here).await
     }
@@ -118,10 +130,19 @@ impl<M: Machine> Host<M> {
     /// Removes a node. Stop it once this succeeds: the others then don't need it, even if they all crash. It
     /// can't return with its data.
     ///
+    /// With [`manage_groups`](crate::HostBuilder::manage_groups), a node that leaves the first group leaves
+    /// all others before, however long that takes while there is progress. Each needs a leader and another
+    /// voter. An error names the group that lacks them, and the node may have left others by then. Use
+    /// [`set_member_with`](Host::set_member_with) to keep the number of voters.
+    ///
     /// # Errors
     /// Returns an [`AdminError`], for example if this node doesn't lead.
     pub async fn remove(&self, id: NodeId) -> Result<Changed, AdminError> {
-        self.change(ConfChangeV2::remove(id).changes, AddressBook::default(), false, self.deadline()).await
+        if self.node.starter.settings.manage_groups {
+            self.leave_groups(id, None, None, |_| ()).await?;
+        }
+        self.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), false, self.deadline())
+            .await
     }
 
     /// Proposes a change of one member, or a joint change of several, and waits until the leader has applied
@@ -134,6 +155,24 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns an [`AdminError`] if the change isn't applied by the deadline.
     pub async fn change(
+        &self,
+        changes: Vec<ConfChangeSingle>,
+        book: AddressBook,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<Changed, AdminError> {
+        if self.node.starter.settings.manage_groups && !force {
+            for change in &changes {
+                if let (ConfChangeKind::Remove, Some(id)) = (change.kind, change.node) {
+                    self.leave_groups(id, None, Some(deadline), |_| ()).await?;
+                }
+            }
+        }
+        self.change_own(changes, book, force, deadline).await
+    }
+
+    /// Changes this group alone.
+    async fn change_own(
         &self,
         changes: Vec<ConfChangeSingle>,
         book: AddressBook,

@@ -5,6 +5,7 @@
 //! reply     0 and the service's bytes or JSON, or 1 and an error in JSON
 //! ```
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -28,9 +29,18 @@ pub(super) enum Operation {
     },
     Transfer(Option<NodeId>),
     CatchUp(NodeId),
+    Leave(Leave),
     /// A request of the service itself.
     #[serde(skip)]
     Service(Bytes),
+}
+
+/// Asks a node to remove or replace a member in those of these groups that it leads.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Leave {
+    pub(super) old: NodeId,
+    pub(super) new: Option<NodeId>,
+    pub(super) groups: BTreeSet<u64>,
 }
 
 impl Operation {

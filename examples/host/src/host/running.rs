@@ -1,5 +1,7 @@
 //! Stops a node, and changes one that runs.
 
+use std::collections::BTreeSet;
+
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
 use tokio::sync::oneshot;
@@ -44,11 +46,15 @@ impl<M: Machine> Host<M> {
     /// begins with these voters, and with `machine` as the state before the first command. Pass the same
     /// voters on all of them, which must be members of the first group.
     ///
-    /// **Pass voters only when you create the group.** Pass none at later starts, and on a node that will be
-    /// added. Otherwise nodes that have lost their disks could bootstrap the group a second time.
+    /// With [`manage_groups`](crate::HostBuilder::manage_groups), you may pass voters at each start, because
+    /// the cluster bootstraps each group once. **Otherwise pass them only when you create the group**, unless
+    /// the node is started with [`Options::join`](crate::Options::join).
+    ///
+    /// This waits for no other node. For a group without data, it waits until the first group has applied
+    /// its stored log.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the group runs already, or if its stored data can't be used. With
+    /// Returns a [`StartError`] if the group runs already or was deleted, or if its data can't be used. With
     /// [`self_repair`](crate::HostBuilder::self_repair), unusable files also end the node, which then
     /// [needs a repair](Host::needs_repair).
     pub async fn group(
@@ -57,7 +63,12 @@ impl<M: Machine> Host<M> {
         voters: impl IntoIterator<Item = NodeId>,
         machine: M,
     ) -> Result<Host<M>, StartError> {
-        let group = self.node.starter.start(id, ConfState::of_voters(voters), machine);
+        let voters = Vec::from_iter(BTreeSet::from_iter(voters));
+        if self.node.starter.reader.group(id, &ConfState::default()).is_blank() && self.has_deleted(id).await
+        {
+            return Err(StartError::Deleted(id));
+        }
+        let group = self.node.starter.start(id, voters, machine);
         let group = match group {
             Ok(group) => group,
             Err(error) => return Err(self.group_failed(id, error).await),
@@ -66,14 +77,17 @@ impl<M: Machine> Host<M> {
         let (answer, answered) = oneshot::channel();
         let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
         match answered.await {
-            Ok(true) => Ok(host),
-            Ok(false) => Err(StartError::Options(format!("group {id} runs already"))),
+            Ok(added) => added.map(|()| host),
             Err(_) => Err(StartError::Options("the node has stopped".to_owned())),
         }
     }
 
     /// Requests a repair if that would let the group start. Returns the error.
     async fn group_failed(&self, id: GroupId, error: StartError) -> StartError {
+        // The deletion may have taken the files away meanwhile.
+        if self.has_deleted(id).await {
+            return StartError::Deleted(id);
+        }
         if self.node.starter.settings.repairs()
             && (error.is_damage() || matches!(error, StartError::Machine(_)))
         {

@@ -48,6 +48,7 @@ async fn carry_out<M: Machine>(host: &Host<M>, from: NodeId, request: Bytes) -> 
         }
         Operation::Upgrade { hold } => to_json(&host.upgrade_here(hold, deadline).await?),
         Operation::Transfer(to) => to_json(&host.transfer_here(to, deadline).await?),
+        Operation::Leave(leave) => to_json(&host.leave_here(leave, deadline).await),
         Operation::CatchUp(id) => to_json(&host.catch_up_here(id).await?),
     })
 }

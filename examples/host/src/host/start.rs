@@ -203,6 +203,7 @@ impl<M: Machine> Host<M> {
             pool: pool.clone(),
             measured: event_loop.measured.clone(),
             starter,
+            first: first.clone(),
             ended,
             writes: Default::default(),
             stranger: Default::default(),

@@ -5,7 +5,7 @@ use std::thread;
 
 use raft_core::Config;
 use raft_driver::disk::{LogReader, SnapshotStore};
-use raft_driver::driver::{Driver, DriverOptions};
+use raft_driver::driver::{Consent, Driver, DriverOptions};
 use raft_driver::repair::Manifest;
 use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{ConfState, NodeId};
@@ -31,20 +31,18 @@ pub(super) struct Starter {
 }
 
 impl Starter {
-    /// Restores a group from its snapshot and its log. A new one starts with these voters and this state.
+    /// Restores a group from its snapshot and its log. A new one has this state, and asks for these voters.
     ///
     /// # Errors
     /// Returns a [`StartError`] if the stored data can't be used.
     pub(super) fn start<M: Machine>(
         &self,
         id: GroupId,
-        voters: ConfState,
+        voters: Vec<NodeId>,
         machine: M,
     ) -> Result<Group<M>, StartError> {
-        let has_begun = self.manifest.borrow().has_begun(id);
-        let has_lost_data = has_begun && self.manifest.borrow().is_repaired();
-        let voters = if has_begun { ConfState::default() } else { voters };
-        let reader = self.reader.group(id, &voters);
+        let is_repaired = self.manifest.borrow().is_repaired();
+        let reader = self.reader.group(id, &ConfState::default());
         let (config, log) = (self.options.config(self.node), &self.options.log);
         let (config, log) = match id {
             GroupId::FIRST => (config, log.clone()),
@@ -60,7 +58,8 @@ impl Starter {
         let open = || Driver::open(options, reader, &self.snapshots.group(id), machine);
         let (mut driver, applier) =
             if M::IS_ON_DISK { on_own_thread(open)? } else { open() }.map_err(not_opened)?;
-        if self.options.vouch && !has_lost_data {
+        let awaits_bootstrap = !voters.is_empty() && driver.await_bootstrap();
+        if self.options.vouch && !is_repaired && !awaits_bootstrap {
             driver.vouch_for_storage();
         }
         if self.settings.detect_divergence {
@@ -79,7 +78,17 @@ impl Starter {
         if self.settings.replace_lost_leaders {
             driver.replace_lost_leaders();
         }
-        Ok(Group::new(id, driver, applier, self.manifest.clone()))
+        let consent = if self.settings.manage_groups || self.settings.self_repair || is_repaired {
+            Consent::Required
+        } else if self.options.join {
+            Consent::IfSupported
+        } else {
+            Consent::Assumed
+        };
+        let mut group = Group::new(id, driver, applier, self.manifest.clone());
+        (group.bootstrap, group.vouches) =
+            (awaits_bootstrap.then_some((voters, consent)), self.options.vouch);
+        Ok(group)
     }
 }
 

@@ -7,8 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use raft_driver::GroupId;
+use raft_driver::driver::Relay;
 use raft_driver::repair::Repair;
-use raft_proto::NodeId;
+use raft_proto::{Message, NodeId};
 use slog::{Logger, debug};
 use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader, split};
 use tokio::net::{TcpListener, TcpStream};
@@ -85,21 +87,18 @@ impl Observer {
                 (Err(_), Some(addr)) => self.dial(&hello, addr).await?,
                 (dialled, _) => dialled?,
             };
-            let requests = if peer.protocol > 0 { self.repair().requests(peer.id) } else { Vec::new() };
-            for (group, request) in requests {
-                send(&mut outgoing, |out| Packet::Message(group, request).encode(out)).await?;
+            if peer.protocol > 0 {
+                send(&mut outgoing, |out| Packet::Relay(GroupId::FIRST, Relay::ListGroups).encode(out))
+                    .await?;
+                let requests = self.repair().requests(peer.id);
+                send_all(&mut outgoing, requests).await?;
             }
             let mut reader = BufReader::new(signs.expect(reader));
             while let Some(frame) = read_frame(&mut reader, MAX_FRAME).await? {
                 if signs::is_sign(&frame) {
                     outgoing.write_all(&signs::FRAME).await.and(outgoing.flush().await)?;
-                } else if let Packet::Message(group, message) = Packet::decode(frame)?
-                    && message.from == peer.id
-                {
-                    let request = self.repair().step(group, &message);
-                    if let Some(request) = request {
-                        send(&mut outgoing, |out| Packet::Message(group, request).encode(out)).await?;
-                    }
+                } else {
+                    send_all(&mut outgoing, self.handle(peer.id, Packet::decode(frame)?)).await?;
                 }
             }
             Ok(())
@@ -107,6 +106,17 @@ impl Observer {
         tokio::select! {
             failed = signs::send(&mut writer, signs) => Err(failed),
             ended = respond => ended,
+        }
+    }
+
+    /// Returns the requests with which to respond to a packet.
+    fn handle(&self, from: NodeId, packet: Packet) -> Vec<(GroupId, Message)> {
+        match packet {
+            Packet::Message(group, message) if message.from == from => {
+                self.repair().step(group, &message).map(|request| (group, request)).into_iter().collect()
+            }
+            Packet::Relay(_, Relay::Groups(list)) => self.repair().on_groups(from, *list),
+            _ => Vec::new(),
         }
     }
 
@@ -154,6 +164,13 @@ impl Observer {
         };
         timeout(TIMEOUT, handshake).await?
     }
+}
+
+async fn send_all(stream: &mut Stream, messages: Vec<(GroupId, Message)>) -> io::Result<()> {
+    for (group, message) in messages {
+        send(stream, |out| Packet::Message(group, message).encode(out)).await?;
+    }
+    Ok(())
 }
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), write: impl FnOnce(&mut BytesMut)) -> io::Result<()> {

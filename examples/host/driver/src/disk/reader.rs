@@ -103,6 +103,10 @@ impl Logs {
         Arc::clone(groups.entry(group).or_insert_with(empty))
     }
 
+    pub(super) fn remove(&self, group: GroupId) {
+        self.groups.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+    }
+
     pub(super) fn all(&self) -> Vec<(GroupId, Arc<Log>)> {
         let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
         groups.iter().map(|(group, log)| (*group, Arc::clone(log))).collect()
@@ -128,6 +132,27 @@ impl LogReader {
     /// starts from this configuration. It is on disk after its first write.
     pub fn group(&self, group: GroupId, bootstrap: &ConfState) -> LogReader {
         LogReader { log: self.logs.open(group, bootstrap), logs: Arc::clone(&self.logs) }
+    }
+
+    /// Returns the groups that have entries or a snapshot in this directory, in ascending order.
+    pub fn groups(&self) -> Vec<GroupId> {
+        let logs = self.logs.all().into_iter();
+        logs.filter(|(_, log)| !log.view().index.last().is_zero()).map(|(group, _)| group).collect()
+    }
+
+    /// Like [`groups`](LogReader::groups), and includes those whose log is empty.
+    pub fn open_groups(&self) -> Vec<GroupId> {
+        self.logs.all().into_iter().map(|(group, _)| group).collect()
+    }
+
+    /// Returns whether this group has neither members nor a term.
+    pub fn is_blank(&self) -> bool {
+        self.log.view().state == State::default()
+    }
+
+    /// Sets the initial configuration of a group that has never written anything.
+    pub(crate) fn set_bootstrap(&self, bootstrap: ConfState) {
+        self.log.view_mut().state.bootstrap = bootstrap;
     }
 
     pub(super) fn uid(&self) -> Uid {

@@ -172,6 +172,13 @@ impl SnapshotStore {
         }
     }
 
+    /// Removes all complete files of this group.
+    pub(super) fn remove_all(&self) {
+        for file in self.complete.lock().remove(&self.group).unwrap_or_default() {
+            self.remove(&file.name(self.group));
+        }
+    }
+
     /// Removes files left by an earlier process: unfinished ones, and all snapshots except the latest of each
     /// group.
     pub(super) fn remove_leftovers(&self, latest: &BTreeMap<GroupId, Snapshot>) {

@@ -1,5 +1,6 @@
 //! Write access to the log: one commit with one flush for everything that waits.
 
+mod deleting;
 mod healing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -277,11 +278,15 @@ impl LogWriter {
     /// Begins the next log file with the state of every group. If the oldest file has only few entries that
     /// are still part of a log, copies them, because groups that are idle would keep it forever.
     fn begin_file(&mut self) -> Result<(), DiskError> {
+        self.begin_file_with(self.read_obsolete()?)
+    }
+
+    /// Reads the oldest log file, if most of the data in the files is obsolete.
+    fn read_obsolete(&self) -> Result<Option<Loaded>, DiskError> {
         let logs = self.logs.all();
         let needed =
             logs.iter().map(|(_, log)| log.view().places.iter().map(|(_, place)| place.len()).sum::<u64>());
-        let oldest = self.wal.read_oldest(needed.sum())?;
-        self.begin_file_with(oldest)
+        self.wal.read_oldest(needed.sum())
     }
 
     /// Begins the next log file with the state of every group, and with the entries of an older file.

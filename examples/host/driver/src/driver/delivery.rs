@@ -190,6 +190,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 self.digests.hurry();
                 self.roster.on_change_applied(now, AddressBook::decode(&change.context), self.ticks);
                 self.machine.publish(&self.roster.book);
+                self.on_list_changed(entry.index);
             }
             info!(self.log, "membership change applied"; "index" => entry.index.get(),
                 "refused" => changed.as_ref().err().map(ToString::to_string),
@@ -212,6 +213,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let book = AddressBook { layout: Layout::State, ..book.clone() };
         self.roster.replace(metadata.conf_state.clone(), book, position);
         self.machine.publish(&self.roster.book);
+        self.on_list_changed(index);
         self.snapshots.on_restored(index);
         self.digests.replaced = index;
         self.admin.covered(position);

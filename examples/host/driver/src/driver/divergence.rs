@@ -113,7 +113,7 @@ impl Divergence {
 }
 
 /// Returns whether only a leader sends such a message.
-fn is_from_leader(body: &Body) -> bool {
+pub(super) fn is_from_leader(body: &Body) -> bool {
     match body {
         // The core's notes have this mark. With them, a candidate asks its voters to confirm their votes.
         Body::Heartbeat(heartbeat) => heartbeat.context.get(8..15) != Some(b"RAFTNOT"),

@@ -223,10 +223,19 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Asks another node for its [`NodeHealth`](crate::health::NodeHealth), as JSON. An error means that it
     /// isn't connected, or has version 0 of the [protocol](super::PROTOCOL).
     pub fn inquire(&mut self, node: NodeId, answer: CallAnswer) {
+        self.ask(node, |id| Relay::Inquiry { id }, answer);
+    }
+
+    /// Like [`call`](Driver::call), to any other member. Fails as [`inquire`](Driver::inquire) does.
+    pub fn call_member(&mut self, node: NodeId, request: Bytes, answer: CallAnswer) {
+        self.ask(node, |id| Relay::MemberCall { id, request }, answer);
+    }
+
+    fn ask(&mut self, node: NodeId, relay: impl FnOnce(u64) -> Relay, answer: CallAnswer) {
         if self.protocol_of(node) == 0 || !self.peers.connected.contains(&node) {
             return drop(answer.send(Err(AdminError::Unreachable(format!("node {node} can't be asked")))));
         }
-        let id = self.forwarding.send(node, |id| Relay::Inquiry { id });
+        let id = self.forwarding.send(node, relay);
         self.forwarding.calls.insert(id, (node, answer));
     }
 
@@ -262,14 +271,17 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                     .into_iter()
                     .for_each(|it| it.fail(&WriteError::NotProposed(ProposeError::NoLeader)));
             }
-            Relay::Call { id, .. } | Relay::Poll { id, .. } | Relay::Inquiry { id } => {
-                self.forwarding.end_call(to, *id, Err(AdminError::NotLeader))
-            }
+            Relay::Call { id, .. }
+            | Relay::Poll { id, .. }
+            | Relay::MemberCall { id, .. }
+            | Relay::Inquiry { id } => self.forwarding.end_call(to, *id, Err(AdminError::NotLeader)),
             Relay::Appended { .. }
             | Relay::Screened { .. }
             | Relay::Refused { .. }
             | Relay::Reply { .. }
             | Relay::Compare(_)
+            | Relay::Groups(_)
+            | Relay::ListGroups
             | Relay::Report(_) => {}
         }
     }
@@ -296,7 +308,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Relay::Call { id, request } if self.leads(from) => {
                 self.forwarding.received.push(ReceivedCall { from, id, request });
             }
-            Relay::Call { id, .. } => self.forwarding.outbox.push((from, Relay::Reply { id, reply: None })),
+            Relay::Groups(facts) => self.on_groups(from, *facts),
+            Relay::ListGroups => self.forwarding.post(from, Relay::Groups(Box::new(self.groups().settled()))),
+            Relay::MemberCall { id, request } if self.raft.membership().contains(from) => {
+                self.forwarding.received.push(ReceivedCall { from, id, request });
+            }
+            Relay::Call { id, .. } | Relay::MemberCall { id, .. } => {
+                self.forwarding.outbox.push((from, Relay::Reply { id, reply: None }))
+            }
             Relay::Poll { id, commit } => {
                 self.forwarding.outbox.push((from, Relay::Reply { id, reply: self.answer_poll(commit) }));
             }

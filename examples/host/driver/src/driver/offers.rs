@@ -22,7 +22,7 @@ const PATIENCE: u64 = 3;
 /// A group's storage. For a state machine on disk, it serves offers instead of its own snapshots, which are
 /// empty.
 pub struct Offering<S> {
-    log: S,
+    pub(super) log: S,
     offers: Option<Box<RefCell<Offers>>>,
 }
 

@@ -96,6 +96,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             sync: self.disk.sync,
             machine_wait: narrow(self.machine_health.wait(now, period)),
             verdicts: self.verdicts(),
+            groups: self.listing.digest(),
+            has_unlisted_groups: self.listing.has_unlisted(),
             lagging: self.machine_health.is_lagging(now, period),
             priority: self.leadership.priority(),
             requested_term: self.admin.requested_term,

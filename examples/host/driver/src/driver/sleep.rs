@@ -112,6 +112,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             && self.disk.is_idle()
             && !self.disk.is_full()
             && !waiting
+            && self.listing.is_idle()
             && !self.leadership.is_waiting()
             && self.admin.delayed.is_empty()
             && self.raft.transferee().is_none()

@@ -24,6 +24,7 @@ mod divergence;
 mod healing;
 mod health;
 mod leading;
+mod listing;
 mod membership;
 mod succession;
 mod waiting;

@@ -15,7 +15,7 @@ fn manifest(groups: &[&[u64]]) -> Manifest {
     let (mut manifest, book) = (Manifest::default(), AddressBook::founded_by(id(1), CLUSTER));
     for (group, voters) in (0..).zip(groups) {
         let state = ConfState::of_voters(voters.iter().copied().map(id));
-        assert!(manifest.note(GroupId(group), id(1), &state, &book));
+        assert_eq!(manifest.note(GroupId(group), id(1), &state, &book), voters.contains(&1));
         assert!(!manifest.note(GroupId(group), id(1), &state, &book));
     }
     manifest
@@ -67,7 +67,7 @@ fn each_group_of_the_node_must_confirm_its_majority() {
     }
     let repaired = repair.verdict().unwrap();
     assert!(repaired.is_repaired());
-    assert_eq!([0, 2, 9, 10].map(|group| repaired.has_begun(GroupId(group))), [true, true, true, false]);
+    assert_eq!([0, 2, 9, 10].map(|group| repaired.contains(GroupId(group))), [true, false, true, false]);
 }
 
 #[test]

@@ -313,6 +313,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
                     self.send_relays(at);
                 }
                 self.publish_members(at)?;
+                self.bootstrap_groups(at)?;
                 self.learn_commits(at)?;
                 return self.collect(at);
             }

@@ -103,6 +103,7 @@ pub(super) fn wipe<M: Machine<Output: Debug>, V: Comparable>(
 ) -> Check {
     cluster.mark(Mark::WipedDisk, format_args!("the disk of node {id} is wiped"));
     cluster.node_mut(id).bootstraps = false;
+    cluster.node_mut(id).is_wiped = true;
     remove(&cluster.node(id).files.0).map_err(unusable)
 }
 
@@ -130,6 +131,6 @@ pub(super) fn restore<M: Machine<Output: Debug>, V: Comparable>(
     cluster.reset_connections(id)?;
     cluster.note(format_args!("the disk of node {id} is restored from its copy"));
     let node = cluster.node_mut(id);
-    (node.histories, node.bootstraps) = (histories, false);
+    (node.histories, node.bootstraps, node.is_wiped) = (histories, false, false);
     node.files.restore().map(|()| true).map_err(unusable)
 }

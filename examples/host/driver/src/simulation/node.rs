@@ -44,6 +44,8 @@ pub(super) struct Node<M: Machine> {
     pub(super) copied: Option<Vec<History>>,
     /// Whether it is started as an initial voter, which the documentation forbids after a lost disk.
     pub(super) bootstraps: bool,
+    /// Whether it has lost its disk, and then asks to be the only voter of each further group.
+    pub(super) is_wiped: bool,
     /// Whether a fault has changed its files, and it isn't known to have recovered.
     pub(super) is_damaged: bool,
     /// Whether any of its files was ever damaged, if only in data that it no longer needs.
@@ -70,6 +72,7 @@ impl<M: Machine> Node<M> {
             histories: vec![History::default(); groups],
             copied: None,
             bootstraps,
+            is_wiped: false,
             is_damaged: false,
             is_harmed: false,
             is_quarantined: false,

@@ -4,6 +4,7 @@ mod admin;
 mod digests;
 mod events;
 mod forwarding;
+mod groups;
 mod healing;
 mod health;
 mod leading;

@@ -51,6 +51,14 @@ fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
 }
 
 #[test]
+fn a_wiped_node_bootstraps_no_group_again() {
+    for seed in 0..4 {
+        let report = chain().groups(2).simulate_bytes(&input(7, seed, 100)).unwrap();
+        assert!(report.count(Mark::WipedDisk) > 0);
+    }
+}
+
+#[test]
 fn a_seed_determines_the_whole_run() {
     assert_eq!(mixed(6).unwrap(), mixed(6).unwrap());
 }

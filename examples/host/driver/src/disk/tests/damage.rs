@@ -242,3 +242,20 @@ fn a_flipped_bit_in_the_version_of_a_snapshot_is_damage() {
     fs::write(path, content).unwrap();
     assert!(Disk::open(dir.path(), &identity(), options()).unwrap_err().is_damage());
 }
+
+#[test]
+fn a_deleted_group_frees_its_files_and_leaves_the_others_intact() {
+    let (dir, group) = (scratch(), GroupId(9));
+    let mut disk = filled(dir.path(), options());
+    for first in (1..600).step_by(3) {
+        disk.writer.write(&[WriteBatch { group, ..batch(first..first + 3) }], true).unwrap();
+    }
+    compact(&mut disk, group, Index::new(2));
+    let before = contents(dir.path()).len();
+    disk.writer.delete_groups(&[GroupId::FIRST, group]).unwrap();
+    assert!(contents(dir.path()).len() < before / 2, "{:?}", contents(dir.path()).keys());
+    drop(disk);
+    let disk = Disk::open(dir.path(), &identity(), options()).unwrap();
+    assert_eq!(disk.reader.open_groups(), [GroupId::FIRST, OTHER]);
+    assert_complete(&disk);
+}

@@ -10,7 +10,7 @@ use crate::applier::OpenError;
 use crate::disk::identity::new_uid;
 use crate::disk::system::simulated::{self, Fault, with_fault};
 use crate::disk::{Disk, DiskError, Identity};
-use crate::driver::{Driver, LeaderPolicy};
+use crate::driver::{Consent, Driver, LeaderPolicy};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
 use crate::repair::{Manifest, Repair};
@@ -97,17 +97,22 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             disk.verify_snapshots()?;
         }
         let (manifest, mut replicas) = (marks.manifest(), Vec::new());
+        let voters = if node.is_wiped { vec![id] } else { voters.voters };
+        // Without bad machines, the nodes use protocol 0.
+        let consent = if self.settings.setup.bad_machines { Consent::Required } else { Consent::Assumed };
         for at in self.settings.places(id) {
-            let voters =
-                if manifest.has_begun(at.group_id()) { ConfState::default() } else { voters.clone() };
-            replicas.push(self.open_replica(at, &disk, &voters)?);
+            replicas.push(self.open_replica(at, &disk)?);
+            if at.group > 0 && !voters.is_empty() && replicas[at.group].driver.await_bootstrap() {
+                replicas[0].driver.request_bootstrap(at.group_id(), voters.clone(), consent);
+            }
         }
+        disk.reader.groups().into_iter().for_each(|group| replicas[0].driver.on_group_begun(group));
         let connections = Connections::new(identity(id, disk.uid(), commands));
         Ok(Process { replicas, log: Log::new(disk, heals), connections, manifest, ticks: 0 })
     }
 
-    fn open_replica(&mut self, at: Place, disk: &Disk, voters: &ConfState) -> Result<Replica<M>, NotStarted> {
-        let log = disk.reader.group(at.group_id(), voters);
+    fn open_replica(&mut self, at: Place, disk: &Disk) -> Result<Replica<M>, NotStarted> {
+        let log = disk.reader.group(at.group_id(), &ConfState::default());
         self.node_mut(at.id).histories[at.group].on_start(&log)?;
         let options = self.settings.options(at, disk.uid(), self.rng.u64(..));
         let (node, reference) = (self.node(at.id), &self.groups[at.group].reference);
@@ -148,6 +153,20 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         }
         self.report.starts_ahead += u64::from(applier.applied() > commit);
         Ok(Replica { driver, applier, gate: InstallGate::default() })
+    }
+
+    /// Carries out the first group's decisions about the others.
+    pub(super) fn bootstrap_groups(&mut self, first: Place) -> Check {
+        let changes = self.replica_mut(first).and_then(|it| it.driver.group_changes());
+        for (group, voters) in changes.unwrap_or_default().bootstraps {
+            let at = Place::new(first.id, group);
+            let Some(replica) = self.replica_mut(at) else { break };
+            if replica.driver.bootstrap(voters).map_err(|error| format!("{at} stops: {error}"))? {
+                self.note(format_args!("{at} bootstraps"));
+            }
+            self.work(at)?;
+        }
+        Ok(())
     }
 
     /// Crashes a node. Unless it is damaged, its power may fail, too: `STORAGE.md` explains why the two

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use raft_proto::{Body, NodeId};
 
 use super::{Cluster, Timer};
+use crate::driver::Relay;
 use crate::handshake::Identity;
 use crate::machine::Machine;
 use crate::neighbours::Change;
@@ -25,7 +26,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         Some(&self.node(id).process()?.connections)
     }
 
-    /// Passes a group's new members to the handshake and to the manifest.
+    /// Passes a group's new members to the handshake, to the manifest and to the list of groups.
     pub(super) fn publish_members(&mut self, at: Place) -> Check {
         let Some(Process { replicas, connections, manifest, .. }) = self.process(at.id) else {
             return Ok(());
@@ -38,7 +39,12 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         if at.group == 0 {
             known.set_members(own, state, book);
         }
-        if manifest.note(at.group_id(), at.id, state, book) { self.store_manifest(at.id) } else { Ok(()) }
+        let (has_changed, has_begun) =
+            (manifest.note(at.group_id(), at.id, state, book), book.cluster().is_some());
+        if has_begun {
+            replicas[0].driver.on_group_begun(at.group_id());
+        }
+        if has_changed { self.store_manifest(at.id) } else { Ok(()) }
     }
 
     /// Tells a node which connections have begun or ended, sometimes late.
@@ -97,10 +103,11 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         if !self.admits(id, &hello) || !self.admits(peer, &welcome) {
             return Ok(());
         }
-        if let State::Waiting(waiting) = &self.node(peer).state {
+        if let State::Waiting(waiting) = &mut self.node_mut(peer).state {
             for (group, request) in waiting.repair.requests(id) {
                 self.send(Place::new(peer, group), id, Packet::Message(request));
             }
+            self.send(Place { id: peer, group: 0 }, id, Packet::Relay(Relay::ListGroups));
         }
         self.tell_groups(id, |it| it.open(hello))
     }
@@ -173,7 +180,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     /// Delivers a packet if the receiver has admitted its sender. It may be that of an earlier process.
     pub(super) fn receive(&mut self, Envelope { from, process, directory, to, packet }: Envelope) -> Check {
         let Some(connections) = self.connections(to.id) else {
-            self.receive_while_waiting(to, packet);
+            self.receive_while_waiting(from, to, packet);
             return Ok(());
         };
         if connections.get(from).is_none_or(|it| it.hello.process != process) {
@@ -211,14 +218,20 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Passes a control message to a node that waits for its repair.
-    fn receive_while_waiting(&mut self, at: Place, packet: Packet) {
-        if let Packet::Message(message) = packet
-            && !matches!(message.body, Body::AppendEntries(_))
-            && self.connections(message.from).is_some_and(|it| self.admits(at.id, &it.introduce(at.id)))
-            && let State::Waiting(waiting) = &mut self.node_mut(at.id).state
-            && let Some(request) = waiting.repair.step(at.group_id(), &message)
-        {
-            self.send(at, request.to, Packet::Message(request));
+    fn receive_while_waiting(&mut self, from: NodeId, at: Place, packet: Packet) {
+        if !self.connections(from).is_some_and(|it| self.admits(at.id, &it.introduce(at.id))) {
+            return;
+        }
+        let State::Waiting(waiting) = &mut self.node_mut(at.id).state else { return };
+        let requests = match packet {
+            Packet::Message(message) if !matches!(message.body, Body::AppendEntries(_)) => {
+                Vec::from_iter(waiting.repair.step(at.group_id(), &message).map(|it| (at.group_id(), it)))
+            }
+            Packet::Relay(Relay::Groups(list)) => waiting.repair.on_groups(from, *list),
+            _ => return,
+        };
+        for (group, request) in requests {
+            self.send(Place::new(at.id, group), from, Packet::Message(request));
         }
     }
 }

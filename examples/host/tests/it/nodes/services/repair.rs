@@ -37,7 +37,7 @@ async fn fill<M: Kind>(site: &Site, nodes: &[Host<M>], group: GroupId) {
     for (number, node) in (1..).zip(nodes) {
         until("a snapshot", async || node.write("+1").await.is_ok() && status(node).await.first > 20).await;
         caught_up(node).await;
-        until("the manifest", async || marks(site, number).manifest().has_begun(group)).await;
+        until("the manifest", async || marks(site, number).manifest().contains(group)).await;
     }
 }
 
@@ -185,6 +185,26 @@ async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
 }
 
 #[tokio::test]
+async fn a_group_without_another_voter_blocks_a_repair_until_it_is_deleted() {
+    for loses_manifest in [false, true] {
+        let site = Site::new(3);
+        let mut nodes = run(&site).await;
+        drop(nodes[2].group(SECOND, [id(3)], counter()).await.unwrap());
+        until("the manifest", async || marks(&site, 3).manifest().contains(SECOND)).await;
+        // This travels with the news that the group has begun, or after it.
+        until("the list", async || nodes[2].delete_group(GroupId(9)).await.is_ok()).await;
+        stop(nodes.pop()).await;
+        damage(&site, 3, "log-", remove);
+        if loses_manifest {
+            damage(&site, 3, "MANIFEST", remove);
+        }
+        let waiting = waits(builder(&site, 3), "group 1 has no healthy majority").await;
+        until("the deletion", async || nodes[0].delete_group(SECOND).await.is_ok()).await;
+        caught_up(&soon(waiting).await.unwrap()).await;
+    }
+}
+
+#[tokio::test]
 async fn a_declared_copy_has_no_say_and_a_label_counts_once() {
     let site = Site::new(3);
     let mut nodes = run(&site).await;
@@ -234,4 +254,25 @@ async fn a_machine_on_disk_is_replaced_together_with_its_log() {
     stop([node]).await;
     fs::remove_dir_all(site.data_dir(3)).unwrap();
     caught_up(&start_on_disk(&site, 3).await).await;
+}
+
+#[tokio::test]
+async fn a_lost_machine_of_a_second_group_is_repaired() {
+    let (site, mut nodes, mut groups) = (Site::new(3), Vec::new(), Vec::new());
+    let open = async |node: &Host<Durable>| {
+        node.group(SECOND, [1, 2, 3].map(id), Durable::at(&Place::default())).await
+    };
+    for number in 1..=3 {
+        nodes.push(start_on_disk(&site, number).await);
+        groups.push(open(&nodes[number - 1]).await.unwrap());
+    }
+    fill(&site, &groups, SECOND).await;
+    groups.pop();
+    stop(nodes.pop()).await;
+    let node = start_on_disk(&site, 3).await;
+    assert!(matches!(open(&node).await, Err(StartError::Machine(_))));
+    assert!(soon(node.ended()).await.is_err() && node.needs_repair());
+    drop(node);
+    caught_up(&open(&start_on_disk(&site, 3).await).await.unwrap()).await;
+    assert_eq!(marks(&site, 3).set_aside().count, 1);
 }

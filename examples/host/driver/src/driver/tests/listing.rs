@@ -1,0 +1,40 @@
+//! The list of groups during a rolling upgrade.
+
+use super::*;
+
+#[test]
+fn a_list_that_an_earlier_release_has_dropped_returns() {
+    for keeper in 0..3 {
+        let mut cluster = Cluster::with(1, true);
+        cluster.programs = [Program::Undetecting; 3];
+        let is_listed = |cluster: &Cluster| {
+            cluster.nodes.iter().flat_map(|node| &node.driver).all(|it| it.groups().contains(GroupId(7)))
+        };
+        cluster.nodes[keeper].driver.as_mut().unwrap().on_group_begun(GroupId(7));
+        cluster.until(is_listed);
+        for at in (0..3).filter(|at| *at != keeper) {
+            // This is the effect of that release's snapshot.
+            let driver = cluster.nodes[at].driver.as_mut().unwrap();
+            driver.roster.book.groups = Default::default();
+            driver.on_list_changed(driver.delivery.applied);
+        }
+        cluster.until(is_listed);
+    }
+}
+
+#[test]
+fn an_earlier_leader_gives_no_consent_and_deletes_nothing() {
+    let mut cluster = Cluster::new(1);
+    cluster.settle();
+    let follower = (cluster.leader().unwrap() + 1) % 3;
+    let driver = cluster.nodes[follower].driver.as_mut().unwrap();
+    let voters = vec![driver.raft.id()];
+    driver.request_bootstrap(GroupId(7), voters.clone(), Consent::Required);
+    driver.request_bootstrap(GroupId(8), voters.clone(), Consent::IfSupported);
+    let (answer, mut answered) = oneshot::channel();
+    driver.delete_group(GroupId(9), answer);
+    driver.tick();
+    assert_eq!(driver.group_changes().unwrap().bootstraps, [(GroupId(8), voters)]);
+    assert!(matches!(answered.try_recv(), Ok(Err(AdminError::Refused(_)))));
+    assert!(driver.relays().iter().all(|(_, relay)| relay.protocol() == 0));
+}
