@@ -119,7 +119,9 @@ fn measure_one(options: &Options, case: Case) -> Result<(), Exit> {
     machines::enter()?;
     let mut dir = tempfile::Builder::new().prefix("raft-faults-").tempdir().map_err(Exit::failed)?;
     let program = if case.system == System::Etcd { &options.etcd } else { &options.raft_kv };
-    let result = raft_kv_client::run(async {
+    // The clients get a thread of their own, because injecting a fault blocks this one.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let result = runtime.map_err(Exit::failed)?.block_on(async {
         let mut signals = Signals::listen()?;
         let mut cluster = Cluster::new(case.system, program, dir.path())?;
         tokio::select! {

@@ -68,10 +68,7 @@ impl Trial<'_> {
             Fault::HungMachine => self.hang().await,
             Fault::DeclaredCopy | Fault::UndeclaredCopy => self.restore_copy().await,
             Fault::WipedDisk => self.cluster.machines.wipe(victim).and_then(|()| self.cluster.start(victim)),
-            Fault::FullDisk => {
-                tokio::spawn(self.cluster.clients.clone().use_up_reserves(self.witness));
-                self.endure(Condition::FullDisk).await
-            }
+            Fault::FullDisk => self.endure(Condition::FullDisk).await,
             Fault::Pause => self.endure(Condition::Paused).await,
             Fault::OneWayOut => self.cut(&|from, _| from == victim).await,
             Fault::OneWayIn => self.cut(&|_, to| to == victim).await,
@@ -151,8 +148,9 @@ impl Trial<'_> {
 
     async fn endure(&mut self, condition: Condition) -> Result<(), Exit> {
         self.cluster.machines.begin(self.victim, condition)?;
-        // The clients stood still meanwhile, because they share this thread.
-        self.began = Instant::now();
+        if condition == Condition::FullDisk {
+            tokio::spawn(self.cluster.clients.clone().use_up_reserves(self.witness));
+        }
         self.hold().await?;
         check_effect(self.cluster.machines.has_effect(self.victim, condition)?)?;
         self.cluster.machines.end(self.victim, condition)
