@@ -53,3 +53,25 @@ impl Identity {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_would_not_notice_its_rollback_is_refused() {
+        let earlier = r#"{"cluster":"","id":2,"directory":2,"process":2,"addr":"","service_addr":"",
+            "commands":2,"relays":true}"#;
+        let earlier: Identity = serde_json::from_str(earlier).unwrap();
+        let current = Identity { protocol: 1, ..earlier.clone() };
+        for (commands, stamps, is_refused) in [(2, false, false), (3, false, true), (2, true, true)] {
+            let mut known = Known::default();
+            (known.book.commands, known.book.stamps) = (commands, stamps);
+            assert_eq!(
+                current.admit(&earlier, &known).err(),
+                is_refused.then_some(Refusal::RolledBack(earlier.id))
+            );
+            assert_eq!(current.admit(&current, &known), Ok(()));
+        }
+    }
+}

@@ -524,6 +524,11 @@ fn a_version_of_commands_counts_once_all_members_know_it() {
     }
     assert_eq!(versions(&cluster), [2, 2, 2]);
 
+    // An earlier program doesn't open a machine on disk that has applied this log.
+    let log = &cluster.nodes[0].disk;
+    let open = |known| upgrades::check_applied_versions(log, Index::ZERO, log.last_index().unwrap(), known);
+    assert_eq!([1, 2].map(open), [Err(Fatal::Outdated { used: 2, known: 1 }), Ok(())]);
+
     // After a restart, no node has said anything. The log may have such commands nevertheless.
     (0..3).for_each(|at| cluster.crash(at));
     cluster.settle();
