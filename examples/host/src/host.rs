@@ -23,6 +23,7 @@ mod reads;
 mod events;
 
 mod administration;
+mod backups;
 mod calls;
 mod damage;
 mod groups;

@@ -82,7 +82,7 @@
 //! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
-//! | rescue the data after most disks are lost or damaged | [`Recovery`] |
+//! | back up, restore, recover from a lost majority, or import a database | [`Host::backup`], [`backup`] |
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` has without tokio |
 //!
 //! Your state machine runs on threads of its own. A slow command or query delays its own group on that node,
@@ -137,10 +137,11 @@ pub use raft_driver::simulation;
 #[doc(inline)]
 pub use raft_driver::{
     AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, GroupList, MAX_COMMAND, Machine,
-    OnDisk, Record, RequestId, StateMachine, Uid, WriteError, WriteSnapshot, disk, driver, health, repair,
+    OnDisk, Record, RequestId, StateMachine, Uid, WriteError, WriteSnapshot, backup, disk, driver, health,
+    repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
-pub use recovery::{Recovery, Survivor};
+pub use recovery::Survivor;
 pub use transport::PeerLink;
 #[cfg(feature = "tls")]
 pub use transport::crypto_provider;

@@ -3,29 +3,26 @@
 //! This works on the data directories of nodes that don't run. It changes nothing in them that a start of the
 //! node wouldn't change. The new cluster doesn't remember the clients of `write_once`.
 
-mod merging;
-mod new_cluster;
-
 use std::path::Path;
 
 use raft_core::Configuration;
+use raft_driver::backup::{BackupError, NewCluster, is_majority};
 use raft_driver::disk::{Disk, Identity, ReadError};
-use raft_driver::driver::Applier;
+use raft_driver::driver::{Applier, SnapshotJob};
 use raft_driver::internal::change_of;
-use raft_driver::{GroupId, StateMachine};
-use raft_proto::{ConfState, Entry, Index, LogPosition, NodeId};
+use raft_driver::{AddressBook, Fatal, GroupId, StateMachine};
+use raft_proto::{ConfState, Entry, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
 use slog::{Discard, Logger, o};
 
 use crate::host::{StartError, not_opened};
-
-pub use merging::Recovery;
 
 /// The number of bytes of entries to read at once.
 const AT_ONCE: u64 = 8 << 20;
 
 /// The data directory of a stopped node. It is locked until this is dropped.
 ///
-/// Use [`Recovery`] for damaged directories.
+/// It rescues only the first group of a machine in memory, and forgets the clients of `write_once`. Prefer
+/// [`Recovery`](crate::backup::Recovery), which has none of these limits and accepts damaged directories.
 #[derive(Debug)]
 pub struct Survivor {
     disk: Disk,
@@ -87,7 +84,7 @@ impl Survivor {
 
     /// Returns whether these nodes could elect a leader without the others. Then no data is lost.
     pub fn is_majority(&self, ids: &[NodeId]) -> bool {
-        new_cluster::is_majority(&self.members, ids)
+        is_majority(&self.members, ids)
     }
 
     /// Returns the state machine with all commands of the log, even if the node didn't know that they were
@@ -99,7 +96,13 @@ impl Survivor {
     pub fn state_machine<M: StateMachine>(&self, machine: M) -> Result<M, StartError> {
         let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
         applier.load(&self.disk.reader, &self.disk.snapshots).map_err(not_opened)?;
-        self.for_each_entry(|entry| new_cluster::replay(&mut applier, entry))?;
+        self.for_each_entry(|entry| {
+            let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
+            applier.replay(entry.position(), bytes.clone()).map_err(|error| match error {
+                Fatal::UnknownCommand { reason, .. } => StartError::Restore(reason),
+                error => StartError::Restore(error.to_string()),
+            })
+        })?;
         applier.machine.into_inner().ok_or_else(|| self.failed("the state machine is still in use"))
     }
 
@@ -111,7 +114,14 @@ impl Survivor {
     /// # Errors
     /// Returns an error if `dir` exists, or can't be written.
     pub fn begin_cluster<M: StateMachine>(&self, machine: &mut M, dir: &Path) -> Result<(), StartError> {
-        new_cluster::create(&self.identity, self.last(), machine, dir)
+        let LogPosition { term, index } = self.last();
+        let metadata = SnapshotMetadata { term, index, ..SnapshotMetadata::default() };
+        let job = SnapshotJob { metadata, book: AddressBook::default(), write: machine.snapshot() };
+        let cluster = NewCluster::new(self.id(), dir).name(self.cluster()).check_first_start(false);
+        cluster.begin_with(job).map_err(|error| match error {
+            BackupError::Disk(error) => StartError::Disk(error),
+            error => StartError::Restore(error.to_string()),
+        })
     }
 
     /// Calls a function for each entry after the latest snapshot.

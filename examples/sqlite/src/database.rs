@@ -135,6 +135,10 @@ impl DurableMachine for Database {
             || inner.downcast_ref().is_some_and(Database::is_damage)
     }
 
+    fn has_data(&mut self) -> io::Result<bool> {
+        io(|| Ok(self.db.prepare("SELECT 1 FROM sqlite_schema WHERE name != 'raft_records'")?.exists([])?))
+    }
+
     fn records(&mut self) -> io::Result<Vec<Record>> {
         io(|| {
             let mut select = self.db.prepare("SELECT key, value FROM raft_records")?;

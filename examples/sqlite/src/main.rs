@@ -12,12 +12,14 @@
 
 mod database;
 mod digest;
+mod offline;
 mod sql;
 mod work;
 
 use std::error::Error;
 use std::io::stdin;
 use std::path::Path;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId};
@@ -72,19 +74,31 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
             Ok(format!("voters: {:?}", changed.now.voters))
         }
         ("remove", [id]) => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),
+        ("backup", _) if !rest.is_empty() => {
+            Ok(node.backup_to_file(Consistency::Linearizable, rest, offline::show).await?.to_string())
+        }
         ("ready", _) => Ok(node.ready().await.map(|()| "the cluster can lose a node".to_owned())?),
         _ => {
-            Err("type execute SQL, once CLIENT SERIAL SQL, query SQL, add ID ADDRESS, remove ID or ready"
+            Err("type execute SQL, once CLIENT SERIAL SQL, query SQL, add ID ADDRESS, remove ID, backup FILE or ready"
                 .into())
         }
     }
 }
 
-fn main() -> Result<(), Box<dyn Error>> {
-    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let result = if arguments.first().is_some_and(|first| first.starts_with(char::is_alphabetic)) {
+        offline::run(&Vec::from_iter(arguments.iter().map(String::as_str))).map(|result| println!("{result}"))
+    } else {
+        serve(arguments)
+    };
+    result.inspect_err(|error| eprintln!("error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     let joins = arguments.iter().position(|argument| argument == "--join").map(|at| arguments.remove(at));
     let [id, directory, members @ ..] = arguments.as_slice() else {
-        return Err("usage: raft-example-sqlite ID [--join] DIRECTORY ID=ADDRESS...".into());
+        return Err(offline::USAGE.into());
     };
     let (id, directory, mut nodes) = (id.parse()?, Path::new(directory), Vec::new());
     for member in members {

@@ -1,15 +1,17 @@
 //! Runs the database in processes of its own, kills them under load, and compares their files.
 
+mod backups;
 mod cluster;
 mod formats;
 #[path = "../benches/scale/measure.rs"]
 mod measure;
+mod terminal;
 
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
-use cluster::Cluster;
+use cluster::{Cluster, addresses};
 use rusqlite::Connection;
 
 const CLIENTS: usize = 16;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use raft_proto::{ConfState, NodeId};
+use raft_proto::{ConfState, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::fatal::Fatal;
@@ -76,6 +76,9 @@ pub(crate) enum Layout {
     SessionsAndState,
     /// Nothing, because the state machine keeps the state in its own files.
     Empty,
+    /// The bytes of a machine on disk from outside this cluster, whose records end at this index, or at zero
+    /// if it had none. No peer gets such a snapshot.
+    Initial(Index),
 }
 
 impl Layout {
@@ -98,6 +101,19 @@ impl AddressBook {
     pub fn founded_by(id: NodeId, directory: Uid) -> AddressBook {
         let directories = BTreeMap::from([(id.get(), directory)]);
         AddressBook { cluster: Some(directory), directories, ..AddressBook::default() }
+    }
+
+    /// Returns the book of a new cluster with this one's data. It keeps only the facts about the data.
+    pub(crate) fn refounded(self, id: NodeId, directory: Uid) -> AddressBook {
+        let AddressBook { commands, stamps, held, layout, groups, .. } = self;
+        AddressBook {
+            commands,
+            stamps,
+            held,
+            layout,
+            groups: groups.settled(),
+            ..AddressBook::founded_by(id, directory)
+        }
     }
 
     /// Returns the address of a node, if it is in the book.

@@ -11,6 +11,7 @@
 mod digest;
 mod error;
 mod failure;
+mod initial;
 mod mailbox;
 mod pairing;
 mod shared;
@@ -92,7 +93,7 @@ impl<M: Machine> Applier<M> {
     #[doc(hidden)]
     pub fn open(
         &mut self,
-        snapshot: Option<&mut StoredSnapshot<dyn Read>>,
+        mut snapshot: Option<&mut StoredSnapshot<dyn Read>>,
         term: impl Fn(Index) -> Option<Term>,
     ) -> Result<(), OpenError> {
         if let Some(snapshot) = &snapshot {
@@ -101,6 +102,9 @@ impl<M: Machine> Applier<M> {
         if M::IS_ON_DISK {
             let unread = |error| OpenError::Files(format!("its records can't be read: {error}"));
             let found = self.load_records().map_err(unread)?;
+            if self.initialize(snapshot.as_deref_mut())? {
+                return Ok(());
+            }
             let log = pairing::Log {
                 directory: self.bookmark.directory,
                 group: self.bookmark.group,
@@ -172,6 +176,7 @@ impl<M: Machine> Applier<M> {
                 let offer = write.map(|write| SnapshotJob { metadata, book, write });
                 self.mailbox.reports(|reports| reports.offer = Some(offer));
             }
+            Task::Backup(position, book, done) => done(self.export(position, book)),
             Task::Install(mut snapshot) => {
                 let index = snapshot.metadata.index;
                 self.install(&mut snapshot).map_err(|error| snapshot.explain(error))?;

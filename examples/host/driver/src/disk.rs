@@ -25,7 +25,7 @@
 mod aside;
 mod batch;
 mod data_dir;
-mod directory;
+pub(crate) mod directory;
 mod error;
 pub(crate) mod files;
 mod fragment;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | store the log and the snapshots of a bare `RawNode` | [`disk`] |
 //! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
+//! | begin a cluster from a backup, from survivors or from a database | [`backup`] |
 //! | check a node or a cluster | [`health`] |
 //! | keep the state in memory | [`StateMachine`] |
 //! | keep it in a database or in files | [`DurableMachine`] |
@@ -20,6 +21,7 @@
 
 mod address_book;
 mod applier;
+pub mod backup;
 #[cfg(not(feature = "tokio"))]
 mod channel;
 mod comparison;

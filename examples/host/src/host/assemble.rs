@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_driver::disk::Disk;
+use raft_driver::disk::{Disk, Marks};
 use raft_driver::driver::{PROTOCOL, ReceivedCall};
 use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
@@ -68,6 +68,22 @@ pub(super) fn identity(
     })
 }
 
+/// Lets only one of the listed members begin a cluster from existing data.
+fn check_first_start(options: &Options, marks: &Marks) -> Result<(), StartError> {
+    if !marks.is_unstarted() {
+        return Ok(());
+    }
+    let Some((lowest, _)) = options.members.range(..options.id).next() else {
+        return marks.started().map_err(StartError::Disk);
+    };
+    Err(StartError::Options(format!(
+        "{} begins a cluster of its own, so only one node may restore, recover or import. If node {lowest} or \
+         another has done that, move this directory aside and join. Otherwise list only this node at its \
+         first start",
+        options.data_dir.display()
+    )))
+}
+
 /// Creates the state of both threads, with the first group.
 pub(super) fn assemble<M: Machine>(
     options: &Options,
@@ -78,6 +94,7 @@ pub(super) fn assemble<M: Machine>(
 ) -> Result<Assembled<M>, StartError> {
     let (node, directory) = (options.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
+    check_first_start(options, &snapshots.marks())?;
     let manifest = watch::Sender::new(snapshots.marks().manifest());
     let starter = Starter {
         options: options.clone(),

@@ -150,7 +150,7 @@ impl<M> HostBuilder<M> {
     ///
     /// Without a label, each start with this setting replaces the files. With one, only the first does, so
     /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all
-    /// wait: [recover](crate::Survivor) a new cluster from their directories.
+    /// wait: [recover](crate::backup::Recovery) a new cluster from their directories.
     pub fn restored_copy(mut self, label: Option<&str>) -> HostBuilder<M> {
         (self.settings.is_restored_copy, self.settings.copy_label) = (true, label.map(str::to_owned));
         self

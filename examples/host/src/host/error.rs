@@ -62,6 +62,7 @@ impl std::error::Error for StartError {}
 pub(crate) fn not_opened(error: OpenError) -> StartError {
     match error {
         OpenError::Disk(error) => StartError::Disk(error),
+        OpenError::Occupied(why) => StartError::Options(why.to_owned()),
         OpenError::Core(error) => StartError::Core(error),
         OpenError::Snapshot(error) => StartError::Restore(error.to_string()),
         OpenError::Outdated(error) => StartError::Outdated(error.to_string()),

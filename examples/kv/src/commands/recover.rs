@@ -1,12 +1,12 @@
 //! `raft-kv recover`: a new cluster from the survivors of a lost one.
 
-use std::fmt::Write;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::SystemTime;
 
-use raft_host::disk::{Identity, Marks, Remains};
-use raft_host::{GroupId, Index, NodeId, Recovery, StartError};
+use raft_host::backup::{BackupError, NewCluster, Recovery};
+use raft_host::disk::{Identity, Remains};
+use raft_host::{GroupId, Index, NodeId};
 use raft_kv::command::import::far_above;
 use raft_kv::machine::Machine;
 use serde_json::{Value, json};
@@ -16,13 +16,6 @@ use crate::options::RecoverOptions;
 use crate::output::{print, show};
 
 const GROUP: GroupId = GroupId::FIRST;
-
-const WARNING: &str = "\
-ACKNOWLEDGED WRITES CAN BE MISSING: those that only the lost nodes had are gone for good.
-Writes that were never confirmed can appear.";
-const COMPLETE: &str = "\
-No acknowledged write is lost, unless a directory is an older copy.
-Writes that were never confirmed can appear.";
 
 /// Runs `raft-kv recover`.
 ///
@@ -34,22 +27,22 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
     let mut survivors = Vec::new();
     for dir in &options.survivors {
         let survivor = Remains::read(dir).map_err(Exit::failed)?;
-        say(&describe(&survivor))?;
+        say(&survivor.to_string())?;
         survivors.push(survivor);
     }
     let recovery = Recovery::merge(survivors).map_err(|error| match error {
-        StartError::Options(why) => Exit::usage(why),
+        BackupError::Merge(why) => Exit::usage(why.to_string()),
         error => Exit::failed(error),
     })?;
     if recovery.is_unnecessary() {
         return Err(Exit::usage(format!(
             "nothing is lost, because a majority of the voters {} is here: start these nodes as usual",
-            list(recovery.voters())
+            recovery.first().voters().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
         )));
     }
-    say(&outcome(&recovery))?;
+    say(&format!("\n{recovery}"))?;
     let (merged, bounds) =
-        (recovery.merged(), |it: &RangeInclusive<Index>| [it.start().get(), it.end().get()]);
+        (recovery.first().merged(), |it: &RangeInclusive<Index>| [it.start().get(), it.end().get()]);
     let mut result = json!({
         "survivors": recovery.remains().iter().map(to_json).collect::<Value>(),
         "index": merged.last().index.get(),
@@ -76,12 +69,17 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
     if recovery.best().is_none() {
         say("No file IDENTITY is intact, so the new directory needs --id 1 --cluster-id raft-kv.")?;
     }
-    let mut machine = recovery.state_machine(Machine::new()).map_err(Exit::failed)?;
-    let before = machine.view().map_or(0, |view| view.revision());
-    let revision = (!options.keep_revision).then(|| far_above(before, SystemTime::now()));
-    machine.begin_cluster(revision);
-    recovery.begin_cluster(owner, &mut machine, to).map_err(Exit::failed)?;
-    let (keys, revision) = (machine.len(), revision.unwrap_or(before));
+    let (mut keys, mut revision) = (0, 0);
+    let adjust = |_, machine: &mut Machine| {
+        let before = machine.view().map_or(0, |view| view.revision());
+        let raised = (!options.keep_revision).then(|| far_above(before, SystemTime::now()));
+        machine.begin_cluster(raised);
+        (keys, revision) = (machine.len(), raised.unwrap_or(before));
+    };
+    // The node starts with its old command line, which may list any peers.
+    let cluster = NewCluster::new(owner.node, to).name(&owner.cluster).check_first_start(false);
+    let cluster = cluster.on_progress(|now| _ = say(&format!("copied {} MiB", now.bytes >> 20)));
+    cluster.recover_with(&recovery, |_, _| Ok(Machine::new()), adjust).map_err(Exit::failed)?;
     for (name, value) in
         [("from", json!(old)), ("to", json!(to)), ("keys", json!(keys)), ("revision", json!(revision))]
     {
@@ -101,65 +99,6 @@ fn to_json(survivor: &Remains) -> Value {
         "complete": !state.catching_up,
         "damage": survivor.damage().iter().map(ToString::to_string).collect::<Value>(),
     })
-}
-
-/// Says what the merged data has, and what is lost.
-fn outcome(recovery: &Recovery) -> String {
-    let (merged, last) = (recovery.merged(), recovery.merged().last());
-    let voters = if recovery.voters().is_empty() { "unknown".to_owned() } else { list(recovery.voters()) };
-    let mut text = format!(
-        "\nThe intact data reaches position {}/{}. The voters were {voters}.\n",
-        last.term, last.index
-    );
-    if let Some(lost) = merged.lost() {
-        let gaps: Vec<String> = merged.gaps().iter().map(entries).collect();
-        // Writing to a string can't fail.
-        let _ = writeln!(
-            text,
-            "LOST: {}, of which {} are known to be committed. There is no usable copy of {}.",
-            entries(&lost),
-            merged.commit().get().saturating_sub(last.index.get()),
-            gaps.join(", ")
-        );
-    }
-    text + if recovery.is_complete() { COMPLETE } else { WARNING }
-}
-
-fn entries(range: &RangeInclusive<Index>) -> String {
-    let (first, last) = (range.start(), range.end());
-    if first == last { format!("entry {first}") } else { format!("entries {first} to {last}") }
-}
-
-fn list(ids: &[NodeId]) -> String {
-    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    ids.join(", ")
-}
-
-fn describe(survivor: &Remains) -> String {
-    let (last, state) = (survivor.last(GROUP), survivor.hard_state(GROUP));
-    let id = survivor.identity().map_or("?".to_owned(), |owner| owner.node.to_string());
-    let mut text = format!("node {id}: position {}/{}", last.term, last.index);
-    let open = last.index.get().saturating_sub(state.commit.get());
-    if open > 0 {
-        // Writing to a string can't fail.
-        let _ = write!(text, ", the last {open} entries unconfirmed");
-    }
-    if state.catching_up {
-        text.push_str(", INCOMPLETE: it was receiving lost data again");
-    }
-    let _ = write!(text, " ({})", survivor.path().display());
-    for damage in survivor.damage() {
-        let _ = write!(text, "\n  {damage}");
-    }
-    if !survivor.has_end(GROUP) {
-        text.push_str("\n  its last writes are unreadable, and may have had more entries");
-    }
-    if Marks::of(survivor.path()).set_aside().count > 0 {
-        text.push_str(
-            "\n  its subdirectories set-aside-* have earlier data, which counts only if you name them",
-        );
-    }
-    text
 }
 
 fn next_steps(id: NodeId, old: &Path, new: &Path, keys: usize, revision: i64) -> String {

@@ -1,7 +1,7 @@
 //! Runs nodes in processes of their own, for the tests and the benchmark.
 
 #[path = "../../../host/tests/addresses/mod.rs"]
-mod addresses;
+pub(crate) mod addresses;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};

@@ -15,6 +15,8 @@ pub enum OpenError {
     Core(raft_core::StartError),
     /// The state machine can't read the latest snapshot.
     Snapshot(io::Error),
+    /// A machine on disk has data from elsewhere, which no repair may replace. The text says what to do.
+    Occupied(&'static str),
     /// The files of a machine on disk can't be read, or don't belong to the log. The text says what to do.
     Files(String),
     /// The program is [older](Fatal::Outdated) than the data, which is intact.
@@ -26,6 +28,7 @@ impl fmt::Display for OpenError {
         match self {
             OpenError::Disk(error) => error.fmt(f),
             OpenError::Outdated(error) => error.fmt(f),
+            OpenError::Occupied(why) => f.write_str(why),
             OpenError::Core(error) => write!(f, "the node can't start: {error}"),
             OpenError::Snapshot(error) => write!(f, "can't restore the state machine: {error}"),
             OpenError::Files(why) => write!(f, "can't start the state machine: {why}"),

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use raft_proto::{Index, SnapshotMetadata};
+use raft_proto::{Index, LogPosition, SnapshotMetadata};
 
 use super::digest::DigestJob;
 use super::stored::StoredSnapshot;
@@ -31,6 +31,8 @@ pub(crate) enum Task<T> {
     Snapshot(SnapshotMetadata, AddressBook),
     /// Prepare a snapshot of a machine on disk for a peer.
     Offer(SnapshotMetadata, AddressBook),
+    /// Prepare the state for a backup, and pass it to the function.
+    Backup(LogPosition, AddressBook, Box<dyn FnOnce(io::Result<SnapshotJob>) + Send>),
     /// Replace the state with a received snapshot.
     Install(StoredSnapshot),
     /// Prepare a digest of the state at this index.

@@ -12,7 +12,7 @@ use super::error::DiskError;
 use super::files::{Files, restrict};
 use super::names::{
     ACKNOWLEDGED, DAMAGED, IDENTITY, MANIFEST, RESERVE, RESTORED, SET_ASIDE_PREFIX, SETTING_ASIDE,
-    SNAPSHOT_PREFIX, TEMPORARY, number_of,
+    SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
 };
 use super::quarantine::Quarantine;
 use super::{directory, system};
@@ -77,6 +77,26 @@ impl Marks {
     /// Returns whether the directory was declared a restored copy. No node may start from it.
     pub fn is_restored(&self) -> bool {
         self.0.join(RESTORED).exists()
+    }
+
+    pub(crate) fn declare_unstarted(&self) -> Result<(), DiskError> {
+        self.write(UNSTARTED, &[])
+    }
+
+    /// Returns whether the directory begins a new cluster, and its first start must be
+    /// [checked](crate::backup::NewCluster::check_first_start).
+    pub fn is_unstarted(&self) -> bool {
+        self.0.join(UNSTARTED).exists()
+    }
+
+    /// Notes that the first start has passed that check.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be removed.
+    pub fn started(&self) -> Result<(), DiskError> {
+        let path = self.0.join(UNSTARTED);
+        let removed = fs::remove_file(&path).and_then(|()| directory::sync(&self.0));
+        removed.map_err(|source| DiskError::Io { doing: "removing", path, source })
     }
 
     /// Measures the files of earlier repairs.

@@ -14,7 +14,7 @@ pub(super) fn create(dir: &Path) -> io::Result<()> {
 }
 
 /// Makes the names in a directory durable.
-pub(super) fn sync(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     super::system::sync_all(&File::open(dir)?)
 }
 

@@ -213,7 +213,7 @@ pub enum WriteRefusal {
 /// The advice for a node that can't use its data.
 const REPLACE: &str = "Keep the files, which may be the last copy. If the other nodes have a healthy majority, \
                        this node can join them under its id with a new directory, which self-repair does for \
-                       you. Otherwise run `recover` on the directories of all nodes";
+                       you. Otherwise run `recover` on the directories of all nodes, or `restore` a backup";
 
 impl DiskError {
     /// Returns whether nothing was written, and the same write can be tried again.
@@ -262,13 +262,15 @@ impl fmt::Display for DiskError {
             ),
             DiskError::Deleted { dir } => write!(
                 f,
-                "{} was deleted while the node was running; start the node as one that joins",
+                "{} was deleted while the node was running; start the node as one that joins, or, if the \
+                 others have no majority, `recover` from their directories or `restore` a backup",
                 dir.display()
             ),
             DiskError::Diverged { dir } => write!(
                 f,
                 "{} has diverged from its cluster; keep it until you are sure that its last writes aren't needed, \
-                 and start the node as one that joins, with an empty directory",
+                 and start the node as one that joins, with an empty directory. `recover` begins a new cluster from \
+                 its data",
                 dir.display()
             ),
             DiskError::WrongNode { dir, found, expected } => write!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use raft_proto::{ConfState, Entry, Index, LogPosition, Term};
@@ -17,7 +17,7 @@ use super::wal::{self, Place};
 use crate::group::GroupId;
 
 /// The number of bytes of entries that fill a batch.
-const BATCH_BYTES: u64 = 8 << 20;
+const BATCH_BYTES: u64 = 1 << 20;
 
 /// The longest history of a group that the [`Remains`] of its nodes prove: their latest intact snapshot, and
 /// the entries that follow it without a gap. It doesn't depend on the kind of state machine.
@@ -26,7 +26,7 @@ const BATCH_BYTES: u64 = 8 << 20;
 /// they may have been acknowledged. An entry that a later leader may have overwritten never fills a gap.
 #[derive(Debug)]
 pub struct Merged {
-    snapshot: Option<(PathBuf, SnapshotStore, SnapshotDescriptor)>,
+    snapshot: Option<(SnapshotStore, SnapshotDescriptor)>,
     bootstrap: ConfState,
     batches: Vec<Batch>,
     last: LogPosition,
@@ -62,11 +62,22 @@ impl Merged {
     /// Returns a [`MergeError`] if the directories don't share one history.
     pub fn of(remains: &[Remains], group: GroupId) -> Result<Merged, MergeError> {
         check_cluster(remains)?;
+        Merged::after(remains, group, None)
+    }
+
+    /// Merges a group of directories that are known to be of one cluster. Given the position of a directory's
+    /// `machine` on disk, the history begins there, and has no snapshot.
+    pub(crate) fn after(
+        remains: &[Remains],
+        group: GroupId,
+        machine: Option<(&Remains, LogPosition)>,
+    ) -> Result<Merged, MergeError> {
         let logs = remains.iter().filter_map(|dir| Some((dir, dir.log(group)?)));
         let snapshots = remains
             .iter()
             .flat_map(|dir| dir.snapshots.get(&group).into_iter().flatten().map(move |file| (dir, *file)));
-        let witnesses: Vec<_> = snapshots.clone().map(|(dir, file)| (dir, witness(&file))).collect();
+        let states = snapshots.clone().map(|(dir, file)| (dir, file.position())).chain(machine);
+        let witnesses: Vec<_> = states.map(|(dir, position)| (dir, witness(position))).collect();
         let (owners, fragments): (Vec<&Remains>, Vec<&Fragment>) = logs
             .clone()
             .flat_map(|(dir, log)| log.fragments().map(move |fragment| (dir, fragment)))
@@ -83,13 +94,13 @@ impl Merged {
         let unreadable = logs.clone().filter(|(_, log)| !log.has_last() && log.state.hard_state.term >= term);
         let unproven = fragments.iter().filter_map(|it| it.last()).filter(|last| last.term >= term);
         let ends = unreadable.map(|(_, log)| log.state.last).chain(unproven.map(|last| last.index));
-        let snapshot = snapshots.max_by_key(|(_, file)| file.index);
+        let snapshot = snapshots.max_by_key(|(_, file)| file.index).filter(|_| machine.is_none());
         let mut bootstraps = logs.map(|(_, log)| &log.state.bootstrap);
         let mut merged = Merged {
-            snapshot: snapshot.map(|(dir, file)| (dir.path().to_path_buf(), dir.store(group), file)),
+            snapshot: snapshot.map(|(dir, file)| (dir.store(group), file)),
             bootstrap: bootstraps.find(|members| !members.voters.is_empty()).cloned().unwrap_or_default(),
             batches: Vec::new(),
-            last: snapshot.map(|(_, file)| file.position()).unwrap_or_default(),
+            last: snapshot.map(|(_, file)| file.position()).or(machine.map(|it| it.1)).unwrap_or_default(),
             commit,
             end: ends.fold(tip.max(commit), Index::max),
             gaps: Vec::new(),
@@ -128,13 +139,7 @@ impl Merged {
     /// # Errors
     /// Returns a [`SnapshotError`] if the file can't be read any more.
     pub fn snapshot(&self) -> Result<Option<SnapshotState>, SnapshotError> {
-        self.snapshot.as_ref().map(|(_, store, file)| store.open(file)).transpose()
-    }
-
-    /// Returns the directory that has the snapshot. The snapshots of a machine on disk are usually empty, and
-    /// the state is then in the files of that node's machine.
-    pub fn snapshot_dir(&self) -> Option<&Path> {
-        self.snapshot.as_ref().map(|(dir, ..)| dir.as_path())
+        self.snapshot.as_ref().map(|(store, file)| store.open(file)).transpose()
     }
 
     /// Returns the members before the first entry. There are none if no initial voter's state is left.
@@ -142,7 +147,7 @@ impl Merged {
         &self.bootstrap
     }
 
-    /// Reads the entries after the snapshot, in batches of about 8 MiB.
+    /// Reads the entries after the snapshot, in batches of about 1 MiB.
     pub fn entries(&self) -> impl Iterator<Item = Result<Vec<Entry>, DiskError>> {
         self.batches.iter().map(|batch| {
             let mut entries = Vec::new();
@@ -177,11 +182,11 @@ impl Merged {
     }
 }
 
-/// Returns what a snapshot proves: that its last entry was committed, in an unknown term.
-fn witness(file: &SnapshotDescriptor) -> Fragment {
+/// Returns what a state proves: that its last entry was committed, in an unknown term.
+fn witness(position: LogPosition) -> Fragment {
     let mut fragment =
-        Fragment { commit: file.index, commit_term: Term::new(u64::MAX), ..Fragment::default() };
-    fragment.witness(file.position());
+        Fragment { commit: position.index, commit_term: Term::new(u64::MAX), ..Fragment::default() };
+    fragment.witness(position);
     fragment
 }
 

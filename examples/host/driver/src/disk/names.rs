@@ -7,6 +7,7 @@ pub(super) const RESERVE: &str = "RESERVE";
 pub(super) const MANIFEST: &str = "MANIFEST";
 pub(super) const DAMAGED: &str = "DAMAGED";
 pub(super) const RESTORED: &str = "RESTORED";
+pub(super) const UNSTARTED: &str = "UNSTARTED";
 /// The directory into which a repair moves the files. It is renamed once it has all of them.
 pub(super) const SETTING_ASIDE: &str = "setting-aside";
 pub(super) const SET_ASIDE_PREFIX: &str = "set-aside-";

@@ -1,9 +1,9 @@
 //! Reads the data directory of a stopped node, however damaged it is.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fmt, fs};
 
 use raft_proto::{HardState, LogPosition, Payload};
 
@@ -110,6 +110,16 @@ impl Remains {
             || store.quarantine().check().is_err()
     }
 
+    /// Returns whether anything is left of a group.
+    pub(crate) fn has(&self, group: GroupId) -> bool {
+        self.log(group).is_some() || self.snapshots.contains_key(&group)
+    }
+
+    /// Returns whether this is the identity of the directory, or of another member's.
+    pub(crate) fn mentions(&self, directory: Uid) -> bool {
+        self.uid() == Some(directory) || self.mentioned.contains(&directory)
+    }
+
     pub(super) fn log(&self, group: GroupId) -> Option<&Salvaged> {
         self.salvage.groups.get(&group)
     }
@@ -159,6 +169,32 @@ impl Remains {
                     Ok(())
                 })?;
             }
+        }
+        Ok(())
+    }
+}
+
+/// Describes the first group in one line, followed by a line for each problem.
+impl fmt::Display for Remains {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (last, state) = (self.last(GroupId::FIRST), self.hard_state(GroupId::FIRST));
+        let id = self.identity().map_or("?".to_owned(), |owner| owner.node.to_string());
+        write!(f, "node {id}: position {}/{}", last.term, last.index)?;
+        if last.index > state.commit {
+            write!(f, ", the last {} entries unconfirmed", last.index.get() - state.commit.get())?;
+        }
+        if state.catching_up {
+            f.write_str(", INCOMPLETE: it was receiving lost data again")?;
+        }
+        write!(f, " ({})", self.path().display())?;
+        self.damage().iter().try_for_each(|damage| write!(f, "\n  {damage}"))?;
+        if !self.has_end(GroupId::FIRST) {
+            f.write_str("\n  its last writes are unreadable, and may have had more entries")?;
+        }
+        if self.store(GroupId::FIRST).marks().set_aside().count > 0 {
+            f.write_str(
+                "\n  its subdirectories set-aside-* have earlier data, which counts only if you name them",
+            )?;
         }
         Ok(())
     }

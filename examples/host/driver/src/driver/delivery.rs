@@ -4,6 +4,7 @@
 //! So the configuration changes in the same order as if a single thread applied everything.
 
 use std::collections::VecDeque;
+use std::io;
 
 use raft_core::{EntryBatches, Ready, RoleKind, Storage};
 use raft_proto::{Body, Entry, Index, LogPosition, Message, Payload, SnapshotMetadata};
@@ -164,6 +165,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let LogPosition { term, index } = self.delivery.handed;
         let metadata = SnapshotMetadata { conf_state: self.roster.conf_state.clone(), index, term };
         self.mailbox.push(task(metadata, self.roster.book.clone()));
+    }
+
+    /// Has the applier freeze the state for a [backup](crate::backup::Writer), and pass
+    /// it to `done`. If the state machine has failed, `done` is dropped instead.
+    pub fn back_up(&mut self, done: impl FnOnce(io::Result<SnapshotJob>) + Send + 'static) {
+        self.mailbox.push(Task::Backup(self.delivery.handed, self.roster.book.clone(), Box::new(done)));
+        if let Some(applier) = &mut self.applier {
+            while applier.run_next() {}
+        }
     }
 
     /// Notes the latest committed entry. If it begins a term, no later entry can have an earlier term, which

@@ -124,6 +124,16 @@ pub trait DurableMachine: Send + 'static {
         false
     }
 
+    /// Returns whether the machine has data that a new one lacks. The node asks at a start without records,
+    /// and then refuses to run, because the other nodes wouldn't get that data:
+    /// [import](crate::backup::NewCluster::import) it instead. Default: false.
+    ///
+    /// # Errors
+    /// Returns an error if the state can't be read.
+    fn has_data(&mut self) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Returns the latest record for each key, in any order. A new machine has none.
     ///
     /// # Errors

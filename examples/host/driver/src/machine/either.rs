@@ -49,6 +49,10 @@ pub trait Machine: sealed::Sealed + Sized + Send + Sync + 'static {
     #[doc(hidden)]
     fn stored_records(this: &mut Self) -> io::Result<Vec<Record>>;
     #[doc(hidden)]
+    fn holds_data(_: &mut Self) -> io::Result<bool> {
+        Ok(false)
+    }
+    #[doc(hidden)]
     fn sync_state(this: &mut Self) -> io::Result<()>;
     #[doc(hidden)]
     fn freeze_state(this: &mut Self) -> io::Result<WriteSnapshot>;
@@ -167,6 +171,10 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
 
     fn stored_records(this: &mut Self) -> io::Result<Vec<Record>> {
         this.get_mut().records()
+    }
+
+    fn holds_data(this: &mut Self) -> io::Result<bool> {
+        this.get_mut().has_data()
     }
 
     fn sync_state(this: &mut Self) -> io::Result<()> {

@@ -241,7 +241,7 @@ impl Sessions {
         let count = match layout {
             Layout::State => 0,
             Layout::SessionsAndState => number(from)?,
-            Layout::Empty => {
+            Layout::Empty | Layout::Initial(_) => {
                 return Err(io::Error::other("it belongs to a state machine that keeps its own files"));
             }
         };

@@ -1,6 +1,7 @@
 //! Runs nodes as a service would: with slow code, with state on disk, and with requests on any node.
 
 mod admin;
+mod backups;
 mod digests;
 mod events;
 mod forwarding;

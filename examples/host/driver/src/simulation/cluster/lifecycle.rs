@@ -129,7 +129,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             OpenError::Files(why) => {
                 NotStarted::Damage(format!("can't start again. {RECORDS_DIFFER}. The node says: {why}"))
             }
-            OpenError::Core(_) | OpenError::Outdated(_) | OpenError::Snapshot(_) => {
+            OpenError::Core(_) | OpenError::Outdated(_) | OpenError::Snapshot(_) | OpenError::Occupied(_) => {
                 format!("stops: {error}").into()
             }
         })?;

@@ -110,7 +110,7 @@ async fn nodes_that_are_damaged_in_different_places_are_merged() {
     stop(nodes).await;
     let merge = |numbers: &[usize]| {
         let remains = numbers.iter().map(|number| Remains::read(site.data_dir(*number)).unwrap());
-        raft_host::Recovery::merge(remains.collect()).unwrap()
+        raft_host::backup::Recovery::merge(remains.collect()).unwrap()
     };
     assert!(merge(&[1, 2]).is_unnecessary() && !merge(&[1, 1]).is_unnecessary());
     disk::Marks::of(&site.data_dir(2)).declare_restored().unwrap();
@@ -119,6 +119,11 @@ async fn nodes_that_are_damaged_in_different_places_are_merged() {
     for (numbers, count, is_complete) in [(&[3][..], 3, false), (&[1, 2, 3], 9, true)] {
         let recovery = merge(numbers);
         assert_eq!((recovery.is_unnecessary(), recovery.is_complete()), (false, is_complete));
-        assert_eq!(InMemory::count(&recovery.state_machine(InMemory::at(&Place::default())).unwrap()), count);
+        let new =
+            raft_host::backup::NewCluster::new(super::id(1), site.dir.path().join(format!("new-{count}")));
+        let mut found = 0;
+        let note = |_, machine: &mut InMemory| found = InMemory::count(machine);
+        new.recover_with(&recovery, |_, _| Ok(InMemory::at(&Place::default())), note).unwrap();
+        assert_eq!(found, count);
     }
 }
