@@ -60,7 +60,11 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     drop(node);
     fs::remove_dir_all(directory.join("import")).unwrap();
     let (node, restored) = create("restore", "backup", rows);
-    let lost = open(&format!("2 --join lost 1={first} 2={second}"));
+    drop(node);
+    // These two nodes only prepare the recovery. Their large writes need more than 48 MiB.
+    let [node, lost] = ["1 --join restore", "2 --join lost"]
+        .map(|node| Terminal::open(command(directory, "", &format!("{node} 1={first} 2={second}"))));
+    node.read();
     lost.read();
     node.ask(&format!("add 2 {second}"));
     // A recovery reads the whole log, so this fills it nearly up to the next compaction.
