@@ -27,6 +27,7 @@ impl Frames {
         while !head.ends_with("\r\n\r\n") {
             assert!(lines.read_line(&mut head).unwrap() > 0, "{head}");
         }
+        assert!(head.contains("x-accel-buffering: no"), "{head}");
         assert!(head.contains(" 200 ") && head.contains("text/event-stream"), "{head}");
         Frames(lines)
     }

@@ -1,5 +1,6 @@
 //! Starts a call, whether it came as gRPC or as JSON.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -183,23 +184,22 @@ async fn wait(
     outlet: Outlet,
     counted: Counted,
 ) {
-    let mut waiter = match locks::join(&api, &method, request).await {
-        Ok(waiter) => waiter,
-        Err(error) => {
-            let result = Err(error);
-            counted.end(&result);
-            return outlet.end(result).await;
-        }
-    };
-    drop(held);
     // Without a leader, the waiter could neither leave the queue nor win on another node.
     caller.needs_leader = false;
-    let won = locks::win(&api, &method, &mut waiter, &outlet);
+    let (mut joining, mut joined) = (pin!(locks::join(&api, &method, request, &outlet)), None);
+    let won = async {
+        let waiter = joined.insert(joining.as_mut().await).as_mut().map_err(|error| error.clone())?;
+        drop(held);
+        locks::win(&api, &method, waiter, &outlet).await
+    };
     let result = while_allowed(&api, &caller, Right::Write, &outlet, won).await;
     counted.end(&result);
     if let Err(error) = result {
-        outlet.end(Err(error)).await;
-        waiter.leave(&api.service).await;
+        outlet.clone().end(Err(error)).await;
+        let joined = if let Some(joined) = joined { joined } else { joining.await };
+        if let Ok(waiter) = joined {
+            waiter.leave(&api.service).await;
+        }
     }
 }
 

@@ -76,7 +76,9 @@ async fn call(api: &Arc<Api>, mut caller: Caller, head: &Parts, body: Body) -> R
         let patience = api.service.deadline() + api.service.settings.request_timeout;
         timeout_at(patience, replies.begin()).await.unwrap_or(Ok(()))?;
     }
-    Ok(([(header::CONTENT_TYPE, "application/json")], Body::new(replies)).into_response())
+    // nginx would hold back the events of a stream.
+    let unbuffered = calls::is_stream(method).then_some([("x-accel-buffering", "no")]);
+    Ok(([(header::CONTENT_TYPE, "application/json")], unbuffered, Body::new(replies)).into_response())
 }
 
 /// Reads the first requests in a body, at most `most`.

@@ -29,7 +29,7 @@ fn uncoded(error: Unserved) -> Error {
 }
 
 /// Begins `Lock/Lock` or `Election/Campaign`.
-pub(super) async fn join(api: &Api, method: &str, request: Bytes) -> Result<Waiter, Error> {
+pub(super) async fn join(api: &Api, method: &str, request: Bytes, outlet: &Outlet) -> Result<Waiter, Error> {
     let CampaignRequest { name, lease, value } = match method {
         "Lock/Lock" => {
             let LockRequest { name, lease } = decode(request)?;
@@ -37,7 +37,7 @@ pub(super) async fn join(api: &Api, method: &str, request: Bytes) -> Result<Wait
         }
         _ => decode(request)?,
     };
-    Waiter::join(&api.service, &name, lease, value).await.map_err(uncoded)
+    Waiter::join(&api.service, &name, lease, value, outlet).await.map_err(uncoded)
 }
 
 /// Responds to that call once the waiter has won.
@@ -83,7 +83,7 @@ async fn change(
 pub(super) async fn proclaim(api: &Api, request: ProclaimRequest) -> Result<ProclaimResponse, Error> {
     let ProclaimRequest { leader, value } = request;
     let put = |LeaderKey { key, lease, .. }| {
-        Request::RequestPut(PutRequest { key, value, lease, ..Default::default() })
+        Request::RequestPut(PutRequest { key, value, lease, ignore_lease: lease == 0, ..Default::default() })
     };
     let TxnResponse { header, succeeded, .. } = change(api, leader, put).await?;
     succeeded.then_some(ProclaimResponse { header }).ok_or(failure("election: not leader"))

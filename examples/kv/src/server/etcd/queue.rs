@@ -3,6 +3,8 @@
 //! Each waiter has the key `NAME/LEASE`, with the lease's id in hexadecimal, and the oldest key wins. A
 //! waiter watches only its own key and the one before it, so a release wakes one waiter.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_etcd::messages::{
@@ -11,13 +13,16 @@ use raft_etcd::messages::{
     WatchCreateRequest, WatchRequest, Write, Written,
 };
 use raft_etcd::{Code, Error};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::outlet::Outlet;
 use crate::server::error::Error as Unserved;
 use crate::server::service::{AGAIN, Charged, Service, WatchStream};
 
 /// The time of the lease that a waiter gets if it names none, in seconds.
 const DEFAULT_TTL: i64 = 60;
+/// The additional time to learn whether a waiter's key was written, even if its client has gone.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The keys of one queue.
 pub(super) struct Queue {
@@ -80,11 +85,15 @@ pub(super) struct Waiter {
 
 impl Waiter {
     /// Enters a queue. A lease that is in it already keeps its position.
+    ///
+    /// A write whose outcome is unknown is repeated while the client waits. An error could leave a key that
+    /// can't be deleted safely, because it looks like that of a repeated call which has won.
     pub(super) async fn join(
         service: &Service,
         name: &[u8],
         mut lease: i64,
         value: Bytes,
+        outlet: &Outlet,
     ) -> Result<Waiter, Unserved> {
         if lease == 0 {
             let grant = Write::LeaseGrant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 });
@@ -97,8 +106,24 @@ impl Waiter {
         let key = queue.key(lease);
         // Writing an existing key again keeps an abandoned call from deleting it: see `leave`.
         let put = PutRequest { key: key.clone(), value, lease, prev_kv: true, ..PutRequest::default() };
-        let Written::Put(put) = write(service, Write::Put(put)).await? else {
-            return Err(Unserved::mismatch());
+        if service.node.view().leader.is_none() {
+            service.confirm(ReadMode::Quorum, service.deadline()).await?;
+        }
+        let mut is_in_doubt = false;
+        let put = loop {
+            let attempt = service.write(Write::Put(put.clone()), 1, service.deadline() + JOIN_TIMEOUT);
+            let error = match Box::pin(attempt).await.map(|written| written.value) {
+                Ok(Written::Put(put)) => break put,
+                Ok(_) => return Err(Unserved::mismatch()),
+                Err(error) => Error::from(error),
+            };
+            is_in_doubt |= error == Error::TIMEOUT_LEADER_FAILED;
+            if !is_in_doubt
+                || error == Error::LEASE_NOT_FOUND
+                || timeout(AGAIN, outlet.closed()).await.is_ok()
+            {
+                return Err(error.into());
+            }
         };
         let written = put.header.unwrap_or_default().revision;
         let created = put.prev_kv.map_or(written, |before| before.create_revision);

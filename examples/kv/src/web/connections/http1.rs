@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
@@ -62,6 +63,7 @@ async fn respond<P: Protocol>(
         (Admission::Served { .. }, Err(failure)) => failure.into_response(),
         (Admission::Served { .. }, Ok(())) => {
             connection.set_paused(protocol.waits_long(&request));
+            connection.waiting.store(connection.is_paused(), Relaxed);
             protocol.clone().answer(client, request).await
         }
     };

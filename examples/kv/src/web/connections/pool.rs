@@ -103,8 +103,16 @@ impl Pool {
         loop {
             let entered = lock(&self.slots).enter(listener, &signal, Instant::now());
             if let Some(id) = entered {
-                let [idle, sending, paused] = [true, false, false].map(AtomicBool::new);
-                return Arc::new(Connection { pool: self.clone(), id, signal, idle, sending, paused });
+                let [idle, sending, paused, waiting] = [true, false, false, false].map(AtomicBool::new);
+                return Arc::new(Connection {
+                    pool: self.clone(),
+                    id,
+                    signal,
+                    idle,
+                    sending,
+                    paused,
+                    waiting,
+                });
             }
             let _ = timeout(AGAIN, self.freed.notified()).await;
         }
@@ -192,6 +200,8 @@ pub(super) struct Connection {
     sending: AtomicBool,
     /// Whether an HTTP/1.1 response waits for more to send, which may never come.
     paused: AtomicBool,
+    /// Whether the request waits for a lock, which a client that has closed its side must not get.
+    pub(super) waiting: AtomicBool,
 }
 
 impl Drop for Connection {

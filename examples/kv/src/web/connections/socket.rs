@@ -4,6 +4,7 @@
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -71,13 +72,16 @@ impl Socket {
     fn poll_departure(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             if let Some(departure) = &mut self.departure {
-                ready!(departure.as_mut().poll(context));
-                self.departure = None;
+                let is_due = departure.as_mut().poll(context).is_ready();
                 // Unread bytes can precede the end, such as the alert that closes a TLS session.
                 let readiness = pin!(self.stream.ready(Interest::READABLE)).poll(context);
-                if matches!(readiness, Poll::Ready(Ok(readiness)) if readiness.is_read_closed()) {
+                let is_closed = matches!(readiness, Poll::Ready(Ok(readiness)) if readiness.is_read_closed());
+                if is_closed && (is_due || self.connection.waiting.load(Relaxed)) {
                     return Poll::Ready(());
+                } else if !is_due {
+                    return Poll::Pending;
                 }
+                self.departure = None;
             }
             if ready!(self.stream.poll_peek(context, &mut ReadBuf::new(&mut [0]))).is_err() {
                 return Poll::Ready(());

@@ -88,7 +88,7 @@ pub(crate) fn reports(monitor: &Arc<Monitor>, mut stopping: watch::Receiver<bool
 
 fn response(events: mpsc::Receiver<io::Result<Bytes>>) -> Response {
     let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
-    (headers, Body::new(Chunks(events))).into_response()
+    (headers, [("x-accel-buffering", "no")], Body::new(Chunks(events))).into_response()
 }
 
 fn event(content: &impl Serialize) -> Bytes {

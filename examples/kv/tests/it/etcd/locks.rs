@@ -5,14 +5,14 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use raft_etcd::messages::{
-    CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, LeaseRevokeRequest,
+    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, LeaseRevokeRequest,
     LeaseRevokeResponse, LockRequest, LockResponse, ProclaimRequest, ProclaimResponse, ResignRequest,
     ResignResponse,
 };
 use serde_json::json;
 use tonic::Code;
 
-use super::calls::{range, revision};
+use super::calls::{range, revision, watch_from};
 use super::client::{Client, Stream};
 use super::servers::{ADMIN, Servers, WRITER};
 use crate::harness::{signal, wait_until};
@@ -101,6 +101,28 @@ fn a_waiter_leaves_with_its_connection_or_its_token() {
 }
 
 #[test]
+fn a_call_outlasts_a_late_commit_or_leaves_no_key() {
+    let servers = Servers::start(2, &[]);
+    let (client, other) = (&servers.clients[0], servers.cluster.nodes[1].pid());
+    [1, 2].into_iter().for_each(|lease| client.grant(lease, 600));
+    let mut watch = client.watch(&watch_from("free/", 0));
+    signal("STOP", other);
+    let [mut patient, cancelled]: [Waiter; 2] = [("lock", 1), ("free", 2)].map(|(name, lease)| {
+        client.stream("/v3lockpb.Lock/Lock", LockRequest { name: name.into(), lease }).unwrap()
+    });
+    client.try_put("times out", "").unwrap_err();
+    drop(cancelled);
+    client.try_put("times out", "").unwrap_err();
+    signal("CONT", other);
+    match patient.next() {
+        Ok(_) => drop(watch.next_within(Duration::from_secs(5))),
+        // On a busy machine, the leader can be gone before the call.
+        Err(error) => assert!(error.message().contains("no leader"), "{error}"),
+    }
+    wait_until("the cancelled call has left", || client.get("free/2").is_none());
+}
+
+#[test]
 fn waiters_outlast_a_leader_and_a_compaction_but_not_their_node() {
     let mut servers = Servers::start(3, &[]);
     let [leader, follower, _] = servers.roles();
@@ -156,7 +178,7 @@ fn an_observer_sees_each_leader_and_value() {
         wait_until("the candidate has a key", || client.get(&format!("vote/{lease}")).is_some());
         campaign
     });
-    let first = first.next().unwrap().leader;
+    let first = first.next().unwrap().leader.map(|key| LeaderKey { lease: 0, ..key });
     assert_eq!(observed(), "1");
     let proclaim = |value: &'static str| {
         let request = ProclaimRequest { leader: first.clone(), value: value.into() };
@@ -164,6 +186,7 @@ fn an_observer_sees_each_leader_and_value() {
     };
     assert!(proclaim("a").is_ok() && proclaim("b").is_ok());
     assert_eq!([observed(), observed(), leader().unwrap().kv.unwrap().value], ["a", "b", "b"]);
+    assert_eq!(client.get("vote/1").unwrap().lease, 1);
 
     revoke(client, 2);
     assert_eq!(lost.next().unwrap_err().message(), "election: not leader");
