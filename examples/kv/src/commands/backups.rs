@@ -1,7 +1,7 @@
 //! `raft-kv backup`, and the reading of backups.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Cursor, Write};
+use std::io::{self, BufWriter, Cursor, Seek, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -65,6 +65,13 @@ impl Summary {
 pub(crate) fn backup(options: &BackupOptions) -> Result<(), Exit> {
     let path = &options.file;
     let failed = |error: &dyn std::fmt::Display| Exit::failed(format!("{}: {error}", path.display()));
+    if path.as_os_str() == "-" {
+        let (mut file, mut out) = (tempfile::tempfile().map_err(|error| failed(&error))?, io::stdout());
+        run(download(&options.server.url, options.stale, &file))?;
+        let sent =
+            Summary::of(&file).and_then(|_| file.rewind()).and_then(|()| io::copy(&mut file, &mut out));
+        return sent.and_then(|_| out.flush()).map_err(|error| failed(&error));
+    }
     if path.exists() {
         return Err(Exit::usage(format!("{} exists already", path.display())));
     }

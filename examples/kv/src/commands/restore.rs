@@ -1,7 +1,8 @@
 //! `raft-kv restore`.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
+use std::path::Path;
 
 use raft_kv::backup::Reader;
 use raft_kv::command::import::{Begin, Item};
@@ -15,13 +16,24 @@ use crate::commands::staging::{Upload, state_of};
 use crate::options::RestoreOptions;
 use crate::output::show;
 
+/// Opens a backup. A pipe is copied to a temporary file, because the backup is checked before it is sent.
+fn open(path: &Path) -> io::Result<File> {
+    let mut pipe: Box<dyn Read> = match path.to_str() {
+        Some("-") => Box::new(io::stdin()),
+        _ if path.is_file() => return File::open(path),
+        _ => Box::new(File::open(path)?),
+    };
+    let mut file = tempfile::tempfile()?;
+    io::copy(&mut pipe, &mut file).map(|_| file)
+}
+
 /// Runs `raft-kv restore`.
 ///
 /// # Errors
 /// Returns an error if the backup is damaged, if the cluster has keys already, or if it refuses the data.
 pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
     let unreadable = |error: io::Error| Exit::failed(format!("{}: {error}", options.file.display()));
-    let file = File::open(&options.file).map_err(unreadable)?;
+    let file = open(&options.file).map_err(unreadable)?;
     let Summary { revision, keys, leases, size, .. } = Summary::of(&file).map_err(unreadable)?;
     let (url, overwrite) = (&options.server.url, options.overwrite);
     requests::run(async {

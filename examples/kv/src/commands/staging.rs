@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::{Method, StatusCode};
 use bytes::Bytes;
-use raft_kv::command::import::{Begin, Chunker, Import, Item, Step, far_above};
+use raft_kv::command::import::{Begin, CHUNK_BYTES, Chunker, Import, Item, Step, far_above};
 use serde_json::Value;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
@@ -12,12 +12,15 @@ use tokio::time::{Instant, sleep};
 use crate::Exit;
 use crate::commands::requests::{exchange, number, refused};
 use crate::options::Urls;
+use crate::output::remark;
 
 const PATH: &str = "/restore";
 /// Timeout for a step, with all attempts.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Timeout for an attempt.
 const ATTEMPT: Duration = Duration::from_secs(10);
+/// The lowest speed of each chunk in flight, in bytes per second. Its time adds to both timeouts.
+const MIN_SPEED: usize = 8 << 10;
 /// Pause before the next attempt.
 const AGAIN: Duration = Duration::from_millis(100);
 /// The number of chunks in flight.
@@ -55,17 +58,23 @@ fn field(body: &[u8], name: &str) -> Result<u64, Exit> {
 /// Sends a step until its outcome is known. Every step may be repeated.
 async fn send(url: Urls, import: Import) -> Result<Bytes, Exit> {
     let (command, start, mut unknown) = (import.encode(), Instant::now(), None);
+    // A server accepts a timeout of at most 60 s.
+    let upload = Duration::from_secs((command.len() / MIN_SPEED).min(50) as u64);
     loop {
-        let failure = match exchange(&url, Method::PUT, PATH, command.clone(), ATTEMPT).await {
+        let failure = match exchange(&url, Method::PUT, PATH, command.clone(), ATTEMPT + upload).await {
             Ok((head, body)) if head.status.is_success() => return Ok(body),
             Ok((head, _)) if head.status == StatusCode::REQUEST_TIMEOUT => {
                 Exit::Unavailable("the network is too slow".to_owned())
             }
+            Ok((head, _)) if head.status == StatusCode::PAYLOAD_TOO_LARGE => Exit::failed(format!(
+                "a proxy refuses {} bytes in a request: raise its limit (nginx: client_max_body_size)",
+                command.len()
+            )),
             Ok((head, body)) => refused(head.status, &body),
             Err(exit) => exit,
         };
         match failure {
-            Exit::Unavailable(_) | Exit::Unknown(_) if start.elapsed() >= PATIENCE => {
+            Exit::Unavailable(_) | Exit::Unknown(_) if start.elapsed() >= PATIENCE + upload => {
                 return Err(unknown.unwrap_or(failure));
             }
             Exit::Unknown(_) => unknown = Some(failure),
@@ -81,6 +90,8 @@ pub(super) struct Upload<'a> {
     url: &'a Urls,
     id: u64,
     chunker: Chunker,
+    /// The size of the largest chunk, in bytes.
+    largest: usize,
     in_flight: JoinSet<Result<Bytes, Exit>>,
 }
 
@@ -97,11 +108,13 @@ impl Upload<'_> {
         fill: impl AsyncFnOnce(&mut Upload<'_>) -> Result<(), Exit>,
     ) -> Result<u64, Exit> {
         let id = fastrand::u64(..);
-        let mut upload = Upload { url, id, chunker: Chunker::default(), in_flight: JoinSet::new() };
+        let mut upload =
+            Upload { url, id, chunker: Chunker::default(), largest: 0, in_flight: JoinSet::new() };
         let staged = async {
             send(url.clone(), Import { id, step: Step::Begin(begin) }).await?;
             fill(&mut upload).await?;
-            upload.chunker.flush().into_iter().for_each(|chunk| upload.start(chunk));
+            let last = upload.chunker.flush();
+            upload.start(last).await?;
             upload.wait_for(0).await
         };
         if let Err(exit) = staged.await {
@@ -114,7 +127,13 @@ impl Upload<'_> {
         let revision =
             if keep_revision { source.saturating_add(1) } else { far_above(source, SystemTime::now()) };
         match send(url.clone(), Import { id, step: upload.chunker.finish(revision) }).await {
-            Ok(body) => field(&body, "revision"),
+            Ok(body) => {
+                let largest = upload.largest as u64;
+                if field(&body, "max_request").is_ok_and(|most| most < largest) {
+                    remark(format_args!("a key has {largest} bytes: raise --max-body to write it again"));
+                }
+                field(&body, "revision")
+            }
             Err(Exit::Unknown(why)) => {
                 Err(Exit::Unknown(format!("the cluster gets all keys or none: {why}")))
             }
@@ -131,14 +150,16 @@ impl Upload<'_> {
             }
             Item::Lease { .. } => Exit::failed(error),
         });
-        let Some(chunk) = added? else { return Ok(()) };
-        self.start(chunk);
-        yield_now().await;
-        self.wait_for(AT_ONCE - 1).await
+        self.start(added?).await
     }
 
-    fn start(&mut self, step: Step) {
-        self.in_flight.spawn(send(self.url.clone(), Import { id: self.id, step }));
+    async fn start(&mut self, chunk: Option<Step>) -> Result<(), Exit> {
+        let Some(ref step @ Step::Chunk { ref items, .. }) = chunk else { return Ok(()) };
+        self.largest = self.largest.max(items.len());
+        self.in_flight.spawn(send(self.url.clone(), Import { id: self.id, step: step.clone() }));
+        yield_now().await;
+        // A large value may need all of a slow link.
+        self.wait_for(if items.len() > AT_ONCE * CHUNK_BYTES { 0 } else { AT_ONCE - 1 }).await
     }
 
     /// Waits until at most this many chunks are in flight.

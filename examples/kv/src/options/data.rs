@@ -66,7 +66,7 @@ pub(crate) struct ListOptions {
 pub(crate) struct BackupOptions {
     #[command(flatten)]
     pub(crate) server: Server,
-    /// File to create.
+    /// File to create, or - for standard output.
     pub(crate) file: PathBuf,
     /// Save what this node has, without asking the others. Use it if a majority of the nodes is lost for
     /// good. Acknowledged writes can be missing.
@@ -79,9 +79,10 @@ pub(crate) struct BackupOptions {
 pub(crate) struct RestoreOptions {
     #[command(flatten)]
     pub(crate) server: Server,
-    /// Backup to read.
+    /// Backup to read, or - for standard input.
     pub(crate) file: PathBuf,
-    /// Restore although the cluster has keys already. Keys that aren't in the backup stay as they are.
+    /// Restore although the cluster has keys already. Keys that aren't in the backup stay as they are,
+    /// and so do locks: keys that have a lease on both sides.
     #[arg(long)]
     pub(crate) overwrite: bool,
     /// Continue just above the backup's revision, instead of far above it. Clients that have seen a later

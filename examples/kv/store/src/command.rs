@@ -30,7 +30,7 @@ pub const MAX_CLIENT_ID: usize = 64;
 
 /// The latest version of commands that this program knows: see
 /// [`StateMachine::COMMAND_VERSION`](raft_host::StateMachine::COMMAND_VERSION).
-pub const KNOWN: u32 = leases::SINCE;
+pub const KNOWN: u32 = import::LOCK_SAFE_SINCE;
 
 /// The version of the encoding. A node that knows only an earlier one stops at every command.
 const VERSION: u8 = 1;
@@ -51,6 +51,8 @@ const ETCD_BOUNDED: u8 = 8;
 const SETTING: u8 = 9;
 /// A step of an import follows: see [`import`].
 const IMPORT: u8 = 10;
+/// A step follows that has the rules of [`import::LOCK_SAFE_SINCE`].
+const IMPORT_LOCK_SAFE: u8 = 11;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

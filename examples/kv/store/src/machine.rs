@@ -213,7 +213,7 @@ impl Machine {
             Arc::make_mut(&mut self.revisions.settings).change(setting?);
             Answer::Plain(Outcome::Done)
         } else if let Some(import) = Import::decode(data) {
-            Answer::Imported(self.import(index, import?))
+            Answer::Imported(self.import(index, import?, Import::is_lock_safe(data)))
         } else {
             self.apply_command(index, data)
         })

@@ -103,16 +103,21 @@ pub(super) fn describe(expired: u64) -> String {
     }
 }
 
-/// Describes the writes to the original after the revision that was copied.
-pub(super) fn describe_later(original: &str, copied: i64, now: i64) -> String {
-    if now == copied {
-        return format!("{original} hasn't changed meanwhile.");
+/// Checks that the original has only lost keys with leases since it was copied, as it does without clients.
+pub(super) async fn check_later(
+    mut copied: impl AsyncFnMut() -> Result<Option<KeyValue>, Exit>,
+    mut now: impl AsyncFnMut() -> Result<Option<KeyValue>, Exit>,
+) -> Result<(), Exit> {
+    let (mut found, mut progress) = (now().await?, Progress::new("checked", None));
+    loop {
+        match copied().await? {
+            None if found.is_none() => return Ok(()),
+            same if same == found => found = now().await?,
+            Some(expired) if expired.lease != 0 => {}
+            _ => return Err(Exit::failed("the original has changed meanwhile. Stop its clients")),
+        }
+        progress.count();
     }
-    format!(
-        "{original} HAS CHANGED MEANWHILE, and is at revision {now}: the copy lacks the last {} revisions.\n\
-         Expired leases are harmless. If clients still write, stop them, and copy again into an empty store.",
-        now - copied
-    )
 }
 
 #[cfg(test)]
@@ -145,6 +150,13 @@ mod tests {
                 (Err(exit), Err(text)) => assert!(exit.message().contains(text), "{exit:?}"),
                 (result, expected) => assert_eq!(result.ok(), expected.ok()),
             }
+        }
+        for (now, is_complete) in [(vec![a, c], true), (vec![b, c], false), (vec![a, ("b", 2, 1)], false)] {
+            let (mut copied, mut now) = ([a, b, c].into_iter().map(kv), now.into_iter().map(kv));
+            assert_eq!(
+                check_later(async || Ok(copied.next()), async || Ok(now.next())).await.is_ok(),
+                is_complete
+            );
         }
         assert!(leases.check(|id| id == 2).is_ok() && leases.check(|id| id == 1).is_err());
     }

@@ -16,7 +16,7 @@ use raft_kv::command::import::{Item, far_above};
 use raft_kv_client::grpc::Failure;
 use serde_json::json;
 
-use super::compare::{Leases, backup_of, compare, describe, describe_later, next_key, unusable};
+use super::compare::{Leases, backup_of, check_later, compare, describe, next_key, unusable};
 use super::etcd::{AT_ONCE, Pages};
 use super::grpc::Etcd;
 use crate::Exit;
@@ -63,25 +63,30 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
             let (original, copy) = (async || next_key(&mut backup, drop), async || pages.read().await);
             let expired = compare(original, copy, are_equal, (source.keys, &leases)).await?;
             let found = etcd.leases().await?;
-            leases.check(|id| found.contains(&id)).map(|()| (revision, expired))
+            leases.check(|id| found.contains(&id))?;
+            // A store that counts no revisions can't tell whether it has changed.
+            let now = Some(state_of(url).await?.revision).filter(|_| source.revision != 0);
+            if now != Some(source.revision) {
+                let later = backup_of(url).await?;
+                let mut copied = Reader::new(&file).map_err(unusable)?;
+                let mut later = Reader::new(&later).map_err(unusable)?;
+                check_later(async || next_key(&mut copied, drop), async || next_key(&mut later, drop))
+                    .await?;
+            }
+            Ok((revision, expired, now))
         };
-        let (revision, expired) = copied.await.map_err(|exit| {
+        let (revision, expired, now) = copied.await.map_err(|exit: Exit| {
             Exit::failed(format!(
                 "the copy is incomplete, so begin again with an empty etcd: {}",
                 exit.message()
             ))
         })?;
-        // A store that counts no revisions can't tell whether it has changed.
-        let now = state_of(url).await.ok().map(|state| state.revision).filter(|_| source.revision != 0);
-        let later =
-            now.map(|now| describe_later("The cluster", source.revision, now) + "\n").unwrap_or_default();
         let result = json!({
             "keys": source.keys, "leases": source.leases, "expired_keys": expired, "revision": revision,
             "source_revision": source.revision, "later_revisions": now.map(|now| now - source.revision),
         });
         let (copied, compared) = (keys_and_leases(source.keys, source.leases), describe(expired));
-        let text =
-            format!("copied {copied} to etcd\n{compared}\n{later}etcd continues at revision {revision}.");
+        let text = format!("copied {copied} to etcd\n{compared}\netcd continues at revision {revision}.");
         show(options.server.json, &result, &text)
     })
 }
@@ -90,10 +95,16 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Exit> {
 async fn copy(etcd: &Etcd, file: &File, total: u64) -> Result<Leases, Exit> {
     let (mut progress, mut left) = (Progress::new("copied", Some(total)), BTreeMap::new());
     let mut backup = Reader::new(file).map_err(unusable)?;
-    while let Some(Item::Lease { id, ttl, .. }) = backup.read().map_err(unusable)? {
-        left.insert(id, ttl);
-    }
-    put_all(etcd, file, |kv| kv.lease == 0, &mut progress).await?;
+    let mut leased = Vec::new();
+    let without_lease = || loop {
+        match backup.read().map_err(unusable)? {
+            Some(Item::Lease { id, ttl, .. }) => _ = left.insert(id, ttl),
+            Some(Item::Key(kv)) if kv.lease != 0 => leased.push(kv),
+            Some(Item::Key(kv)) => return Ok(Some(kv)),
+            None => return Ok(None),
+        }
+    };
+    put_all(etcd, without_lease, &mut progress).await?;
     let since = Instant::now();
     let grants: Vec<_> = left.iter().map(|(&id, &ttl)| LeaseGrantRequest { id, ttl }).collect();
     for grants in grants.chunks(AT_ONCE) {
@@ -104,24 +115,22 @@ async fn copy(etcd: &Etcd, file: &File, total: u64) -> Result<Leases, Exit> {
         };
         try_join_all(grants.iter().map(grant)).await?;
     }
-    if !left.is_empty() {
-        put_all(etcd, file, |kv| kv.lease != 0, &mut progress).await?;
+    // The oldest key holds a lock, so the order must stay, and two leases must not share a revision.
+    leased.sort_by_key(|kv| kv.create_revision);
+    for mut keys in leased.chunk_by(|a, b| a.lease == b.lease).map(<[_]>::iter) {
+        put_all(etcd, || Ok(keys.next().cloned()), &mut progress).await?;
     }
     Ok(Leases { since, left })
 }
 
-/// Writes the selected keys of a backup, in transactions.
+/// Writes keys in transactions.
 async fn put_all(
     etcd: &Etcd,
-    file: &File,
-    selects: fn(&KeyValue) -> bool,
+    mut next: impl FnMut() -> Result<Option<KeyValue>, Exit>,
     progress: &mut Progress,
 ) -> Result<(), Exit> {
-    let (mut backup, mut puts, mut bytes) = (Reader::new(file).map_err(unusable)?, Vec::new(), 0);
-    while let Some(kv) = next_key(&mut backup, drop)? {
-        if !selects(&kv) {
-            continue;
-        }
+    let (mut puts, mut bytes) = (Vec::new(), 0);
+    while let Some(kv) = next()? {
         let size = kv.key.len() + kv.value.len();
         if puts.len() == MAX_TXN_OPS || bytes + size > TXN_BYTES {
             put(etcd, std::mem::take(&mut puts)).await?;

@@ -115,7 +115,14 @@ impl Etcd {
         };
         let mut link = Link::open(stream, member.to_string()).await?;
         if let Some(user) = &self.user {
-            match link.clone().exchange("Auth/Authenticate", wire::reply(user)).await {
+            let log_in = async |user| link.clone().exchange("Auth/Authenticate", wire::reply(user)).await;
+            // Spaces at the end of the file may or may not belong to the password.
+            let trimmed = AuthenticateRequest { password: user.password.trim_end().into(), ..user.clone() };
+            let mut response = log_in(user).await;
+            if trimmed != *user && response.is_err() {
+                response = log_in(&trimmed).await;
+            }
+            match response {
                 Err(failure) if failure.is(&Error::AUTH_NOT_ENABLED) => {}
                 response => link.token = Some(parse::<AuthenticateResponse>(response?)?.token),
             }

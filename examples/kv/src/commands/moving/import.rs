@@ -10,7 +10,7 @@ use raft_kv::command::import::{Begin, Item};
 use raft_kv_client::grpc::Failure;
 use serde_json::json;
 
-use super::compare::{Leases, backup_of, compare, describe, describe_later, next_key, unusable};
+use super::compare::{Leases, backup_of, check_later, compare, describe, next_key, unusable};
 use super::etcd::{AT_ONCE, Pages, State};
 use super::grpc::Etcd;
 use crate::Exit;
@@ -19,6 +19,8 @@ use crate::commands::requests;
 use crate::commands::staging::{Upload, state_of};
 use crate::options::{ImportOptions, Urls};
 use crate::output::show;
+
+const EMPTY: &str = "`etcdctl del --prefix ''` with this cluster's --endpoints deletes all of its keys";
 
 /// Runs `raft-kv import`.
 ///
@@ -29,7 +31,9 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Exit> {
         let (etcd, url) = (Etcd::connect(&options.etcd).await?, &options.server.url);
         let keys = state_of(url).await?.keys;
         if keys > 0 {
-            return Err(Exit::usage(format!("the cluster has {keys} keys; import into an empty one")));
+            return Err(Exit::usage(format!(
+                "the cluster has {keys} keys; import into an empty one. {EMPTY}"
+            )));
         }
         let source = etcd.state().await?;
         let mut leases = Leases { since: Instant::now(), left: BTreeMap::new() };
@@ -45,14 +49,17 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Exit> {
             format!("copied {} of etcd's revision {}", keys_and_leases(source.keys, count), source.revision);
         let checked = check(&etcd, source, &leases, url).await;
         let (expired, now) = checked.map_err(|exit| {
-            Exit::failed(format!("{copied}, but the comparison failed: {}", exit.message()))
+            Exit::failed(format!(
+                "{copied}, but the comparison failed: {}\nEmpty the cluster, and import again. {EMPTY}",
+                exit.message()
+            ))
         })?;
-        let (compared, later) = (describe(expired), describe_later("etcd", source.revision, now));
+        let compared = describe(expired);
         let result = json!({
             "keys": source.keys, "leases": count, "expired_keys": expired, "revision": revision,
             "source_revision": source.revision, "later_revisions": now - source.revision,
         });
-        let text = format!("{copied}\n{compared}\n{later}\nThe cluster continues at revision {revision}.");
+        let text = format!("{copied}\n{compared}\nThe cluster continues at revision {revision}.");
         show(options.server.json, &result, &text)
     })
 }
@@ -98,5 +105,10 @@ async fn check(etcd: &Etcd, source: State, leases: &Leases, url: &Urls) -> Resul
     let copy = async || next_key(&mut backup, |id| _ = found.insert(id));
     let expired = compare(async || pages.read().await, copy, PartialEq::eq, (source.keys, leases)).await?;
     leases.check(|id| found.contains(&id))?;
-    Ok((expired, etcd.state().await?.revision))
+    let now = etcd.state().await?.revision;
+    if now != source.revision {
+        let (mut copied, mut later) = (Pages::new(etcd, source.revision), Pages::new(etcd, now));
+        check_later(async || copied.read().await, async || later.read().await).await?;
+    }
+    Ok((expired, now))
 }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use raft_core::ReadMode;
 use raft_host::WriteOptions;
-use raft_kv::command::import::{Import, MAX_LENGTH, SINCE, Step};
+use raft_kv::command::import::{Import, LOCK_SAFE_SINCE, MAX_LENGTH, SINCE, Step};
 use raft_kv::machine::{Answer, ImportError};
 use serde_json::json;
 use slog::info;
@@ -50,16 +50,26 @@ pub(super) async fn state(State(api): Shared, head: Head) -> Result<Response, Fa
 /// Handles `PUT /restore`, whose body is an encoded step.
 pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
     let (service, body) = (&api.service, api.body(body, MAX_LENGTH as u64, &head).await?);
-    let Some(Ok(Import { step, .. })) = Import::decode(&body.bytes) else {
+    let Some(Ok(import)) = Import::decode(&body.bytes) else {
         return Err(Failure::bad_request("the body isn't a step of a restore; use `raft-kv restore`"));
     };
-    if service.node.command_version() < SINCE {
+    let version = service.node.command_version();
+    if version < SINCE {
         // The client has asked another node before, so this one probably lags behind.
         return Err(Failure::write_refused("this node doesn't know yet that all nodes can restore"));
     }
+    if matches!(import.step, Step::Begin(begin) if begin.overwrite && begin.has_revisions)
+        && version < LOCK_SAFE_SINCE
+        && service.node.read_stale(|machine| machine.view().map_or(0, |view| view.leases().len())) > 0
+    {
+        return Err(Failure::conflict(
+            "overwriting could give a lock two holders: first upgrade, start or remove each member for which \
+             `raft-kv status` shows an older version or none",
+        ));
+    }
     let options = WriteOptions::new().deadline(head.deadline).idempotent(true);
     let unserved = |error| Failure::of_unserved_write(error, true);
-    let revision = match service.commit(body.bytes.clone(), options).await.map_err(unserved)?.output {
+    let revision = match service.commit(import.encode_for(version), options).await.map_err(unserved)?.output {
         Answer::Imported(Ok(revision)) => revision,
         Answer::Imported(Err(error @ ImportError::TooLarge { .. })) => {
             return Err(Failure::conflict(format!("{error}; raise it with `raft-kv limit`")));
@@ -67,8 +77,11 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
         Answer::Imported(Err(error)) => return Err(Failure::conflict(error)),
         _ => return Err(unserved(Error::mismatch())),
     };
-    if let Step::Finish { .. } = step {
+    if let Step::Finish { .. } = import.step {
         info!(service.settings.log, "restored"; "revision" => revision);
     }
-    Ok(failure::json(StatusCode::OK, &json!({ "revision": revision })))
+    Ok(failure::json(
+        StatusCode::OK,
+        &json!({ "revision": revision, "max_request": service.request_limit() }),
+    ))
 }

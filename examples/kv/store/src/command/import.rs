@@ -13,36 +13,47 @@
 //!           'l' i64 id, i64 ttl, i64 seconds left
 //! ```
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_etcd::messages::KeyValue;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{CommandError, IMPORT, MAX_KEY, MAX_VALUE, VERSION, get_bytes, get_u8, get_value, put_bytes};
+use super::{
+    CommandError, IMPORT, IMPORT_LOCK_SAFE, MAX_KEY, MAX_VALUE, VERSION, get_bytes, get_u8, get_value,
+    put_bytes,
+};
 
 /// The version of commands that brought these. Encode none while
 /// [`Host::command_version`](raft_host::Host::command_version) is lower.
 pub const SINCE: u32 = 4;
+/// The version from which overwriting takes no lock from its holder, and an import may exceed the store's
+/// limit by [`MAX_LENGTH`], as the last write to a full store may have.
+pub const LOCK_SAFE_SINCE: u32 = 5;
 /// The maximum length of an encoded command, in bytes.
-pub const MAX_LENGTH: usize = CHUNK_BYTES + MAX_KEY + MAX_VALUE + 128;
+pub const MAX_LENGTH: usize = (1 << 20) + MAX_KEY + MAX_VALUE + 128;
 
-/// A chunk ends with the item that reaches this many bytes.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The maximum size of a chunk with several items, in bytes. By default, nginx refuses more than 1 MiB.
+pub const CHUNK_BYTES: usize = 256 << 10;
 /// The maximum number of items in a chunk, so that applying one delays other requests only briefly.
 const CHUNK_ITEMS: usize = 4_096;
-/// A clock that shows less time since 1970 isn't set.
-const CLOCK_IS_SET: Duration = Duration::from_secs(1_700_000_000);
+/// A clock that shows fewer microseconds since 1970 isn't set.
+const EPOCH: i64 = 1_700_000_000_000_000;
+/// Clients in Lua round numbers from here on.
+const ROUNDED: i64 = 10_i64.pow(14);
 
 /// Returns a revision above all that a store can have reached since it was at `revision`.
 ///
-/// The result is the number of microseconds since 1970. No store makes a million revisions a second, so it is
-/// also above those of every store that began at an earlier result. If the clock is behind or isn't set, the
-/// result is a billion above `revision`.
+/// The result grows by 100,000 a second from November 2023 on, and has at most 14 digits. So it is also above
+/// those of every store that began at an earlier result, and has averaged fewer writes. If the clock is behind
+/// or after 2051, the result is a billion above `revision`. A revision that has more digits already jumps to
+/// the microseconds since 1970.
 pub fn far_above(revision: i64, now: SystemTime) -> i64 {
-    let since = now.duration_since(SystemTime::UNIX_EPOCH).ok().filter(|since| *since >= CLOCK_IS_SET);
-    let micros = since.and_then(|since| i64::try_from(since.as_micros()).ok());
-    micros.filter(|micros| *micros > revision).unwrap_or(revision.saturating_add(1_000_000_000))
+    let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let micros = i64::try_from(since.as_micros()).unwrap_or(0);
+    let short = Some((micros - EPOCH) / 10).filter(|it| *it < ROUNDED / 10 * 9);
+    let by_clock = if revision < ROUNDED { short } else { Some(micros) };
+    by_clock.filter(|it| *it > revision).unwrap_or(revision.saturating_add(1_000_000_000))
 }
 
 /// A key or a lease.
@@ -147,10 +158,15 @@ pub struct Import {
 }
 
 impl Import {
-    /// Encodes the command.
+    /// Encodes the command for nodes that know version [`SINCE`], or for a request to a server.
     pub fn encode(&self) -> Bytes {
+        self.encode_for(SINCE)
+    }
+
+    /// Encodes the command with the latest rules that this version of commands has.
+    pub fn encode_for(&self, version: u32) -> Bytes {
         let mut out = BytesMut::new();
-        out.put_slice(&[VERSION, IMPORT]);
+        out.put_slice(&[VERSION, if version < LOCK_SAFE_SINCE { IMPORT } else { IMPORT_LOCK_SAFE }]);
         out.put_u64_le(self.id);
         match &self.step {
             Step::Begin(Begin { size, has_revisions, overwrite }) => {
@@ -179,7 +195,12 @@ impl Import {
     /// # Errors
     /// Returns an error if the command is damaged, or a step that only later versions know.
     pub fn decode(command: &Bytes) -> Option<Result<Import, CommandError>> {
-        command.starts_with(&[VERSION, IMPORT]).then(|| Import::decode_fields(&mut command.slice(2..)))
+        matches!(command[..], [VERSION, IMPORT | IMPORT_LOCK_SAFE, ..])
+            .then(|| Import::decode_fields(&mut command.slice(2..)))
+    }
+
+    pub(crate) fn is_lock_safe(command: &[u8]) -> bool {
+        command.starts_with(&[VERSION, IMPORT_LOCK_SAFE])
     }
 
     fn decode_fields(from: &mut Bytes) -> Result<Import, CommandError> {
@@ -216,11 +237,12 @@ pub struct Chunker {
 }
 
 impl Chunker {
-    /// Adds an item. Returns a chunk if it is full.
+    /// Adds an item. Returns the chunk before it, if that has no room for it.
     ///
     /// # Errors
     /// Returns an error if a key or its value is too long.
     pub fn add(&mut self, item: &Item) -> Result<Option<Step>, CommandError> {
+        let before = self.items.len();
         match item {
             Item::Key(kv) if kv.key.len() > MAX_KEY => return Err(CommandError::KeyTooLong(kv.key.len())),
             Item::Key(kv) if kv.value.len() > MAX_VALUE => {
@@ -228,8 +250,13 @@ impl Chunker {
             }
             _ => item.encode(&mut self.items),
         }
+        let mut full = None;
+        if self.count >= CHUNK_ITEMS || self.items.len() > CHUNK_BYTES {
+            let added = self.items.split_off(before);
+            (full, self.items) = (self.flush(), added);
+        }
         self.count += 1;
-        Ok(if self.count >= CHUNK_ITEMS || self.items.len() >= CHUNK_BYTES { self.flush() } else { None })
+        Ok(full)
     }
 
     /// Returns the items that aren't in a chunk yet, if there are any.

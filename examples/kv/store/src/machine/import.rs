@@ -11,7 +11,7 @@ use super::revisions::Lease;
 use super::staged::{MAX_REVISION, Staged};
 use super::store::{Record, Revised, size};
 use super::{Machine, Versioned};
-use crate::command::import::{Begin, Import, Item, Step, add_checksum};
+use crate::command::import::{Begin, Import, Item, MAX_LENGTH, Step, add_checksum};
 use crate::command::leases::INTERVAL;
 
 /// The time without a step after which an import is discarded. All nodes must agree on this number.
@@ -100,7 +100,12 @@ impl Machine {
     }
 
     /// Applies a step. Returns the revision at which the store continues if the import has finished.
-    pub(super) fn import(&mut self, index: Index, import: Import) -> Result<Option<i64>, ImportError> {
+    pub(super) fn import(
+        &mut self,
+        index: Index,
+        import: Import,
+        is_lock_safe: bool,
+    ) -> Result<Option<i64>, ImportError> {
         let Import { id, step } = import;
         if let Some((_, revision)) = self.imports.finished.filter(|(finished, _)| *finished == id) {
             return Ok(Some(revision));
@@ -111,14 +116,14 @@ impl Machine {
             (Step::Begin(_), Some(staged)) => staged,
             (Step::Begin(begin), None) => {
                 self.check_empty(begin)?;
-                self.check_size(begin, begin.size)?;
+                self.check_size(begin, begin.size, is_lock_safe)?;
                 Staged { id, begin, ..Staged::default() }
             }
             (_, None) => return Err(ImportError::Unknown),
             (Step::Chunk { number, .. }, Some(staged)) if staged.chunks.contains(&number) => staged,
             (Step::Chunk { number, items }, Some(staged)) => {
                 // The import stays, so that all chunks in flight are refused for this reason.
-                if let Err(error) = self.check_size(staged.begin, staged.store.size()) {
+                if let Err(error) = self.check_size(staged.begin, staged.store.size(), is_lock_safe) {
                     self.imports.staged = Some(staged);
                     return Err(error);
                 }
@@ -128,7 +133,7 @@ impl Machine {
                 if (staged.chunks.len() as u64, staged.checksum) != (chunks, checksum) {
                     return Err(ImportError::Invalid("a chunk is missing or damaged"));
                 }
-                let revision = self.finish(index, staged, revision)?;
+                let revision = self.finish(index, staged, revision, is_lock_safe)?;
                 self.imports.finished = Some((id, revision));
                 return Ok(Some(revision));
             }
@@ -141,16 +146,23 @@ impl Machine {
         if begin.overwrite || self.is_empty() { Ok(()) } else { Err(ImportError::NotEmpty) }
     }
 
-    fn check_size(&self, begin: Begin, size: u64) -> Result<(), ImportError> {
+    fn check_size(&self, begin: Begin, size: u64, has_margin: bool) -> Result<(), ImportError> {
         // The default limit holds only for etcd's protocol.
         let space = self.space();
-        let exceeds = size > space.limit && (space.is_set || begin.has_revisions);
+        let margin = if has_margin { MAX_LENGTH as u64 } else { 0 };
+        let exceeds = size.saturating_sub(margin) > space.limit && (space.is_set || begin.has_revisions);
         if exceeds { Err(ImportError::TooLarge { size, limit: space.limit }) } else { Ok(()) }
     }
 
     /// Replaces the keys with the staged ones. This visits the leases and the keys that the store had before,
-    /// but no other staged key.
-    fn finish(&mut self, index: Index, mut staged: Staged, revision: i64) -> Result<i64, ImportError> {
+    /// but no other staged key without a lease.
+    fn finish(
+        &mut self,
+        index: Index,
+        mut staged: Staged,
+        revision: i64,
+        is_lock_safe: bool,
+    ) -> Result<i64, ImportError> {
         self.check_empty(staged.begin)?;
         if revision > MAX_REVISION {
             return Err(ImportError::Invalid("the revision is above 2^62"));
@@ -162,14 +174,17 @@ impl Machine {
         // Until revisions are counted, keys have their index in place of one.
         let uncounted = !self.revisions.started() && !self.is_empty();
         let indexed = if uncounted { i64::try_from(index.get()).unwrap_or(MAX_REVISION) } else { 0 };
-        let revision = revision.max(staged.newest.max(indexed) + 1).max(self.revisions.next_but_one());
+        let mut revision = revision.max(staged.newest.max(indexed) + 1).max(self.revisions.next_but_one());
+        if is_lock_safe && staged.begin.overwrite && !self.revisions.leases.is_empty() {
+            self.protect_locks(&mut staged, &mut revision);
+        }
         for (key, present) in self.store.select(Keys::ALL) {
             let imported = staged.store.get(key).map(|(_, imported)| imported);
             let record = merge(present, imported, index, counts.then_some(revision));
             staged.put(key, record);
         }
         if staged.store.size() > self.store.size() {
-            self.check_size(staged.begin, staged.store.size())?;
+            self.check_size(staged.begin, staged.store.size(), is_lock_safe)?;
         }
 
         let revisions = &mut self.revisions;
@@ -190,6 +205,30 @@ impl Machine {
         }
         self.store = staged.store;
         Ok(revision)
+    }
+
+    /// Keeps staged keys with leases from displacing the holder of a lock, which is either the owner of one
+    /// key, or that of the oldest key `NAME/LEASE`.
+    fn protect_locks(&self, staged: &mut Staged, revision: &mut i64) {
+        let keys = std::mem::take(&mut staged.attached).into_values().flatten();
+        let mut leased: Vec<_> = keys.filter_map(|key| staged.store.remove(&key)).collect();
+        leased.sort_by_key(|(_, record)| record.revised().created);
+        for (key, record) in leased {
+            let lease = record.revised().lease;
+            let is_outdated = match self.store.get(&key) {
+                Some((_, present)) => present.revised().lease != 0,
+                // A client that has released a lock wouldn't release it again.
+                None => {
+                    self.revisions.leases.contains_key(&lease)
+                        && key.ends_with(format!("/{lease:x}").as_bytes())
+                }
+            };
+            if !is_outdated {
+                let revised = Revised { created: *revision, modified: *revision, version: 1, lease };
+                staged.put(&key, Record::new(record.versioned, Some(revised)));
+                *revision += 1;
+            }
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Stdio;
 
 use raft_etcd::messages::{KeyValue, RangeResponse, SnapshotRequest, SnapshotResponse};
 use raft_kv::command::import::{Begin, Chunker, Import, Item, Step};
@@ -32,7 +33,7 @@ fn run(servers: &Servers, arguments: &[&str]) -> Result<Value, (i32, String)> {
 /// Runs `import` or `export` with another cluster as etcd, whose first member is down.
 fn copy(servers: &Servers, arguments: &[&str], etcd: &Servers) -> Result<Value, (i32, String)> {
     let (password, members) = (path(etcd, "password"), format!("{},http://{}", free_addr(), etcd.addrs[0]));
-    std::fs::write(&password, format!("{WRITER}\n")).unwrap();
+    std::fs::write(&password, format!("{WRITER} \n  \n")).unwrap();
     let access = ["--etcd", &members, "--etcd-user", "root", "--etcd-password-file", &password];
     run(servers, &[arguments, &access].concat())
 }
@@ -76,7 +77,7 @@ fn a_restore_keeps_revisions_and_leases_and_ends_all_watches() {
     assert_eq!(ends(&[0], &["--keep-revision"]), revision(saved.header) + 1);
     ends(&[0], &["--keep-revision", "--overwrite"]);
     let now = ends(&[0, seen + 1_000], &["--overwrite"]);
-    assert!(now > seen + 1_000_000_000 && now < 1 << 53, "{now}");
+    assert!(now > seen + 1_000_000_000 && now < 10_i64.pow(14), "{now}");
     assert!(client.time_to_live(7) > 3_000);
     assert_eq!(run(&new, &["restore", &file]).unwrap_err().0, 2);
 
@@ -151,12 +152,34 @@ fn data_moves_in_and_out() {
     assert_eq!(all(&servers.clients[0]).kvs, original);
     assert_eq!(copy(&servers, &["import"], &etcd).unwrap_err().0, 2);
 
+    for lease in [3, 2, 1] {
+        servers.clients[0].grant(lease, 3_600);
+        servers.clients[0].attach(&format!("lock/{lease}"), lease).unwrap();
+    }
     assert!(copy(&servers, &["export"], &etcd).unwrap_err().1.contains("etcd has 100 keys"));
     assert!(copy(&servers, &["export"], &back).unwrap_err().1.contains("--bump-revision"));
     copy(&servers, &["export", "--allow-lower-revision"], &back).unwrap();
     let data =
         |kvs: Vec<KeyValue>| kvs.into_iter().map(|kv| (kv.key, kv.value, kv.lease)).collect::<Vec<_>>();
     assert!(data(all(&back.clients[0]).kvs) == data(original));
+    let queue = back.clients[0].read(&range("lock/")).kvs;
+    assert!(queue.is_sorted_by(|a, b| a.create_revision > b.create_revision), "{queue:?}");
+}
+
+#[test]
+fn a_backup_passes_through_a_pipe() {
+    let (old, new) = (filled(), Servers::start(1, &[]));
+    let token = path(&old, "token");
+    std::fs::write(&token, WRITER).unwrap();
+    let [mut backup, mut restore] = [(&old, "backup"), (&new, "restore")].map(|(servers, verb)| {
+        let (mut command, url) = (program(), format!("http://{}", servers.cluster.nodes[0].http));
+        command.args([verb, "-", "--url", &url, "--token-file", &token]);
+        command
+    });
+    let mut backup = backup.stdout(Stdio::piped()).spawn().unwrap();
+    let restored = restore.stdin(backup.stdout.take().unwrap()).output().unwrap();
+    assert!(backup.wait().unwrap().success() && restored.status.success(), "{restored:?}");
+    assert!(all(&new.clients[0]).kvs == all(&old.clients[0]).kvs);
 }
 
 #[test]

@@ -44,6 +44,15 @@ impl At {
         steps.iter().try_fold(None, |_, step| self.step(id, step))
     }
 
+    /// Imports by the latest rules. The other methods use the first ones, which old logs still have.
+    fn import_latest(&mut self, steps: Vec<Step>) {
+        for step in steps {
+            let answer = self.answer(&Import { id: 1, step }.encode_for(command::KNOWN));
+            assert!(matches!(answer, Answer::Imported(Ok(_))), "{answer:?}");
+            self.0 = restored(&mut self.0);
+        }
+    }
+
     fn kvs(&self) -> Vec<KeyValue> {
         self.view().range(&all()).unwrap().kvs
     }
@@ -136,6 +145,35 @@ fn overwriting_counts_as_a_put_and_keeps_other_keys_and_leases() {
 }
 
 #[test]
+fn overwriting_takes_no_lock_from_its_holder() {
+    let mut at = At(Machine::new(), 0);
+    at.set("lock/", "").unwrap();
+    for (id, key) in [(1, "leader"), (2, "lock/2")] {
+        at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        at.write(Write::Put(PutRequest { lease: id, ..put_request(key, "") })).unwrap();
+    }
+    let keys = [("lock/1", 1, 1), ("lock/4", 4, 2), ("lock/3", 3, 3), ("leader", 3, 4)]
+        .map(|(key, lease, create_revision)| Item::Key(KeyValue { create_revision, ..kv(key, "", lease) }));
+    let leases = [1, 2, 3, 4].map(|id| Item::Lease { id, ttl: 60, left: 60 });
+    at.import_latest(steps(OVERWRITE, &[keys, leases].concat(), 100));
+    let found: Vec<_> = at.kvs().iter().map(|kv| (kv.lease, kv.create_revision)).collect();
+    assert_eq!(found, [(1, 3), (0, 2), (2, 4), (3, 101), (4, 100)]);
+}
+
+#[test]
+fn the_keys_of_a_full_store_fit_its_limit_and_a_proxy() {
+    let (mut at, mut chunker) = (At(Machine::new(), 0), Chunker::default());
+    at.answer(&Setting::Limit(1 << 20).encode());
+    let items = [("a", 200_000), ("b", 1_000_000), ("c", 1)].map(|(key, size)| kv(key, &"v".repeat(size), 0));
+    let mut steps = vec![Step::Begin(Begin { size: 1_200_604, ..NEW })];
+    steps.extend(items.iter().filter_map(|kv| chunker.add(&Item::Key(kv.clone())).unwrap()));
+    steps.extend([chunker.flush().unwrap(), chunker.finish(0)]);
+    assert!(steps.iter().cloned().all(|step| Import { id: 1, step }.encode().len() < 1 << 20));
+    at.import_latest(steps);
+    assert!(at.kvs() == items && at.0.space().is_full());
+}
+
+#[test]
 fn a_lease_keeps_the_time_that_it_had_left_until_it_is_renewed() {
     for (has_ticked, renews, seconds) in
         [(false, false, 10), (true, false, 10), (false, true, 60), (true, true, 60)]
@@ -207,8 +245,10 @@ fn later_jumps_go_further_even_from_an_earlier_backup() {
     let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
     let first = far_above(371, at(1_800_000_000));
     for revision in [371, first + 5] {
-        assert_eq!(far_above(revision, at(1_800_000_001)), first + 1_000_000);
+        assert_eq!(far_above(revision, at(1_800_000_001)), first + 100_000);
     }
+    assert!((0..100).all(|step| far_above(first, at(step * 100_000_000)) < 10_i64.pow(14)));
+    assert_eq!(far_above(1_799_000_000_000_000, at(1_800_000_000)), 1_800_000_000_000_000);
     assert_eq!(
         [far_above(371, at(60)), far_above(first, at(1_799_999_999))],
         [371, first].map(|it| it + 1_000_000_000)
