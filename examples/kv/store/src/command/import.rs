@@ -45,7 +45,7 @@ const ROUNDED: i64 = 10_i64.pow(14);
 /// Returns a revision above all that a store can have reached since it was at `revision`.
 ///
 /// The result grows by 100,000 a second from November 2023 on, and has at most 14 digits. So it is also above
-/// those of every store that began at an earlier result, and has averaged fewer writes. If the clock is behind
+/// those of every store that began at an earlier result and averaged fewer writes. If the clock is behind
 /// or after 2051, the result is a billion above `revision`. A revision that has more digits already jumps to
 /// the microseconds since 1970.
 pub fn far_above(revision: i64, now: SystemTime) -> i64 {
