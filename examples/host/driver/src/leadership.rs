@@ -134,6 +134,7 @@ impl Situation<'_> {
 #[derive(Clone, Copy, Debug)]
 struct Request {
     at: u64,
+    term: Term,
     /// The number of periods until the next one.
     pause: u64,
 }
@@ -222,7 +223,7 @@ impl Leadership {
         };
         let last = self.requests.get(&to).filter(|last| self.periods_since(last) < RESET_PAUSE_AFTER);
         let pause = last.map_or(MIN_PAUSE, |last| MAX_PAUSE.min(last.pause * 2));
-        self.requests.insert(to, Request { at: self.uptime.unwrap_or(self.now), pause });
+        self.requests.insert(to, Request { at: self.uptime.unwrap_or(self.now), term: self.term.0, pause });
         Some((to, reason))
     }
 
@@ -262,7 +263,8 @@ impl Leadership {
             let held_for = |ticks| {
                 self.best(situation.followers.iter().filter(|it| {
                     let since = self.better_since(reason, it.id);
-                    since.is_some_and(|since| self.now - since >= ticks) && self.may_ask(it.id, reason)
+                    since.is_some_and(|since| self.now - since >= ticks)
+                        && self.may_ask(it.id, reason, situation)
                 }))
             };
             let proven = held_for(hold)?;
@@ -288,9 +290,12 @@ impl Leadership {
         }
     }
 
-    fn may_ask(&self, id: NodeId, reason: Reason) -> bool {
-        self.requests.get(&id).is_none_or(|last| {
-            self.periods_since(last) >= if reason == Reason::Full { MIN_PAUSE } else { last.pause }
+    fn may_ask(&self, id: NodeId, reason: Reason, situation: &Situation<'_>) -> bool {
+        self.requests.get(&id).is_none_or(|last| match reason {
+            // This can't flap, because each round needs another requested transfer.
+            Reason::Full if last.term != self.term.0 && situation.was_requested() => true,
+            Reason::Full => self.periods_since(last) >= MIN_PAUSE,
+            _ => self.periods_since(last) >= last.pause,
         })
     }
 

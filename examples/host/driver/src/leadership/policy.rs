@@ -22,8 +22,9 @@ use std::time::Duration;
 ///
 /// - **A process asks the same peer to lead a group at most 11 times in an hour.** The pause begins at 10 s
 ///   and doubles up to 640 s, until an hour passes without a request. Only a leader with a full disk always
-///   asks again after 10 s, because it refuses all writes. While no node's condition changes, leadership
-///   never returns to a node that gave it up. The pauses take precedence over the times in the table.
+///   asks again after 10 s, or at once after a requested transfer to it, because it refuses all writes. While
+///   no node's condition changes, leadership never returns to a node that gave it up. The pauses take
+///   precedence over the times in the table.
 /// - If the election timeout is longer than a second, the fixed delays and pauses grow in proportion.
 /// - Only writes measure a disk. In an idle cluster, a disk keeps its last rating until its node restarts. A
 ///   sleeping group acts on a new rating when it wakes.

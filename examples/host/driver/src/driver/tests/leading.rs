@@ -306,3 +306,15 @@ fn a_node_that_catches_up_is_not_asked_to_lead() {
         assert_eq!(asked, [id(3)]);
     }
 }
+
+#[test]
+fn a_full_node_returns_each_requested_transfer_at_once() {
+    let mut site = Site::new([0, 0, 0]);
+    (1..3).for_each(|at| site.driver(at).disk_full(true));
+    for _ in 0..3 {
+        site.stays(SECOND);
+        site.transfer(Some(id(2)));
+        site.until_led_by(1, SECOND);
+        site.until_led_by(0, SECOND);
+    }
+}
