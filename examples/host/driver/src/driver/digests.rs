@@ -96,6 +96,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.digests.disputed
     }
 
+    /// Returns whether this leader must begin a round before its group sleeps, because an entry or a member
+    /// is new since the last one.
+    pub(super) fn owes_digests(&self) -> bool {
+        self.divergence.is_enabled
+            && (self.digests.requested != self.raft.last_index() || self.digests.pause == 0)
+    }
+
     /// Begins a round on this leader, if one is due.
     pub(super) fn request_digests(&mut self) {
         let (now, timeout, last) = (self.ticks, u64::from(self.election_ticks()), self.raft.last_index());

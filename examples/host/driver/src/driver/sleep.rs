@@ -75,7 +75,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 || !self.peers.connected.contains(&peer.id)
                 || (peer.match_index == last && self.verdict_on(peer.id).is_none())
         };
-        if self.roster.completed_in != term || !self.is_settled() || !self.raft.progress().iter().all(has_all)
+        if self.roster.completed_in != term
+            || self.owes_digests()
+            || !self.is_settled()
+            || !self.raft.progress().iter().all(has_all)
         {
             // Look again later.
             self.wake();

@@ -185,3 +185,24 @@ fn digests_of_other_versions_and_indexes_are_not_compared() {
         assert_eq!(driver.work().err(), stops.then_some(Fatal::DigestMismatch { index }));
     }
 }
+
+#[test]
+fn a_write_during_the_pause_after_a_slow_digest_is_compared_before_the_group_sleeps() {
+    for differs in [true, false] {
+        let mut cluster = Cluster::detecting(7);
+        let leader = cluster.leader().unwrap();
+        cluster.write_zeros(leader, 1);
+        let driver = cluster.running(leader);
+        driver.on_digest_wanted(driver.raft().last_index());
+        while driver.work().unwrap().is_some() {}
+        let job = driver.due_digest().unwrap();
+        cluster.pass_rounds(2);
+        cluster.running(leader).digest_made(job.run(|| false));
+
+        cluster.write_zeros(leader, 1);
+        cluster.running(0).machine().write().0.extend(differs.then_some(7));
+        cluster.pass_rounds(60);
+        assert!(cluster.stopped().is_empty(), "the leader still pauses");
+        cluster.until(|it| if differs { it.stopped() == [0] } else { it.is_asleep() });
+    }
+}
