@@ -121,8 +121,12 @@ impl ClusterHealth {
 
     /// Returns a warning if another voter is unhealthy, because one more voter can then raise the majority
     /// without making the cluster any safer. `replaces` is the voter that leaves in the same change.
+    ///
+    /// A voter that only lacks a leader causes none, because replacing the leader begins an election.
     pub fn warning_for_new_voter(&self, id: NodeId, replaces: Option<NodeId>) -> Option<String> {
-        let (other, fault) = self.faulty_voters(id).find(|(other, _)| Some(*other) != replaces)?;
+        let (other, fault) = self
+            .faulty_voters(id)
+            .find(|(other, fault)| Some(*other) != replaces && fault.kind != ProblemKind::NoLeader)?;
         Some(format!(
             "voter {other} isn't healthy ({fault}), but still counts towards the size of a majority. If it is \
              gone for good, remove it"

@@ -100,3 +100,12 @@ fn ten_thousand_groups_need_a_few_bytes_each() {
     assert!(serde_json::to_vec(&node).unwrap().len() < 50_000);
     assert_eq!(ClusterHealth::of(&[node]).to_string(), "group 7000 has no healthy majority");
 }
+
+#[test]
+fn an_election_causes_no_advice_to_remove_a_voter_and_hides_no_dead_one() {
+    let mut nodes = three();
+    nodes[0].add(Problem::new(ProblemKind::NoLeader, ""));
+    let warning = |nodes| ClusterHealth::of(nodes).warning_for_new_voter(id(4), None);
+    assert_eq!(warning(&nodes), None);
+    assert!(warning(&nodes[..2]).unwrap().starts_with("voter 3 isn't healthy"));
+}
