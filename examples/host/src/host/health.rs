@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::handle::Host;
 use super::input::Input;
 use super::request::{HostedDriver, Request};
+use crate::transport::hello::Refusal;
 
 /// The time after which a node counts as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,7 +32,7 @@ impl<M: Machine> Host<M> {
         let (answer, answered) = oneshot::channel();
         let asked = async {
             self.node.inputs.send(Input::Health(answer)).await.ok()?;
-            answered.await.ok()
+            answered.await.ok().map(|health| self.with_refusal(health))
         };
         timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_else(|| {
             let (starter, ended) = (&self.node.starter, self.node.ended.borrow().clone());
@@ -44,6 +45,19 @@ impl<M: Machine> Host<M> {
             }
             health
         })
+    }
+
+    /// Adds the reason why a peer refuses a node without a leader. To the driver, that peer is only silent.
+    fn with_refusal(&self, mut health: NodeHealth) -> NodeHealth {
+        let kinds = [ProblemKind::NoLeader, ProblemKind::Bootstrapping];
+        if let Some(problem) = health.problems.iter_mut().find(|it| kinds.contains(&it.kind)) {
+            let prefix = Refusal::ByPeer(String::new()).to_string();
+            let refusal = self.node.transport.links().into_iter().find_map(|link| {
+                Some(format!("; node {} refuses it: {}", link.id, link.error?.strip_prefix(&prefix)?))
+            });
+            problem.detail.extend(refusal);
+        }
+        health
     }
 
     /// Returns the health of all members in all groups, how many more failures the cluster survives, and

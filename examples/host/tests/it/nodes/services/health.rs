@@ -70,3 +70,18 @@ async fn the_health_of_a_cluster_includes_the_groups_of_other_nodes() {
     assert_eq!((dead.fault().unwrap().kind, dead.command_version), (ProblemKind::Unreachable, Some(2)));
     stop(nodes).await;
 }
+
+#[tokio::test]
+async fn a_node_without_a_leader_says_why_its_peer_refuses_it() {
+    let site = Site::new(2);
+    let start =
+        async |options| soon(crate::builder(options).start(InMemory::at(&Place::default()))).await.unwrap();
+    let first = start(site.options(1)).await;
+    let second = start(Options { cluster: "other".into(), ..site.options(2) }).await;
+    until("the reason", async || {
+        let reason = "node 1 refuses it: the nodes belong to different clusters";
+        second.health().await.fault().is_some_and(|it| it.detail.contains(reason))
+    })
+    .await;
+    stop([first, second]).await;
+}
