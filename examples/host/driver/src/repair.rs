@@ -67,7 +67,12 @@ impl fmt::Display for Wait {
         match self {
             Wait::Listening => f.write_str("the node asks the others for a healthy majority"),
             Wait::NoMajority(GroupId::FIRST) | Wait::Alone => {
-                write!(f, "the cluster has no healthy majority without this node. {WAY_OUT}")
+                write!(
+                    f,
+                    "the cluster has no healthy majority without this node, or doesn't contact it. {WAY_OUT}. If \
+                     they have removed this node or were recovered without it, move its directory away, start it \
+                     as a node that joins, and add it"
+                )
             }
             Wait::NoMajority(group) => {
                 write!(

@@ -151,6 +151,8 @@ impl<M> HostBuilder<M> {
     /// Without a label, each start with this setting replaces the files. With one, only the first does, so
     /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all
     /// wait: [recover](crate::backup::Recovery) a new cluster from their directories.
+    ///
+    /// Start a new or recovered cluster without this setting, because it has no majority to wait for.
     pub fn restored_copy(mut self, label: Option<&str>) -> HostBuilder<M> {
         (self.settings.is_restored_copy, self.settings.copy_label) = (true, label.map(str::to_owned));
         self

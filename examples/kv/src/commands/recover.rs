@@ -107,7 +107,7 @@ fn next_steps(id: NodeId, old: &Path, new: &Path, keys: usize, revision: i64) ->
         "
 Created {new} with {keys} keys, at revision {revision}. {old} is unchanged.
 
-1. Start node {id} as before, but with --data-dir {new}
+1. Start node {id} as before, but without --restored-copy, and with --data-dir {new}
    It is a cluster of its own and serves clients at once.
 2. Start each other node with --join and an empty data directory, and add it:
    raft-kv member add --url http://IP:PORT --id ID --raft-addr HOST:PORT

@@ -17,8 +17,8 @@ use crate::web::connections::{self, Pool, Routes};
 use crate::web::failure::Failure;
 
 /// Clients without a token get this too, so it names no files.
-const WAITING: &str = "this node can't use its files, and waits for a healthy majority to repair itself; its log \
-    has the reason. If most nodes have lost data, keep their files and run `raft-kv recover`";
+const WAITING: &str = "this node can't use its files, and waits for its repair; its log has the reason and \
+    the way out. If most nodes have lost data, keep their files and run `raft-kv recover`";
 
 /// Starts the node. During a repair, responds to HTTP requests with 503, and closes etcd's connections.
 pub(super) async fn start(

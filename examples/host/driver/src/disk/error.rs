@@ -44,7 +44,7 @@ pub enum DiskError {
         /// The link.
         path: PathBuf,
     },
-    /// The directory was deleted while the node was running.
+    /// The directory or its lock file was deleted while the node was running.
     Deleted {
         /// The data directory.
         dir: PathBuf,
@@ -262,8 +262,9 @@ impl fmt::Display for DiskError {
             ),
             DiskError::Deleted { dir } => write!(
                 f,
-                "{} was deleted while the node was running; start the node as one that joins, or, if the \
-                 others have no majority, `recover` from their directories or `restore` a backup",
+                "{} or its file LOCK was deleted while the node was running; leave any remaining files in \
+                 place, and start the node as one that joins, or, if the others have no majority, `recover` \
+                 from their directories or `restore` a backup",
                 dir.display()
             ),
             DiskError::Diverged { dir } => write!(

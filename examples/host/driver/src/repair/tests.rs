@@ -127,3 +127,9 @@ fn a_manifest_is_decoded_exactly_or_not_at_all() {
         assert_eq!((Manifest::decode(&bytes), Manifest::decode(&bytes[..at])), (None, None));
     }
 }
+
+#[test]
+fn a_node_that_nobody_contacts_names_the_way_back_after_a_removal() {
+    let why = after(DISCOVERY_TICKS, &mut waiting(&[&[1, 2, 3]])).unwrap_err().to_string();
+    assert!(why.contains("have removed this node") && why.contains("move its directory away"), "{why}");
+}

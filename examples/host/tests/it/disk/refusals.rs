@@ -174,6 +174,18 @@ fn writes_to_a_deleted_directory_fail() {
     assert!(matches!(error, DiskError::Deleted { .. }), "{error}");
 }
 
+#[test]
+fn a_deleted_lock_file_costs_no_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut disk = open(dir.path()).unwrap();
+    disk.writer.write(&[appended(1, 1..=3, 3)], true).unwrap();
+    std::fs::remove_file(dir.path().join("LOCK")).unwrap();
+    let error = disk.writer.write(&[appended(1, 4..=5, 5)], true).unwrap_err();
+    assert!(error.to_string().contains("leave any remaining files in place"), "{error}");
+    drop(disk);
+    assert!(read_all(&open(dir.path()).unwrap()).contains(&entry(1, 3)));
+}
+
 /// The directory can't be examined for another reason, so its data must not be given up.
 #[test]
 fn a_directory_that_is_out_of_reach_is_not_taken_for_a_deleted_one() {
