@@ -39,7 +39,7 @@
 //! ```
 //!
 //! A seed determines its whole run, so a failure can be repeated. Run a hundred seeds or more.
-//! [`Simulation`] adds several groups, a rolling upgrade and [bad machines](#bad-machines).
+//! [`Simulation`] adds several groups, a rolling upgrade, your own timers and [bad machines](#bad-machines).
 //!
 //! # Fuzzing
 //!
@@ -145,6 +145,7 @@ mod remembered;
 mod replica;
 mod requests;
 mod script;
+mod service;
 mod settings;
 mod slots;
 mod subject;
@@ -163,6 +164,7 @@ pub use builder::Simulation;
 /// The random numbers from which you make commands.
 pub use fastrand::Rng;
 pub use outcome::{Failure, Mark, Report};
+pub use service::{TURN_INTERVAL, Turn};
 pub use settings::Remedy;
 
 /// Simulates a cluster of your state machine, with the requests and faults that follow from `seed`. See the

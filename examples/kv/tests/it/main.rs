@@ -1,5 +1,5 @@
-//! Tests the server from the outside, with real processes, sockets and disks. Only `simulated` and `formats`
-//! start no server. All are one program, so that they are linked once and run side by side.
+//! Tests the server from the outside, with real processes, sockets and disks. Only `formats` starts no
+//! server. All are one program, so that they are linked once and run side by side.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -39,7 +39,6 @@ mod reload;
 mod repair;
 mod scenarios;
 mod settings;
-mod simulated;
 #[cfg(target_os = "linux")]
 mod slow_names;
 mod snapshots;

@@ -1,9 +1,11 @@
 //! Sets up a simulation, and runs its phases.
 
+use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -13,6 +15,7 @@ use super::cluster::Cluster;
 use super::files::unusable;
 use super::outcome::{Check, Failure, Report};
 use super::requests::Requests;
+use super::service::{self, Turn};
 use super::settings::{Remedy, Settings, Setup};
 use super::slots::Slot;
 use super::subject::Subject;
@@ -24,11 +27,16 @@ use crate::machine::Machine;
 /// The number of bytes that a seed stands for. They make several hundred requests and faults.
 const SEED_BYTES: usize = 1_500;
 
+/// The number of requests and faults between two calm periods.
+const CALM_EVERY: usize = 200;
+
 /// A simulation with further settings. Without any, it runs like [`simulate`](super::simulate).
 #[must_use]
 pub struct Simulation<'a, M: Machine, V> {
     subject: Subject<'a, M, V>,
     setup: Setup,
+    /// The length of the calm periods of a service.
+    calm: Duration,
 }
 
 impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
@@ -39,8 +47,13 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         view: impl Fn(&M::State) -> V + 'a,
     ) -> Self {
         let command = Box::new(move |rng: &mut Rng| command(rng).into());
-        let subject = Subject { open: Box::new(open), command, view: Box::new(view), version: None };
-        Simulation { subject, setup: Setup { groups: 1, bad_machines: false, disabled: 0 } }
+        let subject =
+            Subject { open: Box::new(open), command, view: Box::new(view), version: None, service: None };
+        Simulation {
+            subject,
+            calm: Duration::ZERO,
+            setup: Setup { groups: 1, bad_machines: false, disabled: 0 },
+        }
     }
 
     /// Runs this many groups on each node, each with its own machine and members. Default and minimum 1.
@@ -63,6 +76,18 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
     /// command that it doesn't know, and the latest version must be allowed in the end.
     pub fn command_versions(mut self, version: impl Fn(&Bytes) -> u32 + 'a) -> Self {
         self.subject.version = Some(Box::new(version));
+        self
+    }
+
+    /// Runs your code around the machine, such as a leader's timer or a stream of changes. `service` gets a
+    /// [`Turn`] in each [`TURN_INTERVAL`](super::TURN_INTERVAL), and panics if one of its own checks fails.
+    /// It keeps its state, so create a simulation for each run.
+    ///
+    /// The faults pause for `calm` a few times in a run, and at its end, so that you can check deadlines.
+    pub fn service(mut self, calm: Duration, service: impl FnMut(&mut Turn<'_, M>) + 'a) -> Self {
+        let service = RefCell::new(service);
+        self.subject.service = Some(Box::new(move |turn| service.borrow_mut()(turn)));
+        self.calm = calm;
         self
     }
 
@@ -112,9 +137,15 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         let _system = Guard::new(settings.seed.rotate_left(32));
         let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?);
         settings.ids().try_for_each(|id| requests.cluster.start(id))?;
+        let mut actions = 0;
         while !choices.is_empty() {
             script::act(&mut requests, &mut choices)?;
             script::act_on_machine(&mut requests, &mut choices)?;
+            actions += 1;
+            if !self.calm.is_zero() && (actions % CALM_EVERY == 0 || choices.is_empty()) {
+                liveness::check(&mut requests)?;
+                service::run_for(&mut requests.cluster, self.calm.as_micros() as u64, true)?;
+            }
         }
         liveness::check(&mut requests)?;
         trial.map_or(Ok(()), |trial| trials::run(&mut requests, trial))?;

@@ -14,7 +14,7 @@ use super::remembered::Effect;
 use super::subject::Comparable;
 use crate::driver::Read;
 use crate::machine::Machine;
-use crate::oneshot::{self, Receiver, error::TryRecvError};
+use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
 use crate::write::{Applied, Write, WriteError};
 
 struct WriteCall<T> {
@@ -26,6 +26,8 @@ struct WriteCall<T> {
     after: Index,
     is_forwarded: bool,
     outcome: Receiver<Result<Applied<T>, WriteError>>,
+    /// The service, if the write is its own.
+    caller: Option<Sender<Result<Applied<T>, WriteError>>>,
 }
 
 struct ReadCall {
@@ -66,8 +68,23 @@ impl<T: Debug> Clients<T> {
         self.written += 1;
         self.ledger.on_sent(&command);
         let (number, (answer, outcome)) = (self.written, oneshot::channel());
-        self.writes.push(WriteCall { number, node, command: command.clone(), after, is_forwarded, outcome });
+        self.writes.push(WriteCall {
+            number,
+            node,
+            command: command.clone(),
+            after,
+            is_forwarded,
+            outcome,
+            caller: None,
+        });
         Write { number, command, answer }
+    }
+
+    /// Passes the outcome of the latest write on, once it is checked.
+    pub(super) fn report_last_to(&mut self, caller: Sender<Result<Applied<T>, WriteError>>) {
+        if let Some(call) = self.writes.last_mut() {
+            call.caller = Some(caller);
+        }
     }
 
     /// Begins a read on a node, which must see the command at index `least`.
@@ -128,7 +145,11 @@ impl<T: Debug> Clients<T> {
                 }
                 Err(error) => self.check_error(&call, error, reference, report)?,
             }
-            ended.push(Ended::Write(call.number, call.command, outcome.map(|done| done.index)));
+            let index = outcome.as_ref().map(|done| done.index).map_err(WriteError::clone);
+            ended.push(Ended::Write(call.number, call.command, index));
+            if let Some(caller) = call.caller {
+                let _ = caller.send(outcome);
+            }
         }
         for mut call in std::mem::take(&mut self.reads) {
             match (call.node == node).then(|| call.outcome.try_recv()) {

@@ -25,7 +25,7 @@ pub(super) struct Committed {
 /// The truth that nodes and clients are compared with.
 pub(super) struct Reference<'a, M: Machine, V> {
     subject: &'a Subject<'a, M, V>,
-    machine: M,
+    pub(super) machine: M,
     /// False once a fault has allowed the nodes to diverge.
     pub(super) is_binding: bool,
     /// The last entry that is known to be committed.

@@ -11,6 +11,7 @@ use super::clients::Ended;
 use super::cluster::{Cluster, Group};
 use super::outcome::Check;
 use super::place::Place;
+use super::service;
 use super::subject::Comparable;
 use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer, WriteError, WriteRetries};
 use crate::machine::{Envelope, Machine, RequestId};
@@ -103,7 +104,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
 
     /// Lets time pass. Returns the calls that have ended since the last time, each with its node.
     pub(super) fn wait(&mut self, micros: u64) -> Check<Vec<(Place, Ended)>> {
-        self.cluster.run_for(micros)?;
+        service::run_for(&mut self.cluster, micros, false)?;
         for (at, ended) in &self.cluster.ended {
             let Ended::Write(
                 _,

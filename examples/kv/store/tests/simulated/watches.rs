@@ -1,24 +1,30 @@
 //! Checks that a watch gets each of its events once and in order, and no false report of progress, while its
 //! client moves between nodes that lag behind by different amounts.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytes::Bytes;
 use fastrand::Rng;
 use raft_etcd::Keys;
 use raft_etcd::hub::{Hub, Step, StreamId};
 use raft_etcd::messages::{
-    CompactionRequest, DeleteRangeRequest, PutRequest, RequestUnion, WatchCreateRequest,
-    WatchProgressRequest, WatchRequest, WatchResponse, Write,
+    CompactionRequest, DeleteRangeRequest, RequestUnion, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchResponse, Write,
 };
-use raft_kv::machine::View;
+use raft_host::simulation::TURN_INTERVAL;
+use raft_host::{NodeId, Uid};
+use raft_kv_store::machine::View;
 
-use super::timed::{Cluster, encode};
+use crate::{Turn, encode, key, put, simulate};
 
+/// The time in which all watches must catch up.
+const CALM: Duration = Duration::from_secs(10);
+
+/// The hub of each node and process.
+type Hubs = BTreeMap<(NodeId, Uid), Hub>;
 /// The revision and the key of each change so far.
 type Truth = Vec<(i64, Bytes)>;
-
-fn key(rng: &mut Rng) -> Bytes {
-    Bytes::from(vec![rng.u8(b'a'..=b'l')])
-}
 
 struct Watch {
     key: Bytes,
@@ -43,8 +49,7 @@ impl Watch {
 /// A client with several watches on one stream. It resumes them as etcd's client does.
 struct Client {
     watches: Vec<Watch>,
-    /// The node, its number of starts, and the stream.
-    stream: Option<(usize, u64, StreamId)>,
+    stream: Option<((NodeId, Uid), StreamId)>,
     is_woken: bool,
     /// The node's revision when the client asked for its progress.
     asked_at: Option<i64>,
@@ -113,29 +118,21 @@ impl Client {
         (watch.next, self.received[1]) = (revision + 1, self.received[1] + 1);
     }
 
-    fn step(
-        &mut self,
-        cluster: &Cluster,
-        hubs: &mut [(u64, Hub); 3],
-        truth: &Truth,
-        rng: &mut Rng,
-        moves: bool,
-    ) {
-        if let Some((at, starts, stream)) = self.stream
-            && (starts != hubs[at].0 || moves && rng.u32(0..300) == 0)
+    fn step(&mut self, turn: &Turn<'_>, hubs: &mut Hubs, truth: &Truth, rng: &mut Rng) {
+        let moves = turn.calm().is_none();
+        if let Some((at, stream)) = self.stream
+            && (!hubs.contains_key(&at) || if moves { rng.u32(0..300) == 0 } else { !turn.is_member(at.0) })
         {
-            if starts == hubs[at].0 {
-                hubs[at].1.close(stream);
-            }
+            hubs.entry(at).and_modify(|hub| hub.close(stream));
             (self.stream, self.asked_at) = (None, None);
         }
-        let at = self.stream.map_or(rng.usize(0..3), |(at, ..)| at);
-        let (starts, hub) = &mut hubs[at];
-        cluster.nodes[at].read(|machine| {
-            let Some(view) = machine.view().filter(|_| cluster.runs(at)) else { return };
-            let Some((.., stream)) = self.stream else {
+        let Some(at) = self.stream.map(|(at, _)| at).or_else(|| rng.choice(turn.running())) else { return };
+        let hub = hubs.entry(at).or_default();
+        turn.read(at.0, |store| {
+            let Some(view) = store.view() else { return };
+            let Some((_, stream)) = self.stream else {
                 let stream = hub.open();
-                self.stream = Some((at, *starts, stream));
+                self.stream = Some((at, stream));
                 return (0..self.watches.len()).for_each(|id| self.create(id, hub, stream, view));
             };
             match rng.u32(0..60) {
@@ -164,7 +161,7 @@ fn write(rng: &mut Rng, revision: i64) -> Bytes {
     encode(match rng.u32(0..60) {
         0 => Write::Compact(CompactionRequest { revision: revision - rng.i64(0..20), physical: true }),
         1..6 => Write::DeleteRange(DeleteRangeRequest { key: key(rng), range_end: key(rng), prev_kv: false }),
-        _ => Write::Put(PutRequest { key: key(rng), ..PutRequest::default() }),
+        _ => return put(rng),
     })
 }
 
@@ -172,8 +169,7 @@ fn write(rng: &mut Rng, revision: i64) -> Bytes {
 fn a_watch_gets_each_event_once_and_no_false_progress() {
     let mut received = [0; 3];
     for seed in 1..=cases::of(12) {
-        let (mut cluster, mut rng, mut truth) = (Cluster::new(seed), Rng::with_seed(seed), Truth::new());
-        let mut hubs = [(); 3].map(|()| (1, Hub::default()));
+        let (mut hubs, mut rng, mut truth) = (Hubs::new(), Rng::with_seed(seed), Truth::new());
         let client = |_| {
             let watch = |n: u8| Watch {
                 key: [b'a' + 2 * n].to_vec().into(),
@@ -184,44 +180,36 @@ fn a_watch_gets_each_event_once_and_no_false_progress() {
             Client { watches, stream: None, is_woken: false, asked_at: None, received: [0; 3] }
         };
         let mut clients: Vec<Client> = (0..3).map(client).collect();
-        for step in 0..5_000 {
-            let is_busy = step < 3_500;
-            cluster.step(if is_busy { 300 } else { u32::MAX });
-            let known = truth.last().map_or(1, |(revision, _)| *revision);
-            cluster.latest().read(|machine| {
-                let changes =
-                    machine.view().into_iter().flat_map(|view| view.changed_keys(known + 1).into_iter());
-                truth.extend(changes.flatten().map(|(revision, key)| (revision, key.clone())));
+        simulate(seed, CALM, |turn| {
+            let (known, running) = (truth.last().map_or(1, |(revision, _)| *revision), turn.running());
+            turn.read_committed(|store| {
+                let changes = store.view().into_iter().flat_map(|view| view.changed_keys(known + 1).unwrap());
+                truth.extend(changes.map(|(revision, key)| (revision, key.clone())));
             });
-            if is_busy && rng.u32(0..4) == 0 {
-                cluster.propose(rng.usize(0..3), write(&mut rng, known));
+            if let Some(at) = rng.choice(&running).filter(|_| turn.calm().is_none() && rng.u32(0..4) == 0) {
+                drop(turn.write(at.0, write(&mut rng, known)));
             }
-            for (at, (starts, hub)) in hubs.iter_mut().enumerate() {
-                if *starts != cluster.nodes[at].starts {
-                    (*starts, *hub) = (cluster.nodes[at].starts, Hub::default());
-                }
-                cluster.nodes[at].read(|machine| {
-                    let Some(view) = machine.view().filter(|_| cluster.runs(at) && rng.u32(0..8) == 0) else {
-                        return;
-                    };
-                    let wake = |stream| {
-                        let owners =
-                            clients.iter_mut().filter(|client| client.stream == Some((at, *starts, stream)));
-                        owners.for_each(|client| client.is_woken = true);
-                    };
+            hubs.retain(|at, _| running.contains(at));
+            for (at, hub) in hubs.iter_mut().filter(|_| rng.u32(0..8) == 0) {
+                let wake = |stream| {
+                    let owners = clients.iter_mut().filter(|client| client.stream == Some((*at, stream)));
+                    owners.for_each(|client| client.is_woken = true);
+                };
+                turn.read(at.0, |store| {
+                    let Some(view) = store.view() else { return };
                     match view.changed_keys(hub.revision() + 1) {
                         Ok(changes) => hub.dispatch(changes, view.revision(), wake),
                         Err(_) => hub.missed(view.revision(), wake),
                     }
                 });
             }
-            clients.iter_mut().for_each(|client| client.step(&cluster, &mut hubs, &truth, &mut rng, is_busy));
-        }
+            clients.iter_mut().for_each(|client| client.step(turn, &mut hubs, &truth, &mut rng));
+            if turn.calm() >= Some(CALM - TURN_INTERVAL) {
+                let watches = clients.iter().flat_map(|client| &client.watches);
+                watches.for_each(|watch| assert_eq!(watch.expected(&truth, i64::MAX), []));
+            }
+        });
         for client in &clients {
-            assert!(
-                client.watches.iter().all(|watch| watch.expected(&truth, i64::MAX).is_empty()),
-                "seed {seed}"
-            );
             (0..3).for_each(|kind| received[kind] += client.received[kind]);
         }
     }
