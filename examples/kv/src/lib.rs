@@ -3,4 +3,4 @@
 pub mod attempts;
 
 pub use raft_kv_store::{backup, command, machine};
-pub use raft_lab::view;
+pub use raft_page::view;

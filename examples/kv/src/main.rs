@@ -72,10 +72,13 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Watch(options) => timeline::run(&options),
         Command::Fault(options) => admin::fault(&options),
         Command::LogLevel(options) => admin::log_level(&options),
+        #[cfg(feature = "tools")]
         Command::Scenario(options) => raft_live::scenario::run(&options),
         Command::Certificates(options) => certificates::run(&options),
         Command::Bench(options) => bench::run(&options),
+        #[cfg(feature = "tools")]
         Command::Torture(options) => raft_live::torture::run(&options, backups::values),
+        #[cfg(feature = "tools")]
         Command::Lab(options) => web::lab::run(&options),
         Command::Completions { shell } => output::print(&completions(shell)),
     }

@@ -3,6 +3,7 @@
 mod bench;
 mod data;
 mod health;
+#[cfg(feature = "tools")]
 mod lab;
 mod limit;
 mod node;
@@ -28,6 +29,7 @@ pub(crate) use data::{
     PutOptions, RecoverOptions, RestoreOptions, Server,
 };
 pub(crate) use health::{FaultOptions, HealthOptions, LogLevelOptions, MetricsOptions};
+#[cfg(feature = "tools")]
 pub(crate) use lab::LabOptions;
 pub(crate) use limit::LimitOptions;
 use node::Chosen;
@@ -106,12 +108,15 @@ pub(crate) enum Command {
     /// Create certificates with which nodes encrypt their connections.
     Certificates(CertificateOptions),
     /// Play a scenario on three temporary servers, explain it from their logs and check its claims.
+    #[cfg(feature = "tools")]
     Scenario(raft_live::scenario::Options),
     /// Measure a cluster's throughput and latency.
     Bench(BenchOptions),
     /// Break real servers and their network, and check all answers that clients get.
+    #[cfg(feature = "tools")]
     Torture(raft_live::torture::Options),
     /// Simulate a cluster, watch it in a browser, and take it back in time.
+    #[cfg(feature = "tools")]
     Lab(LabOptions),
     /// Print a script that completes these commands in a shell.
     Completions {

@@ -3,6 +3,7 @@
 pub(crate) mod chunks;
 pub(crate) mod connections;
 pub(crate) mod failure;
+#[cfg(feature = "tools")]
 pub(crate) mod lab;
 pub(crate) mod orders;
 pub(crate) mod origin;

@@ -9,10 +9,7 @@
 //! Nothing here uses the network or the clock: raft-kv serves the page and the lab, and sends the frames.
 //! `examples/lab/web` makes a page of them that needs no server.
 
-pub mod collector;
 mod lab;
-pub mod page;
-pub mod report;
-pub mod view;
 
 pub use lab::Lab;
+pub use raft_page::{collector, page, report, view};

@@ -1,5 +1,6 @@
 //! The client side of raft-kv: what its commands and the tests on real servers share.
 //!
+//! * [`bench`](mod@bench): measures throughput and latency
 //! * [`client`]: sends requests to a server
 //! * [`connect`]: opens the connections, encrypted or not
 //! * [`grpc`]: makes calls of etcd's protocol
@@ -8,6 +9,7 @@
 //! * [`ports`]: reserves ports for servers on this machine
 //! * [`time`]: durations on the command line
 
+pub mod bench;
 pub mod client;
 pub mod connect;
 mod exit;

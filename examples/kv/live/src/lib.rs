@@ -7,7 +7,8 @@
 //! They are commands of the program `raft-kv`, because they start it again for each server.
 //! `torture` shares [`machines`] with the comparison in `fuzz/clients/faults`.
 
-pub mod bench;
 pub mod machines;
 pub mod scenario;
 pub mod torture;
+
+pub use raft_kv_client::bench;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use raft_kv_client::client::{Answer, Client};
-use raft_lab::collector::Watched;
-use raft_lab::view::{Event, EventKind, NodeState};
+use raft_page::collector::Watched;
+use raft_page::view::{Event, EventKind, NodeState};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::{broadcast, mpsc};

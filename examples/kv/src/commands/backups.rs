@@ -1,7 +1,7 @@
 //! `raft-kv backup`, and the reading of backups.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Cursor, Seek, Write};
+use std::io::{self, BufWriter, Seek, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Method;
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use raft_kv::backup::{self, Reader};
+use raft_kv::backup::Reader;
 use raft_kv::command::import::Item;
 use raft_kv::machine::size_of_key;
 use serde_json::json;
@@ -116,8 +116,9 @@ pub(super) async fn download(url: &Urls, stale: bool, file: &File) -> Result<(),
 ///
 /// # Errors
 /// Returns the reason why the backup can't be read.
+#[cfg(feature = "tools")]
 pub(crate) fn values(backup: Bytes, keys: &[String]) -> Result<Vec<Option<String>>, String> {
-    let machine = backup::read(Cursor::new(backup)).map_err(|error| error.to_string())?;
+    let machine = raft_kv::backup::read(io::Cursor::new(backup)).map_err(|error| error.to_string())?;
     let value = |key: &String| {
         let found = machine.get(key.as_bytes())?;
         Some(String::from_utf8_lossy(&found.value).into_owned())

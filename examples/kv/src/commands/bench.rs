@@ -1,12 +1,12 @@
-//! `raft-kv bench`: [measures](raft_live::bench) a running cluster or a temporary one.
+//! `raft-kv bench`: [measures](raft_kv_client::bench) a running cluster or a temporary one.
 //!
 //! A temporary cluster has the same processes, sockets and disk flushes as one started by `raft-kv cluster`.
 //! Its data directory is removed at the end.
 
 use std::time::Duration;
 
+use raft_kv_client::bench::measure;
 use raft_kv_client::client::Client;
-use raft_live::bench::measure;
 use tempfile::TempDir;
 
 use super::requests;

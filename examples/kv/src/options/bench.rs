@@ -13,7 +13,7 @@ pub(crate) struct BenchOptions {
     #[arg(long, value_name = "http://IP:PORT,…", conflicts_with = "Tuning")]
     pub(crate) url: Vec<Urls>,
     #[command(flatten)]
-    pub(crate) load: raft_live::bench::Options,
+    pub(crate) load: raft_kv_client::bench::Options,
     /// Number of nodes in the temporary cluster.
     #[arg(long, default_value_t = 3, conflicts_with = "url", value_parser = clap::value_parser!(u64).range(1..=9))]
     pub(crate) nodes: u64,

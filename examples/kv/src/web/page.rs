@@ -1,4 +1,4 @@
-//! Serves [the page](raft_lab::page) that shows a cluster at work.
+//! Serves [the page](raft_page::page) that shows a cluster at work.
 //!
 //! Its files are served to everyone, because they contain nothing about the cluster. The page gets its data
 //! from the same API as any other client, and needs the same rights.
@@ -8,7 +8,7 @@ use axum::extract::Path;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
-use raft_lab::page;
+use raft_page::page;
 
 /// Allows only files of this server. The browser refuses to interpret text as markup or code, and other sites
 /// can't put the page into a frame.

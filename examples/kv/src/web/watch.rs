@@ -1,4 +1,4 @@
-//! `GET /watch`: the whole cluster as a stream of [frames](raft_lab::view).
+//! `GET /watch`: the whole cluster as a stream of [frames](raft_page::view).
 //!
 //! ```text
 //!   node 1: monitor ──┐
@@ -6,8 +6,8 @@
 //!   node 3: monitor ──┘                (one per client)
 //! ```
 //!
-//! * [`monitor`]: makes a node's [reports](raft_lab::report), while there are watchers
-//! * [`stream`]: receives the nodes' reports, [combines](raft_lab::collector) them, and sends frames to the
+//! * [`monitor`]: makes a node's [reports](raft_page::report), while there are watchers
+//! * [`stream`]: receives the nodes' reports, [combines](raft_page::collector) them, and sends frames to the
 //!   client
 
 mod monitor;

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use raft_host::logging::json::LevelSwitch;
-use raft_lab::view::Event;
+use raft_page::view::Event;
 use tokio::sync::broadcast;
 
 use super::request::Head;

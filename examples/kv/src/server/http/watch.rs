@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use futures_util::StreamExt;
-use raft_lab::collector::Watched;
+use raft_page::collector::Watched;
 
 use super::api::Shared;
 use super::rights;

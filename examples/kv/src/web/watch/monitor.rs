@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use raft_host::{Host, Traffic};
 use raft_kv::machine::Replica;
-use raft_lab::report::{Meter, Report, Sent};
-use raft_lab::view::Message;
+use raft_page::report::{Meter, Report, Sent};
+use raft_page::view::Message;
 use tokio::sync::broadcast;
 use tokio::time::MissedTickBehavior;
 

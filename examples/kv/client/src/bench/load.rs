@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::client::{Ask, Client, ReadConsistency};
+use crate::{Exit, Signals};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
 use hyper::{Method, StatusCode};
-use raft_kv_client::client::{Ask, Client, ReadConsistency};
-use raft_kv_client::{Exit, Signals};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -8,10 +8,10 @@ mod report;
 
 use std::time::Duration;
 
+use crate::client::{Ask, Client, ReadConsistency};
+use crate::time::seconds;
+use crate::{Exit, Signals, say};
 use clap::Args;
-use raft_kv_client::client::{Ask, Client, ReadConsistency};
-use raft_kv_client::time::seconds;
-use raft_kv_client::{Exit, Signals, say};
 
 use load::Load;
 use report::{Counts, Report};

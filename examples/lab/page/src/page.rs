@@ -2,11 +2,11 @@
 //!
 //! They contain nothing about the cluster. The page gets its data from the server's API.
 
-const INDEX: &str = include_str!("../page/index.html");
+const INDEX: &str = include_str!("../index.html");
 
 macro_rules! files {
     ($($name:literal)*) => {
-        &[$(($name, include_str!(concat!("../page/", $name)))),*]
+        &[$(($name, include_str!(concat!("../", $name)))),*]
     };
 }
 
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_page_is_embedded() {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("page");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR"));
         let names = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name());
         let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
         // Editors and file managers leave other files here.
