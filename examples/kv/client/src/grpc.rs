@@ -1,13 +1,13 @@
 //! A gRPC client for etcd's protocol. It never retries.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use h2::RecvStream;
-use h2::client::SendRequest;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
 use hyper::{HeaderMap, Request};
 use percent_encoding::percent_decode_str;
 use prost::Message;
@@ -24,8 +24,51 @@ const PREFIX: usize = 5;
 const WINDOW: u32 = 8 << 20;
 /// The largest accepted response, in bytes.
 const MAX_RESPONSE: usize = 64 << 20;
+/// The words with which etcd refuses to send a large response.
+const TOO_LARGE: &str = "trying to send message larger";
 
-/// The reason why a call failed.
+/// The status of a failed call.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The code, unless the connection or the stream broke.
+    code: Option<Code>,
+    text: String,
+}
+
+impl Status {
+    /// Creates the status of a broken connection or stream.
+    pub fn broken(error: impl Display) -> Status {
+        Status { code: None, text: error.to_string() }
+    }
+
+    /// Returns whether the server has sent this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.code == Some(code)
+    }
+
+    /// Returns whether an election or a restart explains the failure.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.code, None | Some(Code::Unavailable))
+    }
+
+    /// Returns the server's code, or [`Code::Unknown`].
+    pub fn code(&self) -> Code {
+        self.code.unwrap_or(Code::Unknown)
+    }
+
+    /// Returns the text.
+    pub fn message(&self) -> &str {
+        &self.text
+    }
+}
+
+impl Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.code(), self.message())
+    }
+}
+
+/// The reason why a call failed, as far as it matters for a retry.
 #[derive(Debug)]
 pub enum Failure {
     /// No member can serve the call now.
@@ -45,6 +88,18 @@ impl Failure {
     /// Creates a [`Failure::Unavailable`].
     pub fn broken(error: impl Display) -> Failure {
         Failure::Unavailable(error.to_string())
+    }
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Failure {
+        // A new connection also gets a new token.
+        let is_temporary = status.is_transient() || status.is(Code::Unauthenticated);
+        match status.text {
+            text if text.contains(TOO_LARGE) => Failure::TooLarge,
+            text if is_temporary || text == Error::TOO_MANY_REQUESTS.text => Failure::Unavailable(text),
+            text => Failure::Refused(text),
+        }
     }
 }
 
@@ -76,9 +131,14 @@ pub struct Link {
 impl Link {
     /// Starts HTTP/2 on a stream to the server with this URL, which ends with a slash.
     pub async fn open(stream: Box<dyn Stream>, url: String) -> Result<Link, Failure> {
+        Ok(Link::with_windows(stream, url, WINDOW, WINDOW).await?)
+    }
+
+    /// Like [`open`](Link::open). The server may send this many unread bytes on `each` stream, and on `all`.
+    pub async fn with_windows(io: Box<dyn Stream>, url: String, each: u32, all: u32) -> Result<Link, Status> {
         let mut builder = h2::client::Builder::new();
-        builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW);
-        let (requests, connection) = builder.handshake(stream).await.map_err(Failure::broken)?;
+        builder.initial_window_size(each).initial_connection_window_size(all);
+        let (requests, connection) = builder.handshake(io).await.map_err(Status::broken)?;
         tokio::spawn(connection);
         Ok(Link { url, requests, token: None })
     }
@@ -92,24 +152,37 @@ impl Link {
         Ok(Link { token, ..link })
     }
 
-    /// Begins a call, such as `Watch/Watch`, and sends all of its messages, each with its prefix.
+    /// Returns the number of calls that the server allows at once.
+    pub fn max_streams(&self) -> usize {
+        self.requests.current_max_send_streams()
+    }
+
+    /// Opens a call, such as `Watch/Watch`. Those of other packages than `etcdserverpb` are named by their
+    /// path. Fails if the connection has closed.
+    pub fn start(
+        &self,
+        method: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<(SendStream<Bytes>, Responses), Status> {
+        let (package, method) = method.strip_prefix('/').map_or(("etcdserverpb.", method), |path| ("", path));
+        let mut request = Request::post(format!("{}{package}{method}", self.url));
+        let (own, token) =
+            ([("content-type", "application/grpc"), ("te", "trailers")], self.token.as_deref());
+        for (name, value) in own.iter().chain(headers).chain(&Some("token").zip(token)) {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(()).map_err(Status::broken)?;
+        let (head, requests) = self.requests.clone().send_request(request, false).map_err(Status::broken)?;
+        Ok((requests, Responses { head, body: None, received: BytesMut::new() }))
+    }
+
+    /// Begins a call, and sends all of its messages, each with its prefix.
     pub async fn begin(self, method: &str, messages: Bytes) -> Result<Responses, Failure> {
-        let mut request = Request::post(format!("{}etcdserverpb.{method}", self.url))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers");
-        if let Some(token) = &self.token {
-            request = request.header("token", token);
-        }
-        let request = request.body(()).map_err(Failure::broken)?;
-        let mut requests = self.requests.ready().await.map_err(Failure::broken)?;
-        let (response, mut sent) = requests.send_request(request, false).map_err(Failure::broken)?;
+        let (mut requests, mut responses) = self.start(method, &[])?;
         // If the server has refused the call already, the response says why.
-        let _ = sent.send_data(messages, true);
-        let (head, body) = response.await.map_err(Failure::broken)?.into_parts();
-        if head.headers.contains_key("grpc-status") || !head.status.is_success() {
-            check(&head.headers)?;
-        }
-        Ok(Responses { body, received: BytesMut::new() })
+        let _ = requests.send_data(messages, true);
+        responses.head().await?;
+        Ok(responses)
     }
 
     /// Sends a message with its prefix. Returns the only response without one.
@@ -124,26 +197,54 @@ impl Link {
 
 /// The responses to a call.
 pub struct Responses {
-    body: RecvStream,
+    head: ResponseFuture,
+    body: Option<RecvStream>,
     received: BytesMut,
 }
 
 impl Responses {
-    /// Returns the next message without its prefix, or `None` if the call has ended successfully.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        loop {
+    /// Waits until the server has accepted or refused the call.
+    pub async fn head(&mut self) -> Result<(), Status> {
+        if self.body.is_none() {
+            let (head, body) = (&mut self.head).await.map_err(Status::broken)?.into_parts();
+            self.body = Some(body);
+            if head.headers.contains_key("grpc-status") || !head.status.is_success() {
+                check(&head.headers)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for more bytes. Returns false if the call has ended successfully.
+    pub async fn receive(&mut self) -> Result<bool, Status> {
+        self.head().await?;
+        let Some(body) = &mut self.body else { return Ok(false) };
+        let Some(data) = body.data().await.transpose().map_err(Status::broken)? else {
+            return check(&body.trailers().await.map_err(Status::broken)?.unwrap_or_default())
+                .map(|()| false);
+        };
+        self.received.extend_from_slice(&data);
+        body.flow_control().release_capacity(data.len()).map(|()| true).map_err(Status::broken)
+    }
+
+    /// Returns the next message without its prefix, or `None` if the call has ended successfully. Fails if
+    /// the message exceeds `limit` bytes.
+    pub async fn message(&mut self, limit: usize) -> Result<Option<Bytes>, Status> {
+        while self.received.len() <= limit {
             if let Some(message) = take_message(&mut self.received) {
                 return Ok(Some(message));
             }
-            let Some(data) = self.body.data().await.transpose().map_err(Failure::broken)? else { break };
-            self.body.flow_control().release_capacity(data.len()).map_err(Failure::broken)?;
-            self.received.extend_from_slice(&data);
-            if self.received.len() > MAX_RESPONSE {
-                return Err(Failure::TooLarge);
+            if !self.receive().await? {
+                let is_whole = self.received.is_empty();
+                return if is_whole { Ok(None) } else { Err(Status::broken("the response isn't a message")) };
             }
         }
-        check(&self.body.trailers().await.map_err(Failure::broken)?.unwrap_or_default())?;
-        if self.received.is_empty() { Ok(None) } else { Err(Failure::broken("the response isn't a message")) }
+        Err(Status::broken(format!("{TOO_LARGE} than {limit} bytes")))
+    }
+
+    /// Returns the next [`message`](Responses::message) of up to 64 MiB.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        Ok(self.message(MAX_RESPONSE).await?)
     }
 }
 
@@ -188,19 +289,16 @@ impl Links {
 }
 
 /// Checks the status at the end of a response.
-fn check(trailers: &HeaderMap) -> Result<(), Failure> {
+fn check(trailers: &HeaderMap) -> Result<(), Status> {
+    use Code::*;
     let field = |name| trailers.get(name).and_then(|value| value.to_str().ok());
     let code = field("grpc-status").and_then(|code| code.parse::<i32>().ok());
-    let code = code.ok_or_else(|| Failure::broken("the server doesn't speak gRPC"))?;
+    let code = code.ok_or_else(|| Status::broken("the server doesn't speak gRPC"))?;
     let text = percent_decode_str(field("grpc-message").unwrap_or_default()).decode_utf8_lossy().into_owned();
-    // A new connection also gets a new token.
-    let is_temporary = [Code::Unavailable, Code::Unauthenticated].iter().any(|it| *it as i32 == code);
-    match code {
-        0 => Ok(()),
-        _ if is_temporary || text == Error::TOO_MANY_REQUESTS.text => Err(Failure::Unavailable(text)),
-        _ if text.contains("trying to send message larger") => Err(Failure::TooLarge),
-        _ => Err(Failure::Refused(text)),
-    }
+    let common = [InvalidArgument, NotFound, PermissionDenied, ResourceExhausted, OutOfRange, Unavailable];
+    let rare = [Cancelled, FailedPrecondition, Unimplemented, Internal, DataLoss, Unauthenticated];
+    let known = common.into_iter().chain(rare).find(|known| *known as i32 == code);
+    if code == 0 { Ok(()) } else { Err(Status { code: known.or(Some(Unknown)), text }) }
 }
 
 /// Decodes a response.

@@ -5,8 +5,10 @@
 //! * [`bench`](mod@bench): measures throughput and latency
 //!
 //! They are commands of the program `raft-kv`, because they start it again for each server.
-//! `torture` shares [`machines`] with the comparison in `fuzz/clients/faults`.
+//! `torture` shares [`machines`] with the comparison in `fuzz/clients/faults`, and all tests share the
+//! [`launcher`].
 
+pub mod launcher;
 pub mod machines;
 pub mod scenario;
 pub mod torture;

@@ -11,12 +11,12 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use raft_kv_client::Exit;
-use rustix::process::{Pid, Signal, kill_process};
 
+use crate::launcher::Process;
 use network::Network;
 pub use network::{enter, ip, run};
 
@@ -59,23 +59,6 @@ impl Damage {
             Damage::Missing => fs::remove_file(path),
         });
         damaged.map_err(|error| failed(path, &error))
-    }
-}
-
-/// A process that is killed when it is dropped.
-struct Process(Child);
-
-impl Process {
-    fn spawn(command: &mut Command) -> Result<Process, Exit> {
-        command.spawn().map(Process).map_err(|error| failed(command.get_program().as_ref(), &error))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Fails only if the process has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -143,7 +126,7 @@ impl Machines {
         let log = File::options().create(true).append(true).open(self.path(id, ".log"));
         let mut inside = self.network.command(id);
         inside.arg(command.get_program()).args(command.get_args()).arg("--data-dir").arg(self.data(id));
-        inside.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log.map_err(Exit::failed)?);
+        inside.stderr(log.map_err(Exit::failed)?);
         self.machine(id).server = Some(Process::spawn(&mut inside)?);
         Ok(())
     }
@@ -156,23 +139,18 @@ impl Machines {
 
     /// Returns the status of a server that has ended by itself.
     pub fn exit_status(&mut self, id: u64) -> Option<ExitStatus> {
-        self.machine(id).server.as_mut()?.0.try_wait().ok()?
+        self.machine(id).server.as_mut()?.exit_status()
     }
 
-    fn child(&mut self, id: u64) -> Result<&mut Child, Exit> {
+    fn child(&mut self, id: u64) -> Result<&mut Process, Exit> {
         let runs = self.exit_status(id).is_none();
         let server = self.machine(id).server.as_mut().filter(|_| runs);
-        server.map(|server| &mut server.0).ok_or_else(|| Exit::failed(format!("node {id} doesn't run")))
-    }
-
-    fn signal(&mut self, id: u64, signal: Signal) -> Result<(), Exit> {
-        kill_process(Pid::from_child(self.child(id)?), signal).map_err(Exit::failed)
+        server.ok_or_else(|| Exit::failed(format!("node {id} doesn't run")))
     }
 
     /// Tells a server of raft-kv to block its state machine, which no outside fault can single out.
     pub fn hang(&mut self, id: u64, time: Duration) -> Result<(), Exit> {
-        let input = self.child(id)?.stdin.as_mut().ok_or_else(|| Exit::failed("the input is closed"))?;
-        writeln!(input, r#"{{"hang":{}}}"#, time.as_millis()).map_err(Exit::failed)
+        self.child(id)?.tell(&format!(r#"{{"hang":{}}}"#, time.as_millis()))
     }
 
     /// Kills a server and deletes its data.
@@ -226,7 +204,7 @@ impl Machines {
     pub fn begin(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
         self.machine(id).logged = self.log(id).len();
         match condition {
-            Condition::Paused => self.signal(id, Signal::STOP),
+            Condition::Paused => self.child(id)?.set_paused(true),
             Condition::SlowSyncs => self.delay_syncs(id, "300ms", None),
             Condition::StuckSyncs(file) => self.delay_syncs(id, "3600s", Some(self.data(id).join(file))),
             Condition::FullDisk => self.fill(id),
@@ -237,11 +215,7 @@ impl Machines {
     /// Returns whether there is evidence that a condition has affected the server since it began.
     pub fn has_effect(&mut self, id: u64, condition: Condition) -> Result<bool, Exit> {
         Ok(match condition {
-            Condition::Paused => {
-                let threads = fs::read_dir(format!("/proc/{}/task", self.child(id)?.id()));
-                let mut threads = threads.map_err(Exit::failed)?.flatten();
-                threads.all(|thread| read(&thread.path().join("status")).contains("(stopped)"))
-            }
+            Condition::Paused => self.child(id)?.is_paused(),
             Condition::SlowSyncs => read(&self.path(id, ".trace")).contains("(DELAYED)"),
             Condition::StuckSyncs(_) => read(&self.path(id, ".trace")).contains("sync("),
             Condition::FullDisk => {
@@ -257,7 +231,7 @@ impl Machines {
     /// Ends a condition.
     pub fn end(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
         match condition {
-            Condition::Paused => self.signal(id, Signal::CONT),
+            Condition::Paused => self.child(id)?.set_paused(false),
             Condition::SlowSyncs | Condition::StuckSyncs(_) => {
                 self.machine(id).tracer = None;
                 Ok(())

@@ -1,7 +1,4 @@
 //! Starts clusters of real server processes on loopback addresses, with their data in temporary directories.
-//!
-//! No process outlives its test, even if the test fails or is killed: the harness kills the servers on drop,
-//! and a server stops when its standard input is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -9,10 +6,11 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use raft_live::launcher::{Process, serve};
 use tempfile::TempDir;
 
 use crate::proxy::Network;
@@ -174,11 +172,24 @@ pub(crate) struct Node {
     pub(crate) arguments: Vec<String>,
     /// The command that starts the server's program, or nothing.
     starter: Vec<String>,
-    child: Option<Child>,
+    child: Option<Process>,
     stopped: bool,
 }
 
 impl Node {
+    fn new(id: u64, http: SocketAddr, raft: SocketAddr, all: &[String], root: &Path, flags: &[&str]) -> Node {
+        let (mut arguments, dir) = (serve(id, http, raft, all), root.join(format!("node-{id}")));
+        arguments.extend(["--data-dir".to_owned(), dir.display().to_string()]);
+        if !flags.contains(&"--tick-ms") {
+            // Idle servers spend their time on ticks, so the default timeout has few of them.
+            let has_timeout = flags.contains(&"--election-ticks");
+            let pace = if has_timeout { "--tick-ms 40" } else { "--tick-ms 80 --election-ticks 5" };
+            arguments.extend(pace.split(' ').map(String::from));
+        }
+        arguments.extend(flags.iter().map(|flag| (*flag).to_string()));
+        Node { id, http, raft, dir, arguments, starter: Vec::new(), child: None, stopped: false }
+    }
+
     /// Sets a command-line option for the next start.
     pub(crate) fn set_argument(&mut self, name: &str, value: &str) {
         match self.arguments.iter().position(|argument| argument == name) {
@@ -234,13 +245,7 @@ impl Node {
             let server = std::mem::replace(&mut command, self::command(starter));
             command.args(arguments).arg(server.get_program());
         }
-        let child = command
-            .args(&self.arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the server starts");
-        self.child = Some(child);
+        self.child = Some(Process::spawn(command.args(&self.arguments)).unwrap());
         self.stopped = false;
     }
 
@@ -250,32 +255,30 @@ impl Node {
 
     /// Kills the process, like `kill -9`.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().unwrap();
-        child.wait().unwrap();
+        drop(self.child.take().expect("it runs"));
     }
 
     /// Shuts the server down and waits until its process has ended.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("it runs");
-        drop(child.stdin.take());
-        wait_for("the server stops", || child.try_wait().unwrap())
+        child.stop();
+        wait_for("the server stops", || child.exit_status())
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
+        self.child.as_mut().is_some_and(|child| child.exit_status().is_none())
     }
 
     /// Suspends the process until [`resume`](Node::resume).
     pub(crate) fn pause(&mut self) {
-        signal("STOP", self.pid());
-        // The process continues to run until the system delivers the signal.
-        wait_until("the server is suspended", || all_threads_are_stopped(self.pid()));
+        let child = self.child.as_ref().expect("it runs");
+        child.set_paused(true).unwrap();
+        wait_until("the server is suspended", || child.is_paused());
         self.stopped = true;
     }
 
     pub(crate) fn resume(&mut self) {
-        signal("CONT", self.pid());
+        self.child.as_ref().expect("it runs").set_paused(false).unwrap();
         self.stopped = false;
     }
 
@@ -316,32 +319,11 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 /// Sends a signal to a process that the test started.
 pub(crate) fn signal(name: &str, pid: u32) {
     // `kill` is built into the shell, so no other program needs to be installed.
     let sent = Command::new("sh").arg("-c").arg(format!("kill -{name} {pid}")).status().unwrap();
     assert!(sent.success());
-}
-
-/// Returns whether all threads of a process are suspended. Always true on systems other than Linux, which
-/// have no such files.
-fn all_threads_are_stopped(pid: u32) -> bool {
-    let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return true };
-    threads.flatten().all(|thread| {
-        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-        // The fields are: number, name in parentheses (which may contain any character), state. A thread that
-        // has just ended has no file.
-        stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with(['T', 'Z', 'X']))
-    })
 }
 
 /// Returns whether this process may mount disks. Otherwise says that a test is skipped.
@@ -383,9 +365,7 @@ impl Cluster {
         let mut node = |&(id, http, raft): &(u64, SocketAddr, SocketAddr)| {
             let members: Vec<String> =
                 places.iter().map(|(to, _, addr)| format!("{to}/{}", route(id, *to, *addr))).collect();
-            let dir = dir.path().join(format!("node-{id}"));
-            let arguments = arguments(id, http, raft, &members.join(","), &dir, flags);
-            Node { id, http, raft, dir, arguments, starter: Vec::new(), child: None, stopped: false }
+            Node::new(id, http, raft, &members, dir.path(), flags)
         };
         let nodes = places.iter().map(&mut node).collect();
         let flags = flags.iter().map(|flag| (*flag).to_string()).collect();
@@ -425,20 +405,9 @@ impl Cluster {
         let (http, raft) = (free_addr(), free_addr());
         let known = self.nodes.iter().map(|node| format!("{}/{}", node.id, node.raft));
         let members: Vec<String> = known.chain([format!("{id}/{raft}")]).collect();
-        let dir = self.dir.path().join(format!("node-{id}"));
         let mut flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         flags.push("--join");
-        let arguments = arguments(id, http, raft, &members.join(","), &dir, &flags);
-        self.nodes.push(Node {
-            id,
-            http,
-            raft,
-            dir,
-            arguments,
-            starter: Vec::new(),
-            child: None,
-            stopped: false,
-        });
+        self.nodes.push(Node::new(id, http, raft, &members, self.dir.path(), &flags));
         let place = self.nodes.len() - 1;
         self.nodes[place].start();
         place
@@ -494,38 +463,4 @@ impl Drop for Cluster {
             }
         }
     }
-}
-
-fn arguments(
-    id: u64,
-    http: SocketAddr,
-    raft: SocketAddr,
-    members: &str,
-    dir: &Path,
-    flags: &[&str],
-) -> Vec<String> {
-    let mut arguments: Vec<String> = [
-        "serve",
-        "--stop-on-stdin-eof",
-        "--id",
-        &id.to_string(),
-        "--http-addr",
-        &http.to_string(),
-        "--raft-addr",
-        &raft.to_string(),
-        "--cluster",
-        members,
-        "--data-dir",
-        &dir.display().to_string(),
-    ]
-    .map(String::from)
-    .to_vec();
-    if !flags.contains(&"--tick-ms") {
-        // Idle servers spend their time on ticks, so the default timeout has few of them.
-        let has_timeout = flags.contains(&"--election-ticks");
-        let pace = if has_timeout { "--tick-ms 40" } else { "--tick-ms 80 --election-ticks 5" };
-        arguments.extend(pace.split(' ').map(String::from));
-    }
-    arguments.extend(flags.iter().map(|flag| (*flag).to_string()));
-    arguments
 }

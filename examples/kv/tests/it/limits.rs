@@ -3,7 +3,6 @@
 
 mod capacity;
 mod connections;
-mod grpc;
 mod requests;
 mod responses;
 mod stalls;
@@ -17,8 +16,8 @@ use raft_etcd::messages::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
 };
 
+use crate::grpc::{Grpc, Status};
 use crate::harness::{Cluster, free_addr, wait_for};
-use grpc::{Grpc, Status};
 
 const MIB: usize = 1 << 20;
 /// The cap on a server's heap and stacks, in MiB. A server that exceeds it aborts.

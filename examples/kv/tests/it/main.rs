@@ -18,6 +18,8 @@ mod faults;
 mod formats;
 mod forwarding;
 mod full_disk;
+#[cfg_attr(not(target_os = "linux"), allow(dead_code))]
+mod grpc;
 mod handbook;
 #[cfg(target_os = "linux")]
 mod hanging_disk;

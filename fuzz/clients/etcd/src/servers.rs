@@ -2,8 +2,9 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
+use raft_live::launcher::{Process, serve};
 use tempfile::TempDir;
 
 use crate::Outcome;
@@ -11,16 +12,8 @@ use crate::Outcome;
 /// A server with no data yet. It ends when this is dropped.
 pub(crate) struct Server {
     pub(crate) url: String,
-    process: Child,
+    _process: Process,
     _dir: TempDir,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // This fails only if the process has ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 /// Returns free addresses.
@@ -54,16 +47,15 @@ impl Server {
     pub(crate) fn raft_kv(program: &Path) -> Outcome<Server> {
         let ([client, http, raft], dir) = (addresses()?, tempfile::tempdir()?);
         let mut command = Command::new(program);
-        command.args(["serve", "--id", "1", "--http-addr", &http, "--raft-addr", &raft]);
-        command.args(["--etcd-addr", &client, "--cluster", &format!("1/{raft}"), "--tick-ms", "10"]);
+        command.args(serve(1, http, &raft, &[format!("1/{raft}")]));
+        command.args(["--etcd-addr", &client, "--tick-ms", "10"]);
         command.arg("--data-dir").arg(dir.path().join("data"));
         Server::start(command, format!("http://{client}"), dir)
     }
 
     fn start(mut command: Command, url: String, dir: TempDir) -> Outcome<Server> {
-        let program = command.get_program().display().to_string();
-        let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let process = started.map_err(|error| format!("can't start {program}: {error}"))?;
-        Ok(Server { url, process, _dir: dir })
+        let process =
+            Process::spawn(command.stderr(Stdio::null())).map_err(|exit| exit.message().to_owned())?;
+        Ok(Server { url, _process: process, _dir: dir })
     }
 }

@@ -1,10 +1,7 @@
 //! Three server processes, their logs and a client.
-//!
-//! The servers never outlive this process. They are killed when the stage is dropped, even after a failure,
-//! an interruption or a panic. If this process is killed, their standard input closes, and they stop.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use raft_kv_client::ports::Reserved;
@@ -14,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::checks;
 use super::logs::{Event, LogFile, Logs, Mark};
 use super::report::{Failure, Report, phrase};
+use crate::launcher::{Process, serve};
 use raft_kv_client::client::{Answer, Ask, Client};
 use raft_kv_client::this_program;
 
@@ -37,28 +35,11 @@ pub(super) struct Setup {
 
 struct Server {
     id: u64,
+    child: Option<Process>,
     http: Reserved,
     raft: Reserved,
     dir: PathBuf,
     log: LogFile,
-    child: Option<Child>,
-}
-
-impl Server {
-    /// Kills the process, like `kill -9`.
-    fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Fails only if the process has already ended.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }
 
 /// The servers, logs and client of a scenario.
@@ -103,23 +84,19 @@ impl Stage {
         let setup = self.setup;
         let mark = self.logs.mark();
         for server in self.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
-            let child = Command::new(&program)
-                .args(["serve", "--stop-on-stdin-eof", "--cluster-id", "scenario", "--log-level", "trace"])
-                .args(["--id", &server.id.to_string(), "--cluster", &members.join(",")])
-                .args(["--http-addr", &server.http.addr.to_string()])
-                .args(["--raft-addr", &server.raft.addr.to_string()])
+            let mut command = Command::new(&program);
+            command
+                .args(serve(server.id, server.http.addr, server.raft.addr, &members))
+                .args(["--cluster-id", "scenario", "--log-level", "trace"])
                 .args(["--tick-ms", &setup.tick_ms.to_string()])
                 .args(["--election-ticks", &setup.election_ticks.to_string()])
                 .args(["--pre-vote", &setup.pre_vote.to_string()])
                 // The cluster is new, and some scenarios start with only a part of its nodes.
                 .arg("--vouch")
                 .arg("--data-dir")
-                .arg(&server.dir)
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .spawn()
-                .map_err(|error| Failure::trouble(format!("can't start node {}: {error}", server.id)))?;
-            server.child = Some(child);
+                .arg(&server.dir);
+            server.child =
+                Some(Process::spawn(&mut command).map_err(|exit| Failure::trouble(exit.message()))?);
         }
         let started = self
             .until("the servers to start", |logs| {
@@ -135,8 +112,7 @@ impl Stage {
     /// Kills servers, like `kill -9`.
     pub(super) fn kill(&mut self, ids: &[u64]) {
         for server in self.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
-            let pid = server.child.as_ref().map_or(0, Child::id);
-            server.kill();
+            let pid = server.child.take().map_or(0, |child| child.id());
             self.report.note("scenario", format!("kill -9 of node {} (process {pid})", server.id));
         }
     }
@@ -147,7 +123,7 @@ impl Stage {
     /// Returns an error if a server has ended unexpectedly or a log can't be read.
     pub(super) fn refresh(&mut self) -> Result<(), Failure> {
         for server in &mut self.servers {
-            let ended = server.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
+            let ended = server.child.as_mut().and_then(Process::exit_status);
             let lines = server.log.read();
             let lines = lines.map_err(|error| {
                 Failure::trouble(format!("can't read the log of node {}: {error}", server.id))

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Fault, PATIENCE, etcd};
+use crate::launcher::serve;
 use crate::machines::{Condition, Damage, Machines, files, ip};
 
 const HTTP: u16 = 8000;
@@ -109,15 +110,13 @@ impl Servers {
         let credential = |name: &str| self.credentials.join(name);
         let mut command = Command::new(program);
         command
-            .args(["serve", "--stop-on-stdin-eof", "--https", "--cluster-id", "torture"])
+            .args(serve(id, format!("{}:{HTTP}", ip(id)), format!("{}:{RAFT}", ip(id)), &members))
+            .args(["--https", "--cluster-id", "torture"])
             .args([OsStr::new("--raft-ca"), credential(CA).as_os_str()])
             .args([OsStr::new("--raft-cert"), credential(&format!("node-{id}.pem")).as_os_str()])
             .args([OsStr::new("--raft-key"), credential(&format!("node-{id}-key.pem")).as_os_str()])
             .args([OsStr::new("--tokens"), credential(TOKENS).as_os_str()])
-            .args(["--id", &id.to_string(), "--cluster", &members.join(",")])
-            .args(["--http-addr", &format!("{}:{HTTP}", ip(id))])
             .args(["--etcd-addr", &format!("{}:{}", ip(id), etcd::PORT)])
-            .args(["--raft-addr", &format!("{}:{RAFT}", ip(id))])
             .args(["--tick-ms", &TICK_MS.to_string(), "--snapshot-every", "300", "--log-to", "stderr"])
             .args(flags);
         self.machines.start(id, &command)

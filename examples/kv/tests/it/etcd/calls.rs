@@ -9,9 +9,9 @@ use raft_etcd::messages::{
     Request, RequestOp, RequestUnion, ResponseHeader, StatusRequest, StatusResponse, TargetUnion, TxnRequest,
     TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use tonic::{Code, Status};
 
-use super::client::{Client, Stream, retry};
+use super::client::{Client, Reply, Stream, retry};
+use crate::grpc::{Code, Status};
 
 pub(super) type Watch = Stream<WatchRequest, WatchResponse>;
 pub(super) type KeepAlive = Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
@@ -162,7 +162,9 @@ impl Client {
 }
 
 /// Waits for the first response of a stream.
-pub(super) fn with_first<Q, A>(mut stream: Stream<Q, A>) -> Result<(Stream<Q, A>, A), Status> {
+pub(super) fn with_first<Q: prost::Message, A: Reply>(
+    mut stream: Stream<Q, A>,
+) -> Result<(Stream<Q, A>, A), Status> {
     stream.next().map(|first| (stream, first))
 }
 

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use raft_etcd::messages::{RangeResponse, Request, TxnResponse};
-use tonic::{Code, Status};
 
 use super::calls::{local_range, range, txn, watch_from, with_first};
 use super::client::retry;
 use super::servers::{ADMIN, Servers};
+use crate::grpc::{Code, Status};
 use crate::harness::{request, wait_for, wait_until};
 
 fn is_no_leader(status: &Status) -> bool {

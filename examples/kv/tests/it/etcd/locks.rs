@@ -10,11 +10,11 @@ use raft_etcd::messages::{
     ResignResponse,
 };
 use serde_json::json;
-use tonic::Code;
 
 use super::calls::{range, revision, watch_from};
 use super::client::{Client, Stream};
 use super::servers::{ADMIN, Servers, WRITER};
+use crate::grpc::Code;
 use crate::harness::{signal, wait_until};
 
 type Waiter = Stream<LockRequest, LockResponse>;

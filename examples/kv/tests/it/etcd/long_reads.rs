@@ -4,11 +4,11 @@ use raft_etcd::messages::{
     HashKVRequest, HashKVResponse, HashRequest, HashResponse, RangeRequest, RangeResponse,
     RangeStreamResponse, SortOrder,
 };
-use tonic::{Code, Status};
 
 use super::calls::{range, revision};
 use super::client::{Client, Stream};
 use super::servers::{READER, SHORT_LOG, Servers};
+use crate::grpc::{Code, Status};
 
 fn open(client: &Client, request: RangeRequest) -> Stream<RangeRequest, RangeStreamResponse> {
     client.stream("KV/RangeStream", request).unwrap()

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use raft_etcd::messages::LeaseKeepAliveRequest;
-use tonic::Status;
 
 use super::calls::KeepAlive;
 use super::client::{Client, retry};
 use super::servers::Servers;
 use super::uptime::Uptime;
+use crate::grpc::Status;
 use crate::harness::wait_until;
 
 /// The number of threads that grant leases.

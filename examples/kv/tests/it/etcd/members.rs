@@ -5,12 +5,12 @@ use raft_etcd::messages::{
     MemberRemoveRequest, MemberRemoveResponse, MoveLeaderRequest, MoveLeaderResponse, PutResponse,
 };
 use serde_json::json;
-use tonic::{Code, Status};
 
 use super::calls::put_request;
 use super::client::Client;
 use super::monitoring::probe;
 use super::servers::{Servers, WRITER};
+use crate::grpc::{Code, Status};
 use crate::harness::{free_addr, wait_for, wait_until};
 
 fn list(client: &Client) -> Vec<Member> {

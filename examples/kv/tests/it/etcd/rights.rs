@@ -1,11 +1,11 @@
 //! Checks the rights of transactions and open streams, and the errors about tokens.
 
 use raft_etcd::messages::{RangeResponse, Request, TxnRequest, TxnResponse};
-use tonic::Code;
 
 use super::calls::{put_request, range, txn, watch_from};
 use super::client::Client;
 use super::servers::{ADMIN, READER, Servers, WRITER};
+use crate::grpc::Code;
 use crate::harness::signal;
 
 #[test]

@@ -4,11 +4,11 @@ use std::process::Output;
 
 use raft_etcd::messages::{AlarmAction, AlarmRequest, AlarmResponse, AlarmType};
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::monitoring::{metric, probe};
 use super::servers::{Servers, WRITER};
 use super::{call, post, start, text};
+use crate::grpc::Code;
 use crate::harness::{Node, program, request, wait_for, wait_until};
 
 fn run(node: &Node, arguments: &[&str]) -> Output {

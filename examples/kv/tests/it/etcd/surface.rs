@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use raft_etcd::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
 use serde_json::json;
-use tonic::Code;
 
 use super::client::Client;
 use super::servers::{ADMIN, READER, Servers, WRITER};
 use super::text;
+use crate::grpc::Code;
 use crate::harness::{LONG, request, signal, wait_until};
 
 /// The calls of etcd 3.5, those of its services `Lock` and `Election`, `RangeStream`, and the health service.

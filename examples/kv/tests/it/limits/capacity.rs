@@ -12,8 +12,8 @@ use raft_etcd::messages::{
 use raft_host::{Host, Options};
 use raft_kv_store::machine::Machine;
 
-use super::grpc::{Call, Grpc};
 use super::{Capped, MIB, fill, list, retry, write};
+use crate::grpc::{Call, Grpc};
 
 /// Returns one server that may use this many MiB.
 fn server(memory: usize, flags: &[&str]) -> Capped {

@@ -9,8 +9,8 @@ use raft_etcd::messages::{RangeResponse, RequestUnion, WatchCreateRequest, Watch
 use raft_host::files::{read_certificates, read_private_key};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::grpc::encode;
 use super::{Capped, list, write};
+use crate::grpc::encode;
 use crate::harness::{LONG, program, request, wait_until};
 
 fn connect(addr: SocketAddr) -> TcpStream {
@@ -127,7 +127,7 @@ fn a_connection_has_10_000_streams_and_the_next_one_waits() {
     let mut servers = Capped::start(1, 60);
     let client = servers.connect();
     write(&client, "k/0", 1);
-    assert_eq!(client.sender.current_max_send_streams(), 10_000);
+    assert_eq!(client.link.max_streams(), 10_000);
     let mut open: Vec<_> = (0..10_000).map(|_| client.open("Watch/Watch")).collect();
     let mut next = client.begin("KV/Range", &list());
     // Only a stream that has been sent can make room.

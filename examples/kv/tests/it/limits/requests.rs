@@ -5,8 +5,8 @@ use raft_etcd::Code;
 use raft_etcd::messages::PutResponse;
 use raft_kv_store::command::MAX_KEY;
 
-use super::grpc::encode;
 use super::{Capped, MIB, exists, put, write};
+use crate::grpc::encode;
 use crate::harness::{request, wait_until};
 
 #[test]

@@ -12,8 +12,8 @@ use raft_etcd::messages::{
     RangeRequest, RangeResponse, Request, SortOrder, SortTarget, TxnResponse,
 };
 
-use super::grpc::Grpc;
 use super::{Capped, FIRST, fill, list, retry, txn, write};
+use crate::grpc::Grpc;
 
 const ATTEMPTS: usize = 5;
 

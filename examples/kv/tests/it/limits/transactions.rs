@@ -10,8 +10,8 @@ use raft_etcd::messages::{
 };
 use raft_kv_store::machine::{MAX_READ_WORK, MAX_WRITE_WORK};
 
-use super::grpc::{Grpc, Status};
 use super::{Capped, END, FIRST, MIB, exists, fill, list, put, txn};
+use crate::grpc::{Grpc, Status};
 
 /// Sends a transaction that also sets a key. Checks that the key is set if and only if it succeeds.
 fn attempt(client: &Grpc, key: &str, others: impl IntoIterator<Item = Request>) -> Result<(), Status> {

@@ -1,10 +1,10 @@
 //! Checks nodes whose store is replaced by a snapshot.
 
 use raft_etcd::messages::RangeRequest;
-use tonic::Code;
 
 use crate::etcd::calls::{range, watch_from};
 use crate::etcd::servers::{READER, SHORT_LOG, Servers, WRITER};
+use crate::grpc::Code;
 
 #[test]
 fn a_restored_node_keeps_up() {
