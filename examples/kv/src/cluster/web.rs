@@ -23,10 +23,11 @@ use tokio::sync::watch as latest;
 use super::supervisor::{Refused, Supervisor};
 use crate::Exit;
 use crate::task::spawn;
-use crate::web::connections::{self, Pool, Routes};
+use crate::web::connections::{self, Pool};
 use crate::web::failure::{Failure, json as json_response};
 use crate::web::orders;
 use crate::web::origin::Hosts;
+use crate::web::routes::Routes;
 use crate::web::watch::{self, Source};
 use crate::web::{lab, page};
 

@@ -34,10 +34,12 @@ use axum::http::{HeaderValue, Request, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use raft_etcd::wire::{Form, Replies, Requests};
 use raft_etcd::{Code, Error};
+use rustls::pki_types::CertificateDer;
 use tokio_rustls::TlsAcceptor;
 
 use crate::access::Certificate;
-use crate::web::connections::{Client, Protocol};
+use crate::web::connections::Protocol;
+use crate::web::failure::Failure;
 pub(super) use api::Api;
 use api::Caller;
 
@@ -55,14 +57,20 @@ fn grpc(replies: Replies) -> Response {
 }
 
 impl Protocol for Api {
+    type Client = Option<Arc<Certificate>>;
     const HTTP2: bool = true;
 
     fn tls(&self) -> Option<TlsAcceptor> {
         self.service.settings.credentials.borrow().etcd_tls.clone()
     }
 
-    fn check(&self, cert: &Certificate) -> Result<(), String> {
-        self.service.settings.credentials.borrow().check(cert)
+    fn identify(&self, chain: &[CertificateDer<'static>]) -> (Self::Client, Result<(), String>) {
+        let Some(cert) = Certificate::new(chain).map(Arc::new) else { return (None, Ok(())) };
+        (Some(cert.clone()), self.service.settings.credentials.borrow().check(&cert))
+    }
+
+    fn explain(error: &std::io::Error) -> String {
+        raft_host::files::explain_tls_error(error)
     }
 
     fn is_vital(&self, request: &Request<Body>) -> bool {
@@ -76,14 +84,18 @@ impl Protocol for Api {
         gateway::find(request.uri().path()).is_some_and(|(_, method)| calls::is_wait(method))
     }
 
+    fn reject(why: &'static str) -> Response {
+        Failure::bad_request(why).into_response()
+    }
+
     fn refuse(&self, request: &Request<Body>) -> Response {
         let error = Error::new(Code::Unavailable, "the server has too many clients; try again later");
         if is_grpc(request) { grpc(Replies::failed(error)) } else { gateway::refuse(&error) }
     }
 
-    async fn answer(self: Arc<Api>, client: &Client, request: Request<Body>) -> Response {
+    async fn answer(self: Arc<Api>, client: &Self::Client, request: Request<Body>) -> Response {
         let (is_grpc, (head, body)) = (is_grpc(&request), request.into_parts());
-        let caller = Caller::new(&self.service, client.certified.clone(), &head.headers);
+        let caller = Caller::new(&self.service, client.clone(), &head.headers);
         let method = calls::method(head.uri.path());
         if is_grpc {
             let requests =

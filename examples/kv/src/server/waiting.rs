@@ -13,8 +13,9 @@ use tokio::sync::{Notify, oneshot};
 use tokio_rustls::TlsAcceptor;
 
 use crate::task::spawn;
-use crate::web::connections::{self, Pool, Routes};
+use crate::web::connections::{self, Pool};
 use crate::web::failure::Failure;
+use crate::web::routes::Routes;
 
 /// Clients without a token get this too, so it names no files.
 const WAITING: &str = "this node can't use its files, and waits for its repair; its log has the reason and \

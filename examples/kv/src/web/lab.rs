@@ -23,9 +23,10 @@ use raft_lab::Lab;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use super::connections::{self, Pool, Routes};
+use super::connections::{self, Pool};
 use super::failure::{Failure, json as json_response};
 use super::origin::Hosts;
+use super::routes::Routes;
 use super::{page, text};
 use crate::options::LabOptions;
 use crate::{Exit, Signals, say};

@@ -50,6 +50,7 @@ fn the_handbook_explains_every_message() {
     let handbook = fs::read_to_string(root.join("HANDBOOK.md")).unwrap();
     let mut sources = Vec::new();
     add_sources(&root.join("src"), &mut sources);
+    add_sources(&root.join("connections/src"), &mut sources);
     add_sources(&root.join("../host/src"), &mut sources);
     add_sources(&root.join("../host/driver/src"), &mut sources);
     add_sources(&root.join("../../raft-core/src"), &mut sources);

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::{Buf, Bytes};
 
-use crate::web::connections::pool::Pool;
-use crate::web::connections::quota::Share;
+use crate::pool::Pool;
+use crate::quota::Share;
 
 /// The memory that a connection may use however much the others do, in bytes.
 const ALLOWANCE: usize = 1 << 20;

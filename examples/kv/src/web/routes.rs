@@ -8,9 +8,9 @@ use axum::http::Request;
 use axum::response::{IntoResponse, Response};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use raft_kv_connections::Protocol;
 use tokio_rustls::TlsAcceptor;
 
-use super::protocol::{Client, Protocol};
 use crate::web::failure::Failure;
 use crate::web::origin::FORWARDED;
 
@@ -44,6 +44,7 @@ impl Routes {
 }
 
 impl Protocol for Routes {
+    type Client = ();
     const HTTP2: bool = false;
 
     fn tls(&self) -> Option<TlsAcceptor> {
@@ -55,11 +56,15 @@ impl Protocol for Routes {
         request.headers().contains_key(FORWARDED) || VITAL.contains(&path) || path.starts_with("/members/")
     }
 
+    fn reject(why: &'static str) -> Response {
+        Failure::bad_request(why).into_response()
+    }
+
     fn refuse(&self, _: &Request<Body>) -> Response {
         Failure::too_many_clients().into_response()
     }
 
-    async fn answer(self: Arc<Self>, _: &Client, request: Request<Body>) -> Response {
+    async fn answer(self: Arc<Self>, (): &(), request: Request<Body>) -> Response {
         let Ok(response) = self.router.call(request).await;
         response
     }

@@ -1,26 +1,41 @@
 //! The interface between connections and the protocols that they carry.
 
+use std::io;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::Request;
-use axum::response::Response;
+use axum_core::body::Body;
+use axum_core::response::{IntoResponse, Response};
+use hyper::http::{Request, StatusCode};
+use rustls::pki_types::CertificateDer;
 use tokio_rustls::TlsAcceptor;
 
-use crate::access::Certificate;
-
 /// Responds to the requests that arrive at one listener.
-pub(crate) trait Protocol: Send + Sync + 'static {
+pub trait Protocol: Send + Sync + 'static {
+    /// The identity of a connection's client. The default is anonymous.
+    type Client: Default + Send + Sync;
+
     /// Whether clients may use HTTP/2 besides HTTP/1.1.
     const HTTP2: bool;
 
     /// Returns the encryption for a new connection, if it is encrypted.
-    fn tls(&self) -> Option<TlsAcceptor>;
+    fn tls(&self) -> Option<TlsAcceptor> {
+        None
+    }
 
-    /// Checks that a valid certificate gives a right. If not, the reason is logged, and the connection stays,
-    /// because the client may have a token.
-    fn check(&self, _: &Certificate) -> Result<(), String> {
-        Ok(())
+    /// Returns the client with these verified certificates, and checks that they give a permission. If not,
+    /// the reason is logged, and the connection stays, because the client may have a token.
+    fn identify(&self, _chain: &[CertificateDer<'static>]) -> (Self::Client, Result<(), String>) {
+        (Self::Client::default(), Ok(()))
+    }
+
+    /// Describes why a handshake has refused a client's certificate.
+    fn explain(error: &io::Error) -> String {
+        error.to_string()
+    }
+
+    /// Returns the response for a request that breaks a rule of HTTP.
+    fn reject(why: &'static str) -> Response {
+        (StatusCode::BAD_REQUEST, why).into_response()
     }
 
     /// Returns whether the request is served although clients hold all slots (probes, operators). Its
@@ -42,13 +57,7 @@ pub(crate) trait Protocol: Send + Sync + 'static {
     /// for long without yielding. Either is dropped if the client cancels the request.
     fn answer(
         self: Arc<Self>,
-        client: &Client,
+        client: &Self::Client,
         request: Request<Body>,
     ) -> impl Future<Output = Response> + Send;
-}
-
-/// The client of a connection.
-pub(crate) struct Client {
-    /// The client's certificate, which the TLS handshake has verified.
-    pub(crate) certified: Option<Arc<Certificate>>,
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The limit, and the sum of all reports.
 pub(super) struct Quota {
     pub(super) limit: usize,
-    used: AtomicUsize,
+    pub(super) used: AtomicUsize,
 }
 
 /// One connection's part of a [`Quota`]. Dropping it frees that part.

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
-use axum::body::Body;
-use axum::http::{HeaderValue, Method, Request, header};
-use axum::response::Response;
+use axum_core::body::Body;
+use axum_core::response::Response;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Body as _;
+use hyper::http::{HeaderValue, Method, Request, header};
 use tokio::task::coop::has_budget_remaining;
 
 use super::inbox::{self, Inbox};
 use super::unsent::{Chunk, Unsent};
-use crate::web::connections::protocol::{Client, Protocol};
-use crate::web::connections::rules;
+use crate::protocol::Protocol;
+use crate::rules;
 
 /// The number of bytes that a call queues between two checks that h2 holds less than this number for it.
 pub(super) const CHUNK: usize = 16 << 10;
@@ -26,7 +26,7 @@ pub(super) const CHUNK: usize = 16 << 10;
 /// Serves a call, or sends its refusal. Ends early if the client cancels the call.
 pub(super) async fn serve<'a, P: Protocol>(
     protocol: &Arc<P>,
-    client: &Client,
+    client: &P::Client,
     request: Request<RecvStream>,
     refusal: Option<Box<Response>>,
     mut respond: SendResponse<Chunk<'a>>,

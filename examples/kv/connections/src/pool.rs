@@ -27,7 +27,7 @@ const STREAMS: usize = 100_000;
 const UNSENT: usize = 128 << 20;
 
 /// All connections of a process, shared by its listeners.
-pub(crate) struct Pool {
+pub struct Pool {
     slots: Mutex<Slots>,
     /// Notified when a connection has closed.
     freed: Notify,
@@ -41,13 +41,13 @@ pub(crate) struct Pool {
 
 /// The figures of a [`Pool`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stats {
+pub struct Stats {
     /// The number of open connections. Probes and clients that are being refused can take it over the limit.
-    pub(crate) open: u64,
+    pub open: u64,
     /// The number of slots for clients.
-    pub(crate) limit: u64,
+    pub limit: u64,
     /// The number of requests that were refused because there were too many connections or streams.
-    pub(crate) refused: u64,
+    pub refused: u64,
 }
 
 #[derive(Default)]
@@ -65,14 +65,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Pool {
     /// Creates a pool with as many slots as the limit on open files allows. Raises that limit first.
-    pub(crate) fn new(log: Logger) -> Arc<Pool> {
+    pub fn new(log: Logger) -> Arc<Pool> {
         let shares = Shares::of_process();
-        Pool::with_limits(Slots::new(shares.clients, shares.reserved), STREAMS, UNSENT, log)
+        Pool::with_limits([shares.clients, shares.reserved], STREAMS, UNSENT, log)
     }
 
-    pub(super) fn with_limits(slots: Slots, streams: usize, unsent: usize, log: Logger) -> Arc<Pool> {
+    /// Creates a pool with slots for clients and for vital requests, and limits on streams and unsent bytes.
+    pub fn with_limits(
+        [clients, reserved]: [usize; 2],
+        streams: usize,
+        unsent: usize,
+        log: Logger,
+    ) -> Arc<Pool> {
         Arc::new(Pool {
-            slots: Mutex::new(slots),
+            slots: Mutex::new(Slots::new(clients, reserved)),
             freed: Notify::new(),
             listeners: AtomicUsize::new(0),
             streams: Quota::new(streams),
@@ -83,7 +89,13 @@ impl Pool {
         })
     }
 
-    pub(crate) fn stats(&self) -> Stats {
+    /// Returns whether all slots and quotas are free.
+    pub fn is_unused(&self) -> bool {
+        self.stats().open == 0 && [&self.streams, &self.unsent].iter().all(|it| it.used.load(Relaxed) == 0)
+    }
+
+    /// Returns the current figures.
+    pub fn stats(&self) -> Stats {
         let slots = lock(&self.slots);
         Stats { open: slots.open() as u64, limit: slots.limit() as u64, refused: self.refused.load(Relaxed) }
     }
@@ -98,7 +110,7 @@ impl Pool {
     }
 
     /// Waits for a slot of any kind.
-    pub(super) async fn enter(self: &Arc<Pool>, listener: usize) -> Arc<Connection> {
+    pub async fn enter(self: &Arc<Pool>, listener: usize) -> Arc<Connection> {
         let signal = Arc::default();
         loop {
             let entered = lock(&self.slots).enter(listener, &signal, Instant::now());
@@ -128,8 +140,8 @@ impl Pool {
         lock(&self.slots).stop(listener);
     }
 
-    /// See [`Slots::close_all`].
-    pub(super) fn close_all(&self, listener: usize) {
+    /// Tells the connections of a listener to close once their requests are served.
+    pub fn close_all(&self, listener: usize) {
         lock(&self.slots).close_all(listener);
     }
 
@@ -142,11 +154,16 @@ impl Pool {
     }
 
     /// Logs a failed TLS handshake if the cause is the client's certificate.
-    pub(super) fn handshake_failed(&self, address: Option<SocketAddr>, error: &io::Error) {
+    pub(super) fn handshake_failed(
+        &self,
+        address: Option<SocketAddr>,
+        error: &io::Error,
+        explain: fn(&io::Error) -> String,
+    ) {
         use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         if matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented)) {
-            self.refuse_certificate(address, &raft_host::files::explain_tls_error(error));
+            self.refuse_certificate(address, &explain(error));
         }
     }
 
@@ -190,7 +207,7 @@ impl Pool {
 }
 
 /// A connection that has a slot. Dropping it frees the slot.
-pub(super) struct Connection {
+pub struct Connection {
     pool: Arc<Pool>,
     id: usize,
     signal: Arc<Signal>,
@@ -225,7 +242,7 @@ impl Connection {
     }
 
     /// Notes that data arrived. If the connection was idle, a request begins.
-    pub(super) fn receive(&self) {
+    pub fn receive(&self) {
         if self.idle.swap(false, Relaxed) {
             self.sending.store(true, Relaxed);
             lock(&self.pool.slots).set_phase(self.id, Phase::Head, Instant::now());

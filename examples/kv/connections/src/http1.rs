@@ -6,17 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
-use axum::body::Body;
-use axum::http::{HeaderValue, Request, Response, header};
-use axum::response::IntoResponse;
+use axum_core::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use hyper::http::{HeaderValue, Request, Response, header};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 
 use super::pool::Connection;
-use super::protocol::{Client, Protocol};
+use super::protocol::Protocol;
 use super::rules;
 use super::slots::{Admission, Phase};
 use super::transport::Transport;
@@ -25,7 +24,7 @@ use super::transport::Transport;
 pub(super) async fn serve<P: Protocol>(
     transport: Transport,
     protocol: &Arc<P>,
-    client: &Client,
+    client: &P::Client,
     connection: &Arc<Connection>,
 ) -> hyper::Result<()> {
     let mut builder = Builder::new();
@@ -49,7 +48,7 @@ pub(super) async fn serve<P: Protocol>(
 
 async fn respond<P: Protocol>(
     protocol: &Arc<P>,
-    client: &Client,
+    client: &P::Client,
     connection: &Arc<Connection>,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
@@ -60,7 +59,7 @@ async fn respond<P: Protocol>(
             connection.pool().refuse_connection();
             protocol.refuse(&request)
         }
-        (Admission::Served { .. }, Err(failure)) => failure.into_response(),
+        (Admission::Served { .. }, Err(why)) => P::reject(why),
         (Admission::Served { .. }, Ok(())) => {
             connection.set_paused(protocol.waits_long(&request));
             connection.waiting.store(connection.is_paused(), Relaxed);
@@ -129,12 +128,12 @@ impl Drop for ResponseBody {
 
 impl hyper::body::Body for ResponseBody {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = axum_core::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, axum_core::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         self.connection.set_paused(frame.is_pending());
         frame

@@ -1,20 +1,18 @@
 //! The rules of HTTP for all requests and responses, whatever they are about.
 
-use axum::http::{HeaderValue, Request, Response, StatusCode, Version, header};
-
-use crate::web::failure::Failure;
+use hyper::http::{HeaderValue, Request, Response, StatusCode, Version, header};
 
 /// Checks that the request names its host once (RFC 9112 §3.2).
 ///
 /// # Errors
-/// Returns the response for a request that doesn't.
-pub(super) fn check<B>(request: &Request<B>) -> Result<(), Failure> {
+/// Returns the problem of a request that doesn't.
+pub(super) fn check<B>(request: &Request<B>) -> Result<(), &'static str> {
     let hosts = request.headers().get_all(header::HOST).iter().count();
     match hosts {
         1 => Ok(()),
         0 if request.version() < Version::HTTP_11 => Ok(()),
-        0 => Err(Failure::bad_request("the header `host` is missing")),
-        _ => Err(Failure::bad_request("the header `host` occurs twice")),
+        0 => Err("the header `host` is missing"),
+        _ => Err("the header `host` occurs twice"),
     }
 }
 

@@ -37,7 +37,7 @@ impl Shares {
 
 /// Returns the number of connections that this process may open to other nodes: for requests, and for
 /// `/watch`. A client that watches needs one for each node, so these have a limit of their own.
-pub(crate) fn outgoing() -> [usize; 2] {
+pub fn outgoing() -> [usize; 2] {
     Shares::of_process().outgoing
 }
 

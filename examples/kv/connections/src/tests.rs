@@ -7,21 +7,17 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
-use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, StatusCode};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum_core::body::Body;
+use axum_core::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use h2::client::{ResponseFuture, SendRequest};
+use http_body_util::BodyExt;
+use hyper::http::{Request, StatusCode};
 use slog::{Discard, Logger, o};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
-use tokio_rustls::TlsAcceptor;
 
-use super::pool::Stats;
-use super::slots::Slots;
 use super::*;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -40,11 +36,8 @@ impl Toy {
 }
 
 impl Protocol for Toy {
+    type Client = ();
     const HTTP2: bool = true;
-
-    fn tls(&self) -> Option<TlsAcceptor> {
-        None
-    }
 
     fn is_vital(&self, request: &Request<Body>) -> bool {
         request.uri().path() == "/probe"
@@ -54,13 +47,13 @@ impl Protocol for Toy {
         StatusCode::SERVICE_UNAVAILABLE.into_response()
     }
 
-    async fn answer(self: Arc<Self>, _: &Client, request: Request<Body>) -> Response {
+    async fn answer(self: Arc<Self>, (): &(), request: Request<Body>) -> Response {
         match request.uri().path() {
             path @ ("/held" | "/count") => {
                 if path == "/held" {
                     self.permits.acquire().await.unwrap().forget();
                 }
-                to_bytes(request.into_body(), usize::MAX).await.unwrap().len().to_string().into_response()
+                request.collect().await.unwrap().to_bytes().len().to_string().into_response()
             }
             "/quiet" => Response::new(Body::from_stream(stream::pending::<Result<Bytes, Infallible>>())),
             "/endless" => Response::new(Body::from_stream(stream::repeat(()).map(move |()| {
@@ -74,7 +67,7 @@ impl Protocol for Toy {
 }
 
 fn pool(clients: usize, streams: usize) -> Arc<Pool> {
-    Pool::with_limits(Slots::new(clients, 2), streams, 2 << 20, Logger::root(Discard, o!()))
+    Pool::with_limits([clients, 2], streams, 2 << 20, Logger::root(Discard, o!()))
 }
 
 async fn listen() -> (TcpListener, SocketAddr) {
@@ -172,8 +165,7 @@ async fn a_server_that_stops_answers_the_requests_that_clients_have_sent() {
         client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
         clients.push(client);
     }
-    let routes = Routes::new(Router::new().route("/", get(|| async { "served" })), || None);
-    serve(listener, routes, pool(20, 0), async {}).await;
+    serve(listener, Toy::new(), pool(20, 0), async {}).await;
     for mut client in clients {
         let mut response = String::new();
         client.read_to_string(&mut response).await.unwrap();
@@ -352,7 +344,7 @@ fn serve_arrived(bytes: Vec<u8>, output: impl tokio::io::AsyncWrite + Send + 'st
     let transport = Transport::new(tokio::io::join(io::Cursor::new(bytes).chain(silent), output));
     tokio::spawn(async move {
         let (connection, _open) = (pool(1, 100_000).enter(0).await, open);
-        http2::serve(transport, &Toy::new(), &Client { certified: None }, &connection).await
+        http2::serve(transport, &Toy::new(), &(), &connection).await
     });
 }
 

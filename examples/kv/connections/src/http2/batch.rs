@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::unconstrained;
 
-use crate::web::connections::transport::Transport;
+use crate::transport::Transport;
 
 /// The number of bytes after which a turn stops reading.
 const READ: usize = 64 << 10;

@@ -1,15 +1,15 @@
 //! Accepts clients' connections for every protocol: their number, encryption and time limits, and the rules
 //! of HTTP that hold for every request.
 //!
-//! Implement [`Protocol`], or wrap a router in [`Routes`], and call [`serve`] for each listener. All
-//! listeners of a process share one [`Pool`].
+//! Implement [`Protocol`], and call [`serve`] for each listener. All listeners of a process share one
+//! [`Pool`]. `fuzz/connections` has the fuzz target.
 //!
-//! * [`files`] divides the files that the process may open.
-//! * [`slots`] decides which connections are served when there are too many, and [`pool`] shares it.
-//! * [`quota`] limits the streams and the unsent bytes of all connections together.
-//! * [`http1`] and [`http2`] serve one connection. [`transport`] tells them apart.
-//! * [`socket`] closes connections without destroying the last response.
-//! * [`rules`] are the headers that HTTP demands of every request and response.
+//! * `files` divides the files that the process may open.
+//! * `slots` decides which connections are served when there are too many, and `pool` shares it.
+//! * `quota` limits the streams and the unsent bytes of all connections together.
+//! * `http1` and `http2` serve one connection. `transport` tells them apart.
+//! * `socket` closes connections without destroying the last response.
+//! * `rules` are the headers that HTTP demands of every request and response.
 
 mod files;
 mod http1;
@@ -18,7 +18,6 @@ mod pool;
 mod protocol;
 mod queues;
 mod quota;
-mod routes;
 mod rules;
 mod signal;
 mod slots;
@@ -27,22 +26,20 @@ mod throttle;
 mod transport;
 
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use slog::debug;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::access::Certificate;
-use crate::task::spawn;
-pub(crate) use files::outgoing;
-pub(crate) use pool::Pool;
-use pool::{AGAIN, Connection};
-pub(crate) use protocol::{Client, Protocol};
-pub(crate) use routes::Routes;
+pub use files::outgoing;
+use pool::AGAIN;
+pub use pool::{Connection, Pool, Stats};
+pub use protocol::Protocol;
 use socket::Socket;
 use transport::Transport;
 
@@ -53,7 +50,7 @@ const LAST_CHANCE: Duration = Duration::from_millis(200);
 
 /// Accepts connections until `stop` completes, then finishes the requests in flight, also those that are
 /// still on the network.
-pub(crate) async fn serve<P: Protocol>(
+pub async fn serve<P: Protocol>(
     listener: TcpListener,
     protocol: Arc<P>,
     pool: Arc<Pool>,
@@ -75,12 +72,13 @@ pub(crate) async fn serve<P: Protocol>(
                 Ok((stream, _)) => {
                     socket::configure(&stream);
                     let (connection, protocol, open) = (pool.enter(id).await, protocol.clone(), open.clone());
-                    spawn(async move {
+                    // With one type for all tasks, tokio's code is compiled once.
+                    tokio::spawn::<Pin<Box<dyn Future<Output = ()> + Send>>>(Box::pin(async move {
                         if let Err(error) = serve_connection(stream, &protocol, &connection).await {
                             debug!(connection.pool().log(), "client connection failed"; "reason" => %error);
                         }
                         drop((connection, open));
-                    });
+                    }));
                 }
                 // The client gave up before it was accepted.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -114,43 +112,49 @@ async fn serve_connection<P: Protocol>(
     protocol: &Arc<P>,
     connection: &Arc<Connection>,
 ) -> io::Result<()> {
-    let (transport, client, is_http2) = tokio::select! {
-        biased;
-        // The boxes keep each connection from paying for the memory of steps that it isn't in.
-        opened = Box::pin(open(stream, &**protocol, connection)) => opened?,
-        () = connection.signal().closed() => return Ok(()),
-    };
-    if is_http2 {
-        Box::pin(http2::serve(transport, protocol, &client, connection)).await.map_err(io::Error::other)
-    } else {
-        Box::pin(http1::serve(transport, protocol, &client, connection)).await.map_err(io::Error::other)
-    }
-}
-
-/// Performs the TLS handshake, if the protocol has one. Also returns whether the client speaks HTTP/2.
-async fn open<P: Protocol>(
-    stream: TcpStream,
-    protocol: &P,
-    connection: &Arc<Connection>,
-) -> io::Result<(Transport, Client, bool)> {
     let address = stream.peer_addr().ok();
     let socket = Socket::new(stream, connection.clone());
-    let (mut transport, certified) = match protocol.tls() {
-        None => (Transport::new(socket), None),
-        Some(tls) => {
-            let failed = |error: &io::Error| connection.pool().handshake_failed(address, error);
-            let stream = tls.accept(socket).await.inspect_err(failed)?;
-            connection.end_request();
-            connection.become_idle();
-            let certified = stream.get_ref().1.peer_certificates().and_then(Certificate::new);
-            if let Some(Err(why)) = certified.as_ref().map(|cert| protocol.check(cert)) {
-                connection.pool().refuse_certificate(address, &why);
-            }
-            (Transport::new(stream), certified.map(Arc::new))
-        }
+    let Some(tls) = protocol.tls() else {
+        return serve_stream(socket, protocol, &P::Client::default(), connection).await;
     };
-    let is_http2 = P::HTTP2 && transport.is_http2().await?;
-    Ok((transport, Client { certified }, is_http2))
+    let handshake = async {
+        let failed = |error: &_| connection.pool().handshake_failed(address, error, P::explain);
+        let stream = tls.accept(socket).await.inspect_err(failed)?;
+        connection.end_request();
+        connection.become_idle();
+        let (client, checked) = protocol.identify(stream.get_ref().1.peer_certificates().unwrap_or_default());
+        checked.unwrap_or_else(|why| connection.pool().refuse_certificate(address, &why));
+        io::Result::Ok((Box::new(stream), client))
+    };
+    let (stream, client) = tokio::select! {
+        biased;
+        // The boxes keep each connection from paying for the memory of steps that it isn't in.
+        opened = Box::pin(handshake) => opened?,
+        () = connection.signal().closed() => return Ok(()),
+    };
+    serve_stream(stream, protocol, &client, connection).await
+}
+
+/// Serves HTTP on a stream until it closes or fails. The stream must call [`Connection::receive`].
+pub async fn serve_stream<P: Protocol>(
+    stream: impl AsyncRead + AsyncWrite + Send + 'static,
+    protocol: &Arc<P>,
+    client: &P::Client,
+    connection: &Arc<Connection>,
+) -> io::Result<()> {
+    let mut transport = Transport::new(stream);
+    let is_http2 = P::HTTP2
+        && tokio::select! {
+            biased;
+            is_http2 = transport.is_http2() => is_http2?,
+            () = connection.signal().closed() => return Ok(()),
+        };
+    // The constant lets the compiler omit the code for HTTP/2.
+    if P::HTTP2 && is_http2 {
+        Box::pin(http2::serve(transport, protocol, client, connection)).await.map_err(io::Error::other)
+    } else {
+        Box::pin(http1::serve(transport, protocol, client, connection)).await.map_err(io::Error::other)
+    }
 }
 
 #[cfg(test)]

@@ -24,16 +24,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Request;
-use axum::response::Response;
+use axum_core::body::Body;
+use axum_core::response::Response;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::server::Builder;
 use h2::{Ping, Reason, RecvStream};
+use hyper::http::Request;
 use tokio::time::{Instant, sleep};
 
 use super::pool::Connection;
-use super::protocol::{Client, Protocol};
+use super::protocol::Protocol;
 use super::quota::Share;
 use super::slots::Admission;
 use super::transport::Transport;
@@ -74,7 +74,7 @@ fn builder() -> Builder {
 pub(super) async fn serve<P: Protocol>(
     transport: Transport,
     protocol: &Arc<P>,
-    client: &Client,
+    client: &P::Client,
     connection: &Connection,
 ) -> Result<(), h2::Error> {
     let (batch, unsent) = (Batch::new(transport), Unsent::new(connection.pool()));
