@@ -57,6 +57,7 @@ impl Client {
     pub(crate) async fn act(&mut self, input: &mut Unstructured<'_>) {
         let id = self.service.calls().all.len().checked_sub(pick(input, &[1, 1, 2, 3, 5]));
         match (input.int_in_range(0..=15).unwrap_or(0), id, &mut self.version) {
+            (0..3, _, Version::Two(it)) if it.is_ending => {}
             (0..3, ..) => self.open(input),
             (3..6, Some(id), _) => self.send(id, pick(input, &SIZES)),
             (6, Some(id), _) => self.release(id),

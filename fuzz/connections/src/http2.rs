@@ -30,6 +30,8 @@ pub(crate) struct Http2 {
     initial: Windows,
     connection: Windows,
     streams: Vec<Windows>,
+    /// Whether the server has sent GOAWAY, which forbids new streams.
+    pub(crate) is_ending: bool,
 }
 
 fn stream(id: usize) -> usize {
@@ -47,7 +49,12 @@ impl Http2 {
             to,
         );
         let connection = Windows { client: 65_535, server: 65_535 };
-        Http2 { initial: Windows { server: window as usize, ..connection }, connection, streams: Vec::new() }
+        Http2 {
+            initial: Windows { server: window as usize, ..connection },
+            connection,
+            streams: Vec::new(),
+            is_ending: false,
+        }
     }
 
     pub(crate) fn frame(kind: u8, flags: u8, stream: usize, payload: &[u8], to: &mut BytesMut) {
@@ -128,7 +135,7 @@ impl Http2 {
                 assert_eq!(reason, 0, "the connection ends with an error: {payload:?}");
                 let mut denied = calls.all.iter().skip(last.div_ceil(2));
                 assert!(denied.all(|call| !call.is_seen), "GOAWAY denies a call that was served");
-                calls.is_closing = true;
+                (calls.is_closing, self.is_ending) = (true, true);
             }
             WINDOW_UPDATE if stream == 0 => self.connection.client += payload.get_u32() as usize,
             WINDOW_UPDATE => self.streams[id].client += payload.get_u32() as usize,

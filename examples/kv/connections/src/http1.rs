@@ -82,9 +82,8 @@ struct RequestBody {
 
 impl RequestBody {
     fn new(body: Incoming, connection: Arc<Connection>) -> RequestBody {
-        if body.is_end_stream() {
-            connection.end_request();
-        }
+        // A pipelined request can begin without a read from the socket.
+        connection.set_sending(!body.is_end_stream());
         RequestBody { body, connection }
     }
 }
@@ -99,7 +98,7 @@ impl hyper::body::Body for RequestBody {
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         if frame.is_none() || self.body.is_end_stream() {
-            self.connection.end_request();
+            self.connection.set_sending(false);
         }
         Poll::Ready(frame)
     }

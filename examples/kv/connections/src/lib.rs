@@ -120,7 +120,7 @@ async fn serve_connection<P: Protocol>(
     let handshake = async {
         let failed = |error: &_| connection.pool().handshake_failed(address, error, P::explain);
         let stream = tls.accept(socket).await.inspect_err(failed)?;
-        connection.end_request();
+        connection.set_sending(false);
         connection.become_idle();
         let (client, checked) = protocol.identify(stream.get_ref().1.peer_certificates().unwrap_or_default());
         checked.unwrap_or_else(|why| connection.pool().refuse_certificate(address, &why));

@@ -253,9 +253,8 @@ impl Connection {
         self.sending.load(Relaxed)
     }
 
-    /// Notes that a request is complete.
-    pub(super) fn end_request(&self) {
-        self.sending.store(false, Relaxed);
+    pub(super) fn set_sending(&self, sending: bool) {
+        self.sending.store(sending, Relaxed);
     }
 
     pub(super) fn is_paused(&self) -> bool {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use rustix::net::sockopt;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
@@ -22,9 +22,9 @@ const TOTAL: Duration = Duration::from_secs(10);
 const BYTES: usize = 64 << 20;
 /// The time without traffic after which the system probes the client, and the interval between probes.
 const KEEPALIVE: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(10)];
-/// Timeout for a client to read more of its response, in milliseconds.
+/// Timeout for a client to read more of its response.
 #[cfg(target_os = "linux")]
-const UNREAD: u32 = 30_000;
+const UNREAD: Duration = Duration::from_secs(30);
 /// The time for which a response may pause after the client has closed its side.
 const HALF_CLOSED: Duration = Duration::from_secs(2);
 
@@ -32,12 +32,11 @@ const HALF_CLOSED: Duration = Duration::from_secs(2);
 pub(super) fn configure(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     // Frees the slot of a quiet watch whose client has lost power or its network.
-    let _ = sockopt::set_socket_keepalive(stream, true);
-    let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE[0]);
-    let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE[1]);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE[0]).with_interval(KEEPALIVE[1]);
+    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
     // Closes the connection if the client stops reading its response, which would otherwise stay in memory.
     #[cfg(target_os = "linux")]
-    let _ = sockopt::set_tcp_user_timeout(stream, UNREAD);
+    let _ = SockRef::from(stream).set_tcp_user_timeout(Some(UNREAD));
 }
 
 /// The socket. See the [module](self).

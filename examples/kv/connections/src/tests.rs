@@ -178,15 +178,14 @@ async fn a_server_that_stops_answers_the_requests_that_clients_have_sent() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_client_that_stops_reading_is_disconnected() {
-    use rustix::net::sockopt::{set_tcp_user_timeout, socket_keepalive, tcp_keepidle, tcp_user_timeout};
-
     let (listener, addr) = listen().await;
     let mut client = TcpStream::connect(addr).await.unwrap();
     let (stream, _) = listener.accept().await.unwrap();
     socket::configure(&stream);
-    assert_eq!((socket_keepalive(&stream), tcp_keepidle(&stream)), (Ok(true), Ok(Duration::from_secs(30))));
-    assert_eq!(tcp_user_timeout(&stream), Ok(30_000));
-    set_tcp_user_timeout(&stream, 100).unwrap();
+    let (options, limit) = (socket2::SockRef::from(&stream), Duration::from_secs(30));
+    assert_eq!((options.keepalive().unwrap(), options.tcp_keepalive_time().unwrap()), (true, limit));
+    assert_eq!(options.tcp_user_timeout().unwrap(), Some(limit));
+    options.set_tcp_user_timeout(Some(Duration::from_millis(100))).unwrap();
     client.write_all(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
     soon(serve_connection(stream, &Toy::new(), &pool(1, 0).enter(0).await)).await.unwrap_err();
 }

@@ -13,6 +13,7 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::body::Body as _;
 use hyper::http::{HeaderValue, Method, Request, header};
+use tokio::sync::oneshot;
 use tokio::task::coop::has_budget_remaining;
 
 use super::inbox::{self, Inbox};
@@ -56,7 +57,9 @@ pub(super) async fn serve<'a, P: Protocol>(
     // If this fails, dropping the stream resets it.
     let Ok(stream) = respond.send_response(Response::from_parts(head, ()), !has_body) else { return };
     if has_body {
-        let mut sender = Sender { body, stream, unsent, next: None, unchecked: 0 };
+        let (queued, flushed) = inbox.as_ref().is_some_and(Inbox::is_open).then(oneshot::channel).unzip();
+        let queued = queued.map(Arc::new);
+        let mut sender = Sender { body, stream, unsent, queued, next: None, unchecked: 0 };
         let sent = poll_fn(|context| {
             ready!(poll_turn(inbox.as_ref(), context));
             sender.poll(context)
@@ -64,6 +67,15 @@ pub(super) async fn serve<'a, P: Protocol>(
         if sent.await.is_err() {
             // After this code, etcd's clients resume their watches, and don't repeat their writes.
             sender.stream.send_reset(Reason::INTERNAL_ERROR);
+        } else if let Some(mut flushed) = flushed {
+            // If a stream is dropped with an open request and an unsent response, and the client then cancels
+            // it, h2 counts it against the connection's limit forever.
+            (sender.body, sender.queued) = (Body::empty(), None);
+            let flushed = poll_fn(|context| {
+                ready!(poll_turn(inbox.as_ref(), context));
+                Pin::new(&mut flushed).poll(context).map(drop)
+            });
+            flushed.await;
         }
     }
 }
@@ -105,6 +117,7 @@ struct Sender<'a> {
     body: Body,
     stream: SendStream<Chunk<'a>>,
     unsent: &'a Unsent<'a>,
+    queued: Option<Arc<oneshot::Sender<()>>>,
     /// The bytes that wait for the client to read earlier ones.
     next: Option<Chunk<'a>>,
     /// The memory that was queued since the last check.
@@ -118,7 +131,8 @@ impl Sender<'_> {
                 ready!(self.poll_room(context))?;
                 self.unchecked = 0;
             }
-            if let Some(chunk) = self.next.take() {
+            if let Some(mut chunk) = self.next.take() {
+                chunk.queued = self.queued.clone();
                 let is_last = self.body.is_end_stream();
                 self.unchecked += chunk.cost;
                 self.stream.send_data(chunk, is_last)?;

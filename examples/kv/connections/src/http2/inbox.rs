@@ -49,6 +49,11 @@ pub(super) fn open(mut stream: RecvStream) -> (Body, Option<Inbox>) {
 }
 
 impl Inbox {
+    /// Returns whether the client may send more.
+    pub(super) fn is_open(&self) -> bool {
+        lock(&self.0).end.is_none()
+    }
+
     /// Takes the frames that have arrived, and wakes the task when there are more.
     pub(super) fn fill(&self, context: &mut Context<'_>) {
         let State { stream: Some(stream), unread, end, reader } = &mut *lock(&self.0) else { return };

@@ -2,10 +2,12 @@
 //!
 //! Each stream holds little, but a client can open thousands of streams and read none of them.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::{Buf, Bytes};
+use tokio::sync::oneshot;
 
 use crate::pool::Pool;
 use crate::quota::Share;
@@ -26,6 +28,8 @@ pub(super) struct Unsent<'a> {
 pub(super) struct Chunk<'a> {
     bytes: Bytes,
     pub(super) cost: usize,
+    /// Closes a channel together with the other chunks of its response.
+    pub(super) queued: Option<Arc<oneshot::Sender<()>>>,
     total: &'a AtomicUsize,
 }
 
@@ -38,7 +42,7 @@ impl<'a> Unsent<'a> {
     pub(super) fn add(&self, bytes: Bytes) -> Option<Chunk<'_>> {
         let cost = bytes.len() + OVERHEAD;
         let (before, chunk) =
-            (self.bytes.fetch_add(cost, Relaxed), Chunk { bytes, cost, total: &self.bytes });
+            (self.bytes.fetch_add(cost, Relaxed), Chunk { bytes, cost, queued: None, total: &self.bytes });
         if before >= ALLOWANCE && !self.share.has_room(before) {
             self.pool.drop_response();
             return None;
