@@ -9,7 +9,7 @@
 //! - Each request gets its response, unless the server has announced that the connection closes. A task runs
 //!   only when it is woken, so a lost wakeup breaks this.
 //!
-//! Whatever a client sends, the server doesn't panic or spin, the other clients keep these guarantees, and all
+//! Whatever a client sends, the server doesn't panic or spin, other clients keep these guarantees, and all
 //! requests, slots and quotas are freed when it leaves.
 //!
 //! Connections are in memory and time stands still, so sockets, TLS, timeouts and evictions aren't covered.

@@ -18,7 +18,7 @@ use crate::web::watch::Events;
 /// Timeout for the first response, and for each further part. The server sends ten frames a second.
 const SOON: Duration = Duration::from_secs(5);
 
-/// The parts of a [frame](raft_page::view::Frame) that are printed. The server may be newer than this program,
+/// The parts of a [frame](raft_page::view::Frame) that are printed. The server may be newer than this binary,
 /// and send events of a kind that this one doesn't know.
 #[derive(Deserialize)]
 struct Frame {

@@ -64,7 +64,7 @@ impl Grpc {
     }
 }
 
-/// A call in flight. Dropping it cancels it. If it has ended, requests are dropped, and the response says why.
+/// A call in flight. Dropping it cancels it. After its end, requests are dropped, and the response says why.
 pub(crate) struct Call {
     requests: h2::SendStream<Bytes>,
     responses: Responses,
