@@ -27,9 +27,9 @@ use crate::web::connections::{self, Pool};
 use crate::web::failure::{Failure, json as json_response};
 use crate::web::orders;
 use crate::web::origin::Hosts;
+use crate::web::page;
 use crate::web::routes::Routes;
 use crate::web::watch::{self, Source};
-use crate::web::{lab, page};
 
 /// The maximum size of a request's body.
 const MAX_BODY: usize = raft_kv::command::MAX_VALUE + (64 << 10);
@@ -64,9 +64,10 @@ pub(super) fn start(
         .route("/node/{id}/{*path}", any(to_node))
         .fallback(to_any)
         .layer(from_fn_with_state(web.clone(), check_origin))
-        .merge(page::router("live lab"))
-        .with_state(web)
-        .merge(lab::router());
+        .merge(page::router(if cfg!(feature = "tools") { "live lab" } else { "live" }))
+        .with_state(web);
+    #[cfg(feature = "tools")]
+    let router = router.merge(crate::web::lab::router());
     let mut stop = stopping;
     let until = async move { drop(stop.wait_for(|stopping| *stopping).await) };
     let pool = Pool::new(Logger::root(Discard, o!()));
