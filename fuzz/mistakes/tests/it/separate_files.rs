@@ -21,6 +21,7 @@ enum Mistake {
     SnapshotBeforeItsLog,
     NoSyncAtStart,
     NoSnapshotFile,
+    DamagedStateIsDefault,
 }
 
 thread_local! {
@@ -88,7 +89,7 @@ impl<const CHECKSUMS: bool> Server<CHECKSUMS> {
         }
         // A crash may lose any hard state without `must_sync`, and here each crash does.
         if let Some(state) = step.hard_state.filter(|_| step.must_sync) {
-            self.replace("state", &encoded(|buffer| wire::encode_hard_state(&state, buffer)))?;
+            self.replace("state", &encoded(|buffer| wire::encode_hard_state(&state, buffer)).repeat(2))?;
         }
         Ok(())
     }
@@ -123,7 +124,10 @@ impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
             storage.apply_snapshot(snapshot)?;
         }
         if let Ok(data) = io.read("state") {
-            storage.set_hard_state(wire::decode_hard_state(data.into())?);
+            let (state, copy) = data.split_at(data.len() / 2);
+            if MISTAKE.get() != Mistake::DamagedStateIsDefault || state == copy {
+                storage.set_hard_state(wire::decode_hard_state(state.to_vec().into())?);
+            }
         }
         let name = format!("log-{}", applied.index);
         let (log, mut rest) = (io.open(&name)?, Bytes::from(io.read(&name)?));
@@ -245,4 +249,12 @@ fn damage_is_found_in_each_file() {
         }
     }
     panic!("no flipped bit was reported {missing:?}");
+}
+
+#[test]
+fn a_default_in_place_of_a_damaged_hard_state_is_found() {
+    MISTAKE.set(Mistake::DamagedStateIsDefault);
+    let mut findings = (0..200).filter_map(|seed| Plan::from_seed(seed).run::<Server<true>>().err());
+    let finding = findings.find(|finding| finding.to_string().contains("in \"state\", and"));
+    assert_eq!(finding.and_then(|it| it.duty()), Some(Duty::RefuseDamage));
 }

@@ -47,6 +47,17 @@ struct Contents {
     settled: usize,
     /// Whether an append was torn, and the file hasn't been truncated since.
     is_torn: bool,
+    /// The number of earlier files of its name that were replaced by renaming.
+    predecessors: usize,
+    /// Whether this file or a predecessor has grown after a sync.
+    is_log: bool,
+}
+
+impl Contents {
+    /// Returns whether the loop evidently only replaces this file, so that no part of it can be torn.
+    fn is_only_replaced(&self) -> bool {
+        !self.is_log && self.predecessors >= 4
+    }
 }
 
 /// The part of the unsynced changes that a crash loses.
@@ -98,6 +109,16 @@ impl Files {
         Arc::make_mut(&mut self.names).later.push(names);
     }
 
+    pub(super) fn rename(&mut self, inode: Inode, from: &str, to: &str) {
+        if let Some(old) = self.names().get(to).filter(|old| **old != inode) {
+            let Contents { predecessors, is_log, .. } = *self.contents[old];
+            let new = self.file(inode);
+            new.predecessors = predecessors + 1;
+            new.is_log |= is_log;
+        }
+        self.change_names(|names| (names.remove(from), names.insert(to.to_owned(), inode)));
+    }
+
     pub(super) fn change(&mut self, inode: Inode, change: impl FnOnce(&mut Vec<u8>)) {
         let file = self.file(inode);
         let mut data = file.data.newest().to_vec();
@@ -108,10 +129,11 @@ impl Files {
 
     pub(super) fn sync(&mut self, inode: Inode) {
         self.syncs += 1;
-        let Contents { data, settled, .. } = self.file(inode);
+        let Contents { data, settled, is_log, .. } = self.file(inode);
         if *data.newest() != data.synced {
             let has_grown = data.later.iter().all(|later| later.starts_with(&data.synced));
             *settled = if has_grown { data.synced.len() } else { 0 };
+            *is_log |= *settled > 0;
         }
         data.sync();
     }
@@ -187,10 +209,12 @@ impl Files {
         Files { names: Arc::new(Versions::of(names)), contents, ..*self }
     }
 
-    /// Returns the synced files with a flipped bit, and its place. If `is_settled`, the bit is before the
-    /// last append to its file.
+    /// Returns the synced files with a flipped bit, and its place. If `is_settled`, the damage can't be
+    /// mistaken for a torn write.
     pub(super) fn damaged(&self, is_settled: bool, rng: &mut Rng) -> Option<(Files, String)> {
-        let end = |file: &Contents| if is_settled { file.settled } else { file.data.synced.len() };
+        let end = |file: &Contents| {
+            if is_settled && !file.is_only_replaced() { file.settled } else { file.data.synced.len() }
+        };
         let names: Vec<_> = self.names.synced.iter().filter(|(_, it)| end(&self.contents[it]) > 0).collect();
         let (name, inode) = *names.get(rng.index(0..names.len().max(1)))?;
         let offset = rng.index(0..end(&self.contents[inode]));

@@ -63,9 +63,10 @@ pub(super) fn is_own_error(neglect: &Neglect) -> bool {
         && !what.contains("the stored log")
 }
 
-/// Returns whether the core has refused a log that ends before its commit index.
-pub(super) fn lacks_committed_entries(neglect: &Neglect) -> bool {
-    ["CommitOutsideLog", "the stored log ends at index"].iter().any(|part| neglect.what.contains(part))
+/// Returns whether the core has refused a log that ends before its commit index, or a lost hard state.
+pub(super) fn lacks_stored_data(neglect: &Neglect) -> bool {
+    neglect.duty == Some(Duty::StoreHardState)
+        || ["CommitOutsideLog", "the stored log ends at index"].iter().any(|part| neglect.what.contains(part))
 }
 
 fn evidence(what: String, debug: &str) -> Neglect {

@@ -188,7 +188,7 @@ impl Io {
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut recorder = self.recorder();
         let inode = recorder.find(from)?;
-        recorder.files.change_names(|names| (names.remove(from), names.insert(to.to_owned(), inode)));
+        recorder.files.rename(inode, from, to);
         recorder.record("renames a file to", to);
         Ok(())
     }

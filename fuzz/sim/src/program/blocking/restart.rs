@@ -8,7 +8,7 @@ use raft_core::{AppendEntries, Body, HeartbeatReply, LogPosition, Message, NodeI
 use super::duty::{Duty, Verdict, require};
 use super::event_loop::{EventLoop, Input};
 use super::files::Files;
-use super::guard::{guarded, lacks_committed_entries};
+use super::guard::{guarded, lacks_stored_data};
 use super::history::History;
 use super::io::Io;
 use super::view::View;
@@ -89,8 +89,8 @@ impl Identity {
                     require!(term <= real, None, "has term {term} instead of {real}");
                     if is_settled { view.is_between(running, running) } else { Ok(()) }
                 }),
-                // The loop has dropped entries, and the core notices that only below the commit index.
-                Err(neglect) if is_settled && lacks_committed_entries(&neglect) => Err(neglect),
+                // The loop has dropped data. The core noticed it this time, but can't always.
+                Err(neglect) if is_settled && lacks_stored_data(&neglect) => Err(neglect),
                 Ok(_) | Err(_) => Ok(()),
             };
             verdict.map_err(|mut neglect| {
