@@ -71,6 +71,12 @@ pub enum ReadError {
     TimedOut,
     /// Too many reads are pending. The limit is 65,536.
     TooManyPending,
+    /// The state machine has failed while it applied entries, so its state can't be used. The core never
+    /// returns this; it is for the runtime around it.
+    MachineFailed {
+        /// The first entry that may be applied in part.
+        index: Index,
+    },
 }
 
 impl fmt::Display for ReadError {
@@ -82,6 +88,9 @@ impl fmt::Display for ReadError {
             ReadError::LeaderChanged => "the leader changed before the read was confirmed",
             ReadError::TimedOut => "no answer arrived within two election timeouts",
             ReadError::TooManyPending => "too many reads are pending (limit 65,536)",
+            ReadError::MachineFailed { index } => {
+                return write!(f, "the state machine has failed at entry {index}: read on another node");
+            }
         })
     }
 }

@@ -84,7 +84,10 @@ impl<M> Shared<M> {
     /// # Errors
     /// Returns an error after a [`failure`](Shared::failure).
     pub fn check_intact(&self) -> Result<(), ReadError> {
-        self.facts.failure.get().map_or(Ok(()), |&Failure { index: _index, .. }| Err(ReadError::NoLeader))
+        self.facts
+            .failure
+            .get()
+            .map_or(Ok(()), |&Failure { index, .. }| Err(ReadError::MachineFailed { index }))
     }
 
     /// Ends all reads. The caller must still hold the lock under which the batch has failed.

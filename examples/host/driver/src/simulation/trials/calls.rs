@@ -134,7 +134,7 @@ pub(super) fn fail_apply<M: Machine<Output: Debug>, V: Comparable>(
     if !applier.replay(next, command).is_err_and(|error| names_entry(&error)) {
         return Err(format!("{at} doesn't name the entry at which `apply` has failed"));
     }
-    if applier.machine.try_read(|_| ()).is_ok()
+    if !applier.machine.try_read(|_| ()).is_err_and(|error| names_entry(&error))
         || !applier.machine.freeze().is_err_and(|error| names_entry(&error))
     {
         return Err(format!("{at} serves a half-applied state"));

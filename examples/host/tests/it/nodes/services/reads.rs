@@ -71,7 +71,7 @@ async fn after_a_panic_all_calls_fail_and_name_the_entry() {
     let (reason, index) = (soon(node.ended()).await.unwrap_err(), node.applied_index().next());
     assert!(reason.ends_with(&format!("panicked: the memory is full (entry {index})")), "{reason}");
     for consistency in [Stale, Linearizable] {
-        assert!(node.read(consistency, InMemory::count).await.is_err());
+        assert_eq!(node.read(consistency, InMemory::count).await, Err(ReadError::MachineFailed { index }));
     }
     assert!(catch_unwind(AssertUnwindSafe(|| node.read_stale(InMemory::count))).is_err());
     assert_eq!(node.snapshot()(&mut Vec::new()).unwrap_err().to_string(), reason);
