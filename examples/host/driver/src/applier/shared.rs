@@ -120,6 +120,7 @@ impl<M: Machine> Shared<M> {
     ///
     /// # Panics
     /// Panics if `apply` has panicked. [`try_read`](Shared::try_read) returns an error instead.
+    #[expect(clippy::panic, reason = "the signature has no error, and the state is half applied")]
     pub fn with_state<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
         let machine = self.read();
         if let Some(Failure { error, is_panic: true, .. }) = self.facts.failure.get() {
