@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "operations are rare, and are encoded at once")]
 pub(super) enum Operation {
     SetMember(Member),
     Change {

@@ -107,14 +107,12 @@ impl ClusterHealth {
     /// Checks that each group in which this node votes has a majority of healthy voters without it.
     ///
     /// # Errors
-    /// Returns the reason why the node must keep running.
+    /// Returns the reason why the node must keep running. An unknown id is an error too, because it may be a
+    /// typing mistake.
     pub fn can_stop(&self, id: NodeId) -> Result<(), String> {
-        let group = match self.member(id) {
-            Some(member) => member.needed_by,
-            // Without a majority, the list of members may be outdated.
-            None => self.tolerance.is_none().then_some(self.weakest_group),
-        };
-        let Some(group) = group else { return Ok(()) };
+        let member =
+            self.member(id).ok_or_else(|| format!("node {id} isn't a known member: check its id"))?;
+        let Some(group) = member.needed_by else { return Ok(()) };
         let faults: String = self.faulty_voters(id).map(|(_, fault)| format!("; {fault}")).collect();
         Err(format!("{} has no healthy majority without node {id}{faults}", name(group)))
     }

@@ -214,7 +214,7 @@ async fn an_old_leader_refuses_the_new_command_of_a_follower() {
         nodes.insert(id, Program::start(dir.path(), id, &members, id == 3).await);
     }
     lead(&nodes, 1).await;
-    let Program::New(new) = &nodes[&3] else { unreachable!() };
+    let Program::New(new) = &nodes[&3] else { panic!("node 3 runs the old program") };
     let new = new.clone().with_forwarding();
     let (unknown, known) = tokio::join!(new.write("-"), new.write("+"));
     assert!(

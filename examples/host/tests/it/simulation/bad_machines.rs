@@ -22,7 +22,7 @@ fn chain() -> Simulation<'static, Chain<CORRECT>, u64> {
 /// Runs either kind of machine, with one to three groups.
 fn mixed(seed: u64) -> Outcome {
     let groups = [1, 2, 1, 2, 3][seed as usize % 5];
-    if seed % 3 > 0 {
+    if !seed.is_multiple_of(3) {
         return chain().groups(groups).simulate(seed);
     }
     let behaviour = [Behaviour::WritesEachBatch, Behaviour::WritesAtSync][seed as usize % 2];

@@ -60,6 +60,7 @@ fn a_dead_voter_is_listed_and_named_as_the_reason() {
     let cluster = ClusterHealth::of(&three()[..2]);
     assert_eq!(cluster.to_string(), "the cluster survives no further failure");
     assert_eq!(cluster.can_stop(id(3)), Ok(()));
+    assert!(cluster.can_stop(id(33)).is_err(), "no such member");
     let why = "the cluster has no healthy majority without node 1; node 3 doesn't respond";
     assert_eq!(cluster.can_stop(id(1)).unwrap_err(), why);
     assert!(cluster.warning_for_new_voter(id(4), None).unwrap().starts_with("voter 3 isn't healthy"));

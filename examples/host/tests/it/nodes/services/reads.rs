@@ -14,7 +14,8 @@ use super::*;
 async fn no_read_fails_during_transfers() {
     let site = Site::new(3);
     let (nodes, mut readers) = (site.run::<InMemory>().await, JoinSet::new());
-    for node in nodes.iter().cycle().take(9).cloned() {
+    for node in nodes.iter().cycle().take(9) {
+        let node = node.clone();
         readers.spawn(async move { while node.read(Linearizable, InMemory::count).await.unwrap() < 6 {} });
     }
     for round in 1..=6 {
