@@ -2,6 +2,7 @@
 //!
 //! * [`state`]: its settings and parts
 //! * [`replicated`]: writes and the confirmation of reads
+//! * [`store`]: local reads that a hanging state machine can't turn into a hanging server
 //! * [`keys`]: reads and writes with revisions
 //! * [`pages`]: reads of any number of keys, and their checksum
 //! * [`leases`]: renewals, and the leader's clock
@@ -20,6 +21,7 @@ mod pages;
 mod replicated;
 mod space;
 mod state;
+mod store;
 mod urls;
 mod watches;
 
@@ -30,7 +32,7 @@ pub(super) use counters::Counted;
 pub(super) use memory::Charged;
 pub(super) use metrics::METRICS_TYPE;
 pub(super) use replicated::AGAIN;
-pub(super) use state::{Service, Settings};
+pub(super) use state::{Service, Settings, Sizes};
 pub(super) use watches::WatchStream;
 
 impl Service {

@@ -249,6 +249,11 @@ impl Node {
         self.stopped = false;
     }
 
+    /// Injects a fault through the standard input, as the local cluster does.
+    pub(crate) fn inject(&mut self, line: &str) {
+        self.child.as_mut().expect("it runs").tell(line).unwrap();
+    }
+
     pub(crate) fn pid(&self) -> u32 {
         self.child.as_ref().expect("it runs").id()
     }

@@ -63,3 +63,16 @@ fn every_node_names_the_way_out_after_two_of_three_disks_are_lost() {
     expect(&cluster.nodes[0], "health", 4, "too many voters have lost their data (node 2, 3)");
     cluster.nodes.iter().for_each(|node| drop(expect(node, "health", 4, "`recover`")));
 }
+
+#[test]
+fn monitoring_responds_while_the_state_machine_hangs() {
+    let mut cluster = Cluster::start(1, &["--request-timeout-ms", "1000"]);
+    let node = &mut cluster.nodes[0];
+    node.write("/kv/a", "1");
+    wait_until("the key counts", || node.status().is_some_and(|status| status["keys"] == 1));
+    node.inject(r#"{"hang": 600000}"#);
+    wait_until("a write fails", || node.put("/kv/a", "2").unwrap().status >= 500);
+    // The leader's clock for leases has been waiting for the store meanwhile.
+    wait_until("the status", || node.status().is_some_and(|status| status["keys"] == 1));
+    wait_until("the metrics", || node.get("/metrics").unwrap().text().contains("\nraft_kv_keys 1\n"));
+}

@@ -51,7 +51,8 @@ impl Api {
             return Some(*known);
         }
         let node = &self.service.node;
-        let shows_identity = node.read_stale(|machine| machine.view().map(|_| machine.shows_identity()))?;
+        let shows_identity =
+            self.service.store(|machine| machine.view().map(|_| machine.shows_identity()))?;
         let id = if shows_identity { node.cluster_uid()?.0 } else { self.named_id };
         Some(*self.cluster_id.get_or_init(|| id))
     }

@@ -53,7 +53,7 @@ pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
 /// Returns the members in whose name the alarm `NOSPACE` holds: those for which a client has raised it, and
 /// this one while the store is at its limit.
 fn alarms(api: &Api) -> BTreeSet<u64> {
-    api.service.node.read_stale(|machine| {
+    api.service.store(|machine| {
         let (space, mut members) = (machine.space(), machine.settings().alarms.clone());
         members.extend((space.data >= space.limit).then_some(api.service.settings.id.get()));
         members
@@ -71,7 +71,7 @@ pub(super) async fn alarm(
         caller.needs(Right::Admin)?;
     }
     service.confirm(ReadMode::Quorum, deadline).await?;
-    let is_raised = || service.node.read_stale(|machine| machine.settings().alarms.contains(&member));
+    let is_raised = || service.store(|machine| machine.settings().alarms.contains(&member));
     let members = match (request.action(), request.alarm()) {
         (AlarmAction::Get, AlarmType::None | AlarmType::Nospace) => alarms(api),
         (AlarmAction::Activate, AlarmType::Nospace) => {

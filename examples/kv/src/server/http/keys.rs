@@ -43,8 +43,8 @@ pub(super) async fn list(State(api): Shared, head: Head) -> Result<Response, Fai
     let consistency = request::consistency(consistency.as_deref())?;
     data::confirm(&api, &head, consistency).await?;
     let memory = api.service.reserve(Page::MEMORY, head.deadline).await.map_err(Failure::read_refused)?;
-    let page = api.service.node.read_stale(|machine| Page::read(machine, &prefix, after.as_deref(), limit));
-    Ok(page.into_response(memory))
+    let page = api.service.local(|machine| Page::read(machine, &prefix, after.as_deref(), limit)).await;
+    Ok(page.map_err(Failure::read_refused)?.into_response(memory))
 }
 
 pub(super) async fn demo_set(State(api): Shared, head: Result<Head, Failure>) -> Response {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::api::Shared;
 use super::request::Head;
 use crate::server::error::Error;
-use crate::server::service::METRICS_TYPE;
+use crate::server::service::{METRICS_TYPE, Sizes};
 use crate::web::failure::{Failure, json};
 use crate::web::text;
 
@@ -46,7 +46,7 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
     let leader = node.leader.and_then(NodeId::new);
-    let (keys, sessions) = api.service.node.read_stale(|machine| (machine.len(), machine.sessions()));
+    let Sizes { keys, sessions, .. } = api.service.sizes().await;
     let peer = |link: PeerLink| Peer { http_addr: link.service_addr.clone(), link };
     let status = Status {
         node,
@@ -65,7 +65,7 @@ pub(super) async fn health(State(api): Shared, uri: Uri) -> Response {
     let error = match health.fault() {
         Some(fault) if fault.kind == ProblemKind::Bootstrapping => Some(format!("{fault}{WAY_OUT}")),
         Some(fault) => Some(fault.to_string()),
-        None => api.service.lack_of_space(),
+        None => api.service.lack_of_space(&api.service.sizes().await.space),
     };
     if let Some(error) = error {
         if !(health.is_healthy() && text::has_parameter(uri.query(), "exclude", Some("NOSPACE"))) {

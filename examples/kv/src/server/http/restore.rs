@@ -40,7 +40,7 @@ async fn check_version(api: &Api) -> Result<(), Failure> {
 pub(super) async fn state(State(api): Shared, head: Head) -> Result<Response, Failure> {
     api.service.confirm(ReadMode::Quorum, head.deadline).await.map_err(Failure::read_refused)?;
     check_version(&api).await?;
-    let state = api.service.node.read_stale(|machine| {
+    let state = api.service.store(|machine| {
         let revision = machine.view().map_or(0, |view| view.revision());
         json!({ "keys": machine.len(), "revision": revision, "staged_keys": machine.staged() })
     });
@@ -60,7 +60,7 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
     }
     if matches!(import.step, Step::Begin(begin) if begin.overwrite && begin.has_revisions)
         && version < LOCK_SAFE_SINCE
-        && service.node.read_stale(|machine| machine.view().map_or(0, |view| view.leases().len())) > 0
+        && service.store(|machine| machine.view().map_or(0, |view| view.leases().len())) > 0
     {
         return Err(Failure::conflict(
             "overwriting could give a lock two holders: first upgrade, start or remove each member for which \

@@ -130,12 +130,13 @@ impl Service {
 
     /// Looks at this node's state under the lock.
     pub(in crate::server) fn view<T>(&self, read: impl FnOnce(View<'_>) -> T) -> Result<T, Error> {
-        self.node.read_stale(|machine| machine.view().map(read)).ok_or(raft_etcd::Error::NO_LEADER.into())
+        let mut read = Some(read);
+        self.store(|machine| machine.view().map(read.take()?)).ok_or(raft_etcd::Error::NO_LEADER.into())
     }
 
     /// Returns this node's state, for reading it without the lock.
     pub(super) fn pin(&self) -> Result<Pinned, Error> {
-        self.node.read_stale(|machine| machine.pin()).ok_or(raft_etcd::Error::NO_LEADER.into())
+        self.store(|machine| machine.pin()).ok_or(raft_etcd::Error::NO_LEADER.into())
     }
 
     /// Applies a write, and returns its response once this node shows it.

@@ -72,7 +72,7 @@ impl Service {
         let deadline = self.deadline();
         self.await_version(SINCE, deadline).await?;
         self.confirm(ReadMode::Quorum, deadline).await?;
-        let found = self.node.read_stale(|machine| {
+        let found = self.store(|machine| {
             let lease = machine.view()?.leases().get(&id)?;
             // The last tick is up to an interval old.
             let left = machine.time_left(id)?.saturating_sub(INTERVAL);
@@ -95,7 +95,7 @@ impl Service {
         let (mut leases, mut after) = (Vec::new(), Bound::Unbounded);
         loop {
             let before = leases.len();
-            self.node.read_stale(|machine| {
+            self.store(|machine| {
                 let next = machine
                     .view()
                     .into_iter()
@@ -130,7 +130,7 @@ impl Service {
             if self.here.command_version() < SINCE {
                 continue;
             }
-            let Some(made) = self.here.read_stale(|machine| ticker.tick(machine, start.elapsed())) else {
+            let Some(made) = self.store(|machine| ticker.tick(machine, start.elapsed())) else {
                 continue;
             };
             let command = LeaseCommand::Tick(made.tick).encode();

@@ -5,7 +5,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::counters;
-use super::state::Service;
+use super::state::{Service, Sizes};
 
 /// The media type of the metrics.
 pub(in crate::server) const METRICS_TYPE: &str = prometheus_text::CONTENT_TYPE;
@@ -21,8 +21,8 @@ impl Service {
     /// Returns all metrics as text, or `None` if the node doesn't respond.
     pub(in crate::server) async fn metrics(&self) -> Option<String> {
         let mut all = self.node.metrics().await?;
-        let (keys, sessions, space) =
-            self.node.read_stale(|machine| (machine.len(), machine.sessions(), machine.space()));
+        let Sizes { keys, sessions, space } = self.sizes().await;
+        let is_full = self.lack_of_space(&space).is_some();
         let (connections, (streams, watches)) = (self.settings.connections.stats(), self.watch_counts());
         let [responses, events] = self.memory_used();
         let is_optimised = env!("RAFT_KV_OPT_LEVEL") != "0";
@@ -41,7 +41,7 @@ impl Service {
             ("etcd_mvcc_db_total_size_in_bytes", "Size of the keys and values", space.data),
             ("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the keys and values", space.data),
             ("raft_kv_history_bytes", "Size of the history of old values", space.history),
-            ("raft_kv_full", "Whether puts fail for lack of space", self.lack_of_space().is_some().into()),
+            ("raft_kv_full", "Whether puts fail for lack of space", is_full.into()),
         ];
         let limit = self.is_limited(&space).then_some(space.limit);
         let sometimes = [

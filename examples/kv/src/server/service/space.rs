@@ -58,7 +58,7 @@ fn explain(Space { data, limit, .. }: &Space) -> String {
 impl Service {
     /// Returns the sizes and the limit, as far as this node knows them.
     pub(in crate::server) fn space(&self) -> Space {
-        self.node.read_stale(|machine| machine.space())
+        self.store(|machine| machine.space())
     }
 
     /// Returns whether the limit concerns clients of this node. The default holds only for etcd's protocol.
@@ -67,9 +67,8 @@ impl Service {
     }
 
     /// Returns the reason why puts on this node fail for lack of space, if they do.
-    pub(in crate::server) fn lack_of_space(&self) -> Option<String> {
-        let space = self.space();
-        (space.is_alarmed || (space.is_full() && self.is_limited(&space))).then(|| explain(&space))
+    pub(in crate::server) fn lack_of_space(&self, space: &Space) -> Option<String> {
+        (space.is_alarmed || (space.is_full() && self.is_limited(space))).then(|| explain(space))
     }
 
     /// Changes a setting of the cluster, and waits until this node shows it.
@@ -89,9 +88,10 @@ impl Service {
         let (log, mut warnings) = (&self.settings.log, Warnings::default());
         loop {
             sleep(INTERVAL).await;
-            let Some(space) = Some(self.space()).filter(|it| it.is_alarmed || self.is_limited(it)) else {
+            let space = self.sizes().await.space;
+            if !space.is_alarmed && !self.is_limited(&space) {
                 continue;
-            };
+            }
             match warnings.due(&space, Instant::now()) {
                 Some(Shortage::Near) => {
                     warn!(log, "the store is nearly full"; "bytes" => space.data, "limit" => space.limit);

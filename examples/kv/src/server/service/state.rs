@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_etcd::hub::{Hub, StreamId};
 use raft_host::{Host, WriteSnapshot};
-use raft_kv::machine::Replica;
+use raft_kv::machine::{Replica, Space};
 use raft_proto::NodeId;
 use slog::Logger;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -60,6 +60,14 @@ pub(super) struct Watches {
     pub(super) wakers: HashMap<StreamId, Arc<Notify>>,
 }
 
+/// The figures about the store that monitoring shows.
+#[derive(Clone, Default)]
+pub(in crate::server) struct Sizes {
+    pub(in crate::server) keys: usize,
+    pub(in crate::server) sessions: usize,
+    pub(in crate::server) space: Space,
+}
+
 /// See the [module](super).
 pub(in crate::server) struct Service {
     pub(in crate::server) settings: Settings,
@@ -79,6 +87,8 @@ pub(in crate::server) struct Service {
     pub(super) checksums: Semaphore,
     /// Whether the store is known to count revisions.
     pub(super) is_enabled: AtomicBool,
+    /// The sizes when the store could last be read.
+    pub(super) last_sizes: Mutex<Sizes>,
     pub(super) watches: Mutex<Watches>,
     /// Notified when a stream of watches opens.
     pub(super) opened: Notify,
@@ -97,6 +107,7 @@ impl Service {
             backups: Arc::new(Semaphore::new(BACKUPS)),
             checksums: Semaphore::new(1),
             is_enabled: AtomicBool::new(false),
+            last_sizes: Mutex::default(),
             watches: Mutex::default(),
             opened: Notify::new(),
             settings,
@@ -165,7 +176,7 @@ impl Service {
     pub(in crate::server) async fn backup(&self, deadline: Instant) -> Result<WriteSnapshot, Error> {
         let turn =
             timeout_at(deadline, self.backups.clone().acquire_owned()).await.map_err(|_| Error::Busy)?;
-        let write = self.node.read_stale(|machine| machine.backup());
+        let write = self.local(|machine| machine.backup()).await?;
         Ok(Box::new(move |to| write(to).map(|()| drop(turn))))
     }
 

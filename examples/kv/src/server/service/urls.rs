@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 
 impl Service {
     fn published(&self, id: u64) -> Option<String> {
-        self.node.read_stale(|machine| machine.settings().client_urls.get(&id).cloned())
+        self.store(|machine| machine.settings().client_urls.get(&id).cloned())
     }
 
     /// Returns the URL of each of these members, if it has one. `token` is that of the client that asks.
@@ -93,8 +93,7 @@ impl Service {
                 publish(own, url.unwrap_or_default()).await.ok()?;
             }
         }
-        let listed: Vec<u64> =
-            self.node.read_stale(|machine| machine.settings().client_urls.keys().copied().collect());
+        let listed: Vec<u64> = self.store(|machine| machine.settings().client_urls.keys().copied().collect());
         if leads && !listed.is_empty() {
             // A node publishes only after it was added, so the members must be read second.
             let members = self.member_ids().await?;

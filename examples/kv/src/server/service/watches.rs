@@ -30,7 +30,7 @@ impl Service {
     pub(super) async fn dispatch_changes(self: &Arc<Service>) {
         loop {
             // The channel closes when a snapshot replaces the store.
-            let mut news = self.node.read_stale(|machine| machine.subscribe());
+            let mut news = self.store(|machine| machine.subscribe());
             loop {
                 while self.watch_counts().0 == 0 {
                     // Fails if there are no revisions yet.
