@@ -22,7 +22,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId};
+use raft_host::admin::Request;
+use raft_host::logging::{self, Level};
+use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId, TlsFiles};
 use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
@@ -69,19 +71,21 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
             }
             Ok(rows??)
         }
-        ("add", [id, addr]) => {
-            let changed = node.add_voter_with(id.parse()?, *addr, |progress| eprintln!("{progress}")).await?;
-            Ok(format!("voters: {:?}", changed.now.voters))
+        ("help" | "", _) => {
+            Ok(format!("type execute SQL, once CLIENT SERIAL SQL, query SQL, {}", Request::USAGE))
         }
-        ("remove", [id]) => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),
-        ("backup", _) if !rest.is_empty() => {
-            Ok(node.backup_to_file(Consistency::Linearizable, rest, offline::show).await?.to_string())
-        }
-        ("ready", _) => Ok(node.ready().await.map(|()| "the cluster can lose a node".to_owned())?),
         _ => {
-            Err("type execute SQL, once CLIENT SERIAL SQL, query SQL, add ID ADDRESS, remove ID, backup FILE or ready"
-                .into())
+            let request =
+                line.parse().map_err(|error| format!("{error}; `help` also lists the forms for SQL"))?;
+            Ok(node.administer(request).on_progress(|progress| eprintln!("{progress}")).await?.to_string())
         }
+    }
+}
+
+/// Prints problems, and the progress of the first start after an import, a restore or a recovery.
+fn show(level: Level, line: &str) {
+    if level != Level::Info || line.starts_with("installing the initial state") {
+        eprintln!("{} {line}", level.as_str());
     }
 }
 
@@ -108,9 +112,12 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
     let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
+    let tls = std::env::var_os("RAFT_CERTIFICATES").map(|dir| TlsFiles::of_node(dir.as_ref(), id));
+    let options = Options { tls, ..options };
 
     let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
     let builder = builder.detect_divergence(true).self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
+    let builder = builder.replace_lost_leaders(true).log(logging::with(Level::Info, show));
     let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
     let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;
     let location = node.read_stale(|database| database.location.clone());
@@ -140,5 +147,7 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
             runtime.block_on(task)?;
         }
     }
+    // A node without a successor stops all the same.
+    let _ = runtime.block_on(node.step_down(tokio::time::Instant::now() + Duration::from_secs(2)));
     Ok(runtime.block_on(node.stop())?)
 }

@@ -20,9 +20,10 @@ usage: raft-example-sqlite ID [--join] DIRECTORY ID=ADDRESS...
        raft-example-sqlite import ID NEW_DIRECTORY DATABASE
        raft-example-sqlite restore ID NEW_DIRECTORY BACKUP
        raft-example-sqlite recover ID NEW_DIRECTORY OLD_DIRECTORY...
-       raft-example-sqlite verify BACKUP";
+       raft-example-sqlite verify BACKUP
+       raft-example-sqlite certificates DIRECTORY ID...    (with the feature `tls`)";
 
-pub(crate) fn show(progress: &Progress) {
+fn show(progress: &Progress) {
     eprintln!("{} MiB", progress.bytes >> 20);
 }
 
@@ -30,6 +31,16 @@ pub(crate) fn run(arguments: &[&str]) -> Result<String> {
     let open = |path| File::open(path).map_err(|error| format!("can't open {path}: {error}"));
     let (verb, id, directory, sources) = match arguments {
         ["verify", path] => return Ok(format!("intact: {}", backup::verify(open(path)?, show)?)),
+        #[cfg(feature = "tls")]
+        ["certificates", directory, ids @ ..] => {
+            let authority = raft_host::certificates::Authority::open(directory.as_ref(), "SQLite cluster")?;
+            for id in ids {
+                authority.issue_node(id.parse()?, &[])?;
+            }
+            return Ok(format!("start each node with RAFT_CERTIFICATES={directory}; keep ca-key.pem secret"));
+        }
+        #[cfg(not(feature = "tls"))]
+        ["certificates", ..] => return Err("this command needs a build with `--features tls`".into()),
         [verb, id, directory, sources @ ..] => (*verb, id.parse()?, Path::new(directory), sources),
         _ => return Err(USAGE.into()),
     };

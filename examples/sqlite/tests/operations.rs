@@ -109,3 +109,10 @@ fn the_benchmark_runs() {
     let report = measure::run(tempfile::tempdir().unwrap(), 200, 2, Duration::from_millis(100));
     assert!(report.contains("writes per second"), "{report}");
 }
+
+#[test]
+fn any_node_takes_the_requests_of_operators() {
+    let cluster = start();
+    assert_eq!(cluster.ask(2, "members").matches("; voter ").count(), 3);
+    assert_eq!(cluster.ask(3, "can-stop 1"), "node 1 can be stopped");
+}

@@ -1,5 +1,6 @@
 //! The requests, and their text form.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use raft_driver::driver::{AdminError, Member};
@@ -37,17 +38,35 @@ pub enum Request {
     },
     /// [Transfers leadership](crate::Host::transfer) to this voter, or to the best one.
     Transfer(Option<NodeId>),
+    /// Takes a [backup](crate::Host::backup) of all groups.
+    Backup {
+        /// A new file on this node, **anywhere that its process may write**. Without one, the backup is
+        /// streamed to the [`output`](crate::Administration::output).
+        file: Option<PathBuf>,
+        /// Whether to take this node's state as it is, which needs no majority but may lack recent writes.
+        #[serde(default)]
+        stale: bool,
+    },
+    /// Lists the [groups](crate::Host::groups) of the cluster.
+    Groups,
+    /// [Deletes](crate::Host::delete_group) the group with this number, and its data on all nodes.
+    DeleteGroup(u64),
+    /// [Holds back](crate::Host::hold_upgrade) new commands, so that upgraded nodes can be rolled back.
+    HoldUpgrade,
+    /// [Enables](crate::Host::confirm_upgrade) the commands that all members know. This is final.
+    ConfirmUpgrade,
 }
 
 impl Request {
     /// The forms that [`str::parse`] accepts, for your help text.
     pub const USAGE: &str = "status, health, cluster-health, can-stop ID, ready, metrics, members, \
-        add ID ADDRESS, add-learner ID ADDRESS, replace OLD NEW ADDRESS, remove ID [force], transfer [ID]";
+        add ID ADDRESS, add-learner ID ADDRESS, replace OLD NEW ADDRESS, remove ID [force], transfer [ID], \
+        backup [FILE], stale-backup [FILE], groups, delete-group ID, hold-upgrade, confirm-upgrade";
 
     /// Returns whether the request changes nothing, and reveals none of the state machine's data.
     pub fn is_monitoring(&self) -> bool {
-        use Request::{CanStop, ClusterHealth, Health, Members, Metrics, Ready, Status};
-        matches!(self, Status | Health | ClusterHealth | CanStop(_) | Ready | Metrics | Members)
+        use Request::{CanStop, ClusterHealth, Groups, Health, Members, Metrics, Ready, Status};
+        matches!(self, Status | Health | ClusterHealth | CanStop(_) | Ready | Metrics | Members | Groups)
     }
 }
 
@@ -75,6 +94,18 @@ impl FromStr for Request {
             ["remove", id, "force"] => Request::Remove { id: node(id)?, force: true },
             ["transfer"] => Request::Transfer(None),
             ["transfer", to] => Request::Transfer(Some(node(to)?)),
+            [verb @ ("backup" | "stale-backup"), ..] => {
+                // A path may contain spaces.
+                let file = line.trim().split_once(char::is_whitespace).map(|(_, file)| file.trim().into());
+                Request::Backup { file, stale: verb != "backup" }
+            }
+            ["groups"] => Request::Groups,
+            ["delete-group", id] => {
+                let invalid = |_| AdminError::Refused(format!("`{id}` isn't the number of a group"));
+                Request::DeleteGroup(id.parse().map_err(invalid)?)
+            }
+            ["hold-upgrade"] => Request::HoldUpgrade,
+            ["confirm-upgrade"] => Request::ConfirmUpgrade,
             _ => return Err(AdminError::Refused(format!("unknown request; use one of: {}", Request::USAGE))),
         })
     }

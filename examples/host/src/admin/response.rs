@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use raft_driver::Uid;
+use raft_driver::backup::Summary;
 use raft_driver::driver::{Changed, Members, Status};
 use raft_driver::health::{ClusterHealth, NodeHealth};
 use raft_proto::{Index, NodeId};
@@ -28,6 +29,10 @@ pub enum Response {
     Members(MemberList),
     /// A member was set or removed.
     Changed(MemberChange),
+    /// A backup is complete.
+    Backup(Summary),
+    /// The numbers of all groups, including the first, in ascending order.
+    Groups(Vec<u64>),
     /// Any other request has succeeded, as this sentence says.
     Done(String),
 }
@@ -44,6 +49,8 @@ pub struct Inspection {
     pub cluster_uid: Option<Uid>,
     /// The version of commands that all members know: see [`command_version`](crate::Host::command_version).
     pub command_version: u32,
+    /// Whether new commands [wait for a confirmation](crate::Host::is_upgrade_held).
+    pub is_upgrade_held: bool,
     /// The age of a disk write that takes too long: see [`stalled_write`](crate::Host::stalled_write).
     pub stalled_write: Option<Duration>,
 }
@@ -135,6 +142,8 @@ impl fmt::Display for Response {
                 let warning = warning.as_ref().map(|why| format!("; warning: {why}")).unwrap_or_default();
                 write!(f, "{happened}{warning}; voters: {:?}", Members::of(&changed.now).voters)
             }
+            Response::Backup(summary) => write!(f, "{summary}"),
+            Response::Groups(groups) => write!(f, "groups: {groups:?}"),
             Response::Metrics(text) | Response::Done(text) => f.write_str(text),
         }
     }

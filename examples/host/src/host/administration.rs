@@ -1,17 +1,21 @@
 //! Carries out the [requests of operators](crate::admin).
 
 use std::fmt;
+use std::io::Write;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
 use prometheus_client::encoding::prometheus_text;
 use raft_core::ReadMode;
+use raft_driver::backup::{Progress, Summary};
 use raft_driver::driver::{AdminError, Member, Members};
-use raft_driver::{AddressBook, Machine};
+use raft_driver::{AddressBook, GroupId, Machine};
 use raft_proto::{ConfChangeV2, NodeId};
 use slog::info;
 use tokio::time::{Instant, timeout_at};
 
+use super::call_options::Consistency;
 use super::handle::Host;
 use crate::admin::{MemberChange, Request, Response};
 
@@ -23,6 +27,9 @@ impl<M: Machine> Host<M> {
     /// Carries out a [request of an operator](crate::admin) for this handle's group. Await the result, or set
     /// its options first.
     ///
+    /// A node that is removed from the first group or replaced there leaves all other groups too, unless the
+    /// removal is forced.
+    ///
     /// It works on any node, even if this handle doesn't forward, and retries during an election or another
     /// change. All requests except those for [monitoring](Request::is_monitoring) are logged.
     ///
@@ -31,7 +38,7 @@ impl<M: Machine> Host<M> {
     pub fn administer(&self, request: Request) -> Administration<M> {
         let log = self.node.starter.options.log.clone();
         let report = Box::new(move |now: &str| info!(log, "administration continues"; "progress" => now));
-        Administration { host: self.clone().with_forwarding(), request, deadline: None, report }
+        Administration { host: self.clone().with_forwarding(), request, deadline: None, report, output: None }
     }
 }
 
@@ -42,6 +49,7 @@ pub struct Administration<M: Machine> {
     request: Request,
     deadline: Option<Instant>,
     report: Box<dyn FnMut(&str) + Send>,
+    output: Option<Box<dyn Write + Send>>,
 }
 
 impl<M: Machine> fmt::Debug for Administration<M> {
@@ -71,15 +79,21 @@ impl<M: Machine> IntoFuture for Administration<M> {
 impl<M: Machine> Administration<M> {
     /// Gives up a change or [`Request::Ready`] at this time. A new voter that is still catching up then
     /// yields [`AdminError::StillLearner`], in place of reports on its progress. By default, a change gives
-    /// up after [`Options::timeout`](crate::Options::timeout) without progress.
+    /// up after [`Options::timeout`](crate::Options::timeout) without progress. To end a backup, drop it.
     pub fn deadline(self, deadline: Instant) -> Administration<M> {
         Administration { deadline: Some(deadline), ..self }
     }
 
-    /// Calls `report` with a sentence about once a second during long work. It must not block. By default,
-    /// these sentences are logged.
+    /// Calls `report` with a sentence as a new member or a backup makes progress. It must not block. By
+    /// default, these sentences are logged.
     pub fn on_progress(self, report: impl FnMut(&str) + Send + 'static) -> Administration<M> {
         Administration { report: Box::new(report), ..self }
+    }
+
+    /// Streams a [`Request::Backup`] that names no file to this writer, which may block. Other requests drop
+    /// it unused. After an error the stream is incomplete, and a restore refuses it.
+    pub fn output(self, to: impl Write + Send + 'static) -> Administration<M> {
+        Administration { output: Some(Box::new(to)), ..self }
     }
 
     /// Makes attempts until the outcome is known, or the time is up.
@@ -135,10 +149,28 @@ impl<M: Machine> Administration<M> {
                 Response::Metrics(text)
             }
             Request::Members => Response::Members(host.members().await.ok_or_else(unresponsive)?),
+            Request::Backup { file, stale } => Response::Backup(self.backup(file, stale).await?),
+            Request::Groups => {
+                let others = host.groups().await?;
+                Response::Groups([GroupId::FIRST].into_iter().chain(others.iter()).map(|id| id.0).collect())
+            }
             _ if host.is_removed() => return Err(no_leader("this node is not a member of the cluster")),
             _ if host.view().leader.is_none() => return Err(no_leader("no leader is known")),
             Request::SetMember(member) => Response::Changed(self.set_member(member, deadline).await?),
-            Request::Remove { id, force } => Response::Changed(remove(host, id, force, deadline).await?),
+            Request::Remove { id, force } => Response::Changed(remove(host, id, force, self.deadline).await?),
+            Request::DeleteGroup(id) => {
+                let late = Err(AdminError::Unknown("the deletion did not finish in time"));
+                timeout_at(deadline, host.delete_group(GroupId(id))).await.unwrap_or(late)?;
+                Response::Done(format!("group {id} is deleted"))
+            }
+            Request::HoldUpgrade => {
+                host.hold_upgrade(deadline).await?;
+                Response::Done("new commands are held back until the upgrade is confirmed".to_owned())
+            }
+            Request::ConfirmUpgrade => {
+                host.confirm_upgrade(deadline).await?;
+                Response::Done("the upgrade is confirmed".to_owned())
+            }
             Request::Transfer(to) => {
                 host.transfer(to, deadline).await?;
                 let to = to.map(|to| format!(" to node {to}")).unwrap_or_default();
@@ -147,12 +179,28 @@ impl<M: Machine> Administration<M> {
         })
     }
 
+    async fn backup(&mut self, file: Option<PathBuf>, stale: bool) -> Result<Summary, AdminError> {
+        let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
+        let report = |now: &Progress| (self.report)(&now.to_string());
+        let written = match (file, self.output.take()) {
+            (Some(file), _) => self.host.backup_to_file(consistency, file, report).await,
+            (None, Some(to)) => self.host.backup(consistency, to, report).await,
+            (None, None) => {
+                return Err(AdminError::Refused("this service streams no backup: name a file".into()));
+            }
+        };
+        written.map_err(|error| AdminError::Refused(error.to_string()))
+    }
+
     async fn set_member(&mut self, member: Member, deadline: Instant) -> Result<MemberChange, AdminError> {
         let (host, report) = (&self.host, &mut self.report);
         let happened = describe(&member, &confirmed_members(host, deadline).await?);
         let (id, votes) = (member.id, member.votes);
         let changed = match self.deadline {
-            Some(deadline) => host.set_member(member, deadline).await?,
+            Some(deadline) => {
+                host.replace_in_groups(&member, Some(deadline), |_| ()).await?;
+                host.set_own_member(member, deadline).await?
+            }
             None => host.set_member_with(member, |now| report(&now.to_string())).await?,
         };
         let deadline = self.deadline.unwrap_or_else(|| host.deadline());
@@ -166,14 +214,18 @@ async fn remove<M: Machine>(
     host: &Host<M>,
     id: NodeId,
     force: bool,
-    deadline: Instant,
+    limit: Option<Instant>,
 ) -> Result<MemberChange, AdminError> {
-    let now = confirmed_members(host, deadline).await?;
+    let deadline = || limit.unwrap_or_else(|| host.deadline());
+    let now = confirmed_members(host, deadline()).await?;
     if ![now.voters, now.learners, now.voters_outgoing].concat().contains(&id.get()) {
         return Err(AdminError::Refused(format!("node {id} is not a member")));
     }
+    if !force {
+        host.leave_groups(id, None, limit, |_| ()).await?;
+    }
     let changed =
-        host.change(ConfChangeV2::remove(id).changes, AddressBook::default(), force, deadline).await?;
+        host.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), force, deadline()).await?;
     Ok(MemberChange { happened: format!("node {id} is removed"), changed, warning: None })
 }
 

@@ -27,6 +27,7 @@ impl<M: Machine> Host<M> {
             links: self.links(),
             cluster_uid: self.cluster_uid(),
             command_version: self.command_version(),
+            is_upgrade_held: self.is_upgrade_held(),
             stalled_write: self.stalled_write(),
         })
     }

@@ -172,7 +172,7 @@ impl<M: Machine> Host<M> {
     }
 
     /// Changes this group alone.
-    async fn change_own(
+    pub(super) async fn change_own(
         &self,
         changes: Vec<ConfChangeSingle>,
         book: AddressBook,

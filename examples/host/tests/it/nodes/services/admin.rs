@@ -1,5 +1,7 @@
 //! The requests of operators, as a service's own protocol would carry them.
 
+use std::fs::File;
+
 use raft_host::AdminError;
 use raft_host::admin::{Request, Response};
 
@@ -71,4 +73,28 @@ async fn only_a_leader_steps_down() {
         assert_eq!(nodes[0].view().leader, Some(id(leader)));
     }
     stop(nodes).await;
+}
+
+#[tokio::test]
+async fn requests_cover_backups_groups_and_upgrades() {
+    let site = Site::new(1);
+    let node = site.run::<InMemory>().await.remove(0);
+    let group = node.group(raft_host::GroupId(7), [id(1)], InMemory::at(&site.places[3])).await.unwrap();
+    group.write("+1").await.unwrap();
+    until("the group is listed", async || ask(&node, "groups").await.unwrap() == "groups: [0, 7]").await;
+
+    let [named, streamed] = ["a backup", "stream"].map(|name| site.dir.path().join(name));
+    let verify = |path| raft_host::backup::verify(File::open(path).unwrap(), |_| ()).unwrap().to_string();
+    assert_eq!(ask(&node, &format!("backup {}", named.display())).await.unwrap(), verify(&named));
+    let stream = node.administer("stale-backup".parse().unwrap()).output(File::create(&streamed).unwrap());
+    assert_eq!(stream.await.unwrap().to_string(), verify(&streamed));
+    assert!(matches!(ask(&node, "backup").await, Err(AdminError::Refused(_))));
+
+    ask(&node, "delete-group 7").await.unwrap();
+    assert_eq!(ask(&node, "groups").await.unwrap(), "groups: [0]");
+    for (line, is_held) in [("hold-upgrade", true), ("confirm-upgrade", false)] {
+        ask(&node, line).await.unwrap();
+        until(line, async || node.inspect().await.is_some_and(|it| it.is_upgrade_held == is_held)).await;
+    }
+    stop([node]).await;
 }
