@@ -217,11 +217,15 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns an [`AdminError`] if no other voter takes over by the deadline. You can still stop the node.
     pub async fn step_down(&self, deadline: Instant) -> Result<(), AdminError> {
+        let own = self.node.starter.node;
         match self.transfer_here(None, deadline).await {
-            Err(AdminError::NotLeader) => Ok(()),
-            Err(AdminError::TakenBy(leader)) if leader != self.node.starter.node => Ok(()),
-            outcome => outcome,
+            Err(AdminError::NotLeader) => return Ok(()),
+            Err(AdminError::TakenBy(leader)) if leader != own => {}
+            outcome => outcome?,
         }
+        // The driver responds before the event loop publishes the view.
+        let _ = timeout_at(deadline, self.leader_other_than(Some(own))).await;
+        Ok(())
     }
 
     pub(super) async fn transfer_here(
