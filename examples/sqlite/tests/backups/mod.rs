@@ -118,6 +118,16 @@ fn a_database_that_would_differ_between_nodes_is_refused() {
 }
 
 #[test]
+fn a_database_that_lacks_its_last_bytes_is_not_imported() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("db.sqlite");
+    create(&path, "CREATE TABLE t(a); INSERT INTO t VALUES ('hello world')");
+    let bytes = std::fs::read(&path).unwrap();
+    std::fs::write(&path, &bytes[..bytes.len() - 5]).unwrap();
+    assert_fails(directory.path(), "", "import 1 new db.sqlite", "truncated");
+}
+
+#[test]
 fn the_benchmark_runs() {
     let report = steps::run(tempfile::tempdir().unwrap().path(), 200, 2);
     assert!(report.contains("| recover |"), "{report}");
