@@ -71,6 +71,12 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
             }
             Ok(rows??)
         }
+        // Scripts rely on the responses to these two, which are shorter than those of `administer`.
+        ("add", [id, addr]) => {
+            let changed = node.add_voter_with(id.parse()?, *addr, |progress| eprintln!("{progress}")).await?;
+            Ok(format!("voters: {:?}", changed.now.voters))
+        }
+        ("remove", [id]) => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),
         ("help" | "", _) => {
             Ok(format!("type execute SQL, once CLIENT SERIAL SQL, query SQL, {}", Request::USAGE))
         }
