@@ -75,6 +75,9 @@ async fn files_are_deleted<M: Kind>() {
         soon(host.ready()).await.unwrap();
         write(host, times).await;
     }
+    // The node's last own entry says this. Without a cache, an unapplied one would be lost with its file.
+    let list = async || serde_json::to_value(node.groups().await.unwrap()).unwrap();
+    until("an idle node", async || list().await["begun"][0] == 7).await;
     let files = || fs::read_dir(site.data_dir(1)).unwrap().map(|file| file.unwrap().path());
     let log = || fs::read(site.data_dir(1).join("log-1")).unwrap();
     until("the record of the snapshot", async || log().windows(4).any(|it| it == b"KVS1")).await;
