@@ -39,7 +39,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Opens the CA in this directory, which may come from another program. If there is none, creates one
+    /// Opens the CA in this directory, which may come from another program. If it is missing, creates one
     /// with this common name.
     ///
     /// # Errors

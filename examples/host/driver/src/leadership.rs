@@ -16,9 +16,9 @@ use crate::report::Report;
 use crate::sync_times::SLOW_SYNC;
 pub use policy::LeaderPolicy;
 
-/// How long a follower must be better. It sends another report within that time.
+/// The time for which a follower must be better. It sends another report within that time.
 const MIN_HOLD: u64 = 2;
-/// How long a leader may take for work that a follower has finished, however long that has taken.
+/// The time that a leader may take for work that a follower has finished, however long that has taken.
 const MAX_HOLD: u64 = 10;
 /// The first and the longest pause between two requests to the same node.
 const MIN_PAUSE: u64 = 10;

@@ -18,7 +18,7 @@ pub(super) const DEFAULT_RATE: u64 = 4 << 20;
 const STEPS_PER_SECOND: u64 = 4;
 /// The pause between two passes.
 const PAUSE: Duration = Duration::from_secs(10);
-/// How long healed damage remains a warning. Monitoring would miss it otherwise.
+/// The time for which healed damage remains a warning. Monitoring would miss it otherwise.
 const WARNING: Duration = Duration::from_secs(3600);
 /// The number of snapshots to ask for in one step, because each takes a thread.
 const MAX_NEEDS: usize = 32;
