@@ -1,7 +1,7 @@
 //! Lets reads wait for a busy state machine without blocking their threads.
 //!
 //! Such reads aren't in the queue of the machine's lock, so batches that follow each other could shut them
-//! out for ever. Therefore the pool pauses between two tasks for reads that are overdue.
+//! out forever. Therefore the pool pauses between two tasks for reads that are overdue.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
