@@ -13,7 +13,7 @@ pub enum Consistency {
     #[default]
     Linearizable,
     /// The same, without asking the other nodes, as long as the leader's lease lasts. Relies on clocks that
-    /// run at nearly the same rate: see [`ReadMode::Lease`].
+    /// run at nearly the same rate: see [`ReadMode::Lease`](crate::ReadMode::Lease).
     Lease,
     /// The read returns what this node has applied, which may be old.
     Stale,
