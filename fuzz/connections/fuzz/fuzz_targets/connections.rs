@@ -1,4 +1,6 @@
 //! Runs `raft_connections_target::run` with inputs from libFuzzer.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = raft_connections_target::run(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    raft_connections_target::run(data);
+});
