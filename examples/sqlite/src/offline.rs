@@ -79,12 +79,12 @@ fn recover(cluster: NewCluster, survivors: &[&str]) -> Result<()> {
 /// Imports a copy, because [`Database::open`] would change the original.
 fn import(cluster: NewCluster, path: &str, scratch: &Path) -> Result<()> {
     let mut source = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+    check_rules(&source)?;
     // SQLite notices missing pages, but reads the missing part of the last one as zeros.
     let page: u32 = source.query_row("PRAGMA page_size", [], |row| row.get(0))?;
     if !std::fs::metadata(path)?.len().is_multiple_of(page.into()) {
         return Err("the database is truncated within a page: copy it again".into());
     }
-    check_rules(&source)?;
     let copy = scratch.join(FILES[0]);
     let (watched, mut next) = (copy.clone(), 0);
     let report = move || {
