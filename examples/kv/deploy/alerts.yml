@@ -1,5 +1,5 @@
 # Alerts for Prometheus. Add this file to `rule_files`, and give each cluster a job whose name contains `raft-kv`.
-# "Monitor a cluster" in HANDBOOK.md says more about each symptom.
+# "Symptoms" in docs/troubleshooting.md says what to do about them.
 groups:
   - name: raft-kv
     rules:

@@ -1,7 +1,7 @@
-# A cluster of three nodes, for Kubernetes 1.31 or newer. "On Kubernetes" in HANDBOOK.md creates its Secret,
+# Three nodes, for Kubernetes 1.31 or newer. "On Kubernetes" in docs/operations.md creates its Secret,
 # and says what to do about a lost volume. Set `image` before you apply this file.
 #
-# Changing `replicas` doesn't change the members of the cluster: the handbook has the steps for scaling.
+# Changing `replicas` doesn't change the members of the cluster: that page has the steps for scaling.
 
 # Gives each pod a host name.
 apiVersion: v1
@@ -149,7 +149,7 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # See "Plan a cluster" in HANDBOOK.md.
+        # See "Plan a cluster" in docs/operations.md.
         resources:
           requests:
             storage: 8Gi

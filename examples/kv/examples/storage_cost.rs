@@ -1,4 +1,4 @@
-//! Measures the cost of durable storage and prints the tables in raft-host's `STORAGE.md`.
+//! Measures the cost of durable storage and prints the tables in `raft-core/BENCHMARKS.md`.
 //!
 //! ```text
 //! cargo run --release -p raft-kv --example storage_cost [DIR]

@@ -1,4 +1,4 @@
-//! Translates the command line of `raft-demo`, the program of the talk with which this project began, to
+//! Translates the command line of `raft-demo`, the program of the talk in `examples/lab/README.md`, to
 //! that of `raft-kv serve`.
 
 use std::ffi::OsString;

@@ -1,6 +1,6 @@
 //! The HTTP API, as a translation to the [service](super::service). Every node accepts every request.
 //!
-//! The section "HTTP API" of this crate's `README.md` is the reference for routes, headers and statuses.
+//! This crate's `docs/http-api.md` is the reference for routes, headers and statuses.
 //! [`router`] maps the routes to their handlers.
 
 mod api;

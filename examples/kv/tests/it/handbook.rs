@@ -1,4 +1,5 @@
-//! Runs the commands in `HANDBOOK.md`, in order, on machines that are directories and loopback addresses.
+//! Runs the commands in `docs/operations.md`, in order, on machines that are directories and loopback
+//! addresses.
 
 use std::fs::{self, File, OpenOptions};
 use std::net::TcpListener;
@@ -182,7 +183,7 @@ fn scripts(text: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_procedure_works_as_written() {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("HANDBOOK.md")).unwrap();
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations.md")).unwrap();
     let unit = include_str!("../../deploy/raft-kv.service");
     assert!(unit.contains("\nWants=network-online.target\nAfter=network-online.target\n"));
     let machines = Machines::new();
@@ -194,6 +195,10 @@ fn every_procedure_works_as_written() {
     let mut count = 0;
     for (place, script) in scripts(&text) {
         count += 1;
+        // "Replace a dead node" begins here.
+        if script.contains("ssh 10.0.0.4 ") {
+            machines.kill(3);
+        }
         if place == "each machine, with its own number" {
             for machine in 1..=3 {
                 machines.run(machine, &script.replace("N=1\n", &format!("N={machine}\n")));

@@ -1,4 +1,4 @@
-//! Checks that the handbook explains the messages that operators meet.
+//! Checks that `docs/troubleshooting.md` explains the messages that operators meet.
 //!
 //! Finds them in the sources: the log lines at the levels warn and error, the errors with which a server
 //! stops, and the reasons for which a node isn't healthy or is refused by others.
@@ -45,9 +45,9 @@ fn fixed_part(message: &str) -> String {
 }
 
 #[test]
-fn the_handbook_explains_every_message() {
+fn the_troubleshooting_page_explains_every_message() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let handbook = fs::read_to_string(root.join("HANDBOOK.md")).unwrap();
+    let page = fs::read_to_string(root.join("docs/troubleshooting.md")).unwrap();
     let mut sources = Vec::new();
     add_sources(&root.join("src"), &mut sources);
     add_sources(&root.join("connections/src"), &mut sources);
@@ -82,7 +82,7 @@ fn the_handbook_explains_every_message() {
         }
     }
     assert!(messages.len() > 40, "only {} messages were found", messages.len());
-    let explained = |message: &String| handbook.contains(&fixed_part(message));
+    let explained = |message: &String| page.contains(&fixed_part(message));
     let missing: Vec<&String> = messages.iter().filter(|message| !explained(message)).collect();
-    assert!(missing.is_empty(), "the section `Messages` of HANDBOOK.md lacks:\n{missing:#?}");
+    assert!(missing.is_empty(), "docs/troubleshooting.md lacks:\n{missing:#?}");
 }

@@ -1,23 +1,24 @@
-//! Runs the commands in `examples/kv/README.md`.
+//! Runs the commands in the READMEs of raft-kv and the lab, and in the reference pages.
 
 use std::path::Path;
 
 use crate::curl::Curl;
 use crate::harness::{Cluster, program};
 
-fn readme() -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md")).unwrap()
+fn pages() -> String {
+    let read = |page| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
+    ["README.md", "docs/http-api.md", "docs/cli.md", "../lab/README.md"].map(read).concat()
 }
 
 #[test]
 fn the_curl_commands_work_in_order() {
     let cluster = Cluster::start(3, &[]);
-    let text = readme();
+    let text = pages();
     let curls: Vec<Curl> = text.lines().filter_map(Curl::parse).collect();
     assert!(curls.len() >= 7, "{curls:?}");
     let mut read = Vec::new();
     for curl in &curls {
-        // The README uses the default ports of `raft-kv cluster`.
+        // The pages use the default ports of `raft-kv cluster`.
         let node = usize::from(curl.addr.port()).checked_sub(7001).and_then(|place| cluster.nodes.get(place));
         let node = node.unwrap_or_else(|| panic!("{} isn't an address of the cluster", curl.addr));
         let answer = curl.succeeds(node.http);
@@ -30,7 +31,7 @@ fn the_curl_commands_work_in_order() {
 
 #[test]
 fn the_raft_kv_commands_are_valid() {
-    let text = readme();
+    let text = pages();
     let commands = ["cargo kv ", "cargo run --release -p raft-kv -- "];
     let arguments =
         text.lines().filter_map(|line| commands.iter().find_map(|start| line.strip_prefix(start)));

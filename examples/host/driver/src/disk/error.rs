@@ -294,9 +294,10 @@ impl fmt::Display for DiskError {
             }
             DiskError::Redb { dir } => write!(
                 f,
-                "{} has data of a version from before December 19, 2026, which kept its log in the database redb. \
+                "{} has data of an early version, which kept its log in the database redb. \
                  Keep it: this program can't read it, but the example redb_to_backup of raft-kv turns the directories \
-                 of such a cluster into a backup. See \"Data of early versions\" in raft-kv's HANDBOOK.md",
+                 of such a cluster into a backup. See \"Data of early versions\" in raft-kv's \
+                 docs/troubleshooting.md",
                 dir.display()
             ),
             DiskError::Corrupt { dir, what } => write!(

@@ -17,9 +17,10 @@ use crate::harness::{LONG, request, signal, wait_until};
 /// The calls of etcd 3.5, those of its services `Lock` and `Election`, `RangeStream`, and the health service.
 const CALLS: usize = 41 + 7 + 1 + 2;
 
-/// Returns the service, the method and the right of each call in the README's table.
+/// Returns the service, the method and the right of each call in the table of `docs/etcd.md`.
 fn documented() -> Vec<(&'static str, &'static str, &'static str)> {
-    let (_, table) = include_str!("../../../README.md").split_once("| service | calls | right |").unwrap();
+    let (_, table) =
+        include_str!("../../../docs/etcd.md").split_once("| service | calls | permission |").unwrap();
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     let calls = rows.flat_map(|row| {
         let cells: Vec<&str> = row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect();
@@ -29,7 +30,7 @@ fn documented() -> Vec<(&'static str, &'static str, &'static str)> {
 }
 
 #[test]
-fn the_table_of_calls_in_the_readme_is_true_and_complete() {
+fn the_documented_table_of_calls_is_true_and_complete() {
     let calls = documented();
     let names: BTreeSet<_> = calls.iter().map(|(service, method, _)| (*service, *method)).collect();
     assert_eq!((calls.len(), names.len()), (CALLS, CALLS));

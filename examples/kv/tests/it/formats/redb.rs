@@ -15,14 +15,14 @@ fn node(id: u64) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/redb/node-{id}"))
 }
 
-/// Runs the handbook's command with these directories. Returns its report, and the keys and values in the
+/// Runs the documented command with these directories. Returns its report, and the keys and values in the
 /// backup.
 fn convert(dirs: &[PathBuf]) -> Result<(String, BTreeMap<String, String>), String> {
     let place = tempfile::tempdir().unwrap();
     let to = place.path().join("old.backup");
-    let handbook = include_str!("../../../HANDBOOK.md");
+    let page = include_str!("../../../docs/troubleshooting.md");
     let (_, command) =
-        handbook.split_once("cargo run --release -p raft-kv --example redb_to_backup -- ").unwrap();
+        page.split_once("cargo run --release -p raft-kv --example redb_to_backup -- ").unwrap();
     let (options, _) = command.split_once(" node-1 node-2\n").unwrap();
     let options = options.split(' ').map(|word| match word {
         "old.backup" => to.clone().into_os_string(),

@@ -34,7 +34,7 @@ mod tests {
             Disk::open_existing(dir.path()).unwrap_err(),
         ];
         for error in errors.map(|error| error.to_string()) {
-            assert!(error.contains("before December 19, 2026") && error.contains("Keep it"), "{error}");
+            assert!(error.contains("data of an early version") && error.contains("Keep it"), "{error}");
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), files.len());
         for (name, content) in files {
