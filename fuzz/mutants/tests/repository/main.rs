@@ -2,6 +2,7 @@
 #![allow(missing_docs)]
 
 mod language;
+mod links;
 mod mutants;
 mod readme;
 mod references;
@@ -10,16 +11,20 @@ mod targets;
 use std::path::Path;
 use std::process::Command;
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+/// Returns the paths of the files that git tracks.
+fn tracked() -> Vec<String> {
+    let listed = Command::new("git").args(["-C", ROOT, "ls-files", "-z"]).output().expect("git is needed");
+    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
+    String::from_utf8(listed.stdout).unwrap().split_terminator('\0').map(str::to_owned).collect()
+}
+
 /// Returns the text files that git tracks, with their contents.
 fn texts() -> Vec<(String, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let list = ["ls-files", "-z"];
-    let listed = Command::new("git").args(list).current_dir(&root).output().expect("git is needed");
-    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
-    let names = String::from_utf8(listed.stdout).unwrap();
-    let texts = names.split_terminator('\0').filter_map(|name| {
-        let text = std::fs::read_to_string(root.join(name)).ok()?;
-        Some((name.to_owned(), text))
+    let texts = tracked().into_iter().filter_map(|name| {
+        let text = std::fs::read_to_string(Path::new(ROOT).join(&name)).ok()?;
+        Some((name, text))
     });
     texts.collect()
 }

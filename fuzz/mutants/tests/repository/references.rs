@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
+use regex::Regex;
+
 use crate::texts;
 
 const BUGS: &str = "fuzz/mutants/BUGS.md";
@@ -51,6 +53,31 @@ fn no_file_refers_to_one_outside_the_repository() {
             "{name} refers to a file outside the repository in this line"
         );
     }
+}
+
+/// Commits of other projects may be cited, so this asks git which hashes are ours. A shallow clone knows only
+/// those that the two pages name.
+#[test]
+#[ignore = "`.ci/run prose` runs it"]
+fn only_the_changelog_and_the_compatibility_page_name_our_commits() {
+    let hash = Regex::new(r"\b[0-9a-f]{7,40}\b").unwrap();
+    let pages = texts().into_iter().filter(|(name, _)| name.ends_with(".md"));
+    let (allowed, others): (Vec<_>, Vec<_>) =
+        pages.partition(|(name, _)| name == "CHANGELOG.md" || name == "COMPATIBILITY.md");
+    let history = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "rev-list", "HEAD"]).output();
+    let history = String::from_utf8(history.unwrap().stdout).unwrap();
+    let released = allowed.iter().flat_map(|(_, text)| hash.find_iter(text).map(|found| found.as_str()));
+    let ours: Vec<&str> = history.lines().chain(released).collect();
+
+    let mut named = Vec::new();
+    for (name, text) in &others {
+        for found in hash.find_iter(text).map(|found| found.as_str()) {
+            if ours.iter().any(|commit| commit.starts_with(found)) {
+                named.push(format!("{name}: {found}"));
+            }
+        }
+    }
+    assert!(named.is_empty(), "name the version, or link to COMPATIBILITY.md:\n{}", named.join("\n"));
 }
 
 /// `cargo install --git` starts at the package, and fails if it takes `fuzz/Cargo.toml` for the workspace.
