@@ -36,17 +36,17 @@ pub(crate) struct Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Action {
-    /// End the process, like `kill -9`.
+    /// Kill the process, like `kill -9`.
     Kill,
     /// Suspend the process.
     Pause,
-    /// End the suspension.
+    /// Resume a suspended process.
     Resume,
     /// Start the process, after killing it if it runs.
     Restart,
     /// Kill the process and delete its data.
     Wipe,
-    /// Let the election timeout pass.
+    /// Make the node's election timer expire.
     Timeout,
     /// Start a new node and make it a voter.
     Add,
@@ -54,11 +54,11 @@ pub(crate) enum Action {
     Remove,
     /// Replace a node by a new one, in one joint change.
     Replace,
-    /// Drop all messages on some links.
+    /// Drop all messages on the selected links.
     Cut,
-    /// End all faults of some links.
+    /// Remove all faults from the selected links.
     Heal,
-    /// Delay all messages on some links.
+    /// Delay all messages on the selected links.
     Delay,
 }
 

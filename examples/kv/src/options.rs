@@ -52,7 +52,7 @@ pub(crate) struct Cli {
 /// Options of all commands that send requests to servers.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Access {
-    /// Send requests with HTTPS, to servers whose certificates this authority has signed.
+    /// Use HTTPS, and verify the servers with this CA certificate.
     #[arg(long, global = true, value_name = "FILE", env = "RAFT_KV_CA")]
     pub(crate) ca: Option<PathBuf>,
     /// File with the token to send with requests.
@@ -74,51 +74,51 @@ pub(crate) enum Command {
     Delete(DeleteOptions),
     /// List keys.
     List(ListOptions),
-    /// Save all keys and values of a running cluster in a file.
+    /// Back up all keys and leases of a running cluster to a file.
     Backup(BackupOptions),
-    /// Write the keys and leases of a backup to a running cluster, all or nothing.
+    /// Restore a backup into a running cluster, atomically.
     Restore(RestoreOptions),
-    /// Copy a running etcd into an empty cluster, and compare both.
+    /// Copy a running etcd into an empty cluster, and verify the copy.
     Import(ImportOptions),
-    /// Copy a running cluster into an empty etcd, and compare both.
+    /// Copy a running cluster into an empty etcd, and verify the copy.
     Export(ExportOptions),
-    /// Begin a new cluster from the survivors if most nodes are lost for good.
+    /// Bootstrap a new cluster from the surviving nodes after the permanent loss of a majority.
     Recover(RecoverOptions),
     /// Add, remove or list members of a running cluster.
     #[command(subcommand)]
     Member(MemberCommand),
     /// Transfer leadership to another node.
     Transfer(TransferOptions),
-    /// Show or change the limit on the size of a cluster's keys and values.
+    /// Show or change the cluster's quota for keys and values.
     Limit(LimitOptions),
     /// Show the status of every node, one line each.
     Status(StatusOptions),
-    /// Check whether a node does its part.
+    /// Check the health of a node or of the cluster.
     Health(HealthOptions),
     /// Print a node's metrics for Prometheus.
     Metrics(MetricsOptions),
-    /// Print what happens in a cluster, until Ctrl-C: elections, membership changes, snapshots and faults.
-    /// With --json, print the whole state ten times a second, each time on a line of its own.
+    /// Print elections, membership changes, snapshots and faults until Ctrl-C. With --json, print the
+    /// cluster's state ten times a second, one object per line.
     Watch(Server),
-    /// Break nodes and links of a `raft-kv cluster`, or list what is broken. Other servers need an admin
-    /// token, and can only break their own links.
+    /// Inject a fault into a `raft-kv cluster`, or list the active faults. Other servers need an admin token,
+    /// and accept only link faults and election timeouts.
     Fault(FaultOptions),
-    /// Show or change the level of a node's log.
+    /// Show or change a node's log level.
     LogLevel(LogLevelOptions),
-    /// Create certificates with which nodes encrypt their connections.
+    /// Issue TLS certificates for nodes and clients.
     Certificates(CertificateOptions),
-    /// Play a scenario on three temporary servers, explain it from their logs and check its claims.
+    /// Demonstrate elections or replication on three temporary servers, and explain their logs.
     #[cfg(feature = "tools")]
     Scenario(raft_live::scenario::Options),
     /// Measure a cluster's throughput and latency.
     Bench(BenchOptions),
-    /// Break real servers and their network, and check all answers that clients get.
+    /// Inject faults into temporary servers, and check the clients' results for consistency.
     #[cfg(feature = "tools")]
     Torture(raft_live::torture::Options),
-    /// Simulate a cluster, watch it in a browser, and take it back in time.
+    /// Explore a simulated cluster in a browser, with guided tours of Raft.
     #[cfg(feature = "tools")]
     Lab(LabOptions),
-    /// Print a script that completes these commands in a shell.
+    /// Print a shell completion script.
     Completions {
         /// Name of the shell.
         shell: clap_complete::Shell,
@@ -135,8 +135,8 @@ pub(crate) struct ClusterOptions {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub(crate) nodes: Option<u64>,
     /// HTTP port of the first node; 0 picks free ports. The other nodes use the ports that follow. Raft ports
-    /// are 100 higher, and those for etcd's clients 200. A port that is in use is replaced by a free one. The
-    /// data directory remembers the choice.
+    /// are 100 higher, and etcd ports 200 higher. A port that is in use is replaced by a free one. The data
+    /// directory remembers the choice.
     #[arg(long, default_value_t = 7001, value_name = "PORT")]
     pub(crate) base_port: u16,
     /// Timeout for the cluster to elect a leader.
@@ -172,7 +172,7 @@ pub(crate) enum MemberCommand {
         server: Server,
         #[command(flatten)]
         id: Chosen,
-        /// Remove it even if the cluster then stops.
+        /// Remove it even if the cluster then loses its quorum.
         #[arg(long)]
         force: bool,
     },
@@ -204,14 +204,14 @@ pub(crate) struct TransferOptions {
 /// Options of `raft-kv certificates`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CertificateOptions {
-    /// Directory for the certificates. If it has the cluster's authority already, that one is used.
+    /// Directory for the certificates. An existing CA in it is reused.
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
     /// Ids of the nodes. Add the host or IP address that browsers and other programs use for a node.
     #[arg(required_unless_present = "clients", value_parser = parse_node, value_name = "ID[/HOST]")]
     pub(crate) nodes: Vec<(NodeId, Option<String>)>,
-    /// Right of a client of etcd's protocol, which gets a certificate, too (repeatable).
-    #[arg(long = "client", value_name = "RIGHT")]
+    /// Issue a certificate for an etcd client with this permission (repeatable).
+    #[arg(long = "client", value_name = "PERMISSION")]
     pub(crate) clients: Vec<Right>,
 }
 
@@ -245,16 +245,17 @@ pub(crate) struct Tuning {
     #[arg(long, default_value_t = true, action = ArgAction::Set, value_name = "BOOL")]
     pub(crate) pre_vote: bool,
     /// Take a snapshot and compact the log after this many applied entries. Snapshots above 16 MiB also wait
-    /// until the log is as long as the last one.
+    /// until the log is as large as the previous snapshot.
     #[arg(long, default_value_t = 100_000, value_name = "ENTRIES", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) snapshot_every: u64,
     /// Largest accepted value, at most 8 MiB.
     #[arg(long, default_value_t = 1 << 20, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=MAX_BODY))]
     pub(crate) max_body: u64,
-    /// Memory that large responses may use together, at least 64 MiB. Large events have as much again.
+    /// Memory budget for large responses, at least 64 MiB. Large watch events have a separate budget of the
+    /// same size.
     #[arg(long, default_value_t = 512 << 20, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(64 << 20..=1 << 40))]
     pub(crate) max_response_memory: u64,
-    /// Interval of progress reports to those watches of etcd's clients that ask for them and have no events.
+    /// Interval of progress notifications for idle etcd watches that request them.
     #[arg(long, default_value_t = 600_000, value_name = "MS", value_parser = time::millis(10..=86_400_000))]
     pub(crate) watch_progress_ms: u64,
     /// Request timeout. Clients can override it with the `X-Raft-Timeout-Ms` header, up to one minute.

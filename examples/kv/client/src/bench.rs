@@ -40,7 +40,7 @@ pub struct Options {
     /// Consistency of the reads.
     #[arg(long, default_value = "linearizable", value_name = "HOW")]
     pub consistency: ReadConsistency,
-    /// Number of different keys, written in turn.
+    /// Number of distinct keys, written round-robin.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub keys: u64,
     /// Spread clients over all nodes instead of sending everything to the leader.

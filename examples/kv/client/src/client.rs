@@ -326,7 +326,7 @@ pub enum ReadConsistency {
     /// Like `linearizable`, but the leader relies on its lease instead. Needs clocks that run at nearly the
     /// same speed.
     Lease,
-    /// Returns what the contacted node has.
+    /// Returns the node's local data, which may be out of date.
     Stale,
 }
 

@@ -37,7 +37,7 @@ use stage::{Setup, Stage};
 /// Options of `raft-kv scenario`.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Scenario to play.
+    /// Scenario to run.
     #[arg(value_name = "NAME")]
     pub name: Name,
     /// Keep the servers' data in a new subdirectory of this directory. Without it, the data is temporary.
@@ -54,7 +54,7 @@ pub enum Name {
     /// One node of three can't win an election.
     #[value(name = "election-1")]
     Election1,
-    /// Two nodes of three can.
+    /// Two nodes of three elect a leader.
     #[value(name = "election-2")]
     Election2,
     /// Heartbeats keep followers from campaigning.

@@ -50,7 +50,7 @@ const CALLS: usize = 10;
 /// Options of `raft-kv torture`.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Duration, such as `30s`, `5m` or `1h`. The last round is finished.
+    /// Duration, such as `30s`, `5m` or `1h`. The last round runs to completion.
     #[arg(long = "for", default_value = "1m", value_name = "TIME", value_parser = seconds)]
     pub time: Duration,
     /// Choose the same faults as an earlier run [default: random].
@@ -62,8 +62,8 @@ pub struct Options {
     /// Inject only this fault. Repeat the option to allow several.
     #[arg(long, value_name = "FAULT")]
     pub fault: Vec<Fault>,
-    /// Save all requests of the HTTP API about keys, with their times in microseconds and their outcomes, as
-    /// lines of JSON for other checkers.
+    /// Save all HTTP requests for keys as JSON lines, with their outcomes and times in microseconds, for an
+    /// external linearizability checker.
     #[arg(long, value_name = "FILE")]
     pub histories: Option<PathBuf>,
 }
@@ -77,11 +77,11 @@ pub enum Fault {
     KillAll,
     /// Suspend a node for a moment.
     Pause,
-    /// Cut a node off from the others.
+    /// Partition a node from the others.
     CutOff,
-    /// Cut the way from one node to another, but not the way back.
+    /// Drop the traffic from one node to another, in one direction only.
     OneWay,
-    /// Cut all nodes off from each other for half a minute.
+    /// Partition all nodes from each other for half a minute.
     Apart,
     /// Transfer leadership.
     Transfer,

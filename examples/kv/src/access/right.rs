@@ -9,9 +9,9 @@ use clap::ValueEnum;
 pub(crate) enum Right {
     /// Read keys, values and the state of the cluster.
     Read,
-    /// Change keys.
+    /// Also change keys.
     Write,
-    /// Change the members and the leader.
+    /// Also administer the cluster: members, leader, quota and alarms.
     Admin,
 }
 

@@ -68,8 +68,7 @@ pub(crate) struct BackupOptions {
     pub(crate) server: Server,
     /// File to create, or - for standard output.
     pub(crate) file: PathBuf,
-    /// Save what this node has, without asking the others. Use it if a majority of the nodes is lost for
-    /// good. Acknowledged writes can be missing.
+    /// Back up this node's local data without contacting a majority. Acknowledged writes may be missing.
     #[arg(long)]
     pub(crate) stale: bool,
 }
@@ -81,8 +80,8 @@ pub(crate) struct RestoreOptions {
     pub(crate) server: Server,
     /// Backup to read, or - for standard input.
     pub(crate) file: PathBuf,
-    /// Restore although the cluster has keys already. Keys that aren't in the backup stay as they are,
-    /// and so do locks: keys that have a lease on both sides.
+    /// Restore even if the cluster has keys. Keys that aren't in the backup remain unchanged, and so do locks
+    /// (keys that have a lease in both the cluster and the backup).
     #[arg(long)]
     pub(crate) overwrite: bool,
     /// Continue just above the backup's revision, instead of far above it. Clients that have seen a later
@@ -111,27 +110,28 @@ pub(crate) struct ExportOptions {
     pub(crate) server: Server,
     #[command(flatten)]
     pub(crate) etcd: EtcdOptions,
-    /// Copy although etcd's revision is below this cluster's. Restart all clients that cache revisions then.
+    /// Export even if etcd's revision is below this cluster's. You must then restart all clients that cache
+    /// revisions.
     #[arg(long)]
     pub(crate) allow_lower_revision: bool,
 }
 
-/// The way to an etcd.
+/// Options for connecting to etcd.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct EtcdOptions {
-    /// Client URLs of etcd's members, separated by commas. If one fails, the next is asked.
+    /// Client URLs of etcd's members, separated by commas. If one fails, the next is tried.
     #[arg(long, required = true, value_delimiter = ',', value_name = "http://HOST:PORT,…")]
     pub(crate) etcd: Vec<String>,
-    /// Certificate of the authority that has signed etcd's certificates.
+    /// CA certificate for verifying etcd.
     #[arg(long, value_name = "FILE")]
     pub(crate) etcd_ca: Option<PathBuf>,
-    /// Client certificate to show to etcd.
+    /// Client certificate to present to etcd.
     #[arg(long, value_name = "FILE", requires = "etcd_key", requires = "etcd_ca")]
     pub(crate) etcd_cert: Option<PathBuf>,
     /// Private key of this certificate.
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     pub(crate) etcd_key: Option<PathBuf>,
-    /// User in etcd who may access all keys.
+    /// Name of an etcd user with access to all keys.
     #[arg(long, value_name = "NAME", requires = "etcd_password_file")]
     pub(crate) etcd_user: Option<String>,
     /// File with this user's password.
@@ -146,7 +146,8 @@ pub(crate) struct RecoverOptions {
     /// parts are merged. Stop these nodes first.
     #[arg(required = true, value_name = "DIR")]
     pub(crate) survivors: Vec<PathBuf>,
-    /// Data directory to create. Without it, the command only shows what the survivors have.
+    /// Data directory to create. Without it, the command only reports the survivors' log positions and
+    /// damage.
     #[arg(long, value_name = "NEW-DIR")]
     pub(crate) to: Option<PathBuf>,
     /// Accept that acknowledged writes can be missing.
@@ -175,7 +176,7 @@ pub(crate) struct Key {
 /// The servers to ask.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Server {
-    /// URLs of nodes, separated by commas. If one doesn't respond, the next is asked [default: the nodes of
+    /// URLs of nodes, separated by commas. If one doesn't respond, the next is tried [default: the nodes of
     /// your running `raft-kv cluster`, or else http://127.0.0.1:7001].
     #[arg(
         long,

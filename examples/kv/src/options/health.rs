@@ -14,7 +14,7 @@ pub(crate) struct HealthOptions {
     /// Check whether the node can serve clients, which needs a majority.
     #[arg(long)]
     pub(crate) ready: bool,
-    /// Check all members, and say how many more failures the cluster survives.
+    /// Check all members, and report how many more failures the cluster tolerates.
     #[arg(long, conflicts_with = "ready")]
     pub(crate) cluster: bool,
     /// Check whether the cluster keeps a healthy majority without this node.
@@ -42,7 +42,7 @@ pub(crate) struct MetricsOptions {
 pub(crate) struct FaultOptions {
     #[command(flatten)]
     pub(crate) server: Server,
-    /// Without any, the faults in force are listed.
+    /// Without arguments, the active faults are listed.
     #[command(flatten)]
     pub(crate) order: Option<Order>,
 }
@@ -52,6 +52,6 @@ pub(crate) struct FaultOptions {
 pub(crate) struct LogLevelOptions {
     #[command(flatten)]
     pub(crate) server: Server,
-    /// New level. It stays until the next start or reload. Without it, the current one is shown.
+    /// New level. It applies until the next start or reload. Without it, the current one is shown.
     pub(crate) level: Option<LogLevel>,
 }

@@ -9,8 +9,8 @@ use super::Server;
 pub(crate) struct LimitOptions {
     #[command(flatten)]
     pub(crate) server: Server,
-    /// New limit for both protocols, such as 8GiB or 500MB. Each node needs more memory than that. Without
-    /// it, the current limit and size are shown.
+    /// New quota for both protocols, such as 8GiB or 500MB. Each node needs more memory than that. Without
+    /// it, the current quota and size are shown.
     #[arg(value_parser = parse_size)]
     pub(crate) size: Option<u64>,
 }

@@ -17,7 +17,7 @@ pub(crate) struct Chosen {
     /// Id of the node.
     #[arg(value_name = "ID", value_parser = parse_id)]
     node: Option<NodeId>,
-    /// The same.
+    /// Id of the node (alternative form).
     #[arg(long = "id", aliases = ["to", "node"], value_name = "ID", value_parser = parse_id, hide = true)]
     flag: Option<NodeId>,
 }
@@ -38,22 +38,22 @@ impl fmt::Display for Chosen {
 /// The arguments of `raft-kv fault`.
 #[derive(Debug, Args)]
 struct Typed {
-    /// The fault, or its remedy.
+    /// Fault to inject or undo.
     #[arg(value_name = "ACTION", required = false)]
     action: Action,
     /// Id of the node. For links: all links from and to it.
     #[arg(value_name = "ID", conflicts_with = "node")]
     id: Option<u64>,
-    /// The same.
+    /// Id of the node (alternative form).
     #[arg(long, value_name = "ID", hide = true)]
     node: Option<u64>,
-    /// Node where the links start. Without it, they start anywhere.
+    /// Sending node of the affected links [default: all nodes].
     #[arg(long, value_name = "ID")]
     from: Option<u64>,
-    /// Node where the links end. Without it, they end anywhere.
+    /// Receiving node of the affected links [default: all nodes].
     #[arg(long, value_name = "ID")]
     to: Option<u64>,
-    /// Delay.
+    /// Delay of each message, for the fault `delay`.
     #[arg(long, value_name = "MS", value_parser = time::millis(1..=LONGEST))]
     ms: Option<u64>,
 }

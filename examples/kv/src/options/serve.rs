@@ -12,7 +12,7 @@ use crate::access::Grant;
 /// Options of `raft-kv serve`.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct ServeOptions {
-    /// File with these options, in the format TOML: `tick-ms = 100` for --tick-ms. Flags and environment
+    /// TOML configuration file, with lines such as `tick-ms = 100` for --tick-ms. Flags and environment
     /// variables override it.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
@@ -36,21 +36,21 @@ pub(crate) struct ServeOptions {
     /// HTTP address].
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port, requires = "etcd_addr")]
     pub(crate) advertise_etcd_addr: Option<String>,
-    /// Encrypt the connections of etcd's clients with this certificate [default: with --https, --raft-cert].
+    /// TLS certificate for the etcd port [default: with --https, --raft-cert].
     #[arg(long, value_name = "FILE", requires_all = ["etcd_addr", "etcd_key"])]
     pub(crate) etcd_cert: Option<PathBuf>,
     /// Private key of this certificate.
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     pub(crate) etcd_key: Option<PathBuf>,
-    /// Certificate of the authority that signs those of etcd's clients, in place of --raft-ca. Clients then
-    /// need a certificate or a token. Without --etcd-client, a certificate gives all rights.
+    /// CA certificate for verifying etcd's clients, instead of --raft-ca. Clients then need a certificate or
+    /// a token. Without --etcd-client, a certificate grants all permissions.
     #[arg(long, value_name = "FILE", requires = "etcd_addr")]
     pub(crate) etcd_client_ca: Option<PathBuf>,
-    /// Right of etcd's clients whose certificate has this common name, or `*` for any other (repeatable). For
-    /// example: write:kube-apiserver-etcd-client.
-    #[arg(long, value_name = "RIGHT:NAME", requires = "etcd_addr")]
+    /// Permission for etcd's clients whose certificate has this common name, or `*` for any other
+    /// (repeatable). For example: write:kube-apiserver-etcd-client.
+    #[arg(long, value_name = "PERMISSION:NAME", requires = "etcd_addr")]
     pub(crate) etcd_client: Vec<Grant>,
-    /// Refuse connections to --etcd-addr without a client certificate, also those of probes.
+    /// Refuse connections to --etcd-addr without a client certificate, including health probes.
     #[arg(long, requires = "etcd_addr")]
     pub(crate) etcd_require_cert: bool,
     /// Address to listen on for other nodes. They connect to the one that --cluster gives for this node.
@@ -60,8 +60,7 @@ pub(crate) struct ServeOptions {
     /// needn't list this node, which then joins as with --join.
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port)]
     pub(crate) advertise_raft_addr: Option<String>,
-    /// Encrypt the connections between nodes: certificate of the authority that signed all nodes'
-    /// certificates.
+    /// CA certificate for verifying other nodes. Enables mutual TLS between nodes.
     #[arg(long, value_name = "FILE", requires_all = ["raft_cert", "raft_key"])]
     pub(crate) raft_ca: Option<PathBuf>,
     /// This node's certificate, valid for the name node-ID.raft.
@@ -70,8 +69,8 @@ pub(crate) struct ServeOptions {
     /// Private key of this certificate.
     #[arg(long, value_name = "FILE", requires = "raft_ca")]
     pub(crate) raft_key: Option<PathBuf>,
-    /// Listen for other nodes without encryption although they run on other machines. Everyone who can reach
-    /// --raft-addr can then control the cluster.
+    /// Allow unencrypted connections from nodes on other machines. Anyone who can reach --raft-addr can then
+    /// control the cluster.
     #[arg(long, conflicts_with = "raft_ca")]
     pub(crate) plain_text: bool,
     /// All nodes, including this one: ID/HOST:PORT,ID/HOST:PORT,… The list of members matters only when the
@@ -82,18 +81,18 @@ pub(crate) struct ServeOptions {
     /// data directory is created.
     #[arg(long)]
     pub(crate) join: bool,
-    /// Assert that this node's data directory has lost nothing. A new cluster can then start although one of
+    /// Assert that this node's data directory has lost nothing. A new cluster can then start even if one of
     /// its nodes is missing. Check the other nodes first: if this one did lose data, acknowledged writes can
     /// be lost.
     #[arg(long, conflicts_with = "join")]
     pub(crate) vouch: bool,
     /// Declare that the data directory was restored from a copy. The node sets its files aside, and has no
-    /// vote until it has caught up. Without a label, it does so at each start. With one, only once: use a new
-    /// label for each restore.
+    /// vote until it has caught up. This happens once per label, so use a new label for each restore. Without
+    /// a label, it happens at every start.
     #[arg(long, value_name = "LABEL", conflicts_with = "vouch")]
     pub(crate) restored_copy: Option<Option<String>>,
-    /// This node's priority as a leader. Leadership moves to the voter with the highest, once that has been
-    /// healthy for ten seconds.
+    /// Leader priority. The voter with the highest priority becomes the leader once it has been healthy for
+    /// ten seconds.
     #[arg(long, default_value_t = 0, value_name = "N", allow_negative_numbers = true)]
     pub(crate) leader_priority: i32,
     /// Name of the cluster. Nodes with different names refuse each other's connections and data directories.
@@ -105,15 +104,15 @@ pub(crate) struct ServeOptions {
     /// Verify this many bytes of the data directory per second, in the background. 0 turns that off.
     #[arg(long, default_value_t = 4 << 20, value_name = "BYTES")]
     pub(crate) verify_rate: u64,
-    /// Encrypt clients' connections, with the certificate of --raft-cert.
+    /// Serve clients over TLS, with the certificate in --raft-cert.
     #[arg(long, requires = "raft_cert")]
     pub(crate) https: bool,
-    /// Serve clients without encryption although they are on other machines, for example behind a proxy that
-    /// encrypts.
+    /// Allow unencrypted connections from clients on other machines, for example behind a proxy that
+    /// terminates TLS.
     #[arg(long, conflicts_with = "https")]
     pub(crate) plain_http: bool,
-    /// Serve only clients with a token from this file. Each line has a right (`read`, `write` or `admin`), a
-    /// space and a token of at least 16 characters.
+    /// Serve only clients with a token from this file. Each line has a permission (`read`, `write` or
+    /// `admin`), a space and a token of at least 16 characters.
     #[arg(long, value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
     /// Another host name that clients use for this server, for example that of a load balancer (repeatable).
