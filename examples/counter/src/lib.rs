@@ -1,5 +1,6 @@
 //! A replicated counter. [`server`] has the event loop, which reaches the disk and the network only through
-//! two small traits. So `main.rs` runs it on real ones, and `tests/simulated` and `fuzz` on simulated ones.
+//! two small traits. `main.rs` implements them with files and TCP, while `tests/simulated` and `fuzz`
+//! simulate them.
 
 pub mod counter;
 pub mod files;

@@ -1,4 +1,4 @@
-//! Starts nodes in processes of their own, and talks to them. See the program for what the nodes do.
+//! Starts each node of the example in its own process, and sends it commands. Start reading at `main.rs`.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};

@@ -68,32 +68,32 @@
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
 //! | prefer a leader, and replace one that is slow or stuck | [`HostBuilder::leader_policy`] |
-//! | shorten the pause when a leader crashes or stops | [`HostBuilder::replace_lost_leaders`], [`Host::step_down`] |
-//! | follow changes | [`Host::events`] |
+//! | fail over faster when a leader crashes or stops | [`HostBuilder::replace_lost_leaders`], [`Host::step_down`] |
+//! | subscribe to changes of role and membership | [`Host::events`] |
 //! | test or fuzz your state machine under crashes | `simulation::simulate` |
 //! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
-//! | connect nodes through a network | [`Options::tls`], `certificates::Authority` |
-//! | offer the requests of operators in your own protocol | [`admin`], [`Host::administer`] |
+//! | use TLS between nodes | [`Options::tls`], `certificates::Authority` |
+//! | expose admin requests through your own protocol | [`admin`], [`Host::administer`] |
 //! | choose where log lines go | [`HostBuilder::log`], [`logging`] |
 //! | give a call a deadline | [`Host::write_with`], [`Host::read_with`] |
 //! | keep a rollback possible during an upgrade | [`Host::hold_upgrade`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
-//! | divide the data among many logs | [`Host::group`] |
-//! | check a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
+//! | shard the data across many Raft groups | [`Host::group`] |
+//! | check the health of a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
 //! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
 //! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
 //! | back up, restore, recover from a lost majority, or import a database | [`Host::backup`], [`backup`] |
-//! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` has without tokio |
+//! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` provides without tokio |
 //!
-//! Your state machine runs on threads of its own. A slow command or query delays its own group on that node,
-//! but no heartbeat, vote or other group.
+//! Your state machine runs on dedicated threads. A slow command or query delays its own group on that node,
+//! but doesn't delay heartbeats, votes or other groups.
 //!
 //! # Rules for operators
 //!
-//! * A new cluster elects its first leader once all of its initial members run. It can lose a node once
-//!   [`Host::ready`] has returned.
-//! * Use [`Options::new_cluster`] only at their first start. Use [`Options::join`] at every other start of
-//!   any node, so that lost disks never bootstrap a second cluster.
+//! * A new cluster elects its first leader once all of its initial voters are running. It tolerates a failure
+//!   once [`Host::ready`] has returned.
+//! * Use [`Options::new_cluster`] only at the first start of the initial voters. Use [`Options::join`] at
+//!   every other start of any node, so that lost disks never bootstrap a second cluster.
 //! * A node that starts from a copy of its data directory has forgotten votes and writes. Declare such a copy
 //!   with [`HostBuilder::restored_copy`].
 //!
@@ -102,8 +102,8 @@
 //! | feature | default | effect |
 //! |---|---|---|
 //! | `aws-lc-rs` | yes | encrypts the connections between nodes; compiles C code |
-//! | `ring` | no | the same with a library that builds faster, and supports fewer kinds of keys |
-//! | `certificates` | no | adds the module `certificates`, which issues them; needs one of the two above |
+//! | `ring` | no | encrypts them with ring, which builds faster but supports fewer kinds of keys |
+//! | `certificates` | no | adds the module `certificates`, which issues TLS certificates; needs one of the two above |
 //! | `faults` | yes | lets tests partition nodes, delay messages and record them |
 //! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
 

@@ -8,8 +8,8 @@
 //!
 //! * [`options`], [`config`]: the command line and the configuration file
 //! * [`web`]: connections, error responses, the page and the lab
-//! * [`access`]: rights, tokens and certificates
-//! * [`faults`]: faults that are injected on purpose
+//! * [`access`]: permissions, tokens and certificates
+//! * [`faults`]: fault injection
 //! * [`task`]: starts tasks
 
 #[global_allocator]

@@ -1,7 +1,7 @@
 //! Splits a group in two while clients write, as sharded databases do.
 //!
 //! Each group replicates the counters whose names are in its range. A split is a command in the group's log,
-//! so all replicas cut their state at the same point. The part from the split key on becomes the first
+//! so all replicas divide their state at the same point. The part from the split key on becomes the first
 //! snapshot of a new group.
 //!
 //! * [`State`]: the range and the counters of a group, and what a split does to them

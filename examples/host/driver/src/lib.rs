@@ -1,11 +1,12 @@
-//! The decisions and the log files of raft-host, for a runtime with your own threads, timers and network.
+//! The sans-IO driver and the write-ahead log of raft-host, for use with your own threads, timers and
+//! network.
 //!
 //! | to … | use |
 //! |---|---|
 //! | store the log and the snapshots of a bare `RawNode` | [`disk`] |
 //! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
-//! | begin a cluster from a backup, from survivors or from a database | [`backup`] |
-//! | check a node or a cluster | [`health`] |
+//! | bootstrap a cluster from a backup, from survivors or from a database | [`backup`] |
+//! | check the health of a node or a cluster | [`health`] |
 //! | keep the state in memory | [`StateMachine`] |
 //! | keep it in a database or in files | [`DurableMachine`] |
 //!
@@ -16,7 +17,7 @@
 //!
 //! | feature | default | effect |
 //! |---|---|---|
-//! | `tokio` | no | makes [`driver::oneshot`] tokio's module of that name; raft-host enables it |
+//! | `tokio` | no | uses tokio's channel for [`driver::oneshot`]; raft-host enables it |
 //! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
 
 mod address_book;

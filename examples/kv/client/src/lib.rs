@@ -1,13 +1,13 @@
-//! The client side of raft-kv: what its commands and the tests on real servers share.
+//! The client side of raft-kv, shared by its commands and by the tests on real servers.
 //!
 //! * [`bench`](mod@bench): measures throughput and latency
 //! * [`client`]: sends requests to a server
-//! * [`connect`]: opens the connections, encrypted or not
-//! * [`grpc`]: makes calls of etcd's protocol
+//! * [`connect`]: opens TCP and TLS connections
+//! * [`grpc`]: calls etcd's gRPC API
 //! * [`json_lines`]: reads streams of events
-//! * [`output`]: prints, although the reader may leave
+//! * [`output`]: prints to standard output, and tolerates a closed pipe
 //! * [`ports`]: reserves ports for servers on this machine
-//! * [`time`]: durations on the command line
+//! * [`time`]: parses durations on the command line
 
 pub mod bench;
 pub mod client;

@@ -1,15 +1,16 @@
-//! Accepts clients' connections for every protocol: their number, encryption and time limits, and the rules
-//! of HTTP that hold for every request.
+//! The connection layer for both of raft-kv's protocols: connection limits, TLS, timeouts, HTTP/1.1 and
+//! HTTP/2.
 //!
 //! Implement [`Protocol`], and call [`serve`] for each listener. All listeners of a process share one
 //! [`Pool`]. `fuzz/connections` has the fuzz target.
 //!
-//! * `files` divides the files that the process may open.
-//! * `slots` decides which connections are served when there are too many, and `pool` shares it.
+//! * `files` budgets the process's file descriptors.
+//! * `slots` decides which connections are served when there are too many, and `pool` shares the slots
+//!   between listeners.
 //! * `quota` limits the streams and the unsent bytes of all connections together.
-//! * `http1` and `http2` serve one connection. `transport` tells them apart.
-//! * `socket` closes connections without destroying the last response.
-//! * `rules` are the headers that HTTP demands of every request and response.
+//! * `http1` and `http2` serve one connection. `transport` detects the HTTP version.
+//! * `socket` closes connections gracefully, so that the last response isn't lost.
+//! * `rules` handles the headers that HTTP requires in every request and response.
 
 mod files;
 mod http1;

@@ -1,12 +1,11 @@
-//! Tests and measures real servers of raft-kv, each in a process of its own.
+//! Tests and measures real raft-kv servers, each in its own process.
 //!
-//! * [`scenario`]: explains Raft, and checks every claim
-//! * [`torture`]: breaks servers and their network, and checks all answers that clients get
+//! * [`scenario`]: demonstrates elections and replication, and checks them against the logs
+//! * [`torture`]: injects faults, and checks the clients' results for consistency
 //! * [`bench`](mod@bench): measures throughput and latency
 //!
-//! They are commands of the program `raft-kv`, because they start it again for each server.
-//! `torture` shares [`machines`] with the comparison in `fuzz/clients/faults`, and all tests share the
-//! [`launcher`].
+//! These are subcommands of `raft-kv`, because they run that same binary for each server. `torture` shares
+//! [`machines`] with the comparison in `fuzz/clients/faults`, and all tests share the [`launcher`].
 
 pub mod launcher;
 pub mod machines;

@@ -1,9 +1,9 @@
-//! The replicated state machine of `raft-kv`: what its nodes agree on, whichever protocol a client speaks.
+//! The replicated state machine of `raft-kv`, shared by the HTTP API and etcd's protocol.
 //!
 //! * [`command`]: the commands in the log
 //! * [`machine`]: the keys and values, their history, and the clients' sessions
-//! * [`ticker`]: the leader's measurement of the time that leases have used
-//! * [`backup`]: all of it in one file
+//! * [`ticker`]: advances the replicated clock that expires leases
+//! * [`backup`]: the backup file format
 
 pub mod backup;
 pub mod command;

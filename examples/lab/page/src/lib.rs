@@ -1,5 +1,5 @@
-//! The page that shows a cluster at work, and its frames. raft-lab re-exports these modules, and adds a
-//! simulated cluster.
+//! The web page that visualises a cluster, and the *frames* that it draws: the cluster's state at one moment
+//! each. raft-lab re-exports these modules, and adds a simulated cluster.
 
 pub mod collector;
 pub mod page;

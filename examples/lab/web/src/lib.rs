@@ -1,8 +1,8 @@
-//! The lab as WebAssembly: answers the requests of its page in the browser, as `raft-kv lab` does elsewhere.
+//! The lab as WebAssembly: handles the page's requests inside the browser, in place of `raft-kv lab`.
 //!
 //! `build` makes the page, and `README.md` explains how to use it. `answers.js` calls these functions: it
-//! passes a question byte by byte to [`push`], and reads the answer from the memory. So nothing here needs
-//! `unsafe` code, except the names of the functions, which must be unique in the program.
+//! passes a request byte by byte to [`push`], and reads the response from the module's memory. The only
+//! `unsafe` code is therefore the attribute that exports each function under its name.
 
 #![allow(unsafe_code)]
 
