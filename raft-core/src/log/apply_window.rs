@@ -85,7 +85,11 @@ impl ApplyWindow {
 
     /// Returns whether nothing may be handed out until the caller acknowledges something.
     pub(crate) fn is_paused(&self) -> bool {
-        self.paused || self.commit_sync == CommitSync::Awaited
+        self.paused || self.awaits_commit_sync()
+    }
+
+    pub(crate) fn awaits_commit_sync(&self) -> bool {
+        self.commit_sync == CommitSync::Awaited
     }
 
     /// Returns how many encoded bytes the next batch may have. A single entry may always exceed this.

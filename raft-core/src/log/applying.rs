@@ -14,6 +14,11 @@ impl<S: Storage> RaftLog<S> {
         self.apply_window.sync_changes((self.committed > self.applied).then_some(self.committed));
     }
 
+    /// Returns whether the next entry to apply is a membership change whose commit index is being written.
+    pub(crate) fn awaits_commit_sync(&self) -> bool {
+        self.apply_window.awaits_commit_sync()
+    }
+
     /// Returns the range of committed entries that may be handed out to apply now.
     pub(crate) fn to_apply(&self) -> Range<Index> {
         let waits_for_snapshot = self.tail.snapshot().is_some() || !self.snapshot_request.is_zero();

@@ -1,6 +1,8 @@
 //! Nodes that respond and yet make no progress, and clusters that are merely slow.
 
-use raft_core::{Body, Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus};
+use raft_core::{
+    Body, ConfChangeV2, Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus,
+};
 
 use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;
@@ -102,7 +104,7 @@ fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
         Body::Heartbeat(heartbeat) => message.to == id(1) && heartbeat.commit.get() > 1,
         body => message.from == id(2) && matches!(body, Body::AppendEntriesReply(_)),
     });
-    cluster.propose_change(2, raft_core::ConfChangeV2::add_voter(id(3)));
+    cluster.propose_change(2, ConfChangeV2::add_voter(id(3)));
     cluster.settle();
     cluster.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
     cluster.settle();
@@ -125,6 +127,34 @@ fn a_leader_whose_disk_hangs_gives_way_although_its_followers_always_write() {
     cluster.set_disk(1, Disk::Held);
     run_slowly(&mut cluster, &[2, 3], 2, |cluster, now| now < 60 && cluster.propose(1, "x").is_ok());
     assert_eq!(cluster.role(1), RoleKind::Follower);
+}
+
+/// Commits a change on node 1, whose disk hangs when it has written the entry, but not its commit index.
+fn hang_before_applying(voters: &[u64], learners: &[u64], change: ConfChangeV2) -> Cluster {
+    let mut cluster = Cluster::of(voters, learners, asynchronous);
+    cluster.elect(1);
+    cluster.commit_without_applying(1, change);
+    assert_eq!((cluster.commit(1), cluster.node(1).applied_index()), (2, index(1)));
+    cluster
+}
+
+/// No later entry reveals the hung disk if the limit on uncommitted bytes refuses all proposals.
+#[test]
+fn a_leader_that_cannot_sync_the_commit_index_of_a_change_gives_way() {
+    assert_replaced(&mut hang_before_applying(&[1, 2, 3], &[], ConfChangeV2::add_learner(id(4))));
+}
+
+#[test]
+fn a_leader_gives_way_if_only_the_voters_before_a_committed_change_need_it() {
+    let mut cluster = hang_before_applying(&[1, 2], &[3], ConfChangeV2::add_voter(id(3)));
+    cluster.propose(1, "stuck").unwrap();
+    assert_replaced(&mut cluster);
+}
+
+#[test]
+fn a_leader_stays_if_the_voters_before_and_after_a_committed_change_need_it() {
+    let mut cluster = hang_before_applying(&[1, 2], &[], ConfChangeV2::add_learner(id(3)));
+    assert_eq!(ticks_in_office(&mut cluster), 200);
 }
 
 /// Node 1 has the longest log and the shortest timeout, so it would win every election.
@@ -377,7 +407,7 @@ fn a_transfer_stops_no_writes_until_an_unresponsive_target_responds() {
 fn a_transfer_succeeds_once_its_target_has_applied_a_membership_change() {
     let mut cluster = Cluster::of(&[1, 2, 3], &[4], |_| {});
     cluster.elect(1);
-    cluster.propose_change(1, raft_core::ConfChangeV2::add_voter(id(4)));
+    cluster.propose_change(1, ConfChangeV2::add_voter(id(4)));
     cluster.deliver_if(is_append);
     cluster.set_disk(3, Disk::Held);
     cluster.settle();

@@ -9,10 +9,13 @@
 //! leader only if the remaining voters are a quorum without it. Unresponsive voters are among these, because
 //! they may be partitioned from the leader alone.
 
+use alloc::boxed::Box;
+
 use bytes::Bytes;
 use raft_proto::{Heartbeat, Index, LogPosition};
 
 use super::Leader;
+use crate::membership::PendingChange;
 use crate::progress::{Progress, Promises};
 use crate::raft::common::{BUSY_QUERY, Common};
 use crate::storage::Storage;
@@ -28,6 +31,8 @@ const MIN_LINK_BYTES: u64 = 128 << 10;
 enum Awaited {
     /// Its own write of an entry that a quorum has.
     Disk,
+    /// Its own write of the commit index, without which it can't apply a membership change.
+    CommitSync,
     /// A quorum for an entry.
     Entry,
     /// A second commit group for an entry that a quorum has.
@@ -95,6 +100,8 @@ impl Leader {
         let is_held = || self.progress.committed_index(common.membership.voters()) >= Some(next);
         if durable < committed {
             Some((Awaited::Disk, durable.next().get()))
+        } else if common.log.awaits_commit_sync() {
+            Some((Awaited::CommitSync, common.log.delivered().next().get()))
         } else if committed < last {
             let what = if common.groups.is_some() && is_held() { Awaited::Group } else { Awaited::Entry };
             Some((what, next.get()))
@@ -126,6 +133,15 @@ impl Leader {
         let inherited = self.change_before(common, self.term_start);
         common.membership.voters().is_quorum(is_free)
             || inherited.is_some_and(|change| change.voters.is_quorum(|id| id == common.id() || is_free(id)))
+            || self.committed_change(common).is_some_and(|change| change.voters.is_quorum(is_free))
+    }
+
+    /// Returns the committed change of the voters that other nodes may have applied before this one.
+    fn committed_change<S: Storage>(&self, common: &Common<S>) -> Option<Box<PendingChange>> {
+        if !self.has_pending_conf_change(common) {
+            return None;
+        }
+        common.pending_change(common.log.committed().min(self.pending_conf_index)).ok()?
     }
 
     /// Returns whether this leader has waited for the same thing for a whole election timeout.
