@@ -220,10 +220,11 @@ impl<P: Parts> Node<P> {
         config.seed = config.seed.wrapping_add(u64::from(self.incarnation));
         self.windows = windows_of(&config);
         self.second_group = None;
-        let mut raw =
-            RawNode::builder(config).sync_changes(true).start(self.disk.clone()).or_else(|error| {
-                broken(Invariant::FaithfulRestart, format!("node {} can't start: {error}", self.id))
-            })?;
+        let skips_replies = config.seed & 1 == 1;
+        let builder = RawNode::builder(config).sync_changes(true).skip_commit_replies(skips_replies);
+        let mut raw = builder.start(self.disk.clone()).or_else(|error| {
+            broken(Invariant::FaithfulRestart, format!("node {} can't start: {error}", self.id))
+        })?;
         if self.vouched {
             raw.vouch_for_storage();
         }

@@ -43,6 +43,15 @@ struct ForwardedRead {
     since: u64,
 }
 
+/// Returns whether an empty append that has raised the commit index needs no reply: this node acknowledged
+/// the entries when their leader sent them, and all of them are committed. A leader that still lacks the
+/// acknowledgement repeats the append, which then commits nothing new and is answered.
+fn may_skip_reply<S: Storage>(common: &Common<S>, append: &AppendEntries) -> bool {
+    common.election.skips_commit_replies
+        && append.prev == LogPosition::new(common.term(), append.commit)
+        && common.standing() == Standing::Full
+}
+
 impl Follower {
     pub(crate) fn of(leader: Option<NodeId>) -> Follower {
         Follower { leader, ..Follower::default() }
@@ -92,7 +101,10 @@ impl Follower {
                 if common.membership.is_empty() {
                     common.request_first_configuration(from);
                 }
-                common.log.commit_to(append.commit.min(last));
+                let has_committed = common.log.commit_to(append.commit.min(last));
+                if has_committed && last == append.prev.index && may_skip_reply(common, append) {
+                    return;
+                }
                 last
             }
             AppendPlan::Reject { hint } => {

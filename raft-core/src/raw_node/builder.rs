@@ -40,6 +40,7 @@ pub struct NodeBuilder<S> {
     sync_changes: bool,
     verify_storage: bool,
     ignore_gray_failures: bool,
+    skip_commit_replies: bool,
     commit_groups: Option<BTreeMap<NodeId, u64>>,
     /// Lets the compiler infer the `S` in `RawNode::builder` from the argument of `start`.
     storage: PhantomData<fn(S)>,
@@ -52,6 +53,7 @@ impl<S: Storage> NodeBuilder<S> {
             vouch_for_storage: false,
             vouch_for_peers: false,
             ignore_gray_failures: false,
+            skip_commit_replies: false,
             sync_changes: config.check_quorum_each_tick
                 || config.batch_messages
                 || config.step_down_on_removal,
@@ -87,6 +89,16 @@ impl<S: Storage> NodeBuilder<S> {
     /// [`Config::like_etcd`]. Default false. For layers that imitate another library.
     pub fn ignore_gray_failures(self, ignore: bool) -> Self {
         NodeBuilder { ignore_gray_failures: ignore, ..self }
+    }
+
+    /// Sets whether a follower omits its reply to an append that only commits the entries which it has
+    /// already acknowledged. A single proposal then takes three messages per follower instead of four.
+    /// Default false.
+    ///
+    /// The leader needs no setting, so the nodes of a cluster may differ. If the earlier acknowledgement was
+    /// lost, the leader learns the follower's match index with the next entry or within two heartbeats.
+    pub fn skip_commit_replies(self, skip: bool) -> Self {
+        NodeBuilder { skip_commit_replies: skip, ..self }
     }
 
     /// Assigns nodes to groups, such as zones, so that an entry is committed only when two groups hold it. By
@@ -148,6 +160,7 @@ impl<S: Storage> NodeBuilder<S> {
         }
         node.set_commit_groups(self.commit_groups);
         node.raft.common.election.ignores_gray_failures = self.ignore_gray_failures;
+        node.raft.common.election.skips_commit_replies = self.skip_commit_replies;
         Ok(node)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ConfChangeKind, Config, ConfigError, Payload, RoleKind, VoteReply};
+use raft_core::{ConfChangeKind, Config, ConfigError, Payload, RawNode, RoleKind, VoteReply};
 
 use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
 use crate::helpers::*;
@@ -150,6 +150,56 @@ fn skip_commit_broadcast_delays_the_commit_index() {
         cluster.round();
         assert_eq!(cluster.commit(3), 2, "the heartbeat has the commit index");
     }
+}
+
+/// Three voters with `skip_commit_replies`, of which node 1 leads.
+fn skipping_commit_replies() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    for n in 1..=3 {
+        let builder = RawNode::builder(Config::new(id(n), 0)).vouch_for_storage(true);
+        *cluster.node_mut(n) = builder.skip_commit_replies(true).start(cluster.disk(n).clone()).unwrap();
+    }
+    cluster.elect(1);
+    cluster
+}
+
+#[test]
+fn skip_commit_replies_saves_one_message_per_follower() {
+    let mut ordinary = Cluster::new(3);
+    ordinary.elect(1);
+    for (mut cluster, messages) in [(ordinary, 8), (skipping_commit_replies(), 6)] {
+        cluster.sent.clear();
+        cluster.propose(1, "x").unwrap();
+        cluster.settle();
+        assert_eq!(cluster.sent.len(), messages);
+        assert_eq!([1, 2, 3].map(|n| cluster.applied(n)), [["x"]; 3]);
+    }
+}
+
+#[test]
+fn skip_commit_replies_still_repeats_a_lost_acknowledgement() {
+    for probes in [false, true] {
+        let mut cluster = skipping_commit_replies();
+        cluster.lose_if(|message| message.from == id(3));
+        cluster.propose(1, "x").unwrap();
+        cluster.settle();
+        assert_eq!((cluster.commit(3), cluster.peer(1, 3).match_index), (2, index(1)));
+        if probes {
+            cluster.node_mut(1).report_unreachable(id(3));
+        }
+        cluster.lose_if(|_| false);
+        cluster.round();
+        assert_eq!(cluster.peer(1, 3).match_index, index(2));
+    }
+}
+
+#[test]
+fn skip_commit_replies_keeps_a_reply_that_may_commit_more() {
+    let mut cluster = skipping_commit_replies();
+    cluster.step(message(1, 3, 1, append(at(1, 1), entries(2, &[1, 1]), 1))).unwrap();
+    cluster.sent.clear();
+    cluster.step(message(1, 3, 1, append(at(1, 3), entries(4, &[]), 2))).unwrap();
+    assert_eq!(cluster.sent, [message(3, 1, 1, accepted(3))]);
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(crate) struct ElectionState {
     pub(crate) trusts_peers: bool,
     /// Whether the caller has switched the rules against gray failures off.
     pub(crate) ignores_gray_failures: bool,
+    /// Whether the caller has switched off the replies to appends that only commit.
+    pub(crate) skips_commit_replies: bool,
     changed: bool,
 }
 
@@ -44,9 +46,11 @@ impl Hash for ElectionState {
             provenance,
             trusts_peers,
             ignores_gray_failures,
+            skips_commit_replies,
             changed: _,
         } = self;
-        (term, vote, standing, provenance, trusts_peers, ignores_gray_failures).hash(state);
+        (term, vote, standing, provenance, trusts_peers, ignores_gray_failures, skips_commit_replies)
+            .hash(state);
     }
 }
 
@@ -60,6 +64,7 @@ impl ElectionState {
             provenance: Provenance::Unknown,
             trusts_peers: false,
             ignores_gray_failures: false,
+            skips_commit_replies: false,
             changed: false,
         }
     }
