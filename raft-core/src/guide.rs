@@ -1,33 +1,32 @@
-//! A guide for people who build a service on this crate.
+//! [Checklist]: crate::guide::duties
+//! [Coming from etcd]: crate::guide::from_etcd
+//! [Coming from raft-rs]: crate::guide::from_raft_rs
+//! [Fuzzing]: crate::guide::fuzzing
+//! [Glossary]: crate::guide::glossary
+//! [Logging]: crate::guide::logging
+//! [Many groups]: crate::guide::many_groups
+//! [Membership]: crate::guide::membership
+//! [Network]: crate::guide::network
+//! [Reads]: crate::guide::reads
+//! [Storage]: crate::guide::storage
+//! [Testing]: crate::guide::testing
+//! [The loop]: crate#the-loop
+//! [Without std]: crate::guide::no_std
+//! [Your first service]: crate::guide::first_service
+//! [`COMPATIBILITY.md`]: crate::guide#files-in-the-repository
+//! [`examples/counter`]: crate::guide#files-in-the-repository
+//! [`examples/host`]: crate::guide#files-in-the-repository
+//! [`examples`]: crate::guide#files-in-the-repository
+//! [`fuzz/proof`]: crate::guide#files-in-the-repository
+//! [`fuzz`]: crate::guide#files-in-the-repository
+//! [`raft-core/BENCHMARKS.md`]: crate::guide#files-in-the-repository
+//! [raft-host]: crate::guide#files-in-the-repository
 //!
-//! Start with [`first_service`]. Read [`storage`] and [`network`] before you run on more than one machine,
-//! and [`membership`] before you replace one. The other chapters can wait until you need them.
-//!
-//! | chapter | contents |
-//! |---|---|
-//! | [`first_service`] | a replicated counter: three nodes, a restart, a snapshot, a fourth node |
-//! | [`storage`] | what to write and when to sync, compaction, testing your `Storage` |
-//! | [`network`] | what the transport must do, and what it needn't |
-//! | [`reads`] | linearizable reads, leases, stale reads |
-//! | [`membership`] | adding, removing and replacing machines; lost disks |
-//! | [`duties`] | the checklist for your event loop |
-//! | [`fuzzing`] | cargo-fuzz runs your loop, and names each neglected duty |
-//! | [`logging`] | slog and tracing; an election and a write, step by step |
-//! | [`many_groups`] | many Raft groups in one process |
-//! | [`testing`] | your storage and your state machine in a simulated cluster |
-//! | [`no_std`] | programs without an operating system |
-//! | [`from_etcd`] | for users of etcd's Go library; clusters with nodes of both kinds |
-//! | [`from_raft_rs`] | for users of tikv's library |
-//!
-//! If you don't want to write the disk and network code yourself, use `raft-host` in `examples/host`: it runs
-//! a state machine as a replicated service. It includes the log files, encrypted connections, snapshots,
-//! state in a database, writes on any node, and writes that take effect exactly once.
-//!
-//! `examples/counter` in the repository puts the first three chapters together: three processes that survive
-//! `kill -9`. It is the template to copy.
+#![doc = include_str!("../guide/README.md")]
 
 // The text is in `guide/NAME.md`, with links for a repository browser. A chapter's module defines the same
-// links for rustdoc first, because the first definition wins.
+// links for rustdoc first, because the first definition wins. `the_loop.md` is part of the crate's front
+// page.
 
 pub mod duties;
 // Its blocks are the parts of `examples/four.rs`. `tests/it/guide.rs` compares them.
@@ -36,6 +35,7 @@ pub mod first_service;
 pub mod from_etcd;
 pub mod from_raft_rs;
 pub mod fuzzing;
+pub mod glossary;
 #[cfg(any(not(doctest), feature = "slog"))]
 pub mod logging;
 pub mod many_groups;
@@ -44,7 +44,8 @@ pub mod membership;
 pub mod network;
 pub mod no_std;
 pub mod reads;
+// The examples of these two chapters need raft-sim, so that crate's documentation tests run them.
+#[cfg(not(doctest))]
 pub mod storage;
-// Its examples need raft-sim, so the documentation tests of that package run them.
 #[cfg(not(doctest))]
 pub mod testing;

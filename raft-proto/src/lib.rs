@@ -1,11 +1,12 @@
 //! Raft's messages and persistent types, with their protobuf encoding.
 //!
-//! The crate has two layers (see `raft-core/ARCHITECTURE.md`):
+//! The crate has two layers:
 //!
-//! * Plain Rust types, with one struct for each RPC. Invalid values can't be expressed: an absent node is
-//!   `None` rather than zero, a reply is an enum, and a membership change is already decoded.
-//! * With the feature `wire`, their protobuf encoding. It is compatible with etcd's `raftpb`, so nodes of
-//!   both kinds can form one cluster.
+//! * Plain Rust types, with a variant of [`Body`] for each of Raft's messages. They rule out many invalid
+//!   values: an absent node is `None` rather than zero, and a membership change is already decoded.
+//!   raft-core's own additions to the protocol travel in the context fields of these messages.
+//! * With the feature `wire`, their protobuf encoding. It is compatible with etcd's `raftpb`, so raft-core
+//!   and etcd nodes can form a mixed cluster.
 //!
 //! `raft-core` uses only the plain types. The feature `prost` adds the module `raftpb`, for your own `.proto`
 //! files, and `proptest` adds the module `strategy`, for property tests.

@@ -1,14 +1,15 @@
 //! Simulates clusters of raft-core nodes, and tests your own storage and state machine in them.
 //!
 //! A simulation runs real [`RawNode`](raft_core::RawNode)s on a simulated [`network`] with simulated
-//! [`disk`]s, clocks and clients. One `u64`, the seed, decides everything: running a seed again gives exactly
-//! the same run. After every event the [`oracle`] checks every [`Invariant`](invariant::Invariant). At the
-//! end a bare majority is repaired, then everything, and each time the cluster must make progress.
+//! [`disk`]s, clocks and clients. It is deterministic: the same `u64` seed always gives the same run. After
+//! every event, the [`oracle`] checks every [`Invariant`](invariant::Invariant). At the end, the simulator
+//! checks liveness: the cluster must make progress with only a bare majority healthy, and again with all
+//! nodes healthy.
 //!
 //! # Test your own state machine and storage
 //!
 //! [`run_with`] runs nodes with your own state machine, your own storage, or both. Implement
-//! [`Parts`](parts::Parts) to say how they are made. A state machine implements
+//! [`Parts`](parts::Parts) to construct them. A state machine implements
 //! [`StateMachine`](parts::StateMachine). A storage implements
 //! [`StorageUnderTest`](storage_suite::StorageUnderTest), which also lets [`storage_suite::check`] test it
 //! alone. Use `()` for the one that you don't want to test. `examples/host/tests/it/simulated` tests a
@@ -92,8 +93,8 @@
 //! A failure contains the seed, the violated invariant and the last events. [`Failure::shrink_with`] searches
 //! for a short schedule that still fails.
 //!
-//! [`simulation::run_bytes_with`] runs the same parts, but a fuzzer's bytes decide what happens. The module
-//! [`program`] tests your event loop, too, from a seed or from bytes.
+//! [`simulation::run_bytes_with`] lets a fuzzer choose the faults instead of a seed. To test your event loop
+//! as well, use the module [`program`]. The chapters on testing and fuzzing in raft-core's guide show both.
 
 pub mod choices;
 pub mod cluster;
@@ -116,7 +117,11 @@ pub mod violation;
 
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};
 
-/// The chapter of raft-core's guide whose examples need this package.
+/// The chapters of raft-core's guide whose examples need this crate.
 #[cfg(doctest)]
-#[path = "../../../raft-core/src/guide/testing.rs"]
-mod guide;
+mod guide {
+    #[doc = include_str!("../../../raft-core/guide/storage.md")]
+    mod storage {}
+    #[doc = include_str!("../../../raft-core/guide/testing.md")]
+    mod testing {}
+}

@@ -1,7 +1,10 @@
 //! [`Pending`]: crate::Pending
 //! [`compaction_index`]: crate::Inspect::compaction_index
+//! [`examples/counter`]: crate::guide#files-in-the-repository
+//! [`fuzz/mistakes/mistakes.txt`]: crate::guide#files-in-the-repository
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [fuzzer]: super::fuzzing
+//! [glossary]: super::glossary
 //! [operator]: super::membership#never-do-this
 //! [transport]: super::network
 //!

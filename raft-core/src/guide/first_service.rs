@@ -3,14 +3,17 @@
 //! [`Pending`]: crate::Pending
 //! [`ProposeError::NotLeader`]: crate::ProposeError::NotLeader
 //! [`Ready`]: crate::Ready
-//! [`Standing`]: crate::Standing
+//! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`propose`]: crate::RawNode::propose
 //! [`snapshot_needed`]: crate::Ready::snapshot_needed
-//! [crate documentation]: crate#the-loop
+//! [full standing]: super::glossary#full-standing
 //! [how much it may remove]: super::storage#compaction
 //! [lost its disk]: super::membership#a-lost-disk
 //! [network]: super::network
+//! [outcome of each proposal]: crate#outcome-of-a-proposal
 //! [reads]: super::reads
+//! [resumes after that index]: super::storage#restarting
 //! [storage]: super::storage
+//! [the loop]: crate#the-loop
 //!
 #![doc = include_str!("../../guide/first_service.md")]

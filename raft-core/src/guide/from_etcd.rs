@@ -1,3 +1,4 @@
+//! [`COMPATIBILITY.md`]: crate::guide#files-in-the-repository
 //! [`Config::like_etcd`]: crate::Config::like_etcd
 //! [`Config::new(id, seed)`]: crate::Config::new
 //! [`Config`]: crate::Config
@@ -29,8 +30,10 @@
 //! [`check_quorum_each_tick = false`]: crate::Config::check_quorum_each_tick
 //! [`check_quorum`]: crate::Config::check_quorum
 //! [`election_ticks`]: crate::Config::election_ticks
+//! [`examples/host/examples/threads.rs`]: crate::guide#files-in-the-repository
 //! [`forget_leader`]: crate::RawNode::forget_leader
 //! [`forward_proposals`]: crate::Config::forward_proposals
+//! [`fuzz/conformance/DIVERGENCES.md`]: crate::guide#files-in-the-repository
 //! [`has_ready`]: crate::RawNode::has_ready
 //! [`heartbeat_ticks`]: crate::Config::heartbeat_ticks
 //! [`lease_reads`]: crate::Config::lease_reads
@@ -62,8 +65,11 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_peers`]: crate::RawNode::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
-//! [more limits]: super::network#beside-older-nodes
+//! [full standing]: super::glossary#full-standing
+//! [more assumptions]: super::network#mixed-clusters
 //! [no progress]: super::network#gray-failures
 //! [nodes that lost their disk]: super::membership#a-lost-disk
+//! [provisional]: super::glossary#provisional
+//! [roll call]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/from_etcd.md")]

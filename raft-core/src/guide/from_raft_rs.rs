@@ -23,6 +23,7 @@
 //! [`campaign`]: crate::RawNode::campaign
 //! [`cancel_snapshot_request()`]: crate::RawNode::cancel_snapshot_request
 //! [`election_ticks`]: crate::Config::election_ticks
+//! [`examples/raft-rs`]: crate::guide#files-in-the-repository
 //! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`has_applied_in_term`]: crate::Inspect::has_applied_in_term
 //! [`has_committed_in_term`]: crate::Inspect::has_committed_in_term
@@ -61,5 +62,6 @@
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [catches up]: super::membership#a-lost-disk
 //! [first service]: super::first_service
+//! [full standing]: super::glossary#full-standing
 //!
 #![doc = include_str!("../../guide/from_raft_rs.md")]

@@ -6,6 +6,7 @@
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [`why_read_waits`]: crate::Inspect::why_read_waits
-//! [provisional]: super::membership#a-lost-disk
+//! [provisional]: super::glossary#provisional
+//! [roll call]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/logging.md")]

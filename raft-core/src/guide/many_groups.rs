@@ -3,6 +3,7 @@
 //! [`MemoryStorage::joining`]: crate::MemoryStorage::joining
 //! [`RawNode`]: crate::RawNode
 //! [`election_ticks`]: crate::Config::election_ticks
+//! [`examples/split`]: crate::guide#files-in-the-repository
 //! [`heartbeat_ticks`]: crate::Config::heartbeat_ticks
 //! [`lease_reads`]: crate::Config::lease_reads
 //! [`max_inflight_bytes`]: crate::Config::max_inflight_bytes

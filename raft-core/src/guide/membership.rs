@@ -5,6 +5,7 @@
 //! [`Invalid`]: crate::ConfChangeRefusal::Invalid
 //! [`MemoryStorage::joining`]: crate::MemoryStorage::joining
 //! [`apply_conf_change`]: crate::RawNode::apply_conf_change
+//! [`fuzz/proof`]: crate::guide#files-in-the-repository
 //! [`propose_conf_change`]: crate::RawNode::propose_conf_change
 //! [`seed`]: crate::Config::seed
 //! [`standing`]: crate::BasicStatus::standing
@@ -13,7 +14,10 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
-//! [older nodes]: super::network#beside-older-nodes
+//! [fence]: super::glossary#fence
+//! [full standing]: super::glossary#full-standing
+//! [mixed cluster]: super::network#mixed-clusters
 //! [one node must stop]: super::network#receiving
+//! [provisional]: super::glossary#provisional
 //!
 #![doc = include_str!("../../guide/membership.md")]

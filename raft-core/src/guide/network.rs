@@ -1,8 +1,10 @@
+//! [`COMPATIBILITY.md`]: crate::guide#files-in-the-repository
 //! [`Config::like_etcd`]: crate::Config::like_etcd
 //! [`InstallSnapshot`]: crate::InstallSnapshot
 //! [`Snapshot::data`]: crate::Snapshot::data
 //! [`Unreadable`]: crate::StorageError::Unreadable
 //! [`context`]: crate::ConfChangeV2::context
+//! [`examples/tonic`]: crate::guide#files-in-the-repository
 //! [`is_fatal_for_sender`]: crate::StepError::is_fatal_for_sender
 //! [`is_fatal`]: crate::StepError::is_fatal
 //! [`late_messages`]: crate::Inspect::late_messages
@@ -16,7 +18,10 @@
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
 //! [`why_paused`]: crate::Inspect::why_paused
-//! [commit group]: crate::RawNode::set_commit_groups
-//! [lost its disk]: super::membership#a-lost-disk
+//! [a mixed cluster with etcd]: super::from_etcd#a-mixed-cluster-with-etcd
+//! [commit group]: super::glossary#commit-group
+//! [fences]: super::glossary#fence
+//! [lost disks]: super::membership#a-lost-disk
+//! [roll calls]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/network.md")]

@@ -1,6 +1,7 @@
 //! [Safety depends]: crate::Config::seed
 //! [`Ready`]: crate::Ready
 //! [`Storage`]: crate::Storage
+//! [`examples/no-std`]: crate::guide#files-in-the-repository
 //! [`tick`]: crate::RawNode::tick
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
 //! [send snapshots in pieces]: super::network#snapshots

@@ -12,17 +12,18 @@
 //! [`Storage`]: crate::Storage
 //! [`catching_up`]: crate::HardState::catching_up
 //! [`compaction_index`]: crate::Inspect::compaction_index
-//! [`membership`]: super::membership#a-lost-disk
+//! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`must_sync`]: crate::Ready::must_sync
-//! [`network`]: super::network#snapshots
 //! [`persist`]: crate::MemoryStorage::persist
 //! [`raft_core::proto::wire`]: crate#features
 //! [`ready()`]: crate::RawNode::ready
 //! [`snapshot_needed`]: crate::Ready::snapshot_needed
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [`why_paused`]: crate::Inspect::why_paused
-//! [a test with crashes]: super::testing
-//! [testing]: super::testing
-//! [the crate documentation]: crate#writing-in-the-background
+//! [a lost disk]: super::membership#a-lost-disk
+//! [a test with crashes]: super::fuzzing
+//! [storage test kit]: super::testing#test-a-storage
+//! [transfer the file separately]: super::network#snapshots
+//! [write in the background]: crate#writing-in-the-background
 //!
 #![doc = include_str!("../../guide/storage.md")]

@@ -15,25 +15,35 @@ fn the_first_service_is_the_example_four() {
 }
 
 #[test]
-fn the_storage_is_the_one_that_the_test_kit_checks() {
-    let tables = include_str!("../../src/guide/storage/tables.rs");
-    assert!(code_blocks(include_str!("../../guide/storage.md")).contains(&tables));
+fn each_chapter_is_in_the_index_and_hides_no_code() {
+    let index = include_str!("../../guide/README.md");
+    for chapter in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("guide")).unwrap() {
+        let chapter = chapter.unwrap();
+        let name = chapter.file_name().into_string().unwrap();
+        assert!(name == "README.md" || index.contains(&format!("]: {name}\n")), "add {name} to the index");
+        let code = code_blocks(&fs::read_to_string(chapter.path()).unwrap()).concat();
+        let hidden = code.lines().find(|line| line.trim_start().starts_with("# "));
+        assert_eq!(hidden, None, "only rustdoc hides this line of {name}");
+    }
 }
 
 #[test]
 fn each_link_to_a_file_resolves_and_has_a_target_for_rustdoc() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("guide");
     for chapter in fs::read_dir(&guide).unwrap().map(|entry| entry.unwrap().path()) {
-        let module = guide.join("../src/guide").join(chapter.file_name().unwrap()).with_extension("rs");
+        let module = guide.join(match chapter.file_stem().unwrap().to_str().unwrap() {
+            "README" => "../src/guide.rs".to_owned(),
+            "the_loop" => "../src/lib.rs".to_owned(),
+            name => format!("../src/guide/{name}.rs"),
+        });
         let (text, module) =
             (fs::read_to_string(&chapter).unwrap(), fs::read_to_string(module).unwrap_or_default());
         let links = text.lines().filter_map(|line| line.strip_prefix('[')?.split_once("]: "));
         for (label, target) in links.filter(|(_, target)| !target.contains([':', ' '])) {
             let (file, heading) = target.split_once('#').unwrap_or((target, ""));
-            let found = fs::read_to_string(guide.join(file)).is_ok_and(|page| {
-                heading.is_empty()
-                    || page.to_lowercase().replace(' ', "-").contains(&format!("#-{heading}\n"))
-            });
+            let page = fs::read_to_string(guide.join(file)).unwrap_or_default();
+            let has_heading = page.to_lowercase().replace(' ', "-").contains(&format!("#-{heading}\n"));
+            let found = guide.join(file).exists() && (heading.is_empty() || has_heading);
             assert!(found, "{chapter:?} links to {target}, which doesn't exist");
             assert!(
                 module.contains(&format!("[{label}]: ")),

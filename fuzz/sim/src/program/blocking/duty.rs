@@ -37,7 +37,7 @@ duties! {
     NewSeed "new-seed"
         "Give the node a new random seed at each start."
     BootstrapOnce "bootstrap-once"
-        "Name the initial voters only in a new cluster. Any other empty disk names no members, and you \
+        "Name the initial voters only in a new cluster. Start any other empty disk without members, and \
          don't vouch for it."
     RestoreAtStart "restore-at-start"
         "Start with the whole state of the stored snapshot, and set `Config::applied` to its index."
