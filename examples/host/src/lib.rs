@@ -150,6 +150,10 @@ pub use transport::{LinkFault, LinkFaults, Recording, Sent, Traffic};
 #[doc(no_inline)]
 pub use {prometheus_client, slog};
 
+/// The major and minor version of the protocol between nodes. Nodes with different major versions refuse each
+/// other. A minor version adds messages, which only peers that announce it receive.
+pub const PROTOCOL_VERSION: (u16, u32) = (raft_driver::internal::handshake::VERSION, driver::PROTOCOL);
+
 /// The earlier name of [`AddressBook`].
 #[deprecated(note = "renamed to `AddressBook`")]
 pub type Book = AddressBook;

@@ -84,7 +84,7 @@ spec:
       containers:
         - name: raft-kv
           # Built from Containerfile.
-          image: raft-kv:0.1.0
+          image: raft-kv:0.1.1
           env:
             - name: ID
               valueFrom:

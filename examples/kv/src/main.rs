@@ -11,6 +11,7 @@
 //! * [`access`]: permissions, tokens and certificates
 //! * [`faults`]: fault injection
 //! * [`task`]: starts tasks
+//! * [`version`]: the versions of the protocol and the formats
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -23,10 +24,12 @@ mod faults;
 mod options;
 mod server;
 mod task;
+mod version;
 mod web;
 
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use commands::{
     admin, backups, bench, certificates, data, moving, recover, requests, restore, status, timeline,
 };
@@ -36,6 +39,12 @@ use raft_kv_client::{Exit, Signals, output, say};
 fn main() -> ExitCode {
     // Exits with code 2 and an explanation if the command line is invalid.
     let parsed = config::parse(std::env::args_os().collect());
+    if let Some(shown) = parsed.as_ref().err().filter(|it| it.kind() == ErrorKind::DisplayVersion) {
+        let _ = shown.print();
+        // Scripts expect only the name and the version on standard output.
+        output::remark(version::details());
+        return ExitCode::SUCCESS;
+    }
     let Cli { command, access, json } = parsed.unwrap_or_else(|error| error.exit());
     let exit = match requests::set_access(&access).and_then(|()| run(command)) {
         Ok(()) | Err(Exit::Unread) => return ExitCode::SUCCESS,

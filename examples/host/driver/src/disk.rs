@@ -74,6 +74,7 @@ use wal::{Place, Recovered, Wal};
 
 pub use aside::{Marks, SetAside, Unusable};
 pub use batch::WriteBatch;
+pub use data_dir::FORMAT;
 pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
 pub use identity::Identity;
 pub use inventory::Damage;

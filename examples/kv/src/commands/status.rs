@@ -220,14 +220,19 @@ fn line(status: &Value, health: Option<&MemberHealth>) -> String {
         field("applied"),
         field("keys"),
     );
-    if let Some(MemberHealth { lag, version, command_version, problems, .. }) = health {
-        let (version, commands) =
-            (version.as_deref().unwrap_or("-"), or_dash(command_version.map(u64::from)));
-        let _ = write!(line, "  lag {}  version {version}/{commands}", or_dash(*lag));
-        // The status has the reason why there is no leader.
-        for problem in problems.iter().filter(|problem| problem.kind != ProblemKind::NoLeader) {
-            let _ = write!(line, "  [{}]", problem.kind.name());
-        }
+    // Nodes of 0.1.0 report no versions, but their peers know that of their commands.
+    let commands = number(status, "known_command_version").or_else(|| health?.command_version.map(u64::from));
+    let [version, protocol] = ["version", "protocol"].map(|name| text(status, name).unwrap_or("-"));
+    let _ = write!(
+        line,
+        "  lag {}  version {version}/{}  protocol {protocol}  data format {}",
+        or_dash(health.and_then(|health| health.lag)),
+        or_dash(commands),
+        field("data_format"),
+    );
+    // The status has the reason why there is no leader.
+    for problem in health.iter().flat_map(|it| &it.problems).filter(|it| it.kind != ProblemKind::NoLeader) {
+        let _ = write!(line, "  [{}]", problem.kind.name());
     }
     if let (None, Some(why)) = (number(status, "leader"), text(status, "why_not_leader")) {
         let _ = write!(line, "  no leader: {why}");

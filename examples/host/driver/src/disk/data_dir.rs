@@ -21,7 +21,7 @@ use crate::address_book::Uid;
 use crate::manifest::Manifest;
 
 /// The format version of the directories that this program writes.
-const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 3;
 
 /// An open data directory. It is locked until this is dropped.
 #[derive(Debug)]

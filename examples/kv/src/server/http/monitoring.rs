@@ -14,6 +14,7 @@ use super::api::Shared;
 use super::request::Head;
 use crate::server::error::Error;
 use crate::server::service::{METRICS_TYPE, Sizes};
+use crate::version;
 use crate::web::failure::{Failure, json};
 use crate::web::text;
 
@@ -32,6 +33,11 @@ struct Status {
     leader_http_addr: Option<String>,
     /// The connections to other nodes.
     peers: Vec<Peer>,
+    version: &'static str,
+    protocol: String,
+    /// The latest version of commands that this binary knows. The cluster may still use an earlier one.
+    known_command_version: u32,
+    data_format: u32,
 }
 
 #[derive(Serialize)]
@@ -55,6 +61,10 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
         sessions,
         leader_http_addr: leader.and_then(|leader| api.service.node.service_addr(leader)),
         peers: links.into_iter().map(peer).collect(),
+        version: env!("CARGO_PKG_VERSION"),
+        protocol: version::protocol(),
+        known_command_version: version::COMMANDS,
+        data_format: version::DATA_FORMAT,
     };
     Ok(json(StatusCode::OK, &status))
 }
