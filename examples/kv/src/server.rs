@@ -282,7 +282,7 @@ async fn run_parts(
     // etcd's clients don't repeat writes that fail during an election.
     let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
     let builder = builder.leader_policy(LeaderPolicy::new().priority(options.leader_priority));
-    let builder = builder.detect_divergence(true);
+    let builder = builder.detect_divergence(true).upgrade_without_absent_members(options.vouch);
     // raft-host refuses all releases that lack these commands.
     let builder =
         builder.assume_command_version(raft_kv::command::leases::SINCE).trust_command_versions(true);

@@ -43,6 +43,7 @@ pub(super) struct Settings {
     pub(super) machine_files: Option<Vec<PathBuf>>,
     pub(super) assumed_command_version: u32,
     pub(super) trust_command_versions: bool,
+    pub(super) upgrade_without_absent_members: bool,
     pub(super) manual_upgrades: bool,
     pub(super) remembered_clients: Option<u32>,
 }
@@ -195,6 +196,17 @@ impl<M> HostBuilder<M> {
     /// even older release stops at the first command that it doesn't know.
     pub fn assume_command_version(mut self, version: u32) -> HostBuilder<M> {
         self.settings.assumed_command_version = version;
+        self
+    }
+
+    /// Lets the [version of commands](crate::StateMachine::COMMAND_VERSION) rise without the members that
+    /// have never connected to a leader. Default off. Members that have run before still count while they are
+    /// down.
+    ///
+    /// Use this with [`Options::vouch`](crate::Options::vouch). If such a member starts later, it needs a
+    /// release that knows the cluster's commands.
+    pub fn upgrade_without_absent_members(mut self, enabled: bool) -> HostBuilder<M> {
+        self.settings.upgrade_without_absent_members = enabled;
         self
     }
 

@@ -69,6 +69,9 @@ impl Starter {
         if self.settings.trust_command_versions {
             driver.trust_command_versions();
         }
+        if self.settings.upgrade_without_absent_members {
+            driver.upgrade_without_absent_members();
+        }
         if self.settings.manual_upgrades {
             driver.upgrade_manually();
         }

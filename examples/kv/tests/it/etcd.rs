@@ -25,6 +25,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use raft_kv::command::import::{Begin, Import, Step};
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, LONG, Response, exchange, free_addr, request, wait_for, wait_until};
@@ -182,7 +183,7 @@ fn tokens_give_the_same_rights_as_in_the_http_api() {
 }
 
 #[test]
-fn leases_expire_although_a_member_has_never_reported_its_version() {
+fn leases_and_restores_work_although_a_member_has_never_reported_its_version() {
     let (mut cluster, addr) = (Cluster::new(3, &["--vouch"]), free_addr());
     cluster.nodes[0].set_argument("--etcd-addr", &addr.to_string());
     cluster.nodes[..2].iter_mut().for_each(|node| node.start());
@@ -190,6 +191,11 @@ fn leases_expire_although_a_member_has_never_reported_its_version() {
     wait_until("a restore is possible", || cluster.nodes[0].get("/restore").is_ok_and(|it| it.status == 200));
     let lease = json!({ "ID": call(addr, "lease/grant", &json!({ "TTL": 1 }))["ID"] });
     wait_until("the lease expires", || call(addr, "lease/timetolive", &lease)["TTL"] == "-1");
+
+    // The backup of a full store needs the margin of the latest commands.
+    let begin = Begin { size: raft_kv::machine::MAX_DATA + 1, has_revisions: true, overwrite: true };
+    let step = Import { id: 1, step: Step::Begin(begin) }.encode();
+    wait_until("it fits", || cluster.nodes[0].put("/restore", &step).is_ok_and(|it| it.status == 200));
 }
 
 #[test]

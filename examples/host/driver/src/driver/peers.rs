@@ -77,6 +77,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.peers.versions.assumed = version;
     }
 
+    /// Lets the version of commands rise without the members that have never connected to a leader.
+    pub fn upgrade_without_absent_members(&mut self) {
+        self.peers.versions.ignores_absent = true;
+    }
+
     /// The earlier name of [`on_connected`](Driver::on_connected).
     #[deprecated(note = "renamed to `on_connected`")]
     pub fn met(&mut self, id: NodeId, directory: Uid) {

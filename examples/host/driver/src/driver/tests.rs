@@ -515,6 +515,12 @@ fn a_version_of_commands_counts_once_all_members_know_it() {
         let drivers = cluster.nodes.iter().flat_map(|node| &node.driver);
         drivers.map(|driver| driver.machine().command_version()).collect()
     };
+    // All members have connected before, so each counts although it hasn't told its version.
+    cluster
+        .nodes
+        .iter_mut()
+        .flat_map(|node| &mut node.driver)
+        .for_each(Driver::upgrade_without_absent_members);
     for updated in [2, 3, 1] {
         assert_eq!(versions(&cluster), [1, 1, 1], "node {updated} isn't updated yet");
         for node in &mut cluster.nodes {

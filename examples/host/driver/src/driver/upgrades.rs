@@ -2,7 +2,7 @@
 //! those in use.
 
 use raft_core::{RoleKind, Storage};
-use raft_proto::{ConfChangeKind, ConfChangeSingle, Index, Term};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, Index, NodeId, Term};
 
 use super::admin::change_of;
 use super::versions::Formats;
@@ -94,7 +94,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     fn common_formats(&self) -> Formats {
-        let commands = self.peers.versions.common(members(&self.roster.conf_state));
+        let (book, versions) = (&self.roster.book, &self.peers.versions);
+        let has_run = |id: NodeId| versions.of(id).is_some() || book.directories.contains_key(&id.get());
+        let counted = members(&self.roster.conf_state).filter(|id| !versions.ignores_absent || has_run(*id));
+        let commands = versions.common(counted);
         Formats { commands, stamps: M::OUTPUTS.is_some() && self.all_know_protocol() }
     }
 

@@ -19,6 +19,8 @@ pub(super) struct Versions {
     told: BTreeMap<NodeId, u32>,
     /// The version of a node that has not connected, if it is later than the first.
     pub(super) assumed: u32,
+    /// Whether members that have never connected are left out.
+    pub(super) ignores_absent: bool,
     /// Whether each upgrade needs a confirmation.
     pub(super) is_manual: bool,
     /// The formats of the first group, if this is another one.
