@@ -46,12 +46,14 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let Cli { command, access, json } = parsed.unwrap_or_else(|error| error.exit());
+    let restores = matches!(command, Command::Restore(_));
     let exit = match requests::set_access(&access).and_then(|()| run(command)) {
         Ok(()) | Err(Exit::Unread) => return ExitCode::SUCCESS,
         Err(exit) => exit,
     };
     let message = exit.message();
-    if json {
+    // A restore that has skipped keys has printed its own object.
+    if json && !(restores && matches!(exit, Exit::No(_))) {
         // If standard output is closed, only the exit code is left.
         let _ = output::show(true, &serde_json::json!({ "error": message }), "");
     }

@@ -371,6 +371,7 @@ async fn run_parts(
         let _ = timeout(LAST_REQUESTS, &mut listener).await;
         listener.abort();
     }
+    let _ = timeout(LAST_REQUESTS, service.waiters.closed()).await;
     match timeout(LAST_WRITES, node.stop()).await {
         Ok(stopped) => stopped.map_err(Exit::Failed),
         Err(_) => Err(Exit::failed("the disk writes didn't finish in time")),

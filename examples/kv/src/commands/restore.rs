@@ -31,6 +31,7 @@ fn open(path: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// Returns an error if the backup is damaged, if the cluster has keys already, or if it refuses the data.
+/// Returns [`Exit::No`] after printing the result if the cluster has skipped keys.
 pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
     let unreadable = |error: io::Error| Exit::failed(format!("{}: {error}", options.file.display()));
     let file = open(&options.file).map_err(unreadable)?;
@@ -52,11 +53,28 @@ pub(crate) fn run(options: &RestoreOptions) -> Result<(), Exit> {
             Ok(())
         };
         let begin = Begin { size, has_revisions: revision != 0, overwrite };
-        let now = Upload::run(url, begin, (revision, options.keep_revision), fill).await?;
+        let (now, [skipped_keys, skipped_leases]) =
+            Upload::run(url, begin, (revision, options.keep_revision), fill).await?;
+        let (keys, leases) = (keys.saturating_sub(skipped_keys), leases.saturating_sub(skipped_leases));
         let mut text = format!("restored {}", keys_and_leases(keys, leases));
         if begin.has_revisions {
             text += &format!(" of revision {revision}\nThe cluster continues at revision {now}.");
         }
-        show(options.server.json, &json!({ "keys": keys, "leases": leases, "revision": now }), &text)
+        let mut result = json!({
+            "keys": keys, "leases": leases, "revision": now,
+            "skipped_keys": skipped_keys, "skipped_leases": skipped_leases,
+        });
+        if skipped_keys == 0 {
+            return show(options.server.json, &result, &text);
+        }
+        let error = format!(
+            "skipped {} of the backup, because locks or other keys with leases have changed since. \
+             Everything else is restored. To get all keys, restore into an empty cluster",
+            keys_and_leases(skipped_keys, skipped_leases)
+        );
+        result["error"] = error.as_str().into();
+        // The exit code must tell of the skipped keys even if the output isn't read.
+        let _ = show(options.server.json, &result, &text);
+        Err(Exit::No(error))
     })
 }

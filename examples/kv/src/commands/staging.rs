@@ -97,7 +97,8 @@ pub(super) struct Upload<'a> {
 
 impl Upload<'_> {
     /// Imports the items that `fill` adds, which were read at the revision `source`. Returns the revision at
-    /// which the cluster continues: far above `source`, or just above it with `keep_revision`.
+    /// which the cluster continues: far above `source`, or just above it with `keep_revision`. Also returns
+    /// the numbers of keys and of leases that it has skipped, which only happens when overwriting.
     ///
     /// # Errors
     /// Returns an error that says whether the cluster is unchanged.
@@ -106,7 +107,7 @@ impl Upload<'_> {
         begin: Begin,
         (source, keep_revision): (i64, bool),
         fill: impl AsyncFnOnce(&mut Upload<'_>) -> Result<(), Exit>,
-    ) -> Result<u64, Exit> {
+    ) -> Result<(u64, [u64; 2]), Exit> {
         let id = fastrand::u64(..);
         let mut upload =
             Upload { url, id, chunker: Chunker::default(), largest: 0, in_flight: JoinSet::new() };
@@ -132,7 +133,9 @@ impl Upload<'_> {
                 if field(&body, "max_request").is_ok_and(|most| most < largest) {
                     remark(format_args!("a key has {largest} bytes: raise --max-body to write it again"));
                 }
-                field(&body, "revision")
+                // Servers of 0.1.0 skip nothing.
+                let skipped = ["skipped_keys", "skipped_leases"].map(|name| field(&body, name).unwrap_or(0));
+                Ok((field(&body, "revision")?, skipped))
             }
             Err(Exit::Unknown(why)) => {
                 Err(Exit::Unknown(format!("the cluster gets all keys or none: {why}")))

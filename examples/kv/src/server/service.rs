@@ -6,12 +6,14 @@
 //! * [`keys`]: reads and writes with revisions
 //! * [`pages`]: reads of any number of keys, and their checksum
 //! * [`leases`]: renewals, and the leader's clock
+//! * [`claims`]: the keys of calls that wait for a lock
 //! * [`watches`]: streams of events
 //! * [`memory`]: the budgets of responses and events
 //! * [`space`]: the limit on the store's size
 //! * [`urls`]: the members' URLs for etcd's clients
 //! * [`metrics`], [`counters`]: the figures for Prometheus
 
+mod claims;
 mod counters;
 mod keys;
 mod leases;
@@ -39,10 +41,11 @@ impl Service {
     /// Starts the service's own tasks. A node without an address for etcd's clients has them too, because
     /// only the leader can end leases.
     pub(super) fn start(self: &Arc<Service>) {
-        let [a, b, c, d] = [(); 4].map(|()| self.clone());
+        let [a, b, c, d, e] = [(); 5].map(|()| self.clone());
         spawn(async move { a.warn_of_space().await });
         spawn(async move { b.run_lease_clock().await });
         spawn(async move { c.dispatch_changes().await });
         spawn(async move { d.publish_urls().await });
+        spawn(async move { e.remove_orphans().await });
     }
 }

@@ -10,6 +10,7 @@
 //! client's request until then. Until such a command is applied, snapshots must keep their earlier version,
 //! too.
 
+pub mod claims;
 pub mod etcd;
 pub mod import;
 pub mod leases;
@@ -53,6 +54,8 @@ const SETTING: u8 = 9;
 const IMPORT: u8 = 10;
 /// A step follows that has the rules of [`import::LOCK_SAFE_SINCE`].
 const IMPORT_LOCK_SAFE: u8 = 11;
+/// A claim to the key of a lock follows: see [`claims`].
+const CLAIM: u8 = 12;
 /// Tag flag: a session follows the tag.
 const WITH_SESSION: u8 = 0x80;
 

@@ -7,6 +7,7 @@
 //! The keys and their history are in persistent trees, whose copies share their memory. So long reads
 //! ([`Machine::pin`]) and snapshots ([`Machine::freeze`]) run beside later commands.
 
+mod claims;
 mod cost;
 mod deadlines;
 mod events;
@@ -43,7 +44,7 @@ use tokio::sync::watch;
 
 pub use crate::outcome::Outcome;
 pub use cost::Cost;
-pub use import::{ImportError, MAX_IDLE, size_of_key};
+pub use import::{ImportError, MAX_IDLE, Skipped, size_of_key};
 pub use leases::{Renewed, Ticked};
 pub use pinned::Pinned;
 pub use reading::Reading;
@@ -58,10 +59,12 @@ pub use txn::MAX_RESPONSE;
 pub use view::View;
 pub use work::{MAX_READ_WORK, MAX_WRITE_WORK};
 
+use crate::command::claims::Claim;
 use crate::command::import::Import;
 use crate::command::leases::LeaseCommand;
 use crate::command::settings::Setting;
 use crate::command::{self, Command, CommandError, Operation};
+use claims::Claims;
 use history::Change;
 use import::Imports;
 use revisions::Revisions;
@@ -87,6 +90,11 @@ pub enum Answer {
     /// The result of a step of an [`Import`]: the revision at which the store continues, once it has
     /// finished.
     Imported(Result<Option<i64>, ImportError>),
+    /// An import has finished at this revision, but has left items out to protect locks.
+    ImportedPartly(i64, Skipped),
+    /// The result of a [`Claim`]: the revision that created the key, if the call has joined. A call with an
+    /// outdated epoch hasn't.
+    Claimed(Result<Option<i64>, Error>),
 }
 
 /// The state machine. See the [module](self).
@@ -97,6 +105,7 @@ pub struct Machine {
     sessions: Sessions,
     revisions: Revisions,
     imports: Imports,
+    claims: Claims,
     /// Tells the server's watches about new revisions.
     news: watch::Sender<i64>,
 }
@@ -181,7 +190,8 @@ impl Machine {
             Answer::Plain(outcome) => outcome,
             Answer::Etcd(answer) => Outcome::NotSwapped { current: Some(WriteOutcome::of(answer)) },
             Answer::Renewed(_) | Answer::Ticked(_) | Answer::Imported(Ok(_)) => Outcome::Done,
-            Answer::Full | Answer::Imported(Err(_)) => Outcome::Malformed,
+            Answer::ImportedPartly(..) | Answer::Claimed(Ok(_)) => Outcome::Done,
+            Answer::Full | Answer::Imported(Err(_)) | Answer::Claimed(Err(_)) => Outcome::Malformed,
         }
     }
 
@@ -213,7 +223,15 @@ impl Machine {
             Arc::make_mut(&mut self.revisions.settings).change(setting?);
             Answer::Plain(Outcome::Done)
         } else if let Some(import) = Import::decode(data) {
-            Answer::Imported(self.import(index, import?, Import::is_lock_safe(data)))
+            match (self.import(index, import?, Import::is_lock_safe(data)), self.imports.skipped) {
+                (Ok(Some(revision)), skipped) if skipped.keys > 0 => {
+                    Answer::ImportedPartly(revision, skipped)
+                }
+                (result, _) => Answer::Imported(result),
+            }
+        } else if let Some(decoded) = Claim::decode(data) {
+            let (claim, action) = decoded?;
+            Answer::Claimed(self.claim(index, &claim, action))
         } else {
             self.apply_command(index, data)
         })
@@ -301,10 +319,11 @@ impl StateMachine for Machine {
         let decoded = match command::etcd::decode(command) {
             Some(write) => write.map(drop),
             None if LeaseCommand::decode(command).is_some() => Ok(()),
-            None => match (Setting::decode(command), Import::decode(command)) {
-                (Some(setting), _) => setting.map(drop),
-                (_, Some(import)) => import.map(drop),
-                (None, None) => Command::decode(command.clone()).map(drop),
+            None => match (Setting::decode(command), Import::decode(command), Claim::decode(command)) {
+                (Some(setting), ..) => setting.map(drop),
+                (_, Some(import), _) => import.map(drop),
+                (.., Some(claim)) => claim.map(drop),
+                (None, None, None) => Command::decode(command.clone()).map(drop),
             },
         };
         match decoded {

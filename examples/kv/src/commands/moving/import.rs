@@ -43,7 +43,7 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Exit> {
             Ok(())
         };
         let begin = Begin { has_revisions: true, ..Begin::default() };
-        let revision = Upload::run(url, begin, (source.revision, options.keep_revision), fill).await?;
+        let (revision, _) = Upload::run(url, begin, (source.revision, options.keep_revision), fill).await?;
         let count = leases.left.len() as u64;
         let copied =
             format!("copied {} of etcd's revision {}", keys_and_leases(source.keys, count), source.revision);

@@ -2,11 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_etcd::wire::{Form, Replies, Requests};
 use raft_etcd::{Code, Error};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::api::{Api, Caller, decode};
 use super::outlet::{Outlet, PART};
@@ -14,6 +15,9 @@ use super::{cluster, health, locks, range_stream, streams, unary};
 use crate::access::Right;
 use crate::server::service::Counted;
 use crate::task::spawn;
+
+/// The time for which the error of a waiter is held back, so that its key is deleted first.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the names of the service and the method in a path of gRPC, such as `KV/Range`.
 pub(super) fn method(path: &str) -> Option<&str> {
@@ -186,6 +190,7 @@ async fn wait(
 ) {
     // Without a leader, the waiter could neither leave the queue nor win on another node.
     caller.needs_leader = false;
+    let _delays_stop = api.service.waiters.subscribe();
     let (mut joining, mut joined) = (pin!(locks::join(&api, &method, request, &outlet)), None);
     let won = async {
         let waiter = joined.insert(joining.as_mut().await).as_mut().map_err(|error| error.clone())?;
@@ -194,12 +199,17 @@ async fn wait(
     };
     let result = while_allowed(&api, &caller, Right::Write, &outlet, won).await;
     counted.end(&result);
-    if let Err(error) = result {
-        outlet.clone().end(Err(error)).await;
+    let Err(error) = result else { return };
+    let mut leaving = Box::pin(async {
         let joined = if let Some(joined) = joined { joined } else { joining.await };
         if let Ok(waiter) = joined {
             waiter.leave(&api.service).await;
         }
+    });
+    let has_left = timeout(LEAVE_TIMEOUT, &mut leaving).await.is_ok();
+    outlet.clone().end(Err(error)).await;
+    if !has_left {
+        leaving.await;
     }
 }
 

@@ -13,6 +13,7 @@ use raft_etcd::messages::{
     WatchCreateRequest, WatchRequest, Write, Written,
 };
 use raft_etcd::{Code, Error};
+use raft_kv::command::claims::{Action, Claim};
 use tokio::time::{sleep, timeout};
 
 use super::outlet::Outlet;
@@ -21,7 +22,7 @@ use crate::server::service::{AGAIN, Charged, Service, WatchStream};
 
 /// The time of the lease that a waiter gets if it names none, in seconds.
 const DEFAULT_TTL: i64 = 60;
-/// The additional time to learn whether a waiter's key was written, even if its client has gone.
+/// The additional time to learn whether a key without a claim was written, even if its client has gone.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The keys of one queue.
@@ -76,6 +77,8 @@ pub(super) struct Waiter {
     pub(super) lease: i64,
     /// The revision that created the key, which decides the order.
     pub(super) created: i64,
+    /// `None` while a member runs 0.1.0. The next two fields stand in for it, as far as they can.
+    claim: Option<Claim>,
     /// The revision at which this call wrote the key.
     written: i64,
     /// Whether the key must be deleted if the call fails. It must not if an earlier call with this lease may
@@ -86,8 +89,7 @@ pub(super) struct Waiter {
 impl Waiter {
     /// Enters a queue. A lease that is in it already keeps its position.
     ///
-    /// A write whose outcome is unknown is repeated while the client waits. An error could leave a key that
-    /// can't be deleted safely, because it looks like that of a repeated call which has won.
+    /// A write whose outcome is unknown is repeated while the client waits, and withdrawn afterwards.
     pub(super) async fn join(
         service: &Service,
         name: &[u8],
@@ -104,30 +106,51 @@ impl Waiter {
         }
         let queue = Queue::new(name);
         let key = queue.key(lease);
-        // Writing an existing key again keeps an abandoned call from deleting it: see `leave`.
-        let put = PutRequest { key: key.clone(), value, lease, prev_kv: true, ..PutRequest::default() };
         if service.node.view().leader.is_none() {
             service.confirm(ReadMode::Quorum, service.deadline()).await?;
         }
+        let claim = service.new_claim(&key);
+        let mut waiter = Waiter { queue, key, lease, created: 0, claim, written: 0, cleans_up: false };
         let mut is_in_doubt = false;
-        let put = loop {
-            let attempt = service.write(Write::Put(put.clone()), 1, service.deadline() + JOIN_TIMEOUT);
-            let error = match Box::pin(attempt).await.map(|written| written.value) {
-                Ok(Written::Put(put)) => break put,
-                Ok(_) => return Err(Unserved::mismatch()),
-                Err(error) => Error::from(error),
-            };
-            is_in_doubt |= error == Error::TIMEOUT_LEADER_FAILED;
-            if !is_in_doubt
-                || error == Error::LEASE_NOT_FOUND
-                || timeout(AGAIN, outlet.closed()).await.is_ok()
-            {
+        loop {
+            let Err(error) = waiter.put(service, value.clone()).await else { return Ok(waiter) };
+            let error = Error::from(error);
+            if error == Error::TIMEOUT_LEADER_FAILED {
+                is_in_doubt = true;
+                waiter.claim.iter_mut().for_each(|claim| claim.epoch += 1);
+            }
+            if !is_in_doubt {
                 return Err(error.into());
             }
-        };
-        let written = put.header.unwrap_or_default().revision;
-        let created = put.prev_kv.map_or(written, |before| before.create_revision);
-        Ok(Waiter { queue, key, lease, created, written, cleans_up: created == written })
+            if error == Error::LEASE_NOT_FOUND || timeout(AGAIN, outlet.closed()).await.is_ok() {
+                Box::pin(waiter.leave(service)).await;
+                return Err(error.into());
+            }
+        }
+    }
+
+    /// Makes one attempt to write the key.
+    async fn put(&mut self, service: &Service, value: Bytes) -> Result<(), Unserved> {
+        if let Some(claim) = &mut self.claim {
+            let join = Action::Join(self.lease, value);
+            // Another call may raise the epoch in the meantime.
+            loop {
+                claim.epoch = claim.epoch.max(service.local(|machine| machine.claim_epoch()).await?);
+                if let Some(created) = service.claim(claim, &join).await? {
+                    self.created = created;
+                    return Ok(());
+                }
+            }
+        }
+        // Writing an existing key again keeps an abandoned call from deleting it: see `leave`.
+        let (key, lease) = (self.key.clone(), self.lease);
+        let put = Write::Put(PutRequest { key, value, lease, prev_kv: true, ..PutRequest::default() });
+        let attempt = Box::pin(service.write(put, 1, service.deadline() + JOIN_TIMEOUT));
+        let Written::Put(put) = attempt.await?.value else { return Err(Unserved::mismatch()) };
+        self.written = put.header.unwrap_or_default().revision;
+        self.created = put.prev_kv.map_or(self.written, |before| before.create_revision);
+        self.cleans_up = self.created == self.written;
+        Ok(())
     }
 
     /// Waits until the key is the oldest, and returns a revision at which it was. Returns `None` if the key
@@ -137,7 +160,7 @@ impl Waiter {
         let mut is_current = true;
         loop {
             let Some((revision, before)) = patiently(|| self.look(service)).await? else {
-                self.cleans_up = false;
+                (self.claim, self.cleans_up) = (None, false);
                 return Ok(None);
             };
             match before {
@@ -181,6 +204,11 @@ impl Waiter {
     /// Deletes the key of a call that has failed, once the cluster can. The key stays if the client has
     /// repeated the call in the meantime, because that call may have won.
     pub(super) async fn leave(self, service: &Service) {
+        if let Some(claim) = &self.claim {
+            // If this node was removed, the others clean up.
+            let _ = patiently(|| service.claim(claim, &Action::Withdraw)).await;
+            return;
+        }
         if !self.cleans_up {
             return;
         }

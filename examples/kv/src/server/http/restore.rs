@@ -9,7 +9,7 @@ use axum::response::Response;
 use raft_core::ReadMode;
 use raft_host::WriteOptions;
 use raft_kv::command::import::{Import, LOCK_SAFE_SINCE, MAX_LENGTH, SINCE, Step};
-use raft_kv::machine::{Answer, ImportError};
+use raft_kv::machine::{Answer, ImportError, Skipped};
 use serde_json::json;
 use slog::info;
 use tokio::time::{Instant, sleep};
@@ -69,8 +69,10 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
     }
     let options = WriteOptions::new().deadline(head.deadline).idempotent(true);
     let unserved = |error| Failure::of_unserved_write(error, true);
-    let revision = match service.commit(import.encode_for(version), options).await.map_err(unserved)?.output {
-        Answer::Imported(Ok(revision)) => revision,
+    let answer = service.commit(import.encode_for(version), options).await.map_err(unserved)?.output;
+    let (revision, skipped) = match answer {
+        Answer::Imported(Ok(revision)) => (revision, Skipped::default()),
+        Answer::ImportedPartly(revision, skipped) => (Some(revision), skipped),
         Answer::Imported(Err(error @ ImportError::TooLarge { .. })) => {
             return Err(Failure::conflict(format!("{error}; raise it with `raft-kv limit`")));
         }
@@ -80,8 +82,9 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
     if let Step::Finish { .. } = import.step {
         info!(service.settings.log, "restored"; "revision" => revision);
     }
-    Ok(failure::json(
-        StatusCode::OK,
-        &json!({ "revision": revision, "max_request": service.request_limit() }),
-    ))
+    let result = json!({
+        "revision": revision, "max_request": service.request_limit(),
+        "skipped_keys": skipped.keys, "skipped_leases": skipped.leases,
+    });
+    Ok(failure::json(StatusCode::OK, &result))
 }

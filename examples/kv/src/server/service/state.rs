@@ -76,6 +76,10 @@ pub(in crate::server) struct Service {
     pub(in crate::server) peers: Peers,
     /// The memory of all request bodies.
     pub(in crate::server) requests: Budget,
+    /// Has a receiver for each call that may still have to leave a queue.
+    pub(in crate::server) waiters: watch::Sender<()>,
+    /// A random id of this process.
+    pub(super) process: u64,
     /// A handle that doesn't forward.
     pub(super) here: Host<Replica>,
     pub(super) responses: Memory,
@@ -110,6 +114,8 @@ impl Service {
             last_sizes: Mutex::default(),
             watches: Mutex::default(),
             opened: Notify::new(),
+            waiters: watch::Sender::new(()),
+            process: fastrand::u64(..),
             settings,
             peers,
             requests: Budget::default(),

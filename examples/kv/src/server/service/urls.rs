@@ -73,7 +73,7 @@ impl Service {
     }
 
     /// Returns the ids of all members.
-    async fn member_ids(&self) -> Option<Vec<u64>> {
+    pub(super) async fn member_ids(&self) -> Option<Vec<u64>> {
         let members = self.node.status().await?.conf_state;
         Some([members.voters, members.learners, members.voters_outgoing].concat())
     }

@@ -276,11 +276,11 @@ impl Chunker {
     }
 }
 
-fn get_u64(from: &mut Bytes) -> Result<u64, CommandError> {
+pub(super) fn get_u64(from: &mut Bytes) -> Result<u64, CommandError> {
     from.try_get_u64_le().map_err(|_| CommandError::Truncated)
 }
 
-fn get_i64(from: &mut Bytes) -> Result<i64, CommandError> {
+pub(super) fn get_i64(from: &mut Bytes) -> Result<i64, CommandError> {
     get_u64(from).map(u64::cast_signed)
 }
 

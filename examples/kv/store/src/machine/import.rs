@@ -1,5 +1,6 @@
 //! Applies the steps of an [import](crate::command::import), and skips revisions.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use raft_etcd::Keys;
 use raft_proto::Index;
 
+use super::claims::queue_of;
 use super::revisions::Lease;
 use super::staged::{MAX_REVISION, Staged};
 use super::store::{Record, Revised, size};
@@ -57,12 +59,24 @@ impl fmt::Display for ImportError {
 
 impl std::error::Error for ImportError {}
 
+/// The items that an import has left out, so that locks keep their holders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Skipped {
+    /// The number of keys that are absent, or have another value or lease than in the import.
+    pub keys: u64,
+    /// The number of leases that are absent.
+    pub leases: u64,
+}
+
 /// The import in progress, and the one before it.
 #[derive(Debug, Default)]
 pub(super) struct Imports {
     pub(super) staged: Option<Staged>,
     /// The id and the revision of the last import that has finished, so that a retry gets the same answer.
     pub(super) finished: Option<(u64, i64)>,
+    /// The items that it has left out.
+    pub(super) skipped: Skipped,
 }
 
 impl Imports {
@@ -175,9 +189,9 @@ impl Machine {
         let uncounted = !self.revisions.started() && !self.is_empty();
         let indexed = if uncounted { i64::try_from(index.get()).unwrap_or(MAX_REVISION) } else { 0 };
         let mut revision = revision.max(staged.newest.max(indexed) + 1).max(self.revisions.next_but_one());
-        if is_lock_safe && staged.begin.overwrite && !self.revisions.leases.is_empty() {
-            self.protect_locks(&mut staged, &mut revision);
-        }
+        let protects = is_lock_safe && staged.begin.overwrite && !self.revisions.leases.is_empty();
+        let skipped =
+            if protects { self.protect_locks(&mut staged, &mut revision) } else { Skipped::default() };
         for (key, present) in self.store.select(Keys::ALL) {
             let imported = staged.store.get(key).map(|(_, imported)| imported);
             let record = merge(present, imported, index, counts.then_some(revision));
@@ -187,6 +201,9 @@ impl Machine {
             self.check_size(staged.begin, staged.store.size(), is_lock_safe)?;
         }
 
+        self.imports.skipped = skipped;
+        // A deleted key can return with its old revision, but its claims must not.
+        self.claims.sweep(&self.store);
         let revisions = &mut self.revisions;
         revisions.shows_identity |= !revisions.started();
         if counts {
@@ -209,27 +226,45 @@ impl Machine {
 
     /// Keeps staged keys with leases from displacing the holder of a lock, which is either the owner of one
     /// key, or that of the oldest key `NAME/LEASE`.
-    fn protect_locks(&self, staged: &mut Staged, revision: &mut i64) {
+    fn protect_locks(&self, staged: &mut Staged, revision: &mut i64) -> Skipped {
+        let (live, mut skipped) = (&self.revisions.leases, Skipped::default());
+        let held: BTreeSet<&[u8]> = live
+            .iter()
+            .flat_map(|(id, lease)| lease.keys.iter().filter_map(|key| queue_of(key, *id)))
+            .collect();
+        for (id, keys) in staged.attached.iter().filter(|(id, _)| !live.contains_key(id)) {
+            // A client that could renew this lease would believe that it still has its lock.
+            if keys.iter().filter_map(|key| queue_of(key, *id)).any(|name| held.contains(name)) {
+                staged.leases.remove(id);
+                skipped.leases += 1;
+            }
+        }
         let keys = std::mem::take(&mut staged.attached).into_values().flatten();
         let mut leased: Vec<_> = keys.filter_map(|key| staged.store.remove(&key)).collect();
         leased.sort_by_key(|(_, record)| record.revised().created);
         for (key, record) in leased {
             let lease = record.revised().lease;
-            let is_outdated = match self.store.get(&key) {
-                Some((_, present)) => present.revised().lease != 0,
+            let present = self.store.get(&key).map(|(_, present)| present);
+            let is_outdated = match present {
+                _ if !staged.leases.contains_key(&lease) => true,
+                Some(present) => present.revised().lease != 0,
                 // A client that has released a lock wouldn't release it again.
-                None => {
-                    self.revisions.leases.contains_key(&lease)
-                        && key.ends_with(format!("/{lease:x}").as_bytes())
-                }
+                None => live.contains_key(&lease) && queue_of(&key, lease).is_some(),
             };
-            if !is_outdated {
+            if is_outdated {
+                skipped.keys += u64::from(present.is_none_or(|present| differ(present, &record)));
+            } else {
                 let revised = Revised { created: *revision, modified: *revision, version: 1, lease };
                 staged.put(&key, Record::new(record.versioned, Some(revised)));
                 *revision += 1;
             }
         }
+        skipped
     }
+}
+
+fn differ(a: &Record, b: &Record) -> bool {
+    a.versioned.value != b.versioned.value || a.revised().lease != b.revised().lease
 }
 
 /// Adds the items of a chunk.
@@ -251,9 +286,7 @@ fn stage(index: Index, mut staged: Staged, number: u64, items: Bytes) -> Result<
 /// that its revision never decreases and no earlier comparison with it holds.
 fn merge(present: &Record, imported: Option<&Record>, index: Index, revision: Option<i64>) -> Record {
     let before = present.revised();
-    let differs =
-        |it: &&Record| it.versioned.value != present.versioned.value || it.revised().lease != before.lease;
-    let Some(imported) = imported.filter(differs) else { return present.clone() };
+    let Some(imported) = imported.filter(|it| differ(it, present)) else { return present.clone() };
     let (version, lease) = (before.version + 1, imported.revised().lease);
     let revised = revision.map(|modified| Revised { modified, version, lease, ..before });
     Record::new(Versioned { value: imported.versioned.value.clone(), modified: index }, revised)

@@ -42,6 +42,15 @@
 //! 'K', then 'k' or 'v'                           a staged key
 //! ```
 //!
+//! Only commands of version 5 lead to the following records. A stream with any of them has version 6.
+//!
+//! ```text
+//! 'S' u64 keys, u64 leases                       the items that the last import has left out
+//! 'E' u64 epoch                                  the lowest epoch of a new claim
+//! 'W' key, i64 created, i64 withdrawn,           the calls that have claimed a key
+//!     u64 count, three u64 for each call
+//! ```
+//!
 //! Versions 1 and 2 can also have addresses of nodes: 'p' u64 id, address.
 //!
 //! Numbers are little-endian. Byte strings start with their length as a `u32`. The file that contains the
@@ -59,6 +68,7 @@ use raft_proto::Index;
 use tokio::sync::watch;
 
 use super::Machine;
+use super::claims::Claims;
 use super::deadlines::Deadline;
 use super::history::{History, Numbered};
 use super::import::Imports;
@@ -90,12 +100,14 @@ pub struct Frozen {
     settings: Arc<Settings>,
     shows_identity: bool,
     imports: Imports,
+    claims: Claims,
 }
 
 impl Machine {
     /// Returns the current state for a snapshot. Shares the map and copies the sessions. This takes
     /// microseconds for any number of keys, and about a millisecond for ten thousand sessions.
     pub fn freeze(&mut self) -> Frozen {
+        self.claims.sweep(&self.store);
         let (revisions, imports) = (&self.revisions, &self.imports);
         Frozen {
             compacted: revisions.compacted,
@@ -105,6 +117,7 @@ impl Machine {
             settings: revisions.settings.clone(),
             shows_identity: revisions.shows_identity,
             imports: Imports { staged: imports.staged.as_ref().map(Staged::freeze), ..*imports },
+            claims: self.claims.clone(),
             ..self.freeze_data()
         }
     }
@@ -144,6 +157,7 @@ impl Machine {
             settings: Arc::default(),
             shows_identity: false,
             imports: Imports::default(),
+            claims: Claims::default(),
         }
     }
 
@@ -213,6 +227,9 @@ impl Machine {
             Parsed::StagedChunk(number) => drop(staged?.chunks.insert(number)),
             Parsed::StagedLease(id, times) => drop(staged?.leases.insert(id, times)),
             Parsed::StagedKey(key, record) => drop(staged?.put(&key, record)),
+            Parsed::Skipped(skipped) => self.imports.skipped = skipped,
+            Parsed::Epoch(epoch) => self.claims.epoch = epoch,
+            Parsed::Writers(key, writers) => drop(self.claims.keys.insert(key, writers)),
             Parsed::Address | Parsed::End(_) => {}
         }
         Ok(())
@@ -245,12 +262,15 @@ impl Frozen {
         let counts_revisions = self.revision != 0;
         let [ticks, now] = self.clock;
         let earlier = if counts_revisions { WITH_REVISIONS } else { VERSION };
-        let is_latest = ticks > 0
+        let has_deadlines = ticks > 0
             || *self.settings != Settings::default()
             || self.shows_identity
             || self.imports.staged.is_some()
             || self.imports.finished.is_some();
-        to.write_all(&[if is_latest { WITH_DEADLINES } else { earlier }])?;
+        let earlier = if has_deadlines { WITH_DEADLINES } else { earlier };
+        let is_latest =
+            self.imports.skipped.keys > 0 || self.claims.epoch > 0 || !self.claims.keys.is_empty();
+        to.write_all(&[if is_latest { WITH_CLAIMS } else { earlier }])?;
         write_u64(to, self.applied.get())?;
         for (client, last) in self.sessions.iter() {
             to.write_all(&[SESSION])?;
@@ -307,16 +327,37 @@ impl Frozen {
             }
         }
         write_imports(to, &self.imports)?;
+        write_claims(to, &self.claims)?;
         to.write_all(&[END])?;
         write_u64(to, count(self.sessions.len()))?;
         write_u64(to, count(self.map.len()))
     }
 }
 
+fn write_claims(to: &mut impl Write, claims: &Claims) -> io::Result<()> {
+    if claims.epoch > 0 {
+        to.write_all(&[EPOCH])?;
+        write_u64(to, claims.epoch)?;
+    }
+    for (key, writers) in &claims.keys {
+        to.write_all(&[WRITERS])?;
+        write_bytes(to, key)?;
+        write_i64s(to, [writers.created, writers.withdrawn])?;
+        write_u64(to, count(writers.calls.len()))?;
+        writers.calls.as_flattened().iter().try_for_each(|number| write_u64(to, *number))?;
+    }
+    Ok(())
+}
+
 fn write_imports(to: &mut impl Write, imports: &Imports) -> io::Result<()> {
     if let Some((id, revision)) = imports.finished {
         to.write_all(&[FINISHED])?;
         write_i64s(to, [id.cast_signed(), revision])?;
+    }
+    if imports.skipped.keys > 0 {
+        to.write_all(&[SKIPPED])?;
+        write_u64(to, imports.skipped.keys)?;
+        write_u64(to, imports.skipped.leases)?;
     }
     let Some(Staged { id, begin, chunks, checksum, idle, store, leases, .. }) = &imports.staged else {
         return Ok(());

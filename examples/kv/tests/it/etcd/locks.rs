@@ -139,6 +139,50 @@ fn waiters_outlast_a_leader_and_a_compaction_but_not_their_node() {
     servers.administer(leader, "DELETE", &format!("/members/{id}?force"), "");
     let error = third.next().unwrap_err();
     assert!(error.code() == Code::Unavailable && error.message().contains("removed"), "{error}");
+    wait_until("the others have deleted its key", || servers.clients[leader].get(&key(3)).is_none());
+    assert!(servers.clients[leader].get(&key(2)).is_some());
+}
+
+#[test]
+fn a_node_that_stops_or_restarts_keeps_only_the_key_of_the_holder() {
+    let mut servers = Servers::start(3, &[]);
+    let other = servers.connect(1);
+    let [mut holder, _killed] = [1, 2].map(|lease| join(&servers.clients[0], lease));
+    holder.next().unwrap();
+    servers.restart(0);
+    wait_until("the waiter of the killed process has left", || other.get(&key(2)).is_none());
+
+    let _stopped = join(&servers.connect(0), 3);
+    // The deletion must take longer than the rest of the shutdown.
+    servers.delay(0, 100);
+    servers.cluster.nodes[0].stop();
+    wait_until("the waiter of the stopped node has left", || other.get(&key(3)).is_none());
+    assert!(other.get(&key(1)).is_some());
+}
+
+#[test]
+fn cancelled_calls_with_unknown_outcomes_leave_no_key() {
+    let servers = Servers::start(3, &["--request-timeout-ms", "1000"]);
+    let [leader, follower, _] = servers.roles();
+    let (client, deaf) = (&servers.clients[leader], &servers.clients[follower]);
+    let [from, to] = [leader, follower].map(|node| servers.cluster.nodes[node].id);
+    wait_until("both calls have written the key, and neither knows", || {
+        client.grant(1, 600);
+        client.delete(&key(1));
+        assert_eq!(deaf.get(&key(1)), None);
+        let cut = json!({ "do": "cut", "from": from, "to": to });
+        servers.administer(leader, "POST", "/faults", &cut.to_string());
+        let request = || LockRequest { name: "lock".into(), lease: 1 };
+        let mut calls: [Waiter; 2] = [(); 2].map(|()| deaf.stream("/v3lockpb.Lock/Lock", request()).unwrap());
+        let wait = calls.iter_mut().all(|call| call.next_within(Duration::from_secs(1)).is_none());
+        drop(calls);
+        // This follows the cancellations on the same connection.
+        deaf.status().ok();
+        let are_written = client.get(&key(1)).is_some_and(|kv| kv.version == 2);
+        servers.heal(leader);
+        wait && are_written
+    });
+    wait_until("the key is deleted", || client.get(&key(1)).is_none());
 }
 
 #[test]

@@ -99,7 +99,8 @@ fn backups_of_each_format_are_restored_and_other_files_are_refused() {
         [(damaged, "is damaged"), (Vec::new(), "is damaged"), (of_etcd, "raft-kv import")]
     {
         std::fs::write(path(&servers, "file"), content).unwrap();
-        let (_, error) = run(&servers, &["restore", &path(&servers, "file")]).unwrap_err();
+        let (code, error) = run(&servers, &["restore", &path(&servers, "file")]).unwrap_err();
+        assert_eq!(code, 1, "scripts for 0.1.0 expect this code");
         assert!(error.contains(reason) && all(&servers.clients[0]).kvs.is_empty(), "{error}");
     }
     for (format, lease) in [("3", 0), ("4", 7), ("5", 7)] {
@@ -110,6 +111,20 @@ fn backups_of_each_format_are_restored_and_other_files_are_refused() {
         );
         assert_eq!(servers.clients[0].get("key-1").unwrap().lease, lease);
     }
+}
+
+#[test]
+fn a_restore_that_skips_keys_says_so() {
+    let (old, new) = (filled(), Servers::start(1, &[]));
+    for (servers, lease) in [(&old, 1), (&new, 2)] {
+        servers.clients[0].grant(lease, 600);
+        servers.clients[0].attach(&format!("lock/{lease}"), lease).unwrap();
+    }
+    run(&old, &["backup", &path(&old, "backup")]).unwrap();
+    let (code, printed) = run(&new, &["restore", &path(&old, "backup"), "--overwrite"]).unwrap_err();
+    let printed: Value = serde_json::from_str(&printed).unwrap();
+    assert_eq!(["keys", "leases", "skipped_keys", "skipped_leases"].map(|it| &printed[it]), [100, 1, 1, 1]);
+    assert_eq!((code, new.clients[0].get("lock/1"), all(&new.clients[0]).count), (3, None, 100));
 }
 
 /// Sends a step until a leader has applied it.

@@ -10,7 +10,9 @@ use raft_proto::Index;
 use crate::command::import::Begin;
 use crate::command::settings::Setting;
 use crate::command::{ClientId, MAX_CLIENT_ID, MAX_KEY, MAX_VALUE};
+use crate::machine::claims::Writers;
 use crate::machine::deadlines::Deadline;
+use crate::machine::import::Skipped;
 use crate::machine::sessions::Last;
 use crate::machine::staged::Staged;
 use crate::machine::store::{Record, Revised, Versioned};
@@ -20,6 +22,7 @@ pub(super) const MAGIC: &[u8; 8] = b"RKVSTATE";
 pub(super) const VERSION: u8 = 3;
 pub(super) const WITH_REVISIONS: u8 = 4;
 pub(super) const WITH_DEADLINES: u8 = 5;
+pub(super) const WITH_CLAIMS: u8 = 6;
 const FIRST_VERSION: u8 = 1;
 pub(super) const SESSION: u8 = b's';
 pub(super) const KEY: u8 = b'k';
@@ -40,6 +43,9 @@ pub(super) const IMPORT: u8 = b'I';
 pub(super) const STAGED_CHUNK: u8 = b'C';
 pub(super) const STAGED_LEASE: u8 = b'L';
 pub(super) const STAGED_KEY: u8 = b'K';
+pub(super) const SKIPPED: u8 = b'S';
+pub(super) const EPOCH: u8 = b'E';
+pub(super) const WRITERS: u8 = b'W';
 pub(super) const END: u8 = b'e';
 
 /// The reason why a stream can't be restored.
@@ -66,7 +72,7 @@ impl fmt::Display for RestoreError {
             RestoreError::UnknownVersion(v) => {
                 write!(
                     f,
-                    "the snapshot's content has version {v}, but this program supports only {WITH_DEADLINES}"
+                    "the snapshot's content has version {v}, but this program supports only {WITH_CLAIMS}"
                 )
             }
             RestoreError::BadRecord(what) => write!(f, "the snapshot contains an invalid record: {what}"),
@@ -126,6 +132,9 @@ pub(super) enum Parsed {
     StagedChunk(u64),
     StagedLease(i64, [i64; 2]),
     StagedKey(Bytes, Record),
+    Skipped(Skipped),
+    Epoch(u64),
+    Writers(Bytes, Writers),
     /// The address of a node. Today, raft-host keeps them.
     Address,
     /// The numbers of sessions and of keys.
@@ -138,7 +147,7 @@ pub(super) fn read_start(from: &mut impl Read) -> Result<Index, RestoreError> {
         return Err(RestoreError::NotAMachine);
     }
     match read_u8(from)? {
-        FIRST_VERSION..=WITH_DEADLINES => Ok(Index::new(read_u64(from)?)),
+        FIRST_VERSION..=WITH_CLAIMS => Ok(Index::new(read_u64(from)?)),
         other => Err(RestoreError::UnknownVersion(other)),
     }
 }
@@ -184,6 +193,16 @@ pub(super) fn read_record(from: &mut impl Read) -> Result<Parsed, RestoreError> 
         STAGED_KEY => {
             let kind = read_u8(from)?;
             read_key(from, kind).map(|(key, record)| Parsed::StagedKey(key, record))?
+        }
+        SKIPPED => Parsed::Skipped(Skipped { keys: read_u64(from)?, leases: read_u64(from)? }),
+        EPOCH => Parsed::Epoch(read_u64(from)?),
+        WRITERS => {
+            let (key, created, withdrawn) = (read_bytes(from, MAX_KEY)?, read_i64(from)?, read_i64(from)?);
+            let mut calls = Vec::new();
+            for _ in 0..read_u64(from)? {
+                calls.push([read_u64(from)?, read_u64(from)?, read_u64(from)?]);
+            }
+            Parsed::Writers(key, Writers { created, withdrawn, calls })
         }
         ADDRESS => read_u64(from).and_then(|_| read_bytes(from, MAX_KEY)).map(|_| Parsed::Address)?,
         END => Parsed::End([read_u64(from)?, read_u64(from)?]),

@@ -1,5 +1,6 @@
 //! Behaviour that clients of etcd rely on, and the limits.
 
+mod claims;
 mod deadlines;
 mod import;
 mod responses;

@@ -48,7 +48,7 @@ impl At {
     fn import_latest(&mut self, steps: Vec<Step>) {
         for step in steps {
             let answer = self.answer(&Import { id: 1, step }.encode_for(command::KNOWN));
-            assert!(matches!(answer, Answer::Imported(Ok(_))), "{answer:?}");
+            assert!(matches!(answer, Answer::Imported(Ok(_)) | Answer::ImportedPartly(..)), "{answer:?}");
             self.0 = restored(&mut self.0);
         }
     }
@@ -152,12 +152,20 @@ fn overwriting_takes_no_lock_from_its_holder() {
         at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
         at.write(Write::Put(PutRequest { lease: id, ..put_request(key, "") })).unwrap();
     }
-    let keys = [("lock/1", 1, 1), ("lock/4", 4, 2), ("lock/3", 3, 3), ("leader", 3, 4)]
+    let skipped = [("lock/1", 1, 1), ("lock/5", 5, 1), ("other", 5, 1), ("leader", 3, 4)];
+    let restored = [("lock/2", 2, 1), ("free/4", 4, 2), ("free/3", 3, 3)];
+    let keys = skipped
+        .into_iter()
+        .chain(restored)
         .map(|(key, lease, create_revision)| Item::Key(KeyValue { create_revision, ..kv(key, "", lease) }));
-    let leases = [1, 2, 3, 4].map(|id| Item::Lease { id, ttl: 60, left: 60 });
-    at.import_latest(steps(OVERWRITE, &[keys, leases].concat(), 100));
+    let items: Vec<_> = keys.chain((1..=5).map(|id| Item::Lease { id, ttl: 60, left: 60 })).collect();
+    let mut steps = steps(OVERWRITE, &items, 100);
+    at.import_latest(steps.clone());
     let found: Vec<_> = at.kvs().iter().map(|kv| (kv.lease, kv.create_revision)).collect();
-    assert_eq!(found, [(1, 3), (0, 2), (2, 4), (3, 101), (4, 100)]);
+    assert_eq!(found, [(3, 101), (4, 100), (1, 3), (0, 2), (2, 4)]);
+    assert!(at.view().leases().keys().eq(&[1, 2, 3, 4]));
+    let repeated = at.answer(&Import { id: 1, step: steps.pop().unwrap() }.encode_for(command::KNOWN));
+    assert_eq!(repeated, Answer::ImportedPartly(102, Skipped { keys: 4, leases: 1 }));
 }
 
 #[test]
