@@ -19,8 +19,6 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-pub use divergence::MORE_SCRIPTS;
-
 /// The result of a script.
 #[derive(Debug)]
 pub enum Outcome {
@@ -157,6 +155,9 @@ pub fn run_file(path: &Path) -> Outcome {
 pub fn own_scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")
 }
+
+/// The environment variable that names the directory of a larger collection of scripts, for [`more_scripts`].
+pub const MORE_SCRIPTS: &str = "RAFT_CONFORMANCE_DIR";
 
 /// Returns the directory of a larger collection of scripts, such as etcd's own interaction tests, if the
 /// environment variable [`MORE_SCRIPTS`] names one.

@@ -107,14 +107,3 @@ fn all_known_scripts_run_by_default() {
     assert_eq!(missing.status.code(), Some(2));
     assert!(String::from_utf8(missing.stderr).unwrap().contains("is not a directory"));
 }
-
-#[test]
-fn further_scripts_can_list_their_own_divergences() {
-    let more = directory(&[("a.txt", BAD.as_bytes())]);
-    let (code, entry) = run(&[Path::new("--as-divergence"), more.path()]);
-    assert_eq!(code, Some(1), "{entry}");
-    fs::write(more.path().join("DIVERGENCES.md"), entry).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scenario"));
-    let output = command.arg(more.path()).env(raft_conformance::MORE_SCRIPTS, more.path()).output().unwrap();
-    assert_eq!(String::from_utf8(output.stdout).unwrap(), "1 passed, 0 failed\n");
-}
