@@ -155,7 +155,7 @@ impl Disk {
         let (data_dir, Age::Existing) = DataDir::open(dir, identity)? else { return Ok(None) };
         let data_dir = Arc::new(data_dir);
         let files = Arc::clone(&data_dir) as Arc<dyn Files>;
-        let salvage = Salvage::read(&data_dir, &files, options.log_file_bytes)?;
+        let salvage = Salvage::read(&data_dir, &files, options.log_file_bytes, &mut |_| ())?;
         let Some(groups) = salvage.usable() else { return Ok(None) };
         salvage.rewrite_last_record(&data_dir)?;
         let number = salvage.number;

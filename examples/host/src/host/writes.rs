@@ -102,7 +102,8 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and
     /// command. After [`WriteError::Expired`], the command has taken effect once or not at all. Another
-    /// command with the same `id` gets [`WriteError::IdReused`].
+    /// command with the same `id` gets [`WriteError::IdReused`]. Commands are compared as bytes, so if an
+    /// upgrade changes their encoding, try the other encoding then, as `examples/sqlite` does.
     pub async fn write_once(
         &self,
         id: RequestId,

@@ -9,6 +9,7 @@ use raft_core::Configuration;
 use raft_proto::{ConfState, Index, LogPosition, NodeId, Payload};
 
 use super::error::BackupError;
+use super::progress::Meter;
 use super::staging::Staging;
 use crate::address_book::{AddressBook, Layout};
 use crate::applier::{Applier, StoredSnapshot};
@@ -39,7 +40,8 @@ pub fn is_majority(members: &ConfState, ids: &[NodeId]) -> bool {
 }
 
 impl History {
-    pub(super) fn new(group: GroupId, merged: Merged) -> Result<History, BackupError> {
+    pub(super) fn new(group: GroupId, merged: Merged, meter: &mut Meter<'_>) -> Result<History, BackupError> {
+        meter.begin(group);
         let (members, mut book) = match merged.snapshot().map_err(BackupError::of(group))? {
             Some(file) => (file.metadata().conf_state.clone(), AddressBook::decode(file.attachment())),
             None => (merged.bootstrap().clone(), AddressBook::default()),
@@ -48,7 +50,9 @@ impl History {
         let is_known = !members.voters.is_empty();
         let mut members = Configuration::from_conf_state(&members).map_err(BackupError::of(group))?;
         for entries in merged.entries() {
-            for change in entries?.iter().filter_map(change_of) {
+            let entries = entries?;
+            meter.add(entries.iter().map(|entry| entry.payload.len()).sum());
+            for change in entries.iter().filter_map(change_of) {
                 if is_known {
                     // A change that can't be applied had no effect on the cluster either.
                     let Ok(next) = members.apply(&change) else { continue };

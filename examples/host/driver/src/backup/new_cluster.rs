@@ -24,7 +24,8 @@ use crate::machine::{Machine, StateMachine};
 /// indexes, and recognise a repeated `write_once` if the data includes that write.
 ///
 /// The calls block, and stream the state. They write only `DATA_DIR.unfinished`, and rename it when it is
-/// complete. After an error or a crash, call them again.
+/// complete. After an error or a crash, call them again. A node refuses to start with a new
+/// directory while `DATA_DIR.unfinished` exists, because it would lack the data.
 ///
 /// Start a [machine on disk](crate::DurableMachine) without files. Its first start installs the state from
 /// the data directory, so it takes longer and needs space for a second copy. It is safe to interrupt.

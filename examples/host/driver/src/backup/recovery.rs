@@ -8,6 +8,7 @@ use raft_proto::Index;
 
 use super::error::BackupError;
 use super::history::{History, NOTHING_LEFT};
+use super::progress::{Meter, Progress};
 use super::staging::Staging;
 use crate::disk::{Identity, Merged, Remains};
 use crate::group::GroupId;
@@ -30,7 +31,22 @@ impl Recovery {
     /// # Errors
     /// Returns the errors of [`Remains::read`] and [`merge`](Recovery::merge).
     pub fn read(dirs: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<Recovery, BackupError> {
-        Recovery::merge(dirs.into_iter().map(Remains::read).collect::<Result<_, _>>()?)
+        Recovery::read_with(dirs, |_| ())
+    }
+
+    /// Like [`read`](Recovery::read), and reports the progress. Logs are read, and counted, several times.
+    /// The reports name the first group until all files are verified.
+    ///
+    /// # Errors
+    /// Returns the errors of `read`.
+    pub fn read_with(
+        dirs: impl IntoIterator<Item = impl AsRef<Path>>,
+        progress: impl FnMut(&Progress) + Send,
+    ) -> Result<Recovery, BackupError> {
+        let mut meter = Meter::new(progress);
+        let remains =
+            dirs.into_iter().map(|dir| Remains::read_with(dir.as_ref(), &mut |bytes| meter.add(bytes)));
+        Recovery::merge_with(remains.collect::<Result<_, _>>()?, &mut meter)
     }
 
     /// Merges the directories.
@@ -39,14 +55,18 @@ impl Recovery {
     /// Returns [`BackupError::Merge`] if they don't share one history, or another error if a file can't be
     /// read any more.
     pub fn merge(remains: Vec<Remains>) -> Result<Recovery, BackupError> {
+        Recovery::merge_with(remains, &mut Meter::new(|_| ()))
+    }
+
+    fn merge_with(remains: Vec<Remains>, meter: &mut Meter<'_>) -> Result<Recovery, BackupError> {
         let first = Merged::of(&remains, GroupId::FIRST).map_err(BackupError::Merge)?;
-        let (first, mut others) = (History::new(GroupId::FIRST, first)?, Vec::new());
+        let (first, mut others) = (History::new(GroupId::FIRST, first, meter)?, Vec::new());
         let mut groups: BTreeSet<_> = remains.iter().flat_map(Remains::groups).collect();
         groups.retain(|group| *group != GroupId::FIRST && !first.book.groups().is_deleted(*group));
         for group in groups {
             let merged = Merged::after(&remains, group, None).map_err(BackupError::Merge)?;
             if !merged.last().index.is_zero() || merged.lost().is_some() {
-                others.push(History::new(group, merged)?);
+                others.push(History::new(group, merged, meter)?);
             }
         }
         Ok(Recovery { remains, first, others })

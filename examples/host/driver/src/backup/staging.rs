@@ -57,8 +57,7 @@ impl<'a> Staging<'a> {
             let why = "it exists already; name a new directory, which may be inside this one";
             return Err(failed("creating", &target)(io::Error::new(io::ErrorKind::AlreadyExists, why)));
         }
-        let mut path = target.clone();
-        path.as_mut_os_string().push(".unfinished");
+        let path = directory::unfinished(&target);
         if path.exists() {
             let _unused_by_others = Marks::of(&path).lock()?;
             fs::remove_dir_all(&path).map_err(failed("removing", &path))?;

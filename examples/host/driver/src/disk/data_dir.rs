@@ -51,6 +51,13 @@ impl DataDir {
     pub(super) fn open(dir: &Path, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
         earlier::refuse(dir)?;
         let at = |doing| move |source| DiskError::Io { doing, path: dir.to_path_buf(), source };
+        let unfinished = directory::unfinished(dir);
+        if unfinished.is_dir() && !dir.join(IDENTITY).exists() {
+            return Err(at("creating the data directory")(io::Error::other(format!(
+                "a restore, recovery or import is unfinished; run it again, or delete {} to start empty",
+                unfinished.display()
+            ))));
+        }
         if !dir.is_dir() {
             directory::create(dir).map_err(at("creating the data directory"))?;
         }

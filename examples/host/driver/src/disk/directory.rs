@@ -13,6 +13,14 @@ pub(super) fn create(dir: &Path) -> io::Result<()> {
     parents.iter().try_for_each(|parent| sync(parent))
 }
 
+/// Returns the name under which a restore, a recovery or an import writes this data directory.
+pub(crate) fn unfinished(dir: &Path) -> PathBuf {
+    // This drops a trailing slash.
+    let mut path: PathBuf = dir.components().collect();
+    path.as_mut_os_string().push(".unfinished");
+    path
+}
+
 /// Makes the names in a directory durable.
 pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     super::system::sync_all(&File::open(dir)?)

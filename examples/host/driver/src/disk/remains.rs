@@ -42,14 +42,19 @@ impl Remains {
     /// Returns a [`DiskError`] if the directory is in use, has no node's data, has another format, or may not
     /// be read. Damage is no error.
     pub fn read(dir: impl AsRef<Path>) -> Result<Remains, DiskError> {
-        let (dir, identity) = DataDir::inspect(dir.as_ref())?;
+        Remains::read_with(dir.as_ref(), &mut |_| ())
+    }
+
+    /// Like [`read`](Remains::read), and reports the size of each part that it has read.
+    pub(crate) fn read_with(dir: &Path, on_read: &mut dyn FnMut(u64)) -> Result<Remains, DiskError> {
+        let (dir, identity) = DataDir::inspect(dir)?;
         let dir = Arc::new(dir);
         let files = Arc::clone(&dir) as Arc<dyn Files>;
-        let salvage = Salvage::read(&dir, &files, Options::default().log_file_bytes)?;
+        let salvage = Salvage::read(&dir, &files, Options::default().log_file_bytes, on_read)?;
         let mut remains =
             Remains { dir, salvage, snapshots: BTreeMap::new(), mentioned: BTreeSet::new(), identity };
-        remains.read_snapshots()?;
-        remains.read_changes()?;
+        remains.read_snapshots(on_read)?;
+        remains.read_changes(on_read)?;
         if remains.identity.is_none() {
             if remains.salvage.segments.is_empty() && remains.snapshots.is_empty() {
                 return Err(DiskError::NoNode { dir: remains.path().to_path_buf() });
@@ -128,7 +133,7 @@ impl Remains {
         SnapshotStore::new(Arc::clone(&self.dir)).group(group)
     }
 
-    fn read_snapshots(&mut self) -> Result<(), DiskError> {
+    fn read_snapshots(&mut self, on_read: &mut dyn FnMut(u64)) -> Result<(), DiskError> {
         let names = self.dir.names().map_err(|error| self.dir.failed("listing", "", error))?;
         let recorded = self.salvage.groups.iter().filter_map(|(group, log)| {
             Some(SnapshotDescriptor::of(log.state.snapshot.as_ref()?).ok()?.name(*group))
@@ -138,7 +143,7 @@ impl Remains {
             let Some((group, file)) = SnapshotDescriptor::named(&name, size) else { continue };
             let verified = self.store(group).open(&file).and_then(|state| {
                 self.mentioned.extend(identities(state.attachment()));
-                state.verify()
+                state.verify_with(on_read)
             });
             match verified {
                 Ok(()) => self.snapshots.entry(group).or_default().push(file),
@@ -155,7 +160,7 @@ impl Remains {
     }
 
     /// Collects the identities in the first group's membership changes.
-    fn read_changes(&mut self) -> Result<(), DiskError> {
+    fn read_changes(&mut self, on_read: &mut dyn FnMut(u64)) -> Result<(), DiskError> {
         for fragment in self.salvage.groups.get(&GroupId::FIRST).into_iter().flat_map(Salvaged::fragments) {
             let copies =
                 fragment.slots.iter().filter_map(|(index, slot)| Some((*index, &slot.copy.as_ref()?.1)));
@@ -163,6 +168,7 @@ impl Remains {
                 let Some((first, _)) = run.first() else { continue };
                 let places: Vec<_> = run.iter().map(|&(_, place)| place.clone()).collect();
                 wal::read(&self.dir, *first, &places, |entry| {
+                    on_read(entry.payload.len());
                     if let Payload::ConfChangeV2(change) = &entry.payload {
                         self.mentioned.extend(identities(&change.context));
                     }

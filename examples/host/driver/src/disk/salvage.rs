@@ -121,7 +121,12 @@ pub(super) struct Salvage {
 
 impl Salvage {
     /// Reads all log files. The writer began another one after `file_bytes`.
-    pub(super) fn read(dir: &DataDir, files: &Arc<dyn Files>, file_bytes: u64) -> Result<Salvage, DiskError> {
+    pub(super) fn read(
+        dir: &DataDir,
+        files: &Arc<dyn Files>,
+        file_bytes: u64,
+        on_read: &mut dyn FnMut(u64),
+    ) -> Result<Salvage, DiskError> {
         let read =
             |name: &str| read_around_damage(&**files, name).map_err(|it| dir.failed("reading", name, it));
         let witness = read(ACKNOWLEDGED)?;
@@ -133,6 +138,7 @@ impl Salvage {
         let mut names = names.into_iter().peekable();
         while let Some((first, name)) = names.next() {
             let content = Bytes::from(read(&name)?);
+            on_read(content.len() as u64);
             let salt = content.get(8..).and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it));
             let segment = Segment::new(dir, files, name, salt);
             let written = names.peek().map(|(next, _)| next.saturating_sub(1)).or(acknowledged);

@@ -49,8 +49,10 @@ fn a_new_cluster_has_everything_that_the_survivor_has() {
     // The last entry may have been acknowledged, although this node didn't know.
     let mut machine = survivor.state_machine(Applied::default()).unwrap();
     assert_eq!(machine, Applied(vec![1, 2, 3, 4, 5]));
-    // An interrupted attempt is no obstacle.
+    // An interrupted attempt keeps an empty node from starting, but is no obstacle to the next one.
     std::fs::create_dir(dir.path().join("new.unfinished")).unwrap();
+    let refusal = raft_host::disk::Disk::open(&new, &identity(), Default::default()).unwrap_err();
+    assert!(refusal.to_string().contains("is unfinished"), "{refusal}");
     survivor.begin_cluster(&mut machine, &new).unwrap();
     assert!(survivor.begin_cluster(&mut machine, &new).is_err(), "nothing may be replaced");
 

@@ -207,11 +207,22 @@ impl SnapshotState {
     }
 
     /// Reads and verifies the rest of the file.
-    pub(crate) fn verify(mut self) -> Result<(), SnapshotError> {
-        io::copy(&mut self, &mut io::sink()).map(drop).map_err(|error| match error.downcast() {
-            Ok(error) => error,
-            Err(error) => SnapshotError::Io(error),
-        })
+    pub(crate) fn verify(self) -> Result<(), SnapshotError> {
+        self.verify_with(&mut |_| ())
+    }
+
+    /// Like `verify`, and reports the size of each chunk.
+    pub(crate) fn verify_with(mut self, on_read: &mut dyn FnMut(u64)) -> Result<(), SnapshotError> {
+        let mut buffer = [0; 8 << 10];
+        loop {
+            match self
+                .read(&mut buffer)
+                .map_err(|error| error.downcast().unwrap_or_else(SnapshotError::Io))?
+            {
+                0 => return Ok(()),
+                bytes => on_read(bytes as u64),
+            }
+        }
     }
 
     /// Explains why a state machine failed to read this file: the file is damaged, or else the state machine

@@ -204,3 +204,26 @@ async fn a_slow_backup_delays_no_write_and_a_cancelled_one_leaves_no_file() {
     assert_eq!(verify(File::open(path).unwrap(), |_| ()).unwrap(), taken);
     stop([node]).await;
 }
+
+/// Each sample is a backup of `fill::<InMemory>`. Keep them unchanged, and add one for each new format.
+#[tokio::test]
+async fn a_stored_backup_of_each_format_is_restored() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/backups").read_dir().unwrap();
+    let samples: Vec<_> = samples.map(|sample| File::open(sample.unwrap().path()).unwrap()).collect();
+    assert!(!samples.is_empty());
+    for sample in samples {
+        let site = Site::new(1);
+        new_cluster(&site, 1).restore(sample).unwrap();
+        check::<InMemory>(&site, [30, 3]).await;
+    }
+}
+
+#[test]
+fn reading_a_survivor_reports_progress() {
+    let (site, mut reports) = (Site::new(1), Vec::new());
+    // Each snapshot has 1 MiB.
+    let machines = (0..17).map(|group| (GroupId(group), Durable::at(&Place::default())));
+    new_cluster(&site, 1).import(machines).unwrap();
+    Recovery::read_with([site.data_dir(1)], |now| reports.push((now.group.0, now.bytes >> 20))).unwrap();
+    assert!(matches!(reports[..], [(0, 16), .., (16, 17..)]), "{reports:?}");
+}
