@@ -11,14 +11,15 @@ use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
 use crate::digest;
+use crate::functions::replace_functions;
 use crate::sql::{self, Outcome};
-use crate::work::within_limits;
+use crate::work::Limits;
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
 pub(crate) type Location = Arc<RwLock<PathBuf>>;
 
-/// The SQL of a transaction so far, with each command's limit on values.
-type Done = Vec<(String, Option<i32>)>;
+/// The SQL of a transaction so far, with each command's limits.
+type Done = Vec<(String, Option<Limits>)>;
 
 /// The files that a repair sets aside.
 pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
@@ -43,14 +44,14 @@ fn wal(path: &Path) -> PathBuf {
 /// Opens a connection, even if commands of version 1 have left a schema that needs the writer's functions.
 fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     let db = Connection::open_with_flags(path, flags)?;
-    sql::load_schema(&db).or_else(|_| sql::replace_functions(&db))?;
+    sql::load_schema(&db).or_else(|_| replace_functions(&db))?;
     Ok(db)
 }
 
 /// Opens the connection that writes. Its commits aren't synced, because Raft's log has the commands.
 fn writer(path: &Path) -> rusqlite::Result<Connection> {
     let db = Connection::open(path)?;
-    sql::replace_functions(&db)?;
+    replace_functions(&db)?;
     // On macOS, an ordinary sync doesn't flush the drive's cache.
     db.execute_batch("PRAGMA fullfsync = ON")?;
     // A deferred foreign key would fail the commit of a whole batch, and batches differ between nodes.
@@ -72,9 +73,8 @@ fn reader(path: &Path) -> rusqlite::Result<Connection> {
 /// Runs a query on this node's state. Blocks the thread, but not the writes.
 pub(crate) fn query(location: &Location, sql: &str) -> io::Result<Outcome> {
     let path = location.blocking_read();
-    within_limits(|length| {
-        sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql, Some(length))))
-    })
+    Limits::QUERY
+        .fit(|limits| sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql, Some(limits)))))
 }
 
 impl Database {
@@ -91,23 +91,23 @@ impl Database {
     fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
         let command = str::from_utf8(command).map_err(io::Error::other)?;
         match command.strip_prefix(sql::VERSION_2) {
-            Some(sql) => within_limits(|length| self.attempt(sql, Some(length), done)),
+            Some(sql) => Limits::WRITE.fit(|limits| self.attempt(sql, Some(limits), done)),
             None => self.attempt(command, None, done),
         }
     }
 
-    fn attempt(&mut self, sql: &str, length: Option<i32>, done: &mut Done) -> io::Result<Outcome> {
+    fn attempt(&mut self, sql: &str, limits: Option<Limits>, done: &mut Done) -> io::Result<Outcome> {
         io(|| {
             self.db.execute_batch("SAVEPOINT command")?;
-            let outcome = sql::outcome(sql::run(&mut self.db, sql, length))?;
+            let outcome = sql::outcome(sql::run(&mut self.db, sql, limits))?;
             if outcome.is_ok() {
                 self.db.execute_batch("RELEASE command")?;
-                done.push((sql.to_owned(), length));
+                done.push((sql.to_owned(), limits));
             } else if self.db.is_autocommit() {
                 // `OR ROLLBACK`, `RAISE(ROLLBACK)` or a limit has undone the earlier commands too.
                 self.db.execute_batch("BEGIN")?;
-                for (earlier, length) in done {
-                    sql::run(&mut self.db, earlier, *length)?;
+                for (earlier, limits) in done {
+                    sql::run(&mut self.db, earlier, *limits)?;
                 }
             } else {
                 self.db.execute_batch("ROLLBACK TO command; RELEASE command")?;

@@ -12,6 +12,7 @@
 
 mod database;
 mod digest;
+mod functions;
 mod offline;
 mod sql;
 mod work;
@@ -24,13 +25,18 @@ use std::time::{Duration, Instant};
 
 use raft_host::admin::Request;
 use raft_host::logging::{self, Level};
-use raft_host::{Consistency, DurableMachine, Host, LeaderPolicy, OnDisk, Options, RequestId, TlsFiles};
+use raft_host::{
+    Consistency, DurableMachine, Host, Index, LeaderPolicy, OnDisk, Options, RequestId, TlsFiles, WriteError,
+    WriteOptions,
+};
 use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use database::{Database, Location};
+use offline::node_id;
+use sql::Outcome;
 
 type Node = Host<OnDisk<Database>>;
 
@@ -50,6 +56,21 @@ async fn command(node: &Node, sql: &str) -> Result<String, Box<dyn Error>> {
     Ok([sql::VERSION_2, sql].concat())
 }
 
+/// Writes a command once, even if an earlier attempt has encoded its SQL in the other version.
+async fn write_once(node: &Node, id: RequestId, command: String) -> Result<Outcome, WriteError> {
+    match node.write_once(id, command.clone()).await {
+        Err(WriteError::IdReused) if node.command_version() >= 2 => {
+            let other = match command.strip_prefix(sql::VERSION_2) {
+                Some(sql) => sql.to_owned(),
+                None => [sql::VERSION_2, &command].concat(),
+            };
+            // This only fetches the stored output. If the client is forgotten in between, the write expires.
+            Ok(node.write_with(other, WriteOptions::new().id(id).since(Index::ZERO)).await?.output)
+        }
+        result => result,
+    }
+}
+
 async fn respond(node: &Node, location: Location, line: &str) -> Result<String, Box<dyn Error>> {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     match (verb, &rest.splitn(3, ' ').collect::<Vec<_>>()[..]) {
@@ -60,7 +81,7 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
         ("once", [client, serial, sql]) => {
             let id = RequestId { client: client.parse()?, serial: serial.parse()? };
             let command = command(node, sql).await?;
-            Ok(node.write_once(id, command).await??)
+            Ok(write_once(node, id, command).await??)
         }
         ("query", _) => {
             node.confirm(Consistency::Linearizable).await?;
@@ -110,12 +131,16 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     let [id, directory, members @ ..] = arguments.as_slice() else {
         return Err(offline::USAGE.into());
     };
-    let (id, directory, mut nodes) = (id.parse()?, Path::new(directory), Vec::new());
+    let (id, directory, mut nodes) = (node_id(id)?.get(), Path::new(directory), Vec::new());
     for member in members {
         let (id, addr) = member.split_once('=').ok_or("a member is ID=ADDRESS")?;
-        nodes.push((id.parse::<u64>()?, addr));
+        nodes.push((node_id(id)?.get(), addr));
     }
     let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
+    let is_empty = !directory.join("raft").exists();
+    if is_empty && directory.join(offline::IMPORTING).exists() {
+        return Err(format!("an import into {} is unfinished: run it again", directory.display()).into());
+    }
     let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
     let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
     let tls = std::env::var_os("RAFT_CERTIFICATES").map(|dir| TlsFiles::of_node(dir.as_ref(), id));
@@ -137,6 +162,9 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
             std::process::exit(1);
         }
     });
+    if is_empty && joins.is_some() {
+        eprintln!("{} has no data, so this node waits for a cluster to add it", directory.display());
+    }
     println!("node {id} is running");
     for line in stdin().lines() {
         let (node, location, line) = (node.clone(), location.clone(), line?);
@@ -156,4 +184,34 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     // A node without a successor stops all the same.
     let _ = runtime.block_on(node.step_down(tokio::time::Instant::now() + Duration::from_secs(2)));
     Ok(runtime.block_on(node.stop())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_recognised_in_the_other_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = Options::new(1, directory.path().join("raft")).listen("127.0.0.1:0");
+        let options =
+            Options { timeout: Duration::from_secs(60), ..options.new_cluster([(1, "127.0.0.1:0")]) };
+        Runtime::new().unwrap().block_on(async {
+            let machine = OnDisk::new(Database::open(directory.path()).unwrap());
+            let node = Host::builder(options).forwarding(true).start(machine).await.unwrap();
+            while node.command_version() < 2 {
+                sleep(Duration::from_millis(10)).await;
+            }
+            node.write("CREATE TABLE t(a)").await.unwrap().unwrap();
+            for (client, versions) in [(1, ["", sql::VERSION_2]), (2, [sql::VERSION_2, ""])] {
+                let write = |command| write_once(&node, RequestId { client, serial: 1 }, command);
+                for version in versions {
+                    let rows = write(format!("{version}INSERT INTO t VALUES (0) RETURNING rowid")).await;
+                    assert_eq!(rows, Ok(Ok(format!("[[{client}]]"))));
+                    assert_eq!(write(format!("{version}DELETE FROM t")).await, Err(WriteError::IdReused));
+                }
+            }
+            node.stop().await.unwrap();
+        });
+    }
 }

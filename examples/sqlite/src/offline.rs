@@ -5,13 +5,13 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use raft_host::backup::{self, NewCluster, Progress, Recovery};
-use raft_host::{GroupId, OnDisk};
+use raft_host::{GroupId, NodeId, OnDisk};
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::database::{Database, FILES};
 use crate::sql;
-use crate::work::MAX_LENGTH;
+use crate::work::Limits;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -22,6 +22,13 @@ usage: raft-example-sqlite ID [--join] DIRECTORY ID=ADDRESS...
        raft-example-sqlite recover ID NEW_DIRECTORY OLD_DIRECTORY...
        raft-example-sqlite verify BACKUP
        raft-example-sqlite certificates DIRECTORY ID...    (with the feature `tls`)";
+
+/// The subdirectory in which an import copies the database.
+pub(crate) const IMPORTING: &str = "import.unfinished";
+
+pub(crate) fn node_id(text: &str) -> Result<NodeId> {
+    Ok(text.parse().map_err(|_| format!("`{text}` is not a node id: use a whole number from 1"))?)
+}
 
 fn show(progress: &Progress) {
     eprintln!("{} MiB", progress.bytes >> 20);
@@ -35,13 +42,15 @@ pub(crate) fn run(arguments: &[&str]) -> Result<String> {
         ["certificates", directory, ids @ ..] => {
             let authority = raft_host::certificates::Authority::open(directory.as_ref(), "SQLite cluster")?;
             for id in ids {
-                authority.issue_node(id.parse()?, &[])?;
+                authority.issue_node(node_id(id)?.get(), &[])?;
             }
             return Ok(format!("start each node with RAFT_CERTIFICATES={directory}; keep ca-key.pem secret"));
         }
         #[cfg(not(feature = "tls"))]
         ["certificates", ..] => return Err("this command needs a build with `--features tls`".into()),
-        [verb, id, directory, sources @ ..] => (*verb, id.parse()?, Path::new(directory), sources),
+        [verb @ ("import" | "restore" | "recover"), id, directory, sources @ ..] => {
+            (*verb, node_id(id)?, Path::new(directory), sources)
+        }
         _ => return Err(USAGE.into()),
     };
     if directory.join(FILES[0]).exists() {
@@ -52,7 +61,7 @@ pub(crate) fn run(arguments: &[&str]) -> Result<String> {
         ("restore", [path]) => eprintln!("{}", cluster.restore(open(path)?)?),
         ("recover", [_, ..]) => recover(cluster, sources)?,
         ("import", [path]) => {
-            let scratch = directory.join("import.unfinished");
+            let scratch = directory.join(IMPORTING);
             // An interrupted import leaves it behind.
             let _ = fs::remove_dir_all(&scratch);
             fs::create_dir_all(&scratch)?;
@@ -66,7 +75,8 @@ pub(crate) fn run(arguments: &[&str]) -> Result<String> {
 }
 
 fn recover(cluster: NewCluster, survivors: &[&str]) -> Result<()> {
-    let recovery = Recovery::read(survivors.iter().map(|directory| Path::new(directory).join("raft")))?;
+    let directories = survivors.iter().map(|directory| Path::new(directory).join("raft"));
+    let recovery = Recovery::read_with(directories, |now| eprintln!("{} MiB checked", now.bytes >> 20))?;
     if recovery.is_unnecessary() {
         return Err("these nodes are a majority: start them as usual".into());
     }
@@ -109,7 +119,8 @@ fn check_rules(source: &Connection) -> Result<()> {
     let objects: Vec<(String, String)> =
         source.prepare(list)?.query([])?.map(|row| row.try_into()).collect()?;
     for (name, create) in objects {
-        sql::run(&mut empty, &create, Some(MAX_LENGTH))
+        Limits::QUERY
+            .fit(|limits| sql::outcome(sql::run(&mut empty, &create, Some(limits))))?
             .map_err(|error| format!("{name} breaks a rule of the README: {error}"))?;
         let last = format!("SELECT 1 FROM \"{}\" WHERE _rowid_ = {}", name.replace('"', "\"\""), i64::MAX);
         // The statement is invalid for an object without rowids.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rusqlite::fallible_iterator::FallibleIterator;
-use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
-use rusqlite::types::{Value, ValueRef};
-use rusqlite::{Batch, Connection, Error, ErrorCode, Result, ffi, params_from_iter};
+use rusqlite::types::ValueRef;
+use rusqlite::{Batch, Connection, ErrorCode, Result, Row, Statement, StatementStatus};
 use serde_json::json;
 
-use crate::work::{MAX_LENGTH, WORK, Work, unit_steps};
+use crate::functions::{charge, refusal};
+use crate::work::{Current, Limits, MAX_LENGTH, MAX_PATTERN, WORK, Work};
 
 /// The rows that the SQL returned, as JSON, or the reason why it failed and changed nothing.
 pub(crate) type Outcome = Result<String, String>;
@@ -24,53 +24,11 @@ const MAX_ROWS: usize = 1 << 20;
 pub(crate) const VERSION_2: &str = "\0\x02";
 /// The only limit on the work of a statement of version 1, in steps of SQLite's virtual machine.
 const MAX_STEPS: i32 = if cfg!(test) { 1_000_000 } else { 1_000_000_000 };
-
-fn refusal(reason: &str) -> Error {
-    Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), Some(reason.to_owned()))
-}
-
-/// Replaces the functions that depend on more than their arguments. Unlike the authorizer, this covers the
-/// default values of columns. Doesn't read the schema, which may be valid only with these functions.
-pub(crate) fn replace_functions(db: &Connection) -> Result<()> {
-    let pure = FunctionFlags::SQLITE_DETERMINISTIC;
-    let list = "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND flags & ? = 0";
-    let impure: Vec<(String, i32)> = Connection::open_in_memory()?
-        .prepare(list)?
-        .query([pure.bits()])?
-        .map(|row| row.try_into())
-        .collect()?;
-    for (name, arity) in impure {
-        let reason = format!("{name}() would differ between nodes: pass a value instead");
-        let refuse = move |_: &mut Context| Err::<Value, _>(refusal(&reason));
-        db.create_scalar_function(name.as_str(), arity, FunctionFlags::empty(), refuse)?;
-    }
-    for name in ["date", "time", "datetime", "julianday", "unixepoch", "strftime", "timediff"] {
-        let scratch = Connection::open_in_memory()?;
-        db.create_scalar_function(name, -1, pure, move |call| without_clock(&scratch, name, call))?;
-    }
-    Ok(())
-}
-
-/// Calls a date function in a generated column, where SQLite refuses to read the clock or the time zone.
-fn without_clock(scratch: &Connection, name: &str, call: &Context) -> Result<Value> {
-    if WORK.with_borrow_mut(Work::count_date) {
-        return Err(refusal("too many calls of date functions"));
-    }
-    let columns: String = (0..call.len()).map(|at| format!(", a{at}")).collect();
-    let (table, arguments) = (format!("t{}", call.len()), columns.trim_start_matches(','));
-    let create = format!("CREATE TABLE IF NOT EXISTS {table}(id{columns}, r AS ({name}({arguments})))");
-    scratch.execute(&create, [])?;
-    let places = ", ?".repeat(call.len());
-    let insert = format!("REPLACE INTO {table}(rowid{columns}) VALUES (1{places}) RETURNING r");
-    let values = params_from_iter((0..call.len()).map(|at| call.get_raw(at)));
-    scratch.query_row(&insert, values, |row| row.get(0)).map_err(|error| match error.sqlite_error_code() {
-        Some(ErrorCode::Unknown) => refusal(&format!("{name}() would differ between nodes: pass a date")),
-        _ => error,
-    })
-}
+/// The cost of checking the definition of a table or an index, in steps.
+const DEFINITION_COST: u64 = 4096;
 
 /// Allows only actions on the tables, indexes, views and triggers of the main database.
-fn authorize(context: &AuthContext, may_check: bool) -> Result<Authorization, &'static str> {
+fn authorize(context: &AuthContext, current: &Current) -> Result<Authorization, &'static str> {
     use AuthAction::*;
     const LOCAL: &str = "ATTACH, ANALYZE, and temporary or virtual objects would differ between nodes";
     let table = match context.action {
@@ -80,8 +38,9 @@ fn authorize(context: &AuthContext, may_check: bool) -> Result<Authorization, &'
             return Err("an exhausted AUTOINCREMENT would stop every node; use INTEGER PRIMARY KEY alone");
         }
         Insert { .. } if context.database_name == Some("temp") => return Err(LOCAL),
-        // ALTER TABLE checks the existing rows against a new constraint in this way.
-        Pragma { pragma_name: "quick_check", .. } if may_check => "",
+        Pragma { .. } if current.is_internal => "",
+        // ALTER TABLE checks the existing rows against a new constraint in this way. `check_rows` takes over.
+        Pragma { pragma_name: "quick_check", .. } if current.needs_check => return Ok(Authorization::Ignore),
         Pragma { .. } => return Err("PRAGMA would differ between nodes; sqlite_schema describes the tables"),
         Transaction { .. } | Savepoint { .. } => {
             return Err("each command is a transaction already; separate its statements with semicolons");
@@ -103,9 +62,9 @@ pub(crate) fn load_schema(db: &Connection) -> Result<()> {
     db.prepare("SELECT 1 FROM sqlite_schema").map(drop)
 }
 
-/// Runs statements with this limit on values and rows, or else by the rules of version 1. Returns their rows.
+/// Runs statements within these limits, or else by the rules of version 1. Returns their rows.
 /// The caller rolls back if they fail.
-pub(crate) fn run(db: &mut Connection, sql: &str, length: Option<i32>) -> Result<String> {
+pub(crate) fn run(db: &mut Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
     // SQLite doesn't ask the authorizer about columns that only a join compares.
     let text = sql.to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
@@ -118,23 +77,24 @@ pub(crate) fn run(db: &mut Connection, sql: &str, length: Option<i32>) -> Result
     db.update_hook(Some(move |_: Action, _: &str, _: &str, id| _ = used.fetch_or(id == i64::MAX, Relaxed)))?;
     // Only some nodes have to read it, so that must not count as work.
     load_schema(db)?;
-    let is_exhausted = move || length.is_none() || WORK.with_borrow_mut(Work::count_unit);
-    db.progress_handler(length.map_or(MAX_STEPS, unit_steps), Some(is_exhausted))?;
+    WORK.set(Work { limits, ..Work::default() });
+    let is_exhausted = move || limits.is_none() || WORK.with_borrow_mut(Work::tick);
+    db.progress_handler(limits.map_or(MAX_STEPS, Limits::period), Some(is_exhausted))?;
     db.authorizer(Some(move |context: AuthContext| {
         WORK.with_borrow_mut(|work| {
             work.note(&context.action);
-            authorize(&context, work.alters && length.is_some()).unwrap_or_else(|reason| {
+            authorize(&context, &work.current).unwrap_or_else(|reason| {
                 work.refusal = Some(format!("not authorized: {reason}"));
                 Authorization::Deny
             })
         })
     }))?;
-    let rows = rows(db, sql, length);
-    let reason = WORK.take().refusal.filter(|_| length.is_some());
+    let rows = rows(db, sql, limits);
+    let reason = WORK.with_borrow_mut(|work| work.limits.take().and(work.refusal.take()));
     let rows = rows.map_err(|error| reason.map_or(error, |reason| refusal(&reason)));
     db.authorizer(None::<fn(AuthContext) -> Authorization>)?;
     db.progress_handler(0, None::<fn() -> bool>)?;
-    db.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_LENGTH)?;
+    set_limits(db, None)?;
     if last_rowid.load(Relaxed) {
         return Err(refusal("rowid 9223372036854775807 is reserved, because later ones would be random"));
     }
@@ -152,6 +112,7 @@ fn check_definition(db: &Connection, table: &str) -> Result<()> {
     let list = "SELECT sql FROM sqlite_schema
         WHERE tbl_name = ? AND type IN ('table', 'index') AND sql NOT NULL ORDER BY type DESC, name";
     let definitions: Vec<String> = db.prepare(list)?.query([table])?.map(|row| row.get(0)).collect()?;
+    charge(definitions.iter().map(|sql| DEFINITION_COST + sql.len() as u64).sum())?;
     let plain = Connection::open_in_memory()?;
     definitions.iter().try_for_each(|sql| plain.execute_batch(sql)).map_err(|error| {
         let is_local = error.sqlite_error_code() == Some(ErrorCode::OutOfMemory);
@@ -159,22 +120,76 @@ fn check_definition(db: &Connection, table: &str) -> Result<()> {
     })
 }
 
-fn rows(db: &Connection, sql: &str, length: Option<i32>) -> Result<String> {
+fn set_limits(db: &Connection, limits: Option<Limits>) -> Result<()> {
+    db.set_limit(Limit::SQLITE_LIMIT_LENGTH, limits.map_or(MAX_LENGTH, |limits| limits.length))?;
+    let pattern = limits.and_then(|limits| limits.pattern).unwrap_or(MAX_PATTERN);
+    db.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, pattern).map(drop)
+}
+
+/// Asks for a higher limit on values unless SQLite can quote this much of the schema. SQLite would report a
+/// lack of memory instead, which stops the node.
+fn check_room(bytes: usize, limits: Limits) -> Result<()> {
+    if 2 * bytes + 256 > limits.length as usize { Err(refusal("the definition is too big")) } else { Ok(()) }
+}
+
+/// Adapts the limits to `ALTER TABLE`, which handles the whole schema with SQL of its own.
+fn limits_of_alter(db: &Connection, alter: &Statement, table: &str, mut limits: Limits) -> Result<Limits> {
+    let sql = alter.expanded_sql().unwrap_or_default();
+    let select =
+        "SELECT max(octet_length(sql)), group_concat(sql) FILTER (WHERE name = ?) FROM sqlite_schema";
+    let (longest, definition): (u32, String) = db.query_row(select, [table], |row| row.try_into())?;
+    check_room(longest as usize + sql.len(), limits)?;
+    // SQLite's own patterns cost nothing.
+    let text = (sql + &definition).to_ascii_lowercase();
+    let mut words = text.split(|it: char| !it.is_ascii_alphabetic());
+    limits.pattern = limits.pattern.filter(|_| words.any(|word| word == "like" || word == "glob"));
+    Ok(limits)
+}
+
+/// Checks the rows of a table against its constraints. The check within `ALTER TABLE` can't be limited: it
+/// hides its steps, and also calls the progress handler for pages, whose number may differ between nodes.
+fn check_rows(db: &Connection, table: &str, limits: Limits) -> Result<()> {
+    let pages: i64 = db.query_row("PRAGMA page_count", [], |row| row.get(0))?;
+    let mut check = db.prepare(&format!("PRAGMA main.quick_check('{}')", table.replace('\'', "''")))?;
+    set_limits(db, Some(limits))?;
+    each_row(&mut check, pages / i64::from(limits.period()) + 1, |row| {
+        let problem: String = row.get(0)?;
+        let is_violation = ["CHECK", "NULL", "non-"].iter().any(|start| problem.starts_with(start));
+        if is_violation { Err(refusal(&problem)) } else { Ok(()) }
+    })
+}
+
+/// Runs a statement, and counts its steps. The first `free_ticks` calls of the progress handler don't count.
+/// They only delay a refusal, because the exact steps decide in the end, even after an error.
+fn each_row(statement: &mut Statement, free_ticks: i64, visit: impl FnMut(&Row) -> Result<()>) -> Result<()> {
+    WORK.with_borrow_mut(|work| work.current.ticks = -free_ticks);
+    let result = statement.query([])?.map(visit).count().map(drop);
+    let steps = statement.get_status(StatementStatus::VmStep).cast_unsigned();
+    charge(WORK.with_borrow_mut(|work| work.settle(steps.into()))).and(result)
+}
+
+fn rows(db: &Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
     let (mut statements, mut all) = (Batch::new(db, sql), String::new());
     loop {
-        db.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_LENGTH)?;
-        if let (Some(table), Some(_)) = (WORK.take().defines, length) {
-            check_definition(db, &table)?;
-        }
-        Work::begin(length);
+        set_limits(db, None)?;
+        WORK.with_borrow_mut(|work| work.current = Current::default());
         let Some(mut statement) = statements.next()? else { break };
-        db.set_limit(Limit::SQLITE_LIMIT_LENGTH, WORK.with_borrow(|work| work.length).unwrap_or(MAX_LENGTH))?;
         if statement.is_explain() != 0 && !db.is_readonly("main")? {
             return Err(refusal("EXPLAIN would differ between nodes"));
         }
+        if let Some(limits) = limits {
+            check_room(WORK.with_borrow(|work| work.current.name_bytes), limits)?;
+        }
+        let (table, alters) = WORK.with_borrow(|work| (work.current.defines.clone(), work.current.alters));
+        let defines = table.zip(limits).filter(|_| statement.is_explain() == 0);
+        match &defines {
+            Some((table, limits)) if alters => {
+                set_limits(db, Some(limits_of_alter(db, &statement, table, *limits)?))?;
+            }
+            _ => set_limits(db, limits)?,
+        }
         let columns = statement.column_count();
-        let mut rows = statement.query([])?;
-        while let Some(row) = rows.next()? {
+        each_row(&mut statement, 0, |row| {
             let values = (0..columns).map(|at| match row.get_ref_unwrap(at) {
                 ValueRef::Null => json!(null),
                 ValueRef::Integer(number) => json!(number),
@@ -185,6 +200,15 @@ fn rows(db: &Connection, sql: &str, length: Option<i32>) -> Result<String> {
             all += &format!(",{}", serde_json::Value::from_iter(values));
             if all.len() > MAX_ROWS {
                 return Err(refusal(&format!("the rows exceed {MAX_ROWS} bytes: select fewer")));
+            }
+            Ok(())
+        })?;
+        if let Some((table, limits)) = defines {
+            set_limits(db, None)?;
+            WORK.with_borrow_mut(|work| work.current.is_internal = true);
+            check_definition(db, &table)?;
+            if WORK.with_borrow(|work| work.current.needs_check) {
+                check_rows(db, &table, limits)?;
             }
         }
     }

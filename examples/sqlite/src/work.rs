@@ -1,8 +1,9 @@
-//! Limits the work of a statement, which could otherwise block every node, also after a restart.
+//! Limits the work of a command, which could otherwise block every node, also after a restart.
 //!
 //! A timeout would differ between nodes, so the limit counts the steps of SQLite's virtual machine. One step
-//! can copy a whole value, and SQLite doesn't count bytes. A command therefore first gets few steps. If it
-//! needs more, it runs again with a proportionally lower limit on the length of values.
+//! can copy a whole value or match it against a pattern, and SQLite doesn't count bytes. Each step therefore
+//! costs as much as the longest value and pattern that SQLite is set to accept. A command first runs with
+//! short values and without patterns. If it needs longer ones, it starts over with fewer steps.
 
 use std::cell::RefCell;
 use std::io;
@@ -11,96 +12,149 @@ use rusqlite::hooks::AuthAction;
 
 /// The largest value or row, in bytes.
 pub(crate) const MAX_LENGTH: i32 = 16 << 20;
-/// The limits on values and rows for commands that need more steps, in bytes.
-const LENGTHS: [i32; 4] = [4 << 10, 32 << 10, 256 << 10, 2 << 20];
-/// The steps in a unit of work, with the shortest values.
-const UNIT_STEPS: i32 = if cfg!(test) { 1 << 18 } else { 1 << 24 };
-/// The calls of date functions in a unit of work. Each runs statements on another connection.
-const UNIT_DATES: i32 = UNIT_STEPS >> 8;
-/// The units of a statement. A recursive one gets only one, because it can fill the disk from no data.
-const MAX_UNITS: i32 = 64;
-const EXCEEDS: &str = "the statement exceeds";
+/// SQLite's own limit on the patterns of `LIKE` and `GLOB`, in bytes.
+pub(crate) const MAX_PATTERN: i32 = 50_000;
+/// The lowest limit on values and rows, in bytes. A step with such values costs 1.
+const MIN_LENGTH: i32 = 4 << 10;
+/// The highest cost of a step, because SQLite can't be interrupted within one.
+const MAX_STEP_COST: u64 = 1 << 15;
+/// The work between two calls of the progress handler. It is also the limit of a recursive statement, which
+/// can fill the disk from no data.
+const UNIT: u64 = if cfg!(test) { 1 << 18 } else { 1 << 24 };
 
 thread_local! {
-    /// The statement that this thread runs. SQLite's callbacks share it.
+    /// The command that this thread runs. SQLite's callbacks share it.
     pub(crate) static WORK: RefCell<Work> = RefCell::default();
 }
 
-/// Calls `attempt` with limits on the length of values until one suffices. A failed attempt must undo itself.
-pub(crate) fn within_limits<T>(
-    mut attempt: impl FnMut(i32) -> io::Result<Result<T, String>>,
-) -> io::Result<Result<T, String>> {
-    let first = attempt(MAX_LENGTH)?;
-    if first.as_ref().is_err_and(|error| error.starts_with(EXCEEDS)) {
-        for length in LENGTHS {
-            match attempt(length)? {
-                Err(error) if error.contains("too big") => {}
-                outcome => return Ok(outcome),
+/// The limits of one attempt to run a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// The longest value or row, in bytes.
+    pub(crate) length: i32,
+    /// The longest pattern in bytes, or `None` if patterns cost nothing.
+    pub(crate) pattern: Option<i32>,
+    budget: u64,
+}
+
+impl Limits {
+    pub(crate) const WRITE: Limits = Limits { length: MIN_LENGTH, pattern: Some(0), budget: 8 * UNIT };
+    /// A query gets more, because it delays no write and ends with its process.
+    pub(crate) const QUERY: Limits = Limits { length: MIN_LENGTH, pattern: None, budget: 64 * UNIT };
+
+    fn step_cost(self) -> u64 {
+        (self.length / MIN_LENGTH * (self.pattern.unwrap_or(0) / 2).max(1)) as u64
+    }
+
+    /// Returns the steps between two calls of the progress handler.
+    pub(crate) fn period(self) -> i32 {
+        (UNIT / self.step_cost()) as i32
+    }
+
+    /// Calls `attempt` until its values and patterns fit into the limits. A failed attempt must undo itself.
+    pub(crate) fn fit<T>(
+        mut self,
+        mut attempt: impl FnMut(Limits) -> io::Result<Result<T, String>>,
+    ) -> io::Result<Result<T, String>> {
+        while self.step_cost() <= MAX_STEP_COST {
+            match (attempt(self)?, self.pattern) {
+                (Err(error), _) if error.contains("too big") && self.length < MAX_LENGTH => self.length *= 8,
+                (Err(error), Some(bytes @ ..MAX_PATTERN)) if error.contains("pattern too complex") => {
+                    self.pattern = Some((8 * bytes).max(16));
+                }
+                (outcome, _) => return Ok(outcome),
             }
         }
+        let (pattern, length) = (self.pattern.unwrap_or(0) / 8, self.length / 8);
+        Ok(Err(format!(
+            "a LIKE or GLOB pattern of more than {pattern} bytes takes too long with values of more than \
+             {length} bytes: shorten it, or find the rows with a query"
+        )))
     }
-    Ok(first)
 }
 
-/// Returns the steps in a unit of work, if values have up to `length` bytes.
-pub(crate) fn unit_steps(length: i32) -> i32 {
-    UNIT_STEPS / (length / LENGTHS[0])
-}
-
-/// The kind of a statement, and its work so far.
+/// The kind of the current statement, and its work so far.
 #[derive(Default)]
-pub(crate) struct Work {
-    /// The limit on values and rows, or `None` if the work isn't counted.
-    pub(crate) length: Option<i32>,
-    /// The table whose definition or indexes the statement changes.
+pub(crate) struct Current {
+    /// The table whose definition or indexes it changes.
     pub(crate) defines: Option<String>,
     pub(crate) alters: bool,
-    /// The reason why a callback has refused the statement.
-    pub(crate) refusal: Option<String>,
+    /// The length of the name of the index or trigger that it creates.
+    pub(crate) name_bytes: usize,
+    /// Whether the rows of that table must be checked against a new constraint.
+    pub(crate) needs_check: bool,
+    /// Whether the statement has ended, so that any SQL is our own.
+    pub(crate) is_internal: bool,
+    /// The calls of the progress handler. It starts below zero if some of them won't stand for steps.
+    pub(crate) ticks: i64,
     is_recursive: bool,
-    units: i32,
-    dates: i32,
+    spent: u64,
+}
+
+/// The work of a command.
+#[derive(Default)]
+pub(crate) struct Work {
+    /// `None` if the work isn't counted.
+    pub(crate) limits: Option<Limits>,
+    /// The reason why a callback has refused the command.
+    pub(crate) refusal: Option<String>,
+    pub(crate) current: Current,
+    pub(crate) spent: u64,
 }
 
 impl Work {
-    /// Begins a statement on this thread.
-    pub(crate) fn begin(length: Option<i32>) {
-        WORK.set(Work { length, ..Work::default() });
-    }
-
     /// Notes an action of the statement.
     pub(crate) fn note(&mut self, action: &AuthAction) {
+        use AuthAction::*;
+        let current = &mut self.current;
+        if let CreateIndex { index_name: name, .. } | CreateTrigger { trigger_name: name, .. } = action {
+            current.name_bytes = name.len();
+        }
         match *action {
-            AuthAction::Recursive => self.is_recursive = true,
-            AuthAction::CreateTable { table_name } => self.defines = Some(table_name.to_owned()),
-            // These visit each row once, and can't be split. The steps of ALTER depend on the file's layout.
-            AuthAction::AlterTable { table_name, .. } | AuthAction::CreateIndex { table_name, .. } => {
-                self.alters |= matches!(action, AuthAction::AlterTable { .. });
-                (self.length, self.defines) = (None, Some(table_name.to_owned()));
+            Recursive => current.is_recursive = true,
+            Pragma { .. } => current.needs_check = current.alters && self.limits.is_some(),
+            CreateTable { table_name } | AlterTable { table_name, .. } | CreateIndex { table_name, .. } => {
+                current.alters |= matches!(action, AlterTable { .. });
+                current.defines = Some(table_name.to_owned());
             }
             _ => {}
         }
     }
 
-    /// Counts a call of a date function. Returns whether the statement must end.
-    pub(crate) fn count_date(&mut self) -> bool {
-        self.dates = (self.dates + 1) % UNIT_DATES;
-        self.dates == 0 && self.count_unit()
+    /// Counts a call of the progress handler. Returns whether the command must end.
+    pub(crate) fn tick(&mut self) -> bool {
+        self.current.ticks += 1;
+        self.exceeds(self.current.ticks.max(0) as u64 * UNIT)
     }
 
-    /// Counts a unit of work. Returns whether the statement must end.
-    pub(crate) fn count_unit(&mut self) -> bool {
-        let Some(length) = self.length else { return false };
-        let (most, advice) =
-            if self.is_recursive { (1, "make its recursion end sooner") } else { (MAX_UNITS, "split it") };
-        self.units += 1;
-        if self.units >= most {
-            let (steps, dates) = (most * unit_steps(length), most * UNIT_DATES);
-            self.refusal = Some(format!(
-                "{EXCEEDS} {steps} steps with values of up to {length} bytes, or {dates} calls of \
-                 date functions: {advice}"
-            ));
-        }
-        self.units >= most
+    /// Drops the ticks of a finished statement, and returns the cost of its exact steps instead.
+    pub(crate) fn settle(&mut self, steps: u64) -> u64 {
+        self.current.ticks = 0;
+        steps * self.limits.map_or(0, Limits::step_cost)
+    }
+
+    /// Counts work, in steps with short values. Returns whether the command must end.
+    pub(crate) fn charge(&mut self, cost: u64) -> bool {
+        self.spent = self.spent.saturating_add(cost);
+        self.current.spent = self.current.spent.saturating_add(cost);
+        self.exceeds(0)
+    }
+
+    fn exceeds(&mut self, unsettled: u64) -> bool {
+        let Some(limits @ Limits { length, pattern, budget }) = self.limits else { return false };
+        let (most, advice) = match &self.current {
+            it if it.is_recursive && it.spent + unsettled >= UNIT => (UNIT, "make its recursion end sooner"),
+            _ if self.spent + unsettled < budget => return false,
+            it if it.defines.is_some() => (budget, "define a new table, and copy the rows in parts"),
+            _ => (budget, "split it"),
+        };
+        let patterns = pattern.filter(|bytes| *bytes > 0).map(|bytes| format!(" and patterns of {bytes}"));
+        self.refusal = Some(format!(
+            "the command exceeds {} steps with values of up to {length} bytes{} (searches in text and date \
+             functions count as many steps): {advice}",
+            most / limits.step_cost(),
+            patterns.unwrap_or_default()
+        ));
+        true
     }
 }

@@ -385,12 +385,15 @@ fn long_values_have_the_same_result_as_without_attempts() {
         "group_concat(a)", "group_concat(a) OVER ()", "json_array(a, a)", "jsonb_array(a, a)",
         "json_group_array(a)", "json_set('{}', '$.a', a, '$.b', a)", "json_pretty('[[1]]', a)", "trim(a, a)",
         "strftime(replace(a, '00', '%F'), 0)", "unistr_quote(replace(a, '0', char(1)))",
+        "json_patch(json_object('a', a), json_object('b', a))", "jsonb_set('{}', '$.a', a, '$.b', a)",
+        "json_group_object(a, a)", "jsonb_group_array(a)", "json_quote(replace(a, '0', char(1)))",
+        "printf('%.9000f', 1)", "printf('%.9000d', 1)", "quote(replace(a, '0', char(39)))",
+        "(SELECT max(fullkey) FROM json_tree(json_object(a, json_object(a, 1))))",
     ];
     let fill = "CREATE TABLE t(a); INSERT INTO t VALUES (hex(zeroblob(1500))), (hex(zeroblob(1500)))";
     let (mut database, _directory) = database(&format!("{fill}; CREATE TABLE u(a DEFAULT '{:9000}')", ""));
-    let steps = "WITH n(i) AS (VALUES (1) UNION ALL SELECT i FROM n LIMIT 99) SELECT count(*) FROM n";
     for value in expressions {
-        let sql = format!("{steps}; SELECT length({value}) FROM t");
+        let sql = format!("SELECT length({value}) FROM t");
         let expected = database.execute(&sql.clone().into(), &mut Vec::new()).unwrap().unwrap();
         assert_eq!(select(&database, &sql), expected, "{value}");
         let outcome = execute(&mut database, &format!("INSERT INTO u VALUES (1); {sql}"));
@@ -398,4 +401,118 @@ fn long_values_have_the_same_result_as_without_attempts() {
     }
     execute(&mut database, "ALTER TABLE u RENAME TO v").unwrap();
     assert_eq!(select(&database, "SELECT count(*) FROM v"), format!("[[{}]]", expressions.len()));
+}
+
+/// Returns an expression for a text of this many zeros.
+fn zeros(bytes: u32) -> String {
+    format!("hex(zeroblob({}))", bytes / 2)
+}
+
+#[test]
+fn a_search_pays_for_its_worst_case_wherever_it_is() {
+    let (text, wanted) = (zeros(400_000), zeros(200_000));
+    for name in ["instr", "replace", "trim", "ltrim", "rtrim", "unhex", "json_patch", "jsonb_patch"] {
+        let call = format!("{name}({text}, {wanted} || a{})", if name == "replace" { ", ''" } else { "" });
+        let commands = [
+            &format!("UPDATE t SET a = {call}"),
+            &format!("CREATE INDEX i ON t({call})"),
+            &format!("ALTER TABLE t ADD b CHECK ({call})"),
+        ];
+        assert_refused("searches in text", &commands.map(String::as_str));
+    }
+    database(&format!("SELECT instr({text}, 'a short text')"));
+}
+
+#[test]
+fn searches_have_the_results_and_errors_of_sqlite_in_both_versions() {
+    let ((mut database, _directory), mut plain) = (database(""), Connection::open_in_memory().unwrap());
+    #[rustfmt::skip]
+    let values = [
+        "NULL", "10", "1.0", "''", "x''", "'1ä1'", "x'31ff'", "CAST(x'ff0031' AS TEXT)", "json('{a:1}')",
+        "jsonb('{b:2}')",
+    ];
+    for name in ["instr", "replace", "trim", "ltrim", "rtrim", "unhex", "json_patch", "jsonb_patch"] {
+        for (a, b) in values.iter().flat_map(|a| values.map(|b| (a, b))) {
+            let call = format!("{name}({a}, {b}{})", if name == "replace" { ", 'x'" } else { "" });
+            let sql = format!("SELECT hex({call}), typeof({call}), subtype({call})");
+            let expected = sql::outcome(sql::run(&mut plain, &sql, None)).unwrap();
+            assert_eq!(execute(&mut database, &sql), expected, "{call}");
+            assert_eq!(database.execute(&sql.into(), &mut Vec::new()).unwrap(), expected, "{call}");
+        }
+    }
+}
+
+#[test]
+fn longer_patterns_get_fewer_steps_except_in_version_1() {
+    let (mut database, _directory) = database(&format!("CREATE TABLE t(a); {}", fill(3_000)));
+    for operator in ["LIKE", "GLOB"] {
+        let count = |bytes| format!("SELECT count(*) FROM t WHERE hex(a) {operator} {}", zeros(bytes));
+        assert_eq!(execute(&mut database, &count(100)).unwrap(), "[[0]]");
+        assert_eq!(execute(&mut database, &(count(2_000) + " AND rowid = 1")).unwrap(), "[[1]]");
+        assert!(execute(&mut database, &count(2_000)).unwrap_err().contains("patterns of 8192"));
+        assert_eq!(database.execute(&count(2_000).into(), &mut Vec::new()).unwrap().unwrap(), "[[3000]]");
+        assert_eq!(select(&database, &count(2_000)), "[[3000]]");
+        assert_refused("shorten it", &[&format!("SELECT {} {operator} {}", zeros(40_000), zeros(2_000))]);
+    }
+}
+
+#[test]
+fn the_statements_of_a_command_share_its_limit() {
+    let statement = "SELECT length(zeroblob(3000000));";
+    database(statement);
+    assert_refused("split it", &[&statement.repeat(200)]);
+}
+
+#[test]
+fn changes_of_the_schema_have_a_limit() {
+    let (mut database, _directory) = database(&format!("CREATE TABLE t(a); {}", fill(2_000)));
+    for change in ["CREATE INDEX i ON t", "ALTER TABLE t ADD b CHECK ", "ALTER TABLE t ADD CHECK "] {
+        for value in ["length(zeroblob(400000 + length(a)))", "hex(a) LIKE hex(a)"] {
+            let error = execute(&mut database, &format!("{change}({value})")).unwrap_err();
+            assert!(error.ends_with("copy the rows in parts"), "{change}({value}): {error}");
+        }
+        execute(&mut database, &format!("{change}(length(a))")).unwrap();
+    }
+    let long = "n".repeat(5_000);
+    execute(&mut database, &format!("ALTER TABLE t DROP b; ALTER TABLE t RENAME a TO {long}")).unwrap();
+    assert_refused("NULL value", &["ALTER TABLE t ADD b AS (nullif(a, 1)) NOT NULL"]);
+}
+
+#[test]
+fn the_work_depends_neither_on_the_layout_of_the_file_nor_on_restarts() {
+    let setup = format!("CREATE TABLE t(a, z); {}", fill(600).replace("INTO t", "INTO t(a)"));
+    let ((mut running, _directory), (mut restarted, directory)) = (database(&setup), database(&setup));
+    restarted.db.execute_batch("PRAGMA journal_mode = DELETE; PRAGMA page_size = 512; VACUUM").unwrap();
+    for sql in [
+        "ALTER TABLE t RENAME z TO y",
+        "ALTER TABLE t ADD b CHECK (length(zeroblob(40000 + length(a))))",
+        "CREATE INDEX i ON t(instr(a, 'x')); CREATE VIEW v AS SELECT a FROM t",
+        "ALTER TABLE t DROP y",
+        "SELECT count(*) FROM v WHERE a LIKE '%x'",
+        "DROP VIEW v; ALTER TABLE t RENAME TO u",
+        "DROP TABLE u",
+    ] {
+        drop(restarted);
+        restarted = Database::open(directory.path()).unwrap();
+        let spent = [&mut running, &mut restarted].map(|database| {
+            execute(database, sql).expect(sql);
+            crate::work::WORK.take().spent
+        });
+        assert!(spent[0] > 0 && spent[0] == spent[1], "{sql}: {spent:?}");
+    }
+}
+
+#[test]
+fn definitions_near_the_first_limit_on_values_work() {
+    let (mut database, _directory) = database("CREATE TABLE t(a)");
+    for name in (1_990..2_060).step_by(7).map(|bytes| "'".repeat(bytes)) {
+        for sql in [
+            format!("CREATE INDEX [{name}] ON t(a); DROP INDEX [{name}]"),
+            format!("CREATE TRIGGER [{name}] INSERT ON t BEGIN SELECT 1; END; DROP TRIGGER [{name}]"),
+            format!("CREATE VIEW [{name}] AS SELECT 1; DROP VIEW [{name}]"),
+            format!("ALTER TABLE t ADD [{name}{name}]; ALTER TABLE t DROP [{name}{name}]"),
+        ] {
+            execute(&mut database, &sql).unwrap();
+        }
+    }
 }

@@ -86,6 +86,9 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     let full = "trap '' XFSZ; ulimit -f 2000";
     for (setup, arguments, reason) in [
         ("", "restore 1 new damaged", "checksum is wrong"),
+        ("", "restore 0 new backup", "`0` is not a node id"),
+        ("", "one new 1=127.0.0.1:0", "usage: "),
+        ("", "1 new 0=127.0.0.1:0", "`0` is not a node id"),
         ("", "restore 1 new source", "no backup format"),
         ("", "import 1 new backup", "not a database"),
         (full, "restore 1 new backup", "too large"),
@@ -98,6 +101,11 @@ fn a_restore_that_fails_or_is_killed_leaves_no_node() {
     killed.process.stdin.as_ref().unwrap().write_all(&backup[..2_000_000]).unwrap();
     assert_fails(directory, "", "restore 1 new backup", "in use");
     drop(killed);
+    for start in ["1 --join new 1=127.0.0.1:0", "1 new 1=127.0.0.1:0"] {
+        assert_fails(directory, "", start, "is unfinished");
+    }
+    fs::create_dir_all(directory.join("imported/import.unfinished")).unwrap();
+    assert_fails(directory, "", "1 --join imported 1=127.0.0.1:0", "is unfinished");
     assert!(!directory.join("new/raft").exists());
     open("restore 1 new backup").read();
     assert_fails(directory, full, "1 --join new 1=127.0.0.1:0", "too large");
