@@ -1,14 +1,17 @@
-//! Three drivers, each in a task of its own.
+//! Three drivers, each in a task of its own, used as `Host` uses them: with an `Applier` behind its mailbox,
+//! which runs on a thread of its own unless the node is lightly loaded.
 
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{Config, MemoryStorage, Storage};
-use raft_host::driver::{Driver, DriverOptions, Shared, State, Work, Write, oneshot};
+use raft_host::driver::{
+    Applier, Driver, DriverOptions, Offering, Shared, StoredSnapshot, Work, Write, oneshot,
+};
 use raft_host::{AddressBook, Index, NodeId, StateMachine, Uid, WriteSnapshot};
-use raft_proto::{Body, ConfState, Message, Snapshot, SnapshotMetadata};
+use raft_proto::{Body, ConfState, Message, Snapshot};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval};
@@ -16,6 +19,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::{KEEP, SNAPSHOT_EVERY};
 
 const TICK: Duration = Duration::from_millis(50);
+/// With fewer unapplied entries than this, the driver's own task applies.
+const LIGHT: u64 = 8;
 
 #[derive(Default)]
 pub struct Counter(u64);
@@ -43,11 +48,13 @@ impl StateMachine for Counter {
 enum Input {
     Message(Message),
     Write(Write<u64>),
+    Applied,
     Stop,
 }
 
 struct Node {
-    driver: Driver<Counter, MemoryStorage>,
+    driver: Driver<Counter, Offering<MemoryStorage>>,
+    applier: Arc<Mutex<Applier<Counter>>>,
     peers: Vec<UnboundedSender<Input>>,
 }
 
@@ -56,6 +63,10 @@ impl Node {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut inputs = Vec::new();
+        let own = self.peers[self.driver.raft().id().get() as usize - 1].clone();
+        let mailbox = self.applier.lock().unwrap().mailbox.clone();
+        let ((wake, woken), applier, reports) = (mpsc::channel(), self.applier.clone(), own.clone());
+        std::thread::spawn(move || woken.iter().for_each(|()| apply(&applier, &reports)));
         loop {
             tokio::select! {
                 _ = ticks.tick() => self.driver.tick(),
@@ -66,14 +77,27 @@ impl Node {
                 match input {
                     Input::Message(message) => self.driver.step(message),
                     Input::Write(write) => writes.push(write),
+                    Input::Applied => {}
                     Input::Stop => return,
                 }
             }
-            self.driver.write(writes);
+            if !writes.is_empty() {
+                self.driver.submit(writes, false);
+            }
             while let Some(work) = self.driver.work().unwrap() {
                 self.perform(work);
             }
             self.make_snapshot();
+            if mailbox.await_applied(self.driver.awaited()) {
+                let _ = own.send(Input::Applied);
+            }
+            if mailbox.claim() {
+                if self.driver.raft().last_index().since(self.driver.applied()) < LIGHT {
+                    apply(&self.applier, &own);
+                } else {
+                    wake.send(()).unwrap();
+                }
+            }
         }
     }
 
@@ -81,7 +105,7 @@ impl Node {
         self.send(work.messages);
         if let Some(write) = work.write {
             let restored = write.batch.snapshot.map(|snapshot| self.restore(snapshot));
-            let storage = self.driver.storage_mut();
+            let storage = self.driver.storage_mut().log_mut();
             for entries in write.batch.entries.batches() {
                 storage.append(entries).unwrap();
             }
@@ -89,15 +113,13 @@ impl Node {
                 storage.set_hard_state(hard_state);
             }
             self.send(write.messages);
-            self.driver.persisted(write.number, restored).unwrap();
+            self.driver.written(write.number, restored).unwrap();
         }
     }
 
-    fn restore(&mut self, snapshot: Snapshot) -> State<Counter> {
-        let machine = Counter::restore(&mut &snapshot.data[..]).unwrap();
-        let metadata = snapshot.metadata.clone();
-        self.driver.storage_mut().apply_snapshot(snapshot).unwrap();
-        State { metadata, book: AddressBook::default(), machine }
+    fn restore(&mut self, snapshot: Snapshot) -> StoredSnapshot {
+        self.driver.storage_mut().log_mut().apply_snapshot(snapshot.clone()).unwrap();
+        StoredSnapshot::new(snapshot.metadata, AddressBook::default(), io::Cursor::new(snapshot.data))
     }
 
     fn send(&mut self, messages: Vec<Message>) {
@@ -118,10 +140,24 @@ impl Node {
         let snapshot = Snapshot { metadata: job.metadata, data: data.into() };
         self.driver.snapshot_made(Ok(&snapshot));
         let keep_after = Index::new(snapshot.metadata.index.get().saturating_sub(KEEP));
-        let storage = self.driver.storage_mut();
+        let storage = self.driver.storage_mut().log_mut();
         storage.set_snapshot(snapshot);
         if keep_after >= storage.first_index().unwrap() {
             storage.compact(keep_after).unwrap();
+        }
+    }
+}
+
+/// Runs the tasks of a claimed mailbox, and wakes the driver if it waits for one of them.
+fn apply(applier: &Mutex<Applier<Counter>>, driver: &UnboundedSender<Input>) {
+    let mut applier = applier.lock().unwrap();
+    loop {
+        applier.run_next();
+        if applier.mailbox.must_wake() {
+            let _ = driver.send(Input::Applied);
+        }
+        if !applier.mailbox.keep_claim() {
+            return;
         }
     }
 }
@@ -148,16 +184,16 @@ impl crate::Cluster for Cluster {
         let (peers, inboxes): (Vec<_>, Vec<_>) = ids.iter().map(|_| unbounded_channel()).unzip();
         let mut counters = Vec::new();
         for (id, inbox) in ids.iter().zip(inboxes) {
-            let conf_state = ConfState::of_voters(ids.iter().copied());
-            let metadata = SnapshotMetadata { conf_state: conf_state.clone(), ..SnapshotMetadata::default() };
-            let state = State { metadata, book: AddressBook::default(), machine: Counter::default() };
+            let storage = MemoryStorage::with_conf_state(ConfState::of_voters(ids.iter().copied()));
             let options = DriverOptions {
                 snapshot_every: SNAPSHOT_EVERY,
                 ..DriverOptions::new(Config::new(*id, fastrand::u64(..)), Uid(id.get()))
             };
-            let driver = Driver::new(options, MemoryStorage::with_conf_state(conf_state), state).unwrap();
+            let (driver, applier) = Driver::open_storage(options, storage, None, Counter::default()).unwrap();
             counters.push(driver.machine());
-            tokio::spawn(Node { driver, peers: peers.clone() }.run(inbox));
+            tokio::spawn(
+                Node { driver, applier: Arc::new(Mutex::new(applier)), peers: peers.clone() }.run(inbox),
+            );
         }
         let mut cluster = Cluster { inboxes: peers, counters: Arc::new(counters), leader: 0 };
         while cluster.try_write(cluster.leader).await.is_none() {
