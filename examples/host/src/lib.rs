@@ -85,8 +85,8 @@
 //! | back up, restore, recover from a lost majority, or import a database | [`Host::backup`], [`backup`] |
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` provides without tokio |
 //!
-//! Your state machine runs on dedicated threads. A slow command or query delays its own group on that node,
-//! but doesn't delay heartbeats, votes or other groups.
+//! Your state machine runs on the node's own threads. A slow command or query delays its own group on that
+//! node. It delays no heartbeat, and votes and other groups by a few milliseconds at most.
 //!
 //! # Rules for operators
 //!

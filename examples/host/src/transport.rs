@@ -92,7 +92,7 @@ pub(crate) use packet::Packet;
 pub use peer::PeerLink;
 #[cfg(feature = "faults")]
 pub use recording::Recording;
-pub(crate) use start::Settings;
+pub(crate) use start::{OwnedPort, Settings};
 pub(crate) use state::Transport;
 pub(crate) use tls::Tls;
 #[cfg(feature = "tls")]

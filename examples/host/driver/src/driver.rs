@@ -191,7 +191,7 @@ pub struct Driver<M: Machine, S> {
 }
 
 fn start_core<S: Storage>(config: Config, storage: S, log: &Logger) -> Result<RawNode<S>, StartError> {
-    RawNode::builder(config).logger(log).sync_changes(true).start(storage)
+    RawNode::builder(config).logger(log).sync_changes(true).skip_commit_replies(true).start(storage)
 }
 
 impl<M: StateMachine, S: Storage> Driver<M, S> {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{Receiver, Sender};
 use std::time::{Duration, Instant};
 
 use raft_driver::disk::{DiskError, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
@@ -41,10 +41,10 @@ const AT_ONCE: usize = 1024;
 const BYTES_AT_ONCE: u64 = 8 << 20;
 
 /// How often to look for space while the disk is full.
-const RETRY: Duration = Duration::from_millis(500);
+pub(super) const RETRY: Duration = Duration::from_millis(500);
 
 pub(super) struct DiskThread<M: Machine> {
-    /// The jobs of a turn arrive together, so that the first one doesn't wake this thread too early.
+    /// The jobs of a turn arrive together, so that they share a flush.
     pub(super) jobs: Receiver<Vec<Job>>,
     /// The jobs that have arrived, in order.
     pub(super) next: VecDeque<Job>,
@@ -124,30 +124,39 @@ fn supersedes(new: &Message, old: &Message) -> bool {
 }
 
 impl<M: Machine> DiskThread<M> {
-    /// Writes until the event loop closes the queue.
+    /// Writes until the queue is empty.
     ///
     /// # Errors
     /// Returns the reason if data couldn't be written.
-    pub(super) fn run(mut self) -> Result<(), String> {
-        self.look_for_space();
-        while let Some(jobs) = self.next_jobs() {
-            if let Err(reason) = self.write(jobs) {
-                error!(self.log, "disk write failed"; "reason" => &reason);
-                return Err(reason);
+    pub(super) fn write_queued(&mut self) -> Result<(), String> {
+        loop {
+            if self.full_at.is_some_and(|at| at.elapsed() >= RETRY) {
+                self.look_for_space();
             }
+            let Some(jobs) = self.next_jobs() else { return Ok(()) };
+            self.write(jobs)
+                .inspect_err(|reason| error!(self.log, "disk write failed"; "reason" => reason))?;
         }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.full_at.is_some()
+    }
+
+    /// Stores the commit index, and closes the log.
+    pub(super) fn close(self) -> Result<(), String> {
         self.writer.close().map_err(|error| {
             error!(self.log, "disk write failed"; "reason" => %error);
             error.to_string()
         })
     }
 
-    /// Waits for a job and returns it with all others in the queue. Returns `None` if the queue is closed.
+    /// Returns the jobs for the next write, or `None` if the queue is empty.
     pub(super) fn next_jobs(&mut self) -> Option<Jobs> {
-        if self.next.is_empty() {
-            self.next = self.wait_for_jobs()?.into();
-        }
         self.next.extend(self.jobs.try_iter().flatten());
+        if self.next.is_empty() {
+            return None;
+        }
         let mut jobs = Jobs::default();
         while let Some(job) = self.next.pop_front()
             && jobs.add(job)
@@ -157,22 +166,8 @@ impl<M: Machine> DiskThread<M> {
         Some(jobs)
     }
 
-    fn wait_for_jobs(&mut self) -> Option<Vec<Job>> {
-        while let Some(at) = self.full_at {
-            if at.elapsed() >= RETRY {
-                self.look_for_space();
-            }
-            match self.jobs.recv_timeout(RETRY) {
-                Ok(jobs) => return Some(jobs),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return None,
-            }
-        }
-        self.jobs.recv().ok()
-    }
-
     /// Fills the reserve again. If that fails, the disk counts as full.
-    fn look_for_space(&mut self) {
+    pub(super) fn look_for_space(&mut self) {
         match self.writer.fill_reserve() {
             Ok(()) => self.set_full(false),
             Err(DiskError::Full { .. }) => self.set_full(true),

@@ -1,4 +1,4 @@
-//! The thread that owns the drivers of all groups.
+//! The drivers of all groups, which the [`raft` threads](super::raft_threads) run in turns.
 //!
 //! Each turn waits for inputs or the next tick, then counts the ticks that are due. It passes *all* waiting
 //! inputs to the drivers, with the writes of a group in one batch and the reads in another, and does the work
@@ -8,9 +8,6 @@
 //! go to the [`disk`](super::disk_thread) thread, commands go to the [pool](super::pool), and messages that
 //! don't fit into a socket stay in the peer's queue. Messages from other nodes have a queue of their own, so
 //! clients can't delay them.
-//!
-//! Between the turns, the same thread serves the [connections](crate::transport) to the other nodes. So a
-//! message wakes no other thread on its way, and a busy program can't delay it.
 
 mod digest_thread;
 mod groups;
@@ -27,11 +24,9 @@ use raft_driver::health::NodeHealth;
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
-use slog::{Logger, debug, info};
-use tokio::runtime::Runtime;
+use slog::{Logger, debug};
 use tokio::sync::mpsc;
-use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::disk_thread::Job;
 use super::group::Group;
@@ -41,24 +36,12 @@ use super::notices::Notices;
 use super::pool::Pool;
 use super::remote;
 use super::shared_group::SharedGroup;
-use super::ticks::{Ticks, uptime};
+use super::ticks::Ticks;
 use crate::transport::{Packet, PeerEvent, Transport};
-
-/// The maximum number of inputs of each kind in one turn.
-const AT_ONCE: usize = 4096;
 
 /// The maximum number of steps of a group in one turn, because the other groups and the inputs wait
 /// meanwhile.
 const STEPS: usize = 4;
-
-/// The precision of tokio's timers.
-const TIMER_STEP: Duration = Duration::from_millis(1);
-
-/// The receiving ends of the event loop's queues.
-pub(super) struct Queues<M: Machine> {
-    pub(super) inputs: mpsc::Receiver<Input<M>>,
-    pub(super) peers: mpsc::Receiver<PeerEvent>,
-}
 
 pub(super) struct EventLoop<M: Machine> {
     pub(super) groups: HashMap<GroupId, Group<M>>,
@@ -112,68 +95,7 @@ fn explain(error: &Fatal, disk: &SnapshotStore) -> String {
 }
 
 impl<M: Machine> EventLoop<M> {
-    /// Runs until the node is stopped.
-    ///
-    /// # Errors
-    /// Returns the reason if the node can't continue.
-    pub(super) fn run(mut self, runtime: &Runtime, mut queues: Queues<M>) -> Result<(), String> {
-        let (mut events, mut inputs) = (Vec::new(), Vec::new());
-        let mut next_turn = Instant::now();
-        let mut timer = {
-            let _entered = runtime.enter();
-            Box::pin(sleep_until(next_turn))
-        };
-        loop {
-            std::thread::sleep(next_turn.saturating_duration_since(Instant::now()));
-            let mut next_input = if self.due.is_empty() { self.ticks.left(uptime()) } else { Duration::ZERO };
-            next_input = next_input.min(self.notices.left(Instant::now()).unwrap_or(Duration::MAX));
-            next_input = next_input.min(self.pool.grow().unwrap_or(Duration::MAX));
-            // Setting the timer to an earlier time costs two system calls. One that ends too early only costs
-            // a turn.
-            let due = Instant::now() + next_input;
-            if timer.is_elapsed() || due + TIMER_STEP < timer.deadline() {
-                timer.as_mut().reset(due);
-            }
-            runtime.block_on(async {
-                if !(queues.peers.is_empty() && queues.inputs.is_empty()) {
-                    connections().await;
-                }
-                tokio::select! {
-                    biased;
-                    _ = queues.peers.recv_many(&mut events, AT_ONCE) => {}
-                    _ = queues.inputs.recv_many(&mut inputs, AT_ONCE) => {}
-                    () = &mut timer => {}
-                }
-            });
-            while events.len() < AT_ONCE
-                && let Ok(event) = queues.peers.try_recv()
-            {
-                events.push(event);
-            }
-            while inputs.len() < AT_ONCE
-                && let Ok(input) = queues.inputs.try_recv()
-            {
-                inputs.push(input);
-            }
-            // Count the ticks first. Otherwise, after the process or the machine was suspended, an old input
-            // could rely on an expired lease.
-            let ticked = self.count_ticks(uptime());
-            let start = Instant::now();
-            let stop = self.turn(&mut events, &mut inputs)?;
-            // The other nodes can write at the same time, so their messages leave first.
-            self.transport.flush();
-            self.write(ticked || stop)?;
-            self.to_apply.drain(..).for_each(|group| self.pool.schedule(&group));
-            next_turn = start + pace(self.waiting);
-            self.measured.turn(start.elapsed());
-            if stop {
-                info!(self.log, "node stopping");
-                return Ok(());
-            }
-        }
-    }
-
-    /// Counts the ticks that have passed at this [`uptime`]. Returns whether there were any.
+    /// Counts the ticks that have passed at this [uptime](super::ticks::uptime). Returns whether there were any.
     pub(super) fn count_ticks(&mut self, now: Duration) -> bool {
         let passed = self.ticks.passed(now);
         if passed == 0 {
@@ -201,12 +123,13 @@ impl<M: Machine> EventLoop<M> {
         true
     }
 
-    /// Passes the writes on to the disk thread if one of them is urgent, or on request.
-    pub(super) fn write(&mut self, all: bool) -> Result<(), String> {
-        if (std::mem::take(&mut self.is_write_urgent) || all) && !self.writes.is_empty() {
+    /// Queues the writes if one of them is urgent, or on request. Returns whether it has queued any.
+    pub(super) fn write(&mut self, all: bool) -> Result<bool, String> {
+        let is_due = (std::mem::take(&mut self.is_write_urgent) || all) && !self.writes.is_empty();
+        if is_due {
             self.jobs.send(std::mem::take(&mut self.writes)).map_err(|_| "the disk thread has ended")?;
         }
-        Ok(())
+        Ok(is_due)
     }
 
     /// Handles all inputs and their consequences. Returns whether the node must stop.
@@ -465,14 +388,6 @@ impl<M: Machine> EventLoop<M> {
             self.is_write_urgent = true;
         }
     }
-}
-
-/// Lets the connections read what has arrived, and send what didn't fit before. While the thread waits for an
-/// input, they do so anyway.
-async fn connections() {
-    // The first pause ends when the sockets are checked, the second when they are served.
-    yield_now().await;
-    yield_now().await;
 }
 
 /// Notes that the event loop must look at a group.

@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 use raft_driver::driver::{Status, SyncTimes};
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
 
+use super::standby::AverageTime;
 use super::ticks::uptime;
 use crate::transport::PeerLink;
 
@@ -32,6 +33,8 @@ pub(super) struct Measured {
     writing: Arc<Mutex<(bool, Instant)>>,
     turns: Histogram,
     applies: Histogram,
+    average_sync: Arc<AverageTime>,
+    average_apply: Arc<AverageTime>,
     pub(super) leader_changes: Counter,
     groups: Gauge,
     groups_awake: Gauge,
@@ -54,6 +57,8 @@ impl Measured {
             writing: Arc::new(Mutex::new((false, Instant::now()))),
             turns: durations(),
             applies: durations(),
+            average_sync: Arc::default(),
+            average_apply: Arc::default(),
             leader_changes: Counter::default(),
             groups: Gauge::default(),
             groups_awake: Gauge::default(),
@@ -88,12 +93,8 @@ impl Measured {
 
     /// Notes that a disk write begins. It ends when the result is dropped.
     pub(super) fn begin_write(&self) -> Unfinished {
-        self.set_writing(true);
-        Unfinished(self.clone())
-    }
-
-    fn set_writing(&self, writing: bool) {
-        *self.writing.lock().unwrap_or_else(PoisonError::into_inner) = (writing, Instant::now());
+        set_writing(&self.writing, true);
+        Unfinished(self.writing.clone())
     }
 
     /// Returns how long a disk write has been in progress, or how long none has.
@@ -114,6 +115,7 @@ impl Measured {
 
     /// Records a finished flush of the log.
     pub(super) fn flush(&self, took: Duration) {
+        self.average_sync.record(took);
         self.flushes.observe(took.as_secs_f64());
         self.sync_times().record(uptime(), took);
     }
@@ -123,7 +125,16 @@ impl Measured {
     }
 
     pub(super) fn apply(&self, took: Duration) {
+        self.average_apply.record(took);
         self.applies.observe(took.as_secs_f64());
+    }
+
+    pub(super) fn average_sync(&self) -> Duration {
+        self.average_sync.get()
+    }
+
+    pub(super) fn average_apply(&self) -> Duration {
+        self.average_apply.get()
     }
 
     pub(super) fn turn(&self, took: Duration) {
@@ -225,12 +236,16 @@ impl Measured {
 }
 
 /// A disk write in progress.
-pub(super) struct Unfinished(Measured);
+pub(super) struct Unfinished(Arc<Mutex<(bool, Instant)>>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        self.0.set_writing(false);
+        set_writing(&self.0, false);
     }
+}
+
+fn set_writing(state: &Mutex<(bool, Instant)>, writing: bool) {
+    *state.lock().unwrap_or_else(PoisonError::into_inner) = (writing, Instant::now());
 }
 
 pub(super) fn register_health(all: &mut Registry, node: &NodeHealth, cluster: &ClusterHealth) {

@@ -101,7 +101,7 @@ impl<M: Machine> Pool<M> {
         }
     }
 
-    /// Runs a long job of a state machine on a thread of its own, for which [`stop`](Pool::stop) waits too.
+    /// Runs a long job on a thread of its own, for which [`stop`](Pool::stop) waits too.
     pub(super) fn run_aside(&self, name: &str, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let handle = thread::Builder::new().name(name.to_owned()).spawn(job)?;
         let mut state = self.state();
@@ -113,26 +113,38 @@ impl<M: Machine> Pool<M> {
     fn serve(&self) {
         let mut unfinished = None;
         while let Some(group) = self.next(unfinished.take()) {
-            let mut applier = group.applier.lock().unwrap_or_else(PoisonError::into_inner);
-            let start = group.mailbox.applies_next().then(Instant::now);
-            let ran = caught(|| {
-                applier.run_next();
-                Ok(())
-            });
-            drop(applier);
-            if let Some(start) = start {
-                self.measured.apply(start.elapsed());
-            }
-            // Sending fails only if the event loop has ended.
-            if let Err(reason) = ran {
-                group.mailbox.close();
-                let _ = self.inbox.blocking_send(Input::Failed(reason));
-            } else if group.mailbox.must_wake() {
-                let _ = self.inbox.blocking_send(Input::Applied(group.id));
-            }
-            group.readers.give_way();
-            unfinished = group.mailbox.keep_claim().then_some(group);
+            unfinished = self.run_task(&group).then_some(group);
         }
+    }
+
+    /// Runs the tasks of a group on this thread, unless another one has claimed them.
+    pub(super) fn run_here(&self, group: &SharedGroup<M>) {
+        if group.mailbox.claim() {
+            while self.run_task(group) {}
+        }
+    }
+
+    /// Runs the next task of a claimed mailbox. Returns whether another waits, or else gives up the claim.
+    fn run_task(&self, group: &SharedGroup<M>) -> bool {
+        let mut applier = group.applier.lock().unwrap_or_else(PoisonError::into_inner);
+        let start = group.mailbox.applies_next().then(Instant::now);
+        let ran = caught(|| {
+            applier.run_next();
+            Ok(())
+        });
+        drop(applier);
+        if let Some(start) = start {
+            self.measured.apply(start.elapsed());
+        }
+        // Sending fails only if the event loop has ended.
+        if let Err(reason) = ran {
+            group.mailbox.close();
+            let _ = self.inbox.blocking_send(Input::Failed(reason));
+        } else if group.mailbox.must_wake() {
+            let _ = self.inbox.blocking_send(Input::Applied(group.id));
+        }
+        group.readers.give_way();
+        group.mailbox.keep_claim()
     }
 
     /// Returns the group whose turn it is, or `None` if this thread must end. The `unfinished` one goes last.

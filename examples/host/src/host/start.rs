@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_driver::disk::Disk;
 use raft_driver::{DurableMachine, Machine, OnDisk};
 use slog::{Drain, Level, o};
-use socket2::SockRef;
+use socket2::{SockRef, Socket};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 
 use super::assemble::{Assembled, assemble};
 use super::builder::{HostBuilder, Settings};
+use super::disk_queue::DiskQueue;
 use super::error::{StartError, caught};
 use super::handle::{Host, Node};
 use super::input::Input;
@@ -24,8 +25,9 @@ use super::options::Options;
 use super::repair::Preparation;
 use super::starter::on_own_thread;
 use super::verify_thread::{DEFAULT_RATE, VerifyThread};
-use super::{manifest, serve};
+use super::{manifest, raft_threads, serve};
 use crate::logging;
+use crate::transport::OwnedPort;
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.
@@ -44,8 +46,8 @@ impl<M: Machine> HostBuilder<M> {
     /// Returns a [`StartError`] that says what to do.
     pub async fn start(mut self, machine: M) -> Result<Host<M>, StartError> {
         self.settings.machine_files = (!M::IS_ON_DISK).then(Vec::new);
-        let (disk, port) = self.prepare().await?;
-        self.launch(disk, &port, machine)
+        let (disk, mut port) = self.prepare().await?;
+        self.launch(disk, &mut port, machine)
     }
 
     /// Opens the data directory and the port, and repairs the directory if necessary.
@@ -57,10 +59,11 @@ impl<M: Machine> HostBuilder<M> {
                 opened => opened,
             };
         let port = match self.listener.take() {
-            Some(listener) => Port { listener, is_own: false },
+            Some(listener) => Port { listener, owned: None },
             None => {
                 let bound = TcpListener::bind(&self.options.listen).await;
-                Port { listener: bound.map_err(|error| self.not_listening(error))?, is_own: true }
+                let listener = bound.map_err(|error| self.not_listening(error))?;
+                Port { owned: Some(OwnedPort(self.copy(&listener)?)), listener }
             }
         };
         Ok((self.preparation(&port).usable(opened).await?, port))
@@ -72,15 +75,18 @@ impl<M: Machine> HostBuilder<M> {
     }
 
     /// Starts the threads. The port stays usable if that fails.
-    fn launch(&self, disk: Disk, port: &Port, machine: M) -> Result<Host<M>, StartError> {
-        let copy = || SockRef::from(&port.listener).try_clone().map_err(|error| self.not_listening(error));
-        let listener = TcpListener::from_std(copy()?.into()).map_err(|error| self.not_listening(error))?;
-        let own = port.is_own.then(copy).transpose()?;
+    fn launch(&self, disk: Disk, port: &mut Port, machine: M) -> Result<Host<M>, StartError> {
+        let listener = TcpListener::from_std(self.copy(&port.listener)?.into());
+        let listener = listener.map_err(|error| self.not_listening(error))?;
         let host = Host::spawn(self.options.clone(), self.settings.clone(), disk, listener, machine)?;
-        if let Some(own) = own {
-            host.node.transport.free_at_stop(own);
+        if let Some(owned) = port.owned.take() {
+            host.node.transport.free_at_stop(owned);
         }
         Ok(host)
+    }
+
+    fn copy(&self, listener: &TcpListener) -> Result<Socket, StartError> {
+        SockRef::from(listener).try_clone().map_err(|error| self.not_listening(error))
     }
 
     fn not_listening(&self, error: io::Error) -> StartError {
@@ -91,8 +97,8 @@ impl<M: Machine> HostBuilder<M> {
 /// The socket for other nodes.
 struct Port {
     listener: TcpListener,
-    /// Whether the node has bound it, and so frees it when it stops.
-    is_own: bool,
+    /// Frees a port that the node has bound itself, also if the start fails or is cancelled.
+    owned: Option<OwnedPort>,
 }
 
 impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
@@ -119,11 +125,11 @@ impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
             return Err(StartError::Options(why));
         }
         self.settings.machine_files = Some(files);
-        let (disk, port) = self.prepare().await?;
+        let (disk, mut port) = self.prepare().await?;
         let is_empty = disk.reader.last_index().is_zero();
         let unopened = |error: io::Error| StartError::Machine(format!("its files can't be opened: {error}"));
         let started = match on_own_thread(&mut open)? {
-            Ok(machine) => self.launch(disk, &port, OnDisk::new(machine)),
+            Ok(machine) => self.launch(disk, &mut port, OnDisk::new(machine)),
             Err(error) if D::is_damage(&error) => {
                 drop(disk);
                 Err(unopened(error))
@@ -133,7 +139,7 @@ impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
         match started {
             Err(cause @ StartError::Machine(_)) if self.settings.self_repair => {
                 let disk = self.preparation(&port).repair(cause, false, is_empty).await?;
-                self.launch(disk, &port, OnDisk::new(on_own_thread(&mut open)?.map_err(unopened)?))
+                self.launch(disk, &mut port, OnDisk::new(on_own_thread(&mut open)?.map_err(unopened)?))
             }
             started => started,
         }
@@ -223,12 +229,14 @@ impl<M: Machine> Host<M> {
             Arc::new(guard)
         });
         let (running, is_running) = std::sync::mpsc::channel();
-        if settings.self_repair {
+        let verifier = settings.self_repair.then(|| disk_thread.writer.verifier());
+        let (disk_queue, write) = DiskQueue::new(event_loop.jobs.clone(), disk_thread);
+        if let Some(verifier) = verifier {
             let verify = VerifyThread {
-                verifier: disk_thread.writer.verifier(),
+                verifier,
                 rate: settings.verify_rate.unwrap_or(DEFAULT_RATE),
                 reader: node.starter.reader.clone(),
-                jobs: event_loop.jobs.clone(),
+                disk: disk_queue.clone(),
                 inbox: node.inputs.clone(),
                 measured: node.measured.clone(),
                 log: options.log.clone(),
@@ -238,14 +246,15 @@ impl<M: Machine> Host<M> {
         let thread = |name: &str| thread::Builder::new().name(name.to_owned());
         let inbox = event_loop.inbox.clone();
         let run = move || {
-            caught(|| disk_thread.run()).inspect_err(|reason| {
+            caught(write).inspect_err(|reason| {
                 // Otherwise the event loop would wait for the disk. Sending fails only if it has ended.
                 let _ = inbox.blocking_send(Input::Failed(reason.clone()));
             })
         };
         let disk = thread("disk").spawn(run).map_err(StartError::Thread)?;
         let run = move || {
-            let result = caught(|| event_loop.run(&runtime, queues));
+            let runtime = Arc::new(runtime);
+            let result = raft_threads::run(event_loop, queues, disk_queue, &runtime);
             drop(running);
             // Dropping the event loop closed the queue. The disk thread still writes the jobs in it, and the
             // connections send what depends on them.
@@ -259,10 +268,12 @@ impl<M: Machine> Host<M> {
             runtime.block_on(transport.ended());
             pool.stop();
             drop((transport, pool));
-            runtime.shutdown_timeout(TRANSFERS);
+            if let Some(runtime) = Arc::into_inner(runtime) {
+                runtime.shutdown_timeout(TRANSFERS);
+            }
             end.send_replace(Some(result));
         };
-        thread("raft").spawn(run).map_err(StartError::Thread)?;
+        thread("node").spawn(run).map_err(StartError::Thread)?;
         Ok(Host { node, group: first, forwards: settings.forwarding, stop_guard })
     }
 

@@ -20,13 +20,14 @@ use tokio::sync::oneshot;
 
 use super::assemble::{Assembled, assemble};
 use super::disk_thread::DiskThread;
-use super::event_loop::{EventLoop, Queues, pace};
+use super::event_loop::{EventLoop, pace};
 use super::input::Input;
 use super::notices::Notices;
 use super::options::Options;
+use super::raft_threads::Queues;
 use super::request::{HostedDriver, Request};
 use super::ticks::uptime;
-use crate::transport::{Packet, PeerEvent};
+use crate::transport::{OwnedPort, Packet, PeerEvent};
 
 type Answer = oneshot::Receiver<Result<Applied<()>, WriteError>>;
 
@@ -183,7 +184,7 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let node =
         assemble(&options, Default::default(), options.open_disk().unwrap(), listener, Nothing).unwrap();
     let transport = &node.event_loop.transport;
-    transport.free_at_stop(copy);
+    transport.free_at_stop(OwnedPort(copy));
     transport.stop();
     let ended = async || {
         transport.ended().await;

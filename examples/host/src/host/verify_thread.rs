@@ -1,6 +1,7 @@
 //! The thread that verifies the files in the background, reports damage, and paces its healing.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use raft_driver::Machine;
@@ -9,6 +10,7 @@ use raft_driver::health::ProblemKind;
 use slog::{Logger, error, info};
 use tokio::sync::mpsc;
 
+use super::disk_queue::DiskQueue;
 use super::disk_thread::Job;
 use super::input::Input;
 use super::metrics::Measured;
@@ -28,7 +30,7 @@ pub(super) struct VerifyThread<M: Machine> {
     /// In bytes per second.
     pub(super) rate: u64,
     pub(super) reader: LogReader,
-    pub(super) jobs: Sender<Vec<Job>>,
+    pub(super) disk: Arc<DiskQueue<M>>,
     pub(super) inbox: mpsc::Sender<Input<M>>,
     pub(super) measured: Measured,
     pub(super) log: Logger,
@@ -66,8 +68,7 @@ impl<M: Machine> VerifyThread<M> {
     /// Lets the disk thread take a step, and asks the groups for the snapshots that it needs.
     fn heal(&self, step: usize) {
         let (answer, answered) = channel();
-        // Sending fails only if the node is stopping.
-        let _ = self.jobs.send(vec![Job::Heal(answer)]);
+        self.disk.send(Job::Heal(answer));
         let needs = answered.recv().unwrap_or_default();
         // Groups that can't take a snapshot must not block the others.
         let mut chunks = needs.chunks(MAX_NEEDS);

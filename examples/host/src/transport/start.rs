@@ -36,9 +36,9 @@ pub(crate) struct Settings {
 }
 
 /// A listening socket whose port is free once this is dropped.
-struct Port(Socket);
+pub(crate) struct OwnedPort(pub(crate) Socket);
 
-impl Drop for Port {
+impl Drop for OwnedPort {
     fn drop(&mut self) {
         // Closing the socket isn't enough, because a child process has a copy of it while it starts. Some
         // systems can't shut a listening socket down.
@@ -83,9 +83,8 @@ impl Transport {
         transport
     }
 
-    /// Ends all copies of the listening socket when the node stops. `copy` is one of them.
-    pub(crate) fn free_at_stop(&self, copy: Socket) {
-        let port = Port(copy);
+    /// Ends all copies of the listening socket when the node stops.
+    pub(crate) fn free_at_stop(&self, port: OwnedPort) {
         self.spawn(async move {
             let _port = port;
             std::future::pending().await

@@ -30,6 +30,8 @@ pub(super) struct DataDir {
     /// Tells the directory from all others, copies excepted.
     uid: Uid,
     lock: File,
+    /// The device and the inode of `lock`, which each write compares.
+    lock_id: Option<(u64, u64)>,
     /// `None` if no node uses the directory. Its log files are then opened only for reading.
     owner: Option<Identity>,
     pub(super) inventory: Inventory,
@@ -42,9 +44,22 @@ pub(super) enum Age {
     Existing,
 }
 
+fn file_id(metadata: fs::Metadata) -> (u64, u64) {
+    use std::os::unix::fs::MetadataExt;
+    (metadata.dev(), metadata.ino())
+}
+
 impl DataDir {
     fn new(dir: &Path, lock: File, owner: Option<Identity>) -> DataDir {
-        DataDir { dir: dir.to_path_buf(), uid: new_uid(), lock, owner, inventory: Inventory::default() }
+        let lock_id = lock.metadata().map(file_id).ok();
+        DataDir {
+            dir: dir.to_path_buf(),
+            uid: new_uid(),
+            lock,
+            lock_id,
+            owner,
+            inventory: Inventory::default(),
+        }
     }
 
     /// Locks the directory and checks its owner. Creates the directory if it doesn't exist.
@@ -161,11 +176,9 @@ impl DataDir {
 
     /// Checks that the directory still exists. Writes to a deleted one would succeed, but be lost.
     pub(super) fn check_exists(&self) -> Result<(), DiskError> {
-        use std::os::unix::fs::MetadataExt;
-        let file = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         let failed = |error| self.failed("examining", LOCK, error);
-        let own = self.lock.metadata().map(file).map_err(failed)?;
-        match fs::metadata(self.path(LOCK)).map(file) {
+        let own = self.lock_id.map_or_else(|| self.lock.metadata().map(file_id), Ok).map_err(failed)?;
+        match fs::metadata(self.path(LOCK)).map(file_id) {
             Ok(found) if found == own => Ok(()),
             Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 Err(failed(error))

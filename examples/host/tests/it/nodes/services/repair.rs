@@ -136,6 +136,24 @@ async fn two_damaged_nodes_of_three_keep_their_files_in_place() {
     caught_up(&soon(third).await.unwrap()).await;
 }
 
+/// A child process has a copy of each socket while it starts.
+#[tokio::test]
+async fn a_child_process_does_not_keep_the_port_of_a_cancelled_start() {
+    let site = Site::new(3);
+    start(&site, 1).await.stop().await.unwrap();
+    damage(&site, 1, "IDENTITY", flip_last);
+    for _ in 0..5 {
+        let waiting = waits(builder(&site, 1), "the repair waits").await;
+        // The search through these directories delays the start.
+        let path = "/x:".repeat(20_000);
+        let child = std::thread::spawn(|| std::process::Command::new("missing").env("PATH", path).status());
+        cancel(waiting).await;
+        while !child.is_finished() {
+            cancel(waits(builder(&site, 1), "the repair waits").await).await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
     for founders in [1, 2] {

@@ -53,6 +53,57 @@ async fn a_slow_command_delays_no_message() {
     stall_commands::<Durable>().await;
 }
 
+/// Passes its gate only on the thread of the event loop, and is quick everywhere else.
+struct HangsInLoop(Arc<Gate>);
+
+impl raft_host::StateMachine for HangsInLoop {
+    type Output = ();
+
+    fn apply(&mut self, _: raft_host::Index, _: &raft_host::Bytes) {
+        if std::thread::current().name() == Some("raft") {
+            self.0.pass();
+        }
+    }
+
+    fn snapshot(&mut self) -> raft_host::WriteSnapshot {
+        Box::new(|_| Ok(()))
+    }
+
+    fn restore(_: &mut dyn std::io::Read) -> std::io::Result<HangsInLoop> {
+        Ok(HangsInLoop(Arc::default()))
+    }
+}
+
+#[tokio::test]
+async fn a_command_that_hangs_in_the_event_loop_stops_no_other_group() {
+    let gate = Arc::new(Gate::default());
+    gate.set_closed(true);
+    // The loop leaves a command to the pool if a tick is near, or if earlier ones were slow.
+    let (_site, node, hanging) = soon(async {
+        loop {
+            let site = Site::new(1);
+            let node = crate::builder(site.options(1)).start(HangsInLoop(gate.clone())).await.unwrap();
+            node.ready().await.unwrap();
+            let writer = node.clone();
+            let write = tokio::spawn(async move { writer.write("+1").await });
+            until("the command", async || write.is_finished() || gate.waiting() == 1).await;
+            if !write.is_finished() {
+                break (site, node, write);
+            }
+            node.stop().await.unwrap();
+        }
+    })
+    .await;
+    let other = soon(node.group(GroupId(1), [id(1)], HangsInLoop(gate.clone()))).await.unwrap();
+    for _ in 0..30 {
+        soon(other.write("+1")).await.unwrap();
+    }
+    assert_eq!(gate.waiting(), 1, "without a standby thread, the loop applies nothing");
+    gate.set_closed(false);
+    hanging.await.unwrap().unwrap();
+    node.stop().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_slow_query_delays_no_message() {
     let site = Site::new(3);
