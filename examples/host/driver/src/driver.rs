@@ -334,6 +334,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn disk_full(&mut self, full: bool) {
         self.wake();
         self.disk.set_full(full);
+        // Until a transfer begins, the clients of all nodes get errors. During one, their writes are retried.
+        if full && self.leadership.has_policy() && self.raft.role() == RoleKind::Leader {
+            self.transfer_if_due(&self.own_report());
+        }
     }
 
     /// Handles a message from another node.

@@ -29,9 +29,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles a tick: transfers leadership if another node should lead.
     pub(super) fn review_leadership(&mut self, own: &Report) {
-        if !self.leadership.tick(self.raft.role() == RoleKind::Leader, own, self.reporting.all()) {
-            return;
+        if self.leadership.tick(self.raft.role() == RoleKind::Leader, own, self.reporting.all()) {
+            self.transfer_if_due(own);
         }
+    }
+
+    /// Starts a transfer if the policy decides on one. This node must lead.
+    pub(super) fn transfer_if_due(&mut self, own: &Report) {
         let peers = self.raft.progress();
         let sends_snapshot = peers.iter().any(|peer| matches!(peer.state, PeerState::Snapshot { .. }));
         let situation = Situation {

@@ -318,3 +318,15 @@ fn a_full_node_returns_each_requested_transfer_at_once() {
         site.until_led_by(0, SECOND);
     }
 }
+
+#[test]
+fn a_full_leader_refuses_writes_for_good_only_if_no_node_can_take_over() {
+    let retried = WriteError::NotProposed(raft_core::ProposeError::Transferring { to: id(2) });
+    for (are_all_full, error) in [(false, retried), (true, WriteError::DiskFull)] {
+        let mut site = Site::new([0, 0, 0]);
+        (1..3).for_each(|at| site.driver(at).disk_full(are_all_full));
+        site.stays(SECOND);
+        site.driver(0).disk_full(true);
+        assert_eq!(site.driver(0).append(vec![Bytes::from_static(&[0; 8])]), Err(error));
+    }
+}
