@@ -17,6 +17,8 @@ mod load;
 mod report;
 mod save;
 mod servers;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -32,6 +34,7 @@ use fastrand::Rng;
 use raft_kv_client::client::Ask;
 use raft_kv_client::time::seconds;
 use raft_kv_client::{Exit, Signals, say};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::machines;
@@ -225,14 +228,15 @@ async fn rounds(
         let prefix = format!("{round}-");
         // The other clients don't influence the choice of faults.
         let mut for_etcd = random.clone();
-        let clients = load.start(&prefix, &mut random);
+        load.expect_full_disk(*fault == Fault::FullDisk);
+        let mut clients = load.start(&prefix, &mut random);
         let of_etcd = Clients::start(load, &prefix, &mut for_etcd).await.map_err(wrong)?;
-        wait_for_answers(load).await?;
+        wait_for_answers(load, &mut clients).await?;
         let happened = servers.inject(*fault, &mut random).await?;
         *stage = format!("round {round} ({happened})");
         of_etcd.end_leases();
         let recovery = servers.recovered().await?;
-        wait_for_answers(load).await?;
+        wait_for_answers(load, &mut clients).await?;
         let mut histories = load.finish(clients).await.map_err(wrong)?;
         read_all(load, &mut histories).await?;
         of_etcd.finish(&mut totals.etcd).await.map_err(wrong)?;
@@ -260,9 +264,14 @@ fn wrong(answer: String) -> Exit {
     Exit::failed(format!("a wrong answer: {answer}"))
 }
 
-async fn wait_for_answers(load: &Load) -> Result<(), Exit> {
+/// Waits for more answers. Fails at once if a client has ended because of a wrong one.
+async fn wait_for_answers(load: &Load, clients: &mut JoinSet<Result<Histories, String>>) -> Result<(), Exit> {
     let (before, start) = (load.answered(), Instant::now());
     while load.answered() < before + ANSWERS {
+        if let Some(ended) = clients.try_join_next() {
+            ended.map_err(Exit::failed)?.map_err(wrong)?;
+            return Err(Exit::failed("a client has ended before its round"));
+        }
         if start.elapsed() > PATIENCE {
             let got = load.answered() - before;
             return Err(Exit::failed(format!(

@@ -44,6 +44,7 @@ pub(super) struct Load {
     backups: AtomicU64,
     /// The number of successful calls by gRPC.
     pub(super) grpc_calls: AtomicU64,
+    expects_full_disk: AtomicBool,
     stop: AtomicBool,
 }
 
@@ -64,6 +65,7 @@ impl Load {
             answered: AtomicU64::new(0),
             backups: AtomicU64::new(0),
             grpc_calls: AtomicU64::new(0),
+            expects_full_disk: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         }
     }
@@ -90,6 +92,16 @@ impl Load {
     /// Returns a new value.
     pub(super) fn next_value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// Sets whether this round fills a disk. Only then may a write be refused for lack of space, which a full
+    /// leader does until another node can take over.
+    pub(super) fn expect_full_disk(&self, expects: bool) {
+        self.expects_full_disk.store(expects, Ordering::Relaxed);
+    }
+
+    pub(super) fn expects_full_disk(&self) -> bool {
+        self.expects_full_disk.load(Ordering::Relaxed)
     }
 
     /// Returns whether the round ends.
@@ -232,6 +244,9 @@ impl LoadClient {
             match outcome(operation, &answer) {
                 Some(Outcome::Unknown) => {}
                 Some(outcome) => return Ok(outcome),
+                None if answer.status == 507
+                    && ask.method != Method::GET
+                    && self.load.expects_full_disk() => {}
                 None => return Err(format!("{} -> {}", ask.describe(), answer.describe())),
             }
         }

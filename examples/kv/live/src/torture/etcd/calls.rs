@@ -12,7 +12,7 @@ use hyper::Method;
 use prost::Message;
 use raft_etcd::json::{self, from_json, to_json};
 use raft_etcd::messages::{KeyValue, RangeRequest, RangeResponse, ResponseHeader};
-use raft_etcd::wire;
+use raft_etcd::{Error, wire};
 use raft_kv_client::client::{Ask, Client};
 use raft_kv_client::grpc::{Failure, Links, parse};
 use serde_json::Value;
@@ -37,6 +37,16 @@ pub(super) enum Answer<A> {
     Refused(String),
     /// No answer, or none from a leader. A write may take effect, even later.
     Unknown,
+}
+
+impl<A> Answer<A> {
+    /// Treats a refusal for lack of space like a missing leader, if the round fills a disk.
+    fn excuse_full_disk(self, is_expected: bool) -> Answer<A> {
+        match self {
+            Answer::Refused(error) if is_expected && error == Error::NO_SPACE.text => Answer::Unknown,
+            answer => answer,
+        }
+    }
 }
 
 /// A client that sends each call to any of the servers, in either form.
@@ -77,11 +87,12 @@ impl Caller {
         name: &str,
         request: &impl Message,
     ) -> Result<Answer<A>, String> {
+        let is_full = self.load.expects_full_disk();
         if self.random.bool() {
             return Ok(match self.call_by_grpc(server, name, wire::reply(request)).await.and_then(parse) {
                 Ok(response) => Answer::Done(response),
                 Err(Failure::Unavailable(_)) => Answer::Unknown,
-                Err(Failure::Refused(error)) => Answer::Refused(error),
+                Err(Failure::Refused(error)) => Answer::Refused(error).excuse_full_disk(is_full),
                 Err(Failure::TooLarge) => return Err(format!("the response to {name} is too large")),
             });
         }
@@ -91,7 +102,7 @@ impl Caller {
             sleep(Duration::from_millis(10)).await;
             return Ok(Answer::Unknown);
         };
-        let read = read_first(name, answer.status, &answer.json());
+        let read = read_first(name, answer.status, &answer.json()).map(|it| it.excuse_full_disk(is_full));
         read.map_err(|why| format!("{} -> {}: {why}", ask.describe(), answer.describe()))
     }
 
@@ -238,6 +249,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_an_expected_lack_of_space_is_excused() {
+        let is_excused = |error: Error, is_expected| {
+            matches!(Answer::<()>::Refused(error.text.into()).excuse_full_disk(is_expected), Answer::Unknown)
+        };
+        assert!(is_excused(Error::NO_SPACE, true));
+        assert!(!is_excused(Error::NO_SPACE, false) && !is_excused(Error::LEASE_NOT_FOUND, true));
+    }
 
     #[test]
     fn the_status_must_fit_the_body() {
