@@ -55,7 +55,7 @@ func run(ctx context.Context, o options, s server, r row) (_ result, err error) 
 		return result{}, err
 	}
 	var clients []*clientv3.Client
-	for len(clients) < min(o.connections, r.clients) {
+	for len(clients) < min(o.connections, max(r.clients, r.watches.streams)) {
 		// This opens one connection to each node.
 		client, err := clientv3.New(clientv3.Config{Endpoints: c.endpoints(), Logger: zap.NewNop()})
 		if err != nil {
@@ -70,13 +70,20 @@ func run(ctx context.Context, o options, s server, r row) (_ result, err error) 
 	if err := fill(ctx, clients[0]); err != nil {
 		return result{}, err
 	}
-	watches, err := watch(ctx, clients, r.streams)
+	watches, err := watch(ctx, clients, r.watches)
 	if err != nil {
 		return result{}, err
 	}
 	late.Stop()
 	fmt.Fprintf(os.Stderr, "(processes %s)", c.pids())
-	figures, err := measure(ctx, o, &c, clients, r)
+	senders := make([]request, r.clients)
+	for index := range senders {
+		senders[index] = r.newClient(clients[index%len(clients)], index)
+	}
+	if r.watches.shared {
+		senders[0], watches = awaitEvents(senders[0], watches), nil
+	}
+	figures, err := measure(ctx, o, &c, senders, r.requests)
 	if err != nil {
 		return result{}, err
 	}
@@ -119,13 +126,19 @@ func sleep(ctx context.Context, duration time.Duration) error {
 	}
 }
 
-// measure runs the row's clients, and measures the time after the warm-up.
-func measure(ctx context.Context, o options, c *cluster, clients []*clientv3.Client, r row) (result, error) {
+// measure runs the clients. It measures this number of requests of each, or if that is 0, the time after the
+// warm-up.
+func measure(ctx context.Context, o options, c *cluster, senders []request, requests int) (result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	before, err := sampleAfter(ctx, 0, c)
+	if err != nil {
+		return result{}, err
+	}
 	var counting atomic.Bool
+	counting.Store(requests > 0)
 	var running sync.WaitGroup
-	latencies := make([][]time.Duration, r.clients)
+	latencies := make([][]time.Duration, len(senders))
 	for index := range latencies {
 		running.Add(1)
 		go func(send request, latencies *[]time.Duration) {
@@ -133,7 +146,7 @@ func measure(ctx context.Context, o options, c *cluster, clients []*clientv3.Cli
 			// Without a context for each client, all requests would contend for the lock of one.
 			ctx, stop := context.WithCancel(ctx)
 			defer stop()
-			for {
+			for requests == 0 || len(*latencies) < requests {
 				sent := time.Now()
 				if err := send(ctx); err != nil {
 					cancel(err)
@@ -143,11 +156,14 @@ func measure(ctx context.Context, o options, c *cluster, clients []*clientv3.Cli
 					*latencies = append(*latencies, time.Since(sent))
 				}
 			}
-		}(r.newClient(clients[index%len(clients)], index), &latencies[index])
+		}(senders[index], &latencies[index])
 	}
 
-	before, err := sampleAfter(ctx, o.warmUp, c)
-	if err != nil {
+	if requests > 0 {
+		running.Wait()
+		// The slowest node must apply the last writes.
+		o.duration = 100 * time.Millisecond
+	} else if before, err = sampleAfter(ctx, o.warmUp, c); err != nil {
 		return result{}, err
 	}
 	counting.Store(true)

@@ -26,13 +26,14 @@ type figure struct {
 var (
 	rate      = figure{"requests per second", "%.0f", func(r result) float64 { return r.rate }, false}
 	serverCPU = figure{"servers' CPU µs per request", "%.0f", func(r result) float64 { return r.serverCPU }, true}
+	memory    = figure{"servers' peak MiB", "%.0f", func(r result) float64 { return r.memory }, true}
 	figures   = []figure{
 		rate,
 		serverCPU,
 		{"client's CPU µs per request", "%.0f", func(r result) float64 { return r.clientCPU }, true},
 		{"p50 ms", "%.1f", func(r result) float64 { return r.p50 }, true},
 		{"p99 ms", "%.1f", func(r result) float64 { return r.p99 }, true},
-		{"servers' peak MiB", "%.0f", func(r result) float64 { return r.memory }, true},
+		memory,
 	}
 )
 
@@ -47,9 +48,13 @@ var targets = []struct {
 	{"put64", rate, 2},
 	{"cas64", rate, 2},
 	{"read64", serverCPU, 0.33},
-	{"put1", rate, 1.5},
-	{"read1", rate, 1.5},
+	{"put1", rate, 2.2},
+	{"read1", rate, 2.2},
 	{"watches", rate, 1.5},
+	{"fan10", serverCPU, 0.5},
+	{"fan1000", serverCPU, 0.5},
+	{"memput", memory, 1},
+	{"memcas", memory, 1},
 }
 
 // values returns a figure for each round.

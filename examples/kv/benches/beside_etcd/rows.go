@@ -12,10 +12,10 @@ import (
 
 const (
 	// The number of keys that puts and reads choose from.
-	keyCount         = 1000
-	valueSize        = 128
-	objectSize       = 2048
-	watchesPerStream = 10
+	keyCount   = 1000
+	valueSize  = 128
+	objectSize = 2048
+	sharedKey  = "/shared"
 )
 
 // A request sends a client's next request, and checks the response.
@@ -26,20 +26,32 @@ type row struct {
 	name    string
 	title   string
 	clients int
-	// The number of watch streams. The clients write none of the watched keys.
-	streams int
+	// The number of requests of each client, or 0 if the run lasts a fixed time.
+	requests int
+	watches  watches
 	// newClient returns the requests of the client with this index.
 	newClient func(kv clientv3.KV, index int) request
 }
 
+// watches describes the watches of a row.
+type watches struct {
+	streams, perStream int
+	// Whether all watch sharedKey. Otherwise each has a prefix of its own, which no client writes.
+	shared bool
+}
+
 var rows = []row{
-	{"put512", "puts, 512 clients", 512, 0, putter},
-	{"put64", "puts, 64 clients", 64, 0, putter},
-	{"cas64", "compare-and-swap with 2 KB, 64 clients", 64, 0, swapper},
-	{"read64", "linearizable reads, 64 clients", 64, 0, reader},
-	{"put1", "puts, one client", 1, 0, putter},
-	{"read1", "linearizable reads, one client", 1, 0, reader},
-	{"watches", "puts beside 600 streams with 6,000 watches, 64 clients", 64, 600, putter},
+	{"put512", "puts, 512 clients", 512, 0, watches{}, putter},
+	{"put64", "puts, 64 clients", 64, 0, watches{}, putter},
+	{"cas64", "compare-and-swap with 2 KB, 64 clients", 64, 0, watches{}, swapper},
+	{"read64", "linearizable reads, 64 clients", 64, 0, watches{}, reader},
+	{"put1", "puts, one client", 1, 0, watches{}, putter},
+	{"read1", "linearizable reads, one client", 1, 0, watches{}, reader},
+	{"watches", "puts beside 600 streams with 6,000 watches, 64 clients", 64, 0, watches{600, 10, false}, putter},
+	{"fan10", "puts of a key with 1,000 watches on 10 streams", 1, 0, watches{10, 100, true}, publisher},
+	{"fan1000", "puts of a key with 1,000 watches on 1,000 streams", 1, 0, watches{1000, 1, true}, publisher},
+	{"memput", "64,000 puts, 512 clients", 512, 125, watches{}, putter},
+	{"memcas", "16,000 compare-and-swaps with 2 KB, 64 clients", 64, 250, watches{}, swapper},
 }
 
 var keys = func() (keys [keyCount]string) {
@@ -61,6 +73,36 @@ func putter(kv clientv3.KV, index int) request {
 		index = (index + 7) % keyCount
 		_, err := kv.Put(ctx, keys[index], value)
 		return err
+	}
+}
+
+func publisher(kv clientv3.KV, _ int) request {
+	value := randomValue(valueSize)
+	return func(ctx context.Context) error {
+		_, err := kv.Put(ctx, sharedKey, value)
+		return err
+	}
+}
+
+// awaitEvents extends a request until each watch has its event, so that no server can join events.
+func awaitEvents(send request, watches []clientv3.WatchChan) request {
+	var version int64
+	return func(ctx context.Context) error {
+		if err := send(ctx); err != nil {
+			return err
+		}
+		version++
+		for _, responses := range watches {
+			select {
+			case response := <-responses:
+				if len(response.Events) != 1 || response.Events[0].Kv.Version != version {
+					return fmt.Errorf("a watch expected the version %d, and received %+v", version, response)
+				}
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
+		return nil
 	}
 }
 
@@ -111,18 +153,21 @@ func fill(ctx context.Context, kv clientv3.KV) error {
 	return nil
 }
 
-// watch opens the streams, whose watches last as long as ctx. Each watch selects a prefix of its own.
-func watch(ctx context.Context, clients []*clientv3.Client, streams int) ([]clientv3.WatchChan, error) {
+// watch opens the streams, whose watches last as long as ctx.
+func watch(ctx context.Context, clients []*clientv3.Client, w watches) ([]clientv3.WatchChan, error) {
 	var watches []clientv3.WatchChan
-	for stream := 0; stream < streams; stream++ {
+	for stream := 0; stream < w.streams; stream++ {
 		// A watcher has one stream, and a client opens its streams on each node in turn.
 		watcher := clientv3.NewWatcher(clients[stream%len(clients)])
 		context.AfterFunc(ctx, func() { watcher.Close() })
-		for i := 0; i < watchesPerStream; i++ {
-			prefix := fmt.Sprintf("/watched/%d/%d/", stream, i)
-			responses := watcher.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		for i := 0; i < w.perStream; i++ {
+			key, options := sharedKey, []clientv3.OpOption{clientv3.WithCreatedNotify()}
+			if !w.shared {
+				key, options = fmt.Sprintf("/watched/%d/%d/", stream, i), append(options, clientv3.WithPrefix())
+			}
+			responses := watcher.Watch(ctx, key, options...)
 			if response := <-responses; !response.Created || response.Err() != nil {
-				return nil, fmt.Errorf("the watch of %s didn't start: %v", prefix, response.Err())
+				return nil, fmt.Errorf("the watch of %s didn't start: %v", key, response.Err())
 			}
 			watches = append(watches, responses)
 		}
