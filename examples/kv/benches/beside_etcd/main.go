@@ -5,8 +5,8 @@
 // goroutines of one program do. After a warm-up, the run counts the completed requests and the CPU time of the
 // servers. A request that fails ends the benchmark.
 //
-// Both servers keep the history of all writes, so the faster one holds more data after the same time. The rows
-// that compare memory therefore send a fixed number of writes.
+// Both servers keep the history of all writes, so the faster one holds more data after the same time. The
+// rows that compare memory therefore send a fixed number of writes.
 //
 // The runs of the two servers alternate, and each round swaps their order. A ratio compares the two runs of
 // one round, so that slow changes of the machine cancel out.

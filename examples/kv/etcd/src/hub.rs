@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                     one of its keys changes
-//!   in the index  ─────────────────────────────►  behind, from that revision on
+//!     up to date  ─────────────────────────────►  behind, from that revision on
 //!                 ◄─────────────────────────────
 //!                   its events have been fetched
 //! ```
@@ -52,7 +52,8 @@ pub struct Hub {
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
     opened: u64,
-    /// The watches that have seen all their events up to `revision`.
+    /// The watches that have seen all their events up to `revision`. A watch that falls behind stays until
+    /// a second change finds it, because it usually catches up before that.
     index: Ranges<(StreamId, i64)>,
     /// The streams that must report their progress, with the revision for which they wait.
     reporting: BTreeSet<(i64, StreamId)>,
@@ -63,7 +64,7 @@ pub struct Hub {
 #[derive(Debug, Default)]
 struct Stream {
     watches: BTreeMap<i64, Watch>,
-    /// The watches that aren't in the index, each after its `next`.
+    /// The watches that have events to fetch, each after its `next`.
     behind: BTreeSet<(i64, i64)>,
     /// The `floor` and id of each watch.
     floors: BTreeSet<(i64, i64)>,
@@ -82,6 +83,7 @@ struct Watch {
     floor: i64,
     /// Whether events were sent since the last periodic report.
     active: bool,
+    is_indexed: bool,
 }
 
 fn memory(request: &WatchCreateRequest) -> usize {
@@ -190,21 +192,22 @@ impl Hub {
         };
         (self.watches, self.memory) = (self.watches + 1, self.memory + memory(&request));
         let end = End::of(&request.key, &request.range_end);
-        stream.watches.insert(id, Watch { request: Arc::new(request), end, next, floor, active: false });
+        let watch = Watch { request: Arc::new(request), end, next, floor, active: false, is_indexed: false };
+        stream.watches.insert(id, watch);
         self.change_report(owner, |stream| _ = stream.floors.insert((floor, id)));
         self.place(owner, id, next);
         Ok(id)
     }
 
-    /// Puts a watch into the index, or among those that are behind. It must be in neither.
+    /// Puts a watch into the index, or among those that are behind. It must not be among the latter.
     fn place(&mut self, owner: StreamId, id: i64, next: i64) -> Option<()> {
         let stream = self.streams.get_mut(&owner)?;
         let watch = stream.watches.get_mut(&id)?;
         watch.next = next;
-        if next > self.revision {
-            self.index.insert(watch.request.key.clone(), watch.end.clone(), (owner, id));
-        } else {
+        if next <= self.revision {
             stream.behind.insert((next, id));
+        } else if !std::mem::replace(&mut watch.is_indexed, true) {
+            self.index.insert(watch.request.key.clone(), watch.end.clone(), (owner, id));
         }
         Some(())
     }
@@ -212,7 +215,8 @@ impl Hub {
     fn remove(&mut self, owner: StreamId, id: i64) -> Option<()> {
         let stream = self.streams.get_mut(&owner)?;
         let watch = stream.watches.remove(&id)?;
-        if !stream.behind.remove(&(watch.next, id)) {
+        stream.behind.remove(&(watch.next, id));
+        if watch.is_indexed {
             self.index.remove(&watch.request.key, (owner, id));
         }
         (self.watches, self.memory) = (self.watches - 1, self.memory - memory(&watch.request));
@@ -269,7 +273,7 @@ impl Hub {
         self.advance(up_to, wake);
     }
 
-    /// Takes a watch out of the index, unless it starts after this revision.
+    /// Notes that a watch in the index has an event, unless it starts after this revision.
     fn fall_behind(
         &mut self,
         owner: StreamId,
@@ -279,7 +283,11 @@ impl Hub {
     ) -> Option<()> {
         let stream = self.streams.get_mut(&owner)?;
         let watch = stream.watches.get_mut(&id).filter(|watch| watch.next <= from)?;
-        self.index.remove(&watch.request.key, (owner, id));
+        if stream.behind.contains(&(watch.next, id)) {
+            watch.is_indexed = false;
+            self.index.remove(&watch.request.key, (owner, id));
+            return None;
+        }
         watch.next = from;
         if stream.behind.is_empty() {
             wake(owner);

@@ -56,6 +56,21 @@ fn a_change_wakes_only_the_streams_that_watch_its_key() {
 }
 
 #[test]
+fn a_watch_leaves_the_index_only_while_it_is_two_changes_behind() {
+    let mut hub = Hub::default();
+    let stream = hub.open();
+    hub.start(stream, create("a", ""), 5);
+    assert_eq!((hub.put(6, "a"), hub.index.is_empty()), (vec![stream], false));
+    assert_eq!((hub.put(7, "a"), hub.index.is_empty()), (vec![], true));
+    assert_eq!(hub.steps(stream), ["0 6..=7"]);
+    assert_eq!(hub.put(8, "a"), [stream]);
+    assert_eq!(hub.steps(stream), ["0 8..=8"]);
+    assert_eq!(hub.put(9, "a"), [stream]);
+    hub.close(stream);
+    assert!(hub.index.is_empty());
+}
+
+#[test]
 fn no_report_lies_before_the_start_of_a_watch() {
     let mut hub = Hub::default();
     let stream = hub.open();

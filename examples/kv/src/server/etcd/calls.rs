@@ -155,7 +155,7 @@ async fn stream(
     outlet: Outlet,
     counted: Counted,
 ) {
-    let (api, to) = (&*api, &outlet);
+    let (api, to) = (&api, &outlet);
     let serve = async {
         match method.as_str() {
             "Watch/Watch" => return streams::watch(api, requests, to).await,

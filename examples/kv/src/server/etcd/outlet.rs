@@ -91,6 +91,17 @@ impl Outlet {
         Ok(())
     }
 
+    /// Returns whether a part can be sent without waiting.
+    pub(super) fn has_room(&self) -> bool {
+        self.parts.capacity() > 0
+    }
+
+    /// Sends a part. No other may have been sent since [`has_room`](Outlet::has_room) returned true.
+    pub(super) fn send_now(&self, part: Vec<u8>) {
+        // Fails if the client has gone.
+        let _ = self.parts.try_send(Ok(part.into()));
+    }
+
     /// Waits until the client has gone, and returns the error for that.
     pub(super) async fn closed(&self) -> Error {
         self.parts.closed().await;

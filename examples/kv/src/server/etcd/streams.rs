@@ -1,6 +1,7 @@
 //! Streams of watches, and of renewals of leases.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use raft_etcd::Error;
 use raft_etcd::messages::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchResponse};
@@ -8,19 +9,37 @@ use raft_etcd::wire::Requests;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::api::{Api, decode};
-use super::outlet::{Outlet, encode, weight};
-use crate::server::service::{Charged, WatchStream};
+use super::outlet::{Outlet, PART, encode, weight};
+use crate::server::service::{Charged, Sink, WatchStream};
 
 /// The maximum number of renewals in one write. The next ones are read meanwhile.
 const RENEWALS: usize = 8_192;
 /// The number of responses to renewals that are encoded together.
 const REPLIES: usize = 256;
 
+/// Sends small responses of watches.
+struct Events {
+    api: Arc<Api>,
+    outlet: Outlet,
+}
+
+impl Sink for Events {
+    fn room(&self) -> Option<usize> {
+        self.outlet.has_room().then(|| PART / weight(self.outlet.form) as usize)
+    }
+
+    fn send(&self, mut responses: Vec<WatchResponse>) {
+        responses.iter_mut().for_each(|response| self.api.complete(&mut response.header));
+        self.outlet.send_now(Outlet::frame(self.outlet.form, responses));
+    }
+}
+
 /// Serves watches until an error ends them.
-pub(super) async fn watch(api: &Api, mut requests: Requests, outlet: &Outlet) -> Result<(), Error> {
+pub(super) async fn watch(api: &Arc<Api>, mut requests: Requests, outlet: &Outlet) -> Result<(), Error> {
     let (form, stream) = (outlet.form, WatchStream::open(&api.service, weight(outlet.form)));
     let mut idle = interval_at(Instant::now() + api.progress_interval, api.progress_interval);
     idle.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let sink = Arc::new(Events { api: api.clone(), outlet: outlet.clone() });
     let mut sends_more = true;
     loop {
         let mut responses: Charged<Vec<WatchResponse>> = tokio::select! {
@@ -31,7 +50,7 @@ pub(super) async fn watch(api: &Api, mut requests: Requests, outlet: &Outlet) ->
                     continue;
                 }
             },
-            () = stream.woken() => stream.next().await?,
+            () = stream.delegate(sink.clone()) => stream.next().await?,
             _ = idle.tick() => Charged::free(stream.idle()),
         };
         responses.value.iter_mut().for_each(|response| api.complete(&mut response.header));

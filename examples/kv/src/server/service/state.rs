@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_etcd::hub::{Hub, StreamId};
+use raft_etcd::messages::WatchResponse;
 use raft_host::{Host, WriteSnapshot};
 use raft_kv::machine::{Replica, Space};
 use raft_proto::NodeId;
@@ -53,11 +54,26 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) log: Logger,
 }
 
-/// The watches of all streams, and the means to wake each stream.
+/// The watches of all streams, and the means to reach each stream.
 #[derive(Default)]
 pub(super) struct Watches {
     pub(super) hub: Hub,
-    pub(super) wakers: HashMap<StreamId, Arc<Notify>>,
+    pub(super) receivers: HashMap<StreamId, Arc<Receiver>>,
+}
+
+/// The part of a stream that its task shares with the dispatcher of changes.
+pub(super) struct Receiver {
+    pub(super) id: StreamId,
+    pub(super) waker: Notify,
+    /// Set while the task has no responses to send. The dispatcher then holds this lock to send in its place.
+    pub(super) sink: Mutex<Option<Arc<dyn Sink>>>,
+}
+
+/// Takes the responses of a stream without waiting.
+pub(in crate::server) trait Sink: Send + Sync {
+    /// Returns the size in protobuf up to which it takes responses now, or `None` if it is full.
+    fn room(&self) -> Option<usize>;
+    fn send(&self, responses: Vec<WatchResponse>);
 }
 
 /// The figures about the store that monitoring shows.

@@ -1,24 +1,73 @@
 //! Streams of events: connects the [`Hub`](raft_etcd::hub::Hub), which decides, to the store.
+//!
+//! One task dispatches the changes. It also sends small events to the streams that keep up, so that watches
+//! of the same keys share a lookup, and streams of one connection share a write. A stream's own task does all
+//! that can wait: large events, and clients that read slowly.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use raft_etcd::hub::{Fetch, Step, StreamId};
 use raft_etcd::messages::{Event, WatchRequest, WatchResponse};
 use raft_kv::machine::Pinned;
 use tokio::sync::Notify;
+use tokio::task::{spawn_blocking, yield_now};
 
 use super::keys::UNDER_LOCK;
 use super::memory::{Charged, SMALL};
-use super::state::{Service, Watches};
+use super::state::{Receiver, Service, Sink, Watches};
 use crate::server::error::Error;
 
 /// The number of changes beyond which they are dispatched on a thread of their own.
 const MANY: usize = 10_000;
+/// The time after which the dispatcher lets other tasks run.
+const TURN: Duration = Duration::from_millis(2);
+/// The maximum number of steps for one batch of responses.
+const STEPS: usize = 64;
+
+/// The work that a stream has left after a batch of responses.
+enum Rest {
+    Nothing,
+    More,
+    /// The next revision of this watch didn't fit.
+    TooLarge(Fetch),
+}
+
+/// Reads events from one state of the store.
+struct Reader {
+    pinned: Pinned,
+    /// The last complete lookup, with its events and their size in protobuf.
+    last: Option<(Fetch, Vec<Event>, usize)>,
+}
+
+impl Reader {
+    /// Returns a watch's responses with at most `room` bytes of events, and the revision up to which they are
+    /// complete. Returns `None` if the events are compacted.
+    fn read(&mut self, fetch: &Fetch, room: usize) -> Option<(Vec<WatchResponse>, i64)> {
+        let end = *fetch.revisions().end();
+        if let Some((last, events, size)) = &self.last
+            && (last.revisions(), last.keys()) == (fetch.revisions(), fetch.keys())
+            && *size <= room
+        {
+            return Some((fetch.responses(events.iter().cloned(), end), end));
+        }
+        let (events, up_to) =
+            self.pinned.view().events_within(fetch.revisions(), fetch.keys(), UNDER_LOCK, room).ok()?;
+        if up_to == end {
+            self.last = Some((fetch.clone(), events.clone(), events.iter().map(Message::encoded_len).sum()));
+        }
+        Some((fetch.responses(events, up_to), up_to))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 impl Service {
     fn watches(&self) -> MutexGuard<'_, Watches> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.watches)
     }
 
     /// Returns the numbers of streams and of watches.
@@ -40,14 +89,18 @@ impl Service {
                 news.mark_unchanged();
                 if let Ok(pinned) = self.pin() {
                     let from = self.watches().hub.revision() + 1;
-                    if pinned.view().retained_keys(from).is_ok_and(|mut changes| changes.nth(MANY).is_some())
-                    {
-                        let service = self.clone();
+                    let are_many = pinned
+                        .view()
+                        .retained_keys(from)
+                        .is_ok_and(|mut changes| changes.nth(MANY).is_some());
+                    let due = if are_many {
+                        let (service, pinned) = (self.clone(), pinned.clone());
                         // Fails only if the server stops.
-                        let _ = tokio::task::spawn_blocking(move || service.dispatch(&pinned)).await;
+                        spawn_blocking(move || service.dispatch(&pinned)).await.unwrap_or_default()
                     } else {
-                        self.dispatch(&pinned);
-                    }
+                        self.dispatch(&pinned)
+                    };
+                    self.deliver(due, Reader { pinned, last: None }).await;
                 }
                 if news.changed().await.is_err() {
                     break;
@@ -56,9 +109,10 @@ impl Service {
         }
     }
 
-    fn dispatch(&self, pinned: &Pinned) {
-        let Watches { hub, wakers } = &mut *self.watches();
-        let wake = |stream| wakers.get(&stream).into_iter().for_each(|waker| waker.notify_one());
+    /// Returns the streams that have got work.
+    fn dispatch(&self, pinned: &Pinned) -> Vec<Arc<Receiver>> {
+        let (Watches { hub, receivers }, mut due) = (&mut *self.watches(), Vec::new());
+        let wake = |stream| due.extend(receivers.get(&stream).cloned());
         let view = pinned.view();
         match view.retained_keys(hub.revision() + 1) {
             Ok(changes) => hub.dispatch(changes, view.revision(), wake),
@@ -66,14 +120,70 @@ impl Service {
         }
         // Otherwise a compaction that overtakes this task would cancel the watches of all keys.
         view.retain_changes(Some(view.revision()));
+        due
+    }
+
+    /// Sends the responses that the streams take at once, and wakes their tasks for the rest.
+    async fn deliver(&self, due: Vec<Arc<Receiver>>, mut reader: Reader) {
+        let mut turn = Instant::now();
+        for receiver in due {
+            if !self.send_directly(&receiver, &mut reader) {
+                receiver.waker.notify_one();
+            }
+            if turn.elapsed() >= TURN {
+                yield_now().await;
+                turn = Instant::now();
+            }
+        }
+    }
+
+    /// Sends one batch in place of a stream's task. Returns whether that was all.
+    fn send_directly(&self, receiver: &Receiver, reader: &mut Reader) -> bool {
+        let Some(sink) = &*lock(&receiver.sink) else { return false };
+        let Some(room) = sink.room() else { return false };
+        let (responses, rest) = self.batch(receiver.id, reader, room);
+        if !responses.is_empty() {
+            sink.send(responses);
+        }
+        matches!(rest, Rest::Nothing)
+    }
+
+    /// Takes the next responses of a stream, up to about `room` bytes. The caller must send them.
+    fn batch(&self, id: StreamId, reader: &mut Reader, mut room: usize) -> (Vec<WatchResponse>, Rest) {
+        let mut responses = Vec::new();
+        for _ in 0..STEPS {
+            let step = self.watches().hub.step(id);
+            match step {
+                None => return (responses, Rest::Nothing),
+                Some(Step::Report(report)) => responses.push(report),
+                // The hub has advanced since the state was pinned.
+                Some(Step::Fetch(fetch)) if *fetch.revisions().start() > reader.pinned.view().revision() => {
+                    break;
+                }
+                Some(Step::Fetch(fetch)) => match reader.read(&fetch, room) {
+                    Some((_, up_to)) if up_to < *fetch.revisions().start() => {
+                        return (responses, Rest::TooLarge(fetch));
+                    }
+                    Some((more, up_to)) => {
+                        self.watches().hub.fetched(id, &fetch, up_to, !more.is_empty());
+                        room = room.saturating_sub(more.iter().map(Message::encoded_len).sum());
+                        responses.extend(more);
+                    }
+                    None => {
+                        let compacted = reader.pinned.view().compacted();
+                        responses.push(self.watches().hub.compacted(id, &fetch, compacted));
+                    }
+                },
+            }
+        }
+        (responses, Rest::More)
     }
 }
 
 /// A client's stream of watches. They end when this is dropped.
 pub(in crate::server) struct WatchStream<'a> {
     service: &'a Service,
-    id: StreamId,
-    waker: Arc<Notify>,
+    receiver: Arc<Receiver>,
     /// The number of bytes of memory that the caller needs for each byte of a response in protobuf.
     weight: u64,
 }
@@ -81,8 +191,8 @@ pub(in crate::server) struct WatchStream<'a> {
 impl Drop for WatchStream<'_> {
     fn drop(&mut self) {
         let mut watches = self.service.watches();
-        watches.hub.close(self.id);
-        watches.wakers.remove(&self.id);
+        watches.hub.close(self.receiver.id);
+        watches.receivers.remove(&self.receiver.id);
     }
 }
 
@@ -95,74 +205,63 @@ fn first_revision<'a>(pinned: &'a Pinned, fetch: &'a Fetch) -> Option<impl Itera
 
 impl<'a> WatchStream<'a> {
     pub(in crate::server) fn open(service: &'a Service, weight: u64) -> WatchStream<'a> {
-        let (mut watches, waker) = (service.watches(), Arc::new(Notify::new()));
-        let id = watches.hub.open();
-        watches.wakers.insert(id, waker.clone());
+        let mut watches = service.watches();
+        let receiver =
+            Arc::new(Receiver { id: watches.hub.open(), waker: Notify::new(), sink: Mutex::new(None) });
+        watches.receivers.insert(receiver.id, receiver.clone());
         service.opened.notify_one();
-        WatchStream { service, id, waker, weight }
+        WatchStream { service, receiver, weight }
     }
 
     /// Creates or cancels a watch, or asks for the stream's progress.
     pub(in crate::server) fn request(&self, request: WatchRequest) -> Result<Option<WatchResponse>, Error> {
         let revision = self.service.view(|view| view.revision())?;
-        self.waker.notify_one();
-        Ok(self.service.watches().hub.request(self.id, request, revision))
+        self.receiver.waker.notify_one();
+        Ok(self.service.watches().hub.request(self.receiver.id, request, revision))
     }
 
     /// Returns the periodic reports of progress.
     pub(in crate::server) fn idle(&self) -> Vec<WatchResponse> {
-        self.service.watches().hub.idle(self.id)
+        self.service.watches().hub.idle(self.receiver.id)
     }
 
     /// Waits until [`next`](WatchStream::next) may have responses.
     pub(in crate::server) async fn woken(&self) {
-        self.waker.notified().await;
+        self.receiver.waker.notified().await;
+    }
+
+    /// Like [`woken`](WatchStream::woken), but lets the dispatcher send responses until the future ends or is
+    /// dropped. To keep their order, send all earlier ones first, and don't use the stream meanwhile.
+    pub(in crate::server) async fn delegate(&self, sink: Arc<dyn Sink>) {
+        struct Revoke<'a>(&'a Receiver);
+        impl Drop for Revoke<'_> {
+            fn drop(&mut self) {
+                *lock(&self.0.sink) = None;
+            }
+        }
+        *lock(&self.receiver.sink) = Some(sink);
+        let _revoke = Revoke(&self.receiver);
+        self.woken().await;
     }
 
     /// Returns the responses that are due, or some of them. Then the stream is woken again.
     pub(in crate::server) async fn next(&self) -> Result<Charged<Vec<WatchResponse>>, Error> {
-        let (mut responses, mut bytes) = (Vec::new(), 0);
-        let most = usize::try_from(SMALL / self.weight).unwrap_or(usize::MAX);
-        for _ in 0..64 {
-            let Some(step) = self.service.watches().hub.step(self.id) else {
-                return Ok(Charged::free(responses));
-            };
-            let fetch = match step {
-                Step::Report(report) => {
-                    responses.push(report);
-                    continue;
-                }
-                Step::Fetch(fetch) => fetch,
-            };
-            let found = self.service.view(|view| {
-                view.events_within(fetch.revisions(), fetch.keys(), UNDER_LOCK, most)
-                    .map_err(|_| view.compacted())
-            })?;
-            match found {
-                Ok((_, up_to)) if up_to < *fetch.revisions().start() && responses.is_empty() => {
-                    self.waker.notify_one();
-                    return Box::pin(self.large_revision(fetch)).await;
-                }
-                Ok((_, up_to)) if up_to < *fetch.revisions().start() => break,
-                Ok((events, up_to)) => {
-                    let more = fetch.responses(events, up_to);
-                    self.service.watches().hub.fetched(self.id, &fetch, up_to, !more.is_empty());
-                    bytes += more.iter().map(Message::encoded_len).sum::<usize>();
-                    responses.extend(more);
-                }
-                Err(compacted) => {
-                    responses.push(self.service.watches().hub.compacted(self.id, &fetch, compacted))
-                }
-            }
-            if bytes >= most / 2 {
-                break;
-            }
+        let room = usize::try_from(SMALL / self.weight).unwrap_or(usize::MAX);
+        let (responses, rest) = self.service.batch(
+            self.receiver.id,
+            &mut Reader { pinned: self.service.pin()?, last: None },
+            room,
+        );
+        if !matches!(rest, Rest::Nothing) {
+            self.receiver.waker.notify_one();
         }
-        self.waker.notify_one();
-        Ok(Charged::free(responses))
+        match rest {
+            Rest::TooLarge(fetch) if responses.is_empty() => Box::pin(self.large_revision(fetch)).await,
+            _ => Ok(Charged::free(responses)),
+        }
     }
 
-    /// Returns the events of a revision that is too large for the lock. If they exceed the whole budget, the
+    /// Returns the events of a revision that is too large for a batch. If they exceed the whole budget, the
     /// watch ends as after a compaction, and its client lists the keys again.
     async fn large_revision(&self, fetch: Fetch) -> Result<Charged<Vec<WatchResponse>>, Error> {
         let (service, revision) = (self.service, *fetch.revisions().start());
@@ -184,9 +283,13 @@ impl<'a> WatchStream<'a> {
         }
         let Some(responses) = built else {
             let compacted = service.view(|view| view.compacted())?.max(revision + 1);
-            return Ok(Charged::free(vec![service.watches().hub.compacted(self.id, &fetch, compacted)]));
+            return Ok(Charged::free(vec![service.watches().hub.compacted(
+                self.receiver.id,
+                &fetch,
+                compacted,
+            )]));
         };
-        service.watches().hub.fetched(self.id, &fetch, revision, !responses.value.is_empty());
+        service.watches().hub.fetched(self.receiver.id, &fetch, revision, !responses.value.is_empty());
         Ok(responses)
     }
 }

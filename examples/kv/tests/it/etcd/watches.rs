@@ -57,3 +57,20 @@ fn a_compaction_cancels_no_watch_that_has_missed_nothing() {
     let created = servers.clients[follower].create("k");
     assert_eq!(idle.revisions_up_to(created, created), [created]);
 }
+
+#[test]
+fn watches_that_share_events_get_their_own_in_order_whatever_their_size_and_pace() {
+    let servers = Servers::start(1, &[]);
+    let client = &servers.clients[0];
+    let [mut prompt, mut late, mut narrow] = ["k", "k", "k1"].map(|key| client.watch(&watch_from(key, 0)));
+    let (mut all, mut odd) = (Vec::new(), Vec::new());
+    // The dispatcher sends the small values until a stream is full, and the stream's task the others.
+    for (n, size) in [1, 9_000, 9_000, 20_000, 1, 100_000, 1].into_iter().cycle().take(42).enumerate() {
+        let created = client.create_all(&[&format!("k{}-{n}", n % 2)], &"v".repeat(size));
+        assert_eq!(prompt.revisions_up_to(created, created), [created]);
+        all.push(created);
+        odd.extend((n % 2 == 1).then_some(created));
+    }
+    assert_eq!(late.revisions_up_to(all[0], all[41]), all);
+    assert_eq!(narrow.revisions_up_to(all[0], all[41]), odd);
+}
