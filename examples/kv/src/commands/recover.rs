@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::Exit;
 use crate::options::RecoverOptions;
-use crate::output::{print, show};
+use crate::output::{print, remark, show};
 
 const GROUP: GroupId = GroupId::FIRST;
 
@@ -26,7 +26,7 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
     let say = |text: &str| if options.json { Ok(()) } else { print(format!("{text}\n").as_bytes()) };
     let mut survivors = Vec::new();
     for dir in &options.survivors {
-        let survivor = Remains::read(dir).map_err(Exit::failed)?;
+        let survivor = read(dir)?;
         say(&survivor.to_string())?;
         survivors.push(survivor);
     }
@@ -86,6 +86,18 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Exit> {
         result[name] = value;
     }
     show(options.json, &result, &next_steps(owner.node, old, to, keys, revision))
+}
+
+/// Reads a survivor, and shows the progress after every 256 MiB.
+fn read(dir: &Path) -> Result<Remains, Exit> {
+    let mut total = 0;
+    let mut count = |bytes: u64| {
+        total += bytes;
+        if total % (256 << 20) < bytes {
+            remark(format_args!("{}: read {} MiB", dir.display(), total >> 20));
+        }
+    };
+    Remains::read_with(dir, &mut count).map_err(Exit::failed)
 }
 
 fn to_json(survivor: &Remains) -> Value {

@@ -45,8 +45,11 @@ impl Remains {
         Remains::read_with(dir.as_ref(), &mut |_| ())
     }
 
-    /// Like [`read`](Remains::read), and reports the size of each part that it has read.
-    pub(crate) fn read_with(dir: &Path, on_read: &mut dyn FnMut(u64)) -> Result<Remains, DiskError> {
+    /// Like [`read`](Remains::read), and reports the size in bytes of each part that it has read.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] in the same cases.
+    pub fn read_with(dir: &Path, on_read: &mut dyn FnMut(u64)) -> Result<Remains, DiskError> {
         let (dir, identity) = DataDir::inspect(dir)?;
         let dir = Arc::new(dir);
         let files = Arc::clone(&dir) as Arc<dyn Files>;
