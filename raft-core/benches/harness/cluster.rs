@@ -1,9 +1,9 @@
 //! A cluster of nodes with their inboxes.
 
-use super::{Node, Setup, Tally};
+use super::{Replica, Setup, Tally};
 
 /// A cluster that runs in one thread.
-pub(crate) struct Cluster<N: Node> {
+pub(crate) struct Cluster<N: Replica> {
     /// The nodes in ascending order of their ids, which start at 1 and have no gaps.
     pub(crate) nodes: Vec<N>,
     /// The messages that have arrived at each node.
@@ -14,7 +14,7 @@ pub(crate) struct Cluster<N: Node> {
     pub(crate) connected: usize,
 }
 
-impl<N: Node> Cluster<N> {
+impl<N: Replica> Cluster<N> {
     /// Starts a cluster and elects node 1.
     pub(crate) fn elected(setup: &Setup) -> Cluster<N> {
         let mut cluster = Cluster::start(setup);

@@ -22,7 +22,7 @@ pub(crate) mod codec;
 mod groups;
 mod life;
 mod reads;
-mod replicate;
+pub(crate) mod replicate;
 pub(crate) mod valgrind;
 pub(crate) mod weight;
 
@@ -43,12 +43,25 @@ pub(crate) struct Setup {
     pub(crate) max_bytes: u64,
     /// Whether the log is compacted regularly.
     pub(crate) compacts: bool,
+    /// Whether followers don't answer a message that only commits, if the core has such a setting.
+    pub(crate) skips_commit_replies: bool,
 }
 
 impl Setup {
     /// Returns the settings for voters 1 to `n`, with a limit of 1 MiB per message.
     pub(crate) fn of(n: u64) -> Setup {
-        Setup { voters: (1..=n).collect(), outgoing: Vec::new(), max_bytes: 1 << 20, compacts: true }
+        Setup {
+            voters: (1..=n).collect(),
+            outgoing: Vec::new(),
+            max_bytes: 1 << 20,
+            compacts: true,
+            skips_commit_replies: false,
+        }
+    }
+
+    /// Returns the settings for three voters that send no more messages than necessary.
+    pub(crate) fn quiet() -> Setup {
+        Setup { skips_commit_replies: true, ..Setup::of(3) }
     }
 
     /// Returns the settings for seven nodes in a joint configuration with two halves of five.
@@ -87,20 +100,14 @@ impl Tally {
 }
 
 /// A node of a core, with an in-memory storage and a state machine.
-pub(crate) trait Node {
+pub(crate) trait Replica {
     /// The core's message type.
     type Message: Clone;
-    /// The remains of a stopped node: its storage and its applied index.
-    type Stopped;
     /// The buffer that a caller needs to handle a `Ready`. All nodes of a thread can share one.
     type Buffer: Default;
 
     /// Starts a node with an empty log in a cluster with known members.
     fn start(id: u64, setup: &Setup) -> Self;
-    /// Stops the node.
-    fn stop(self) -> Self::Stopped;
-    /// Restarts a stopped node. Its tally starts at zero.
-    fn restart(id: u64, setup: &Setup, stopped: Self::Stopped) -> Self;
     /// Makes the node campaign.
     fn campaign(&mut self);
     /// Returns whether the node is the leader.
@@ -109,20 +116,30 @@ pub(crate) trait Node {
     fn propose(&mut self, data: Vec<u8>);
     /// Proposes several commands in one call.
     fn propose_batch(&mut self, data: impl Iterator<Item = Vec<u8>>);
-    /// Requests a read.
-    fn read(&mut self, context: [u8; 8]);
-    /// Advances the clock by one tick.
-    fn tick(&mut self);
     /// Processes a message.
     fn step(&mut self, message: Self::Message);
-    /// Returns whether there is a `Ready`.
-    fn has_ready(&self) -> bool;
     /// Handles the `Ready`, if there is one: sends its messages, writes, sends the messages that had to wait
     /// for the write, applies entries, and acknowledges all of it. Then compacts the log if that is due.
     /// Returns whether there was a `Ready`.
     fn handle(&mut self, buffer: &mut Self::Buffer, send: impl FnMut(u64, Self::Message)) -> bool;
     /// Returns the processed commands and reads.
     fn tally(&self) -> Tally;
+}
+
+/// A node of a Raft core, which also runs the workloads other than replication.
+pub(crate) trait Node: Replica {
+    /// The remains of a stopped node: its storage and its applied index.
+    type Stopped;
+    /// Stops the node.
+    fn stop(self) -> Self::Stopped;
+    /// Restarts a stopped node. Its tally starts at zero.
+    fn restart(id: u64, setup: &Setup, stopped: Self::Stopped) -> Self;
+    /// Requests a read.
+    fn read(&mut self, context: [u8; 8]);
+    /// Advances the clock by one tick.
+    fn tick(&mut self);
+    /// Returns whether there is a `Ready`.
+    fn has_ready(&self) -> bool;
 }
 
 /// The number of applied entries after which a node compacts its log.
@@ -199,6 +216,7 @@ pub(crate) fn chosen<T>(all: Vec<T>, name: fn(&T) -> &'static str) -> Vec<T> {
 pub(crate) fn all<N: Node + 'static>() -> Vec<Spec> {
     Vec::from([
         Spec::new("W1", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::single(16))),
+        Spec::new("W1q", "proposal", |_| Replicate::<N>::boxed(Setup::quiet(), Load::single(16))),
         Spec::new("W2", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::batches(256))),
         Spec::new("W2s", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::calls(256))),
         Spec::new("W3", "proposal", |_| Replicate::<N>::boxed(Setup::of(3), Load::batches(4096))),

@@ -1,7 +1,7 @@
 //! W1 to W6, W12 and W14: proposals to an idle cluster, to a busy one, and to one with a long log.
 
 use super::cluster::{Cluster, Payloads, place};
-use super::{COMPACT_EVERY, Meter, Node, Setup, Workload};
+use super::{COMPACT_EVERY, Meter, Replica, Setup, Workload};
 
 /// The size and grouping of proposals.
 #[derive(Clone, Copy)]
@@ -30,13 +30,13 @@ impl Load {
 }
 
 /// Proposes and pumps repeatedly.
-pub(crate) struct Replicate<N: Node> {
+pub(crate) struct Replicate<N: Replica> {
     cluster: Cluster<N>,
     payloads: Payloads,
     load: Load,
 }
 
-impl<N: Node + 'static> Replicate<N> {
+impl<N: Replica + 'static> Replicate<N> {
     /// Creates a cluster under this load.
     pub(crate) fn boxed(setup: Setup, load: Load) -> Box<dyn Workload> {
         let cluster = Cluster::elected(&setup);
@@ -44,7 +44,7 @@ impl<N: Node + 'static> Replicate<N> {
     }
 }
 
-impl<N: Node> Workload for Replicate<N> {
+impl<N: Replica> Workload for Replicate<N> {
     fn round(&mut self, meter: &mut dyn Meter) -> u64 {
         let Replicate { cluster, payloads, load } = self;
         let before = payloads.proposed().count;
@@ -67,14 +67,14 @@ impl<N: Node> Workload for Replicate<N> {
 }
 
 /// W6: one proposal per turn, while earlier ones are in flight. Messages arrive in the next turn.
-pub(crate) struct Pipeline<N: Node> {
+pub(crate) struct Pipeline<N: Replica> {
     cluster: Cluster<N>,
     payloads: Payloads,
     /// The messages that arrive in the next turn.
     next: Vec<Vec<N::Message>>,
 }
 
-impl<N: Node> Pipeline<N> {
+impl<N: Replica> Pipeline<N> {
     /// Creates three nodes and commands of `size` bytes.
     pub(crate) fn new(size: usize) -> Pipeline<N> {
         let cluster = Cluster::elected(&Setup::of(3));
@@ -83,7 +83,7 @@ impl<N: Node> Pipeline<N> {
     }
 }
 
-impl<N: Node> Workload for Pipeline<N> {
+impl<N: Replica> Workload for Pipeline<N> {
     fn round(&mut self, meter: &mut dyn Meter) -> u64 {
         let Pipeline { cluster: Cluster { nodes, inboxes, buffers, .. }, payloads, next } = self;
         meter.measure(&mut || {
@@ -108,7 +108,7 @@ impl<N: Node> Workload for Pipeline<N> {
 }
 
 /// W14: proposals of 64 commands of 16 bytes, to a cluster whose log is never compacted.
-pub(crate) struct Grown<N: Node> {
+pub(crate) struct Grown<N: Replica> {
     cluster: Cluster<N>,
     payloads: Payloads,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Grown<N: Node> {
 const BATCH: usize = 64;
 const BATCHES: u64 = 16;
 
-impl<N: Node + 'static> Grown<N> {
+impl<N: Replica + 'static> Grown<N> {
     /// Creates a cluster with `entries` log entries and `connected` nodes. The other nodes were disconnected
     /// at the election.
     pub(crate) fn boxed(setup: Setup, entries: usize, connected: usize) -> Box<dyn Workload> {
@@ -131,14 +131,14 @@ impl<N: Node + 'static> Grown<N> {
     }
 }
 
-impl<N: Node> Grown<N> {
+impl<N: Replica> Grown<N> {
     fn propose(&mut self) {
         self.cluster.nodes[0].propose_batch(self.payloads.batch(BATCH));
         self.cluster.pump();
     }
 }
 
-impl<N: Node> Workload for Grown<N> {
+impl<N: Replica> Workload for Grown<N> {
     fn round(&mut self, meter: &mut dyn Meter) -> u64 {
         meter.measure(&mut || (0..BATCHES).for_each(|_| self.propose()));
         BATCHES * BATCH as u64

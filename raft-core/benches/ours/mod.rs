@@ -19,7 +19,7 @@ use raft_core::{
 };
 
 use crate::harness::weight::{Parts, Weighed};
-use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Setup, Tally};
+use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
 
 /// The storage of a node's log.
 pub(crate) trait Store: Storage {
@@ -99,10 +99,8 @@ impl<S: Store> Ours<S> {
     }
 }
 
-impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
+impl<S: Store + From<MemoryStorage>> Replica for Ours<S> {
     type Message = Message;
-
-    type Stopped = (S, Index);
 
     type Buffer = Ready;
 
@@ -112,20 +110,6 @@ impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
         // Lets a new cluster elect a leader even if one of its nodes is disconnected.
         ours.node.vouch_for_storage();
         ours
-    }
-
-    fn stop(mut self) -> (S, Index) {
-        let nothing = MemoryStorage::default().into();
-        (mem::replace(self.node.storage_mut(), nothing), self.applied)
-    }
-
-    fn restart(n: u64, setup: &Setup, (storage, applied): (S, Index)) -> Ours<S> {
-        Ours {
-            node: RawNode::new(Config { applied, ..config(n, setup) }, storage).unwrap(),
-            tally: Tally::default(),
-            applied,
-            compacted_at: setup.compacts.then_some(applied),
-        }
     }
 
     fn campaign(&mut self) {
@@ -144,20 +128,8 @@ impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
         self.node.propose_batch(data.map(Bytes::from)).unwrap();
     }
 
-    fn read(&mut self, context: [u8; 8]) {
-        self.node.read_index(Bytes::copy_from_slice(&context), ReadMode::Quorum).unwrap();
-    }
-
-    fn tick(&mut self) {
-        self.node.tick();
-    }
-
     fn step(&mut self, message: Message) {
         self.node.step(message).unwrap();
-    }
-
-    fn has_ready(&self) -> bool {
-        self.node.has_ready()
     }
 
     /// Inlined, because most calls find no `Ready`.
@@ -172,6 +144,39 @@ impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
 
     fn tally(&self) -> Tally {
         self.tally
+    }
+}
+
+impl<S: Store + From<MemoryStorage>> Node for Ours<S> {
+    type Stopped = (S, Index);
+
+    fn stop(mut self) -> (S, Index) {
+        let nothing = MemoryStorage::default().into();
+        (mem::replace(self.node.storage_mut(), nothing), self.applied)
+    }
+
+    fn restart(n: u64, setup: &Setup, (storage, applied): (S, Index)) -> Ours<S> {
+        Ours {
+            node: RawNode::builder(Config { applied, ..config(n, setup) })
+                .skip_commit_replies(setup.skips_commit_replies)
+                .start(storage)
+                .unwrap(),
+            tally: Tally::default(),
+            applied,
+            compacted_at: setup.compacts.then_some(applied),
+        }
+    }
+
+    fn read(&mut self, context: [u8; 8]) {
+        self.node.read_index(Bytes::copy_from_slice(&context), ReadMode::Quorum).unwrap();
+    }
+
+    fn tick(&mut self) {
+        self.node.tick();
+    }
+
+    fn has_ready(&self) -> bool {
+        self.node.has_ready()
     }
 }
 

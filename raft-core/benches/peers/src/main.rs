@@ -1,5 +1,5 @@
-//! Runs the same workloads alternately on this core and on the `raft` crate, and prints a table of the
-//! results.
+//! Runs the same workloads alternately on this core and on the `raft` crate or omnipaxos, and prints tables
+//! of the results.
 
 mod allocator;
 #[path = "../../harness/mod.rs"]
@@ -10,6 +10,7 @@ mod ours;
 #[cfg(not(feature = "layer"))]
 #[path = "../../../../raft-proto/benches/ours/mod.rs"]
 mod ours_encoded;
+mod paxos;
 mod theirs;
 
 /// The same program as `theirs`, on the package that takes the place of the `raft` crate.
@@ -70,10 +71,34 @@ fn allocations(spec: &Spec) -> f64 {
     allocations.0 as f64 / units as f64
 }
 
+/// Prints a row for each workload of another library whose counterpart on this core is chosen.
+fn compare(library: &str, specs: &[Spec], counts: bool) {
+    print!("| {library} | per | ns ours | ns theirs | ratio ");
+    println!("| instructions ours | theirs | allocations ours | theirs |");
+    println!("|---|---|---|---|---|---|---|---|---|");
+    let instructions =
+        |name: &str| if counts { format!("{:.0}", valgrind::count(name, None)) } else { "–".into() };
+    for ours in &chosen(ours(), |spec| spec.name) {
+        for theirs in specs.iter().filter(|spec| spec.name.split('/').next() == Some(ours.name)) {
+            let (our_time, their_time, ratio) = times(ours, theirs);
+            println!(
+                "| {} | {} | {our_time:.1} | {their_time:.1} | {ratio:.2} | {} | {} | {:.3} | {:.3} |",
+                theirs.name,
+                ours.unit,
+                instructions(ours.name),
+                instructions(&format!("{THEIRS}{}", theirs.name)),
+                allocations(ours),
+                allocations(theirs),
+            );
+        }
+    }
+    println!();
+}
+
 fn main() {
     if let Some(name) = valgrind::asked_for() {
         return match name.strip_prefix(THEIRS) {
-            Some(name) => valgrind::run(&theirs(), name),
+            Some(name) => valgrind::run(&Vec::from_iter(theirs().into_iter().chain(paxos::all())), name),
             None => valgrind::run(&ours(), &name),
         };
     }
@@ -81,26 +106,9 @@ fn main() {
     if !counts {
         println!("valgrind isn't installed: instructions are not counted\n");
     }
-    println!(
-        "|  | per | ns ours | ns theirs | ratio | instructions ours | theirs | allocations ours | theirs |"
-    );
-    println!("|---|---|---|---|---|---|---|---|---|");
-    let name = |spec: &Spec| spec.name;
-    for (ours, theirs) in chosen(ours(), name).iter().zip(&chosen(theirs(), name)) {
-        let (our_time, their_time, ratio) = times(ours, theirs);
-        let instructions =
-            |name: &str| if counts { format!("{:.0}", valgrind::count(name, None)) } else { "–".into() };
-        println!(
-            "| {} | {} | {our_time:.1} | {their_time:.1} | {ratio:.2} | {} | {} | {:.3} | {:.3} |",
-            ours.name,
-            ours.unit,
-            instructions(ours.name),
-            instructions(&format!("{THEIRS}{}", ours.name)),
-            allocations(ours),
-            allocations(theirs),
-        );
-    }
-    println!("\n|  | bytes ours | bytes theirs |\n|---|---|---|");
+    compare("raft", &theirs(), counts);
+    compare("omnipaxos", &paxos::all(), counts);
+    println!("| raft | bytes ours | bytes theirs |\n|---|---|---|");
     let name = |weight: &Weight| weight.name;
     for (ours, theirs) in
         chosen(weight::all::<OursShared>(), name).iter().zip(&chosen(weight::all::<Theirs>(), name))

@@ -8,7 +8,7 @@ use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 use super::raft;
 use crate::harness::codec::{Codec, ENTRIES};
 use crate::harness::weight::{Parts, Weighed};
-use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Setup, Tally};
+use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
 
 /// The crate's in-memory log. It copies all requested entries before it applies the limit, which makes
 /// catching up quadratic. Workloads that measure catching up therefore read it one page at a time.
@@ -76,10 +76,8 @@ impl Theirs {
     }
 }
 
-impl Node for Theirs {
+impl Replica for Theirs {
     type Message = Message;
-
-    type Stopped = (MemStorage, u64);
 
     type Buffer = ();
 
@@ -90,34 +88,6 @@ impl Node for Theirs {
             ..ConfState::default()
         };
         Theirs::restart(id, setup, (MemStorage::new_with_conf_state(conf_state), 0))
-    }
-
-    fn stop(self) -> (MemStorage, u64) {
-        (self.node.store().memory.clone(), self.applied)
-    }
-
-    fn restart(id: u64, setup: &Setup, (memory, applied): (MemStorage, u64)) -> Theirs {
-        let config = Config {
-            id,
-            applied,
-            election_tick: 10,
-            heartbeat_tick: 1,
-            max_size_per_msg: setup.max_bytes,
-            max_committed_size_per_ready: setup.max_bytes,
-            max_inflight_msgs: 256,
-            check_quorum: true,
-            pre_vote: true,
-            ..Config::default()
-        };
-        // A page is larger than a message, so that the message limit decides.
-        let page = if setup.compacts { u64::MAX } else { 300 };
-        let logger = slog::Logger::root(slog::Discard, slog::o!());
-        Theirs {
-            node: RawNode::new(&config, Log { memory, page }, &logger).unwrap(),
-            tally: Tally::default(),
-            applied,
-            compacted_at: setup.compacts.then_some(applied),
-        }
     }
 
     fn campaign(&mut self) {
@@ -140,20 +110,8 @@ impl Node for Theirs {
         self.node.step(message).unwrap();
     }
 
-    fn read(&mut self, context: [u8; 8]) {
-        self.node.read_index(context.to_vec());
-    }
-
-    fn tick(&mut self) {
-        self.node.tick();
-    }
-
     fn step(&mut self, message: Message) {
         self.node.step(message).unwrap();
-    }
-
-    fn has_ready(&self) -> bool {
-        self.node.has_ready()
     }
 
     fn handle(&mut self, (): &mut (), mut send: impl FnMut(u64, Message)) -> bool {
@@ -187,6 +145,50 @@ impl Node for Theirs {
 
     fn tally(&self) -> Tally {
         self.tally
+    }
+}
+
+impl Node for Theirs {
+    type Stopped = (MemStorage, u64);
+
+    fn stop(self) -> (MemStorage, u64) {
+        (self.node.store().memory.clone(), self.applied)
+    }
+
+    fn restart(id: u64, setup: &Setup, (memory, applied): (MemStorage, u64)) -> Theirs {
+        let config = Config {
+            id,
+            applied,
+            election_tick: 10,
+            heartbeat_tick: 1,
+            max_size_per_msg: setup.max_bytes,
+            max_committed_size_per_ready: setup.max_bytes,
+            max_inflight_msgs: 256,
+            check_quorum: true,
+            pre_vote: true,
+            ..Config::default()
+        };
+        // A page is larger than a message, so that the message limit decides.
+        let page = if setup.compacts { u64::MAX } else { 300 };
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        Theirs {
+            node: RawNode::new(&config, Log { memory, page }, &logger).unwrap(),
+            tally: Tally::default(),
+            applied,
+            compacted_at: setup.compacts.then_some(applied),
+        }
+    }
+
+    fn read(&mut self, context: [u8; 8]) {
+        self.node.read_index(context.to_vec());
+    }
+
+    fn tick(&mut self) {
+        self.node.tick();
+    }
+
+    fn has_ready(&self) -> bool {
+        self.node.has_ready()
     }
 }
 
