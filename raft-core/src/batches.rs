@@ -28,11 +28,12 @@ pub(crate) struct Batches {
     bytes: u64,
 }
 
-/// Entries, with the positions of the first and the last.
+/// Entries, with the positions of the first and the last, and their encoded length.
 #[derive(Clone, Debug)]
 struct Batch {
     first: Index,
     last: LogPosition,
+    bytes: u64,
     entries: Entries,
 }
 
@@ -40,9 +41,7 @@ impl Batch {
     /// Returns whether the batch consists of exactly this range, and has at most `max_bytes`.
     #[inline]
     fn is_exactly(&self, range: &Range<Index>, max_bytes: u64) -> bool {
-        self.first == range.start
-            && self.last.index.next() == range.end
-            && self.entries.encoded_len() <= max_bytes
+        self.first == range.start && self.last.index.next() == range.end && self.bytes <= max_bytes
     }
 }
 
@@ -85,7 +84,7 @@ impl Batches {
     }
 
     /// Returns the place of the batch that contains the entry at `index`.
-    #[inline]
+    #[inline(always)]
     fn place(&self, index: Index) -> Option<usize> {
         let back = self.list.back()?;
         if index > back.last.index {
@@ -103,11 +102,14 @@ impl Batches {
     }
 
     /// Returns the term at `index`, if it is in this list or right before it.
+    #[inline]
     pub(crate) fn term(&self, index: Index) -> Option<Term> {
         let last = self.last();
-        if index == last.index {
-            return Some(last.term);
-        }
+        if index == last.index { Some(last.term) } else { self.search_term(index) }
+    }
+
+    #[inline(never)]
+    fn search_term(&self, index: Index) -> Option<Term> {
         if index <= self.before.index {
             return Some(self.before.term).filter(|_| index == self.before.index);
         }
@@ -139,6 +141,7 @@ impl Batches {
         self.part(at, range, max_bytes)
     }
 
+    #[inline(never)]
     fn part(&self, at: usize, range: Range<Index>, max_bytes: u64) -> Entries {
         let mut ends = self.list.range(at..).map(|batch| batch.last.index.next());
         let end = ends.find(|end| *end >= range.end || distance(range.start, *end) >= WORTH_SHARING);
@@ -151,6 +154,12 @@ impl Batches {
         extended(page, range, max_bytes, |next| self.from(next))
     }
 
+    /// Returns the last batch if it begins at `first`.
+    #[inline]
+    pub(crate) fn last_from(&self, first: Index) -> Option<&Entries> {
+        self.list.back().filter(|batch| batch.first == first).map(|batch| &batch.entries)
+    }
+
     /// Returns the entries from `first` on, without copying them.
     pub(crate) fn shared_from(&self, first: Index) -> EntryBatches {
         let part = |batch: &Batch| {
@@ -160,24 +169,23 @@ impl Batches {
                 batch.entries.slice(distance(batch.first, first)..)
             }
         };
-        match self.place(first) {
-            None => EntryBatches::default(),
-            Some(at) if at.saturating_add(1) == self.list.len() => {
-                self.list.back().map(part).unwrap_or_default().into()
-            }
-            Some(at) => self.list.range(at..).map(part).collect(),
+        match self.last_from(first) {
+            Some(entries) => entries.clone().into(),
+            None => self.list.range(self.place(first).unwrap_or(self.list.len())..).map(part).collect(),
         }
     }
 
     /// Appends a batch, which must follow the last entry.
+    #[inline(always)]
     pub(crate) fn push(&mut self, entries: Entries) {
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-            self.bytes = self.bytes.saturating_add(entries.encoded_len());
+            let bytes = entries.encoded_len();
+            self.bytes = self.bytes.saturating_add(bytes);
             if self.list.capacity() == 0 {
                 // One batch is enough for an idle log.
                 self.list = VecDeque::with_capacity(1);
             }
-            self.list.push_back(Batch { first: first.index, last: last.position(), entries });
+            self.list.push_back(Batch { first: first.index, last: last.position(), bytes, entries });
         }
     }
 
@@ -189,9 +197,10 @@ impl Batches {
         }
     }
 
+    #[cold]
     fn truncate(&mut self, last: Index) {
         while let Some(batch) = self.list.back().filter(|batch| batch.last.index > last) {
-            self.bytes = self.bytes.saturating_sub(batch.entries.encoded_len());
+            self.bytes = self.bytes.saturating_sub(batch.bytes);
             let stays = batch.entries.slice(..distance(batch.first, last.next()));
             self.list.pop_back();
             self.push(stays);
@@ -203,7 +212,7 @@ impl Batches {
     #[inline]
     pub(crate) fn drop_while(&mut self, is_unneeded: impl Fn(Index, u64) -> bool) {
         while let Some(batch) = self.list.front().filter(|batch| is_unneeded(batch.last.index, self.bytes)) {
-            self.bytes = self.bytes.saturating_sub(batch.entries.encoded_len());
+            self.bytes = self.bytes.saturating_sub(batch.bytes);
             self.before = batch.last;
             self.list.pop_front();
         }
@@ -221,8 +230,10 @@ impl Batches {
     /// Removes the first batch and returns it.
     #[inline(always)]
     pub(crate) fn take_first(&mut self) -> Entries {
-        let Some(Batch { last, entries, .. }) = self.list.pop_front() else { return Entries::default() };
-        self.bytes = self.bytes.saturating_sub(entries.encoded_len());
+        let Some(Batch { last, bytes, entries, .. }) = self.list.pop_front() else {
+            return Entries::default();
+        };
+        self.bytes = self.bytes.saturating_sub(bytes);
         self.before = last;
         if self.list.capacity() > KEEP_CAPACITY {
             self.free_if_empty();
@@ -246,10 +257,11 @@ impl Batches {
         if let Some(batch) = self.list.front_mut() {
             let dropped = distance(batch.first, position.index.next());
             if dropped > batch.entries.len() / 2 {
-                self.bytes = self.bytes.saturating_sub(batch.entries.encoded_len());
+                self.bytes = self.bytes.saturating_sub(batch.bytes);
                 batch.first = position.index.next();
                 batch.entries = batch.entries.iter().skip(dropped).cloned().collect();
-                self.bytes = self.bytes.saturating_add(batch.entries.encoded_len());
+                batch.bytes = batch.entries.encoded_len();
+                self.bytes = self.bytes.saturating_add(batch.bytes);
             }
         }
     }

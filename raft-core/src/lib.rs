@@ -76,6 +76,7 @@ mod log;
 mod membership;
 mod pending;
 mod progress;
+mod queue;
 pub mod quorum;
 mod raft;
 mod raw_node;

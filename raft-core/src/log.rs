@@ -276,11 +276,16 @@ impl<S: Storage> RaftLog<S> {
         last >= self.last()
     }
 
-    /// Returns entries from `first` on, up to `max_bytes` but at least one if there is one. Nearly always
-    /// that is the batch which the leader has just appended.
+    /// Returns entries from `first` on, up to `max_bytes` but at least one if there is one.
     pub(crate) fn batch_from(&mut self, first: Index, max_bytes: u64) -> Result<Entries, StorageError> {
         self.tail.seal();
         self.read(first..self.last().index.next(), max_bytes)
+    }
+
+    /// Returns the batch that the leader has just appended, if it begins at `first` and fits `max_bytes`.
+    #[inline(always)]
+    pub(crate) fn new_batch(&mut self, first: Index, max_bytes: u64) -> Option<&Entries> {
+        self.tail.new_batch(first).filter(|batch| batch.encoded_len() <= max_bytes)
     }
 
     /// Reads entries of a range from storage and memory, up to `max_bytes` but at least one.
@@ -310,7 +315,6 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Determines what an append of `entries` after `prev` means for the log, without changing anything.
-    #[inline(always)]
     pub(crate) fn plan_append(
         &self,
         prev: LogPosition,
@@ -319,15 +323,6 @@ impl<S: Storage> RaftLog<S> {
         if prev.index < self.committed {
             return Ok(AppendPlan::BeforeCommit);
         }
-        // Nearly always the entries follow the last one of the log.
-        if prev == self.last() {
-            return Ok(AppendPlan::Append { known: 0 });
-        }
-        self.plan_replacement(prev, entries)
-    }
-
-    /// Plans an append that doesn't follow the last entry.
-    fn plan_replacement(&self, prev: LogPosition, entries: &[Entry]) -> Result<AppendPlan, AppendError> {
         if !self.matches(prev)? {
             // The leader's log lacks an entry that is committed here. One of the logs is corrupt, and backing
             // off further wouldn't help.
@@ -351,6 +346,7 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Appends `entries` after `prev`. They replace whatever is there.
+    #[inline(always)]
     pub(crate) fn append(&mut self, prev: LogPosition, entries: impl Into<Entries>) {
         if prev.index < self.last().index {
             self.in_flight.on_cut(prev.index);

@@ -402,7 +402,7 @@ impl<S: Storage> Raft<S> {
     /// of any message, so a late vote or acceptance of an earlier term doesn't count.
     #[inline]
     pub(crate) fn on_persisted(&mut self, number: u64) {
-        if self.common.log.writes_in_flight() > 0 {
+        if self.common.log.is_writing() {
             self.on_written(number);
         }
         if self.common.membership.is_ahead() && self.common.log.pending_snapshot().is_none() {

@@ -375,7 +375,7 @@ impl<S: Storage> RawNode<S> {
         if number > self.ready_state.number {
             return Err(AckError::NotHandedOut { last: self.ready_state.number });
         }
-        if self.raft.common.log.writes_in_flight() > 0 {
+        if self.raft.common.log.is_writing() {
             self.raft.common.log.check_written(number)?;
             if self.ready_state.verifies_votes {
                 self.raft.common.check_vote(number)?;

@@ -233,8 +233,8 @@ impl ReadyState {
         // A node that doesn't know of any committed entry takes its cluster for a new one.
         let first_commit = self.hard_state.commit.is_zero() && !common.log.committed().is_zero();
         if common.log.committed() != self.hard_state.commit {
+            ready.hard_state = Some(HardState { commit: common.log.committed(), ..self.hard_state });
             self.hard_state.commit = common.log.committed();
-            ready.hard_state = Some(self.hard_state);
         }
         let commits_change = common.log.committed() > common.log.delivered()
             && common.log.hand_out_committed(&mut ready.committed_entries).unwrap_or_else(|error| {
@@ -316,7 +316,11 @@ impl MemoryStorage {
         if let Some(snapshot) = &ready.snapshot {
             self.apply_snapshot(snapshot.clone())?;
         }
-        ready.entries.batches().try_for_each(|batch| self.append(batch))?;
+        if !ready.entries.is_empty() {
+            for batch in ready.entries.batches() {
+                self.append(batch)?;
+            }
+        }
         if let Some(hard_state) = ready.hard_state {
             self.set_hard_state(hard_state);
         }

@@ -109,7 +109,7 @@ def accept(s: State) -> Step:
         [
             same_term(s, "stale_append_accepted"),
             Condition(
-                "log::plan_replacement", "prev_unchecked", Implies(is_append, term_of(f) == AppendEntries.prev_term(m))
+                "log::plan_append", "prev_unchecked", Implies(is_append, term_of(f) == AppendEntries.prev_term(m))
             ),
             Condition("follower::on_append", "always_truncate", Implies(flag, Not(prefix(e, s.log(n))))),
             Condition("follower::on_append", "commit_no_min_lastnew", prefix(g, e)),

@@ -63,6 +63,15 @@ fn conf_state(setup: &Setup) -> ConfState {
     }
 }
 
+#[inline(always)]
+fn send_all(messages: &mut Vec<Message>, send: &mut impl FnMut(u64, Message)) {
+    if !messages.is_empty() {
+        for message in messages.drain(..) {
+            send(message.to.get(), message);
+        }
+    }
+}
+
 impl<S: Store> Ours<S> {
     fn compact(&mut self) {
         if let Some(compacted_at) = &mut self.compacted_at
@@ -78,14 +87,10 @@ impl<S: Store> Ours<S> {
         let Ours { node, .. } = self;
         node.ready_into(ready);
         self.tally.reads += ready.read_states.len() as u64;
-        for message in ready.messages.drain(..) {
-            send(message.to.get(), message);
-        }
+        send_all(&mut ready.messages, &mut send);
         if ready.needs_acknowledgement() {
             node.storage_mut().write().persist(ready).unwrap();
-            for message in ready.persisted_messages.drain(..) {
-                send(message.to.get(), message);
-            }
+            send_all(&mut ready.persisted_messages, &mut send);
             node.on_persisted(ready.number).unwrap();
         }
         for entry in ready.committed_entries.iter() {

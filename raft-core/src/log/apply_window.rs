@@ -4,12 +4,12 @@
 //! restart with the earlier voters, and wait forever for one that is gone.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use raft_proto::{Entries, Index};
 
 use crate::config::Config;
+use crate::queue::Queue;
 
 /// A batch of committed entries that was handed out.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -41,7 +41,7 @@ enum CommitSync {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ApplyWindow {
     limit: u64,
-    pages: VecDeque<Page>,
+    pages: Queue<Page>,
     outstanding: u64,
     changes: Option<Box<Changes>>,
     commit_sync: CommitSync,
@@ -57,7 +57,7 @@ impl ApplyWindow {
     pub(crate) fn new(config: &Config) -> ApplyWindow {
         ApplyWindow {
             limit: config.max_committed_bytes,
-            pages: VecDeque::new(),
+            pages: Queue::default(),
             outstanding: 0,
             changes: None,
             commit_sync: CommitSync::Off,
@@ -101,10 +101,7 @@ impl ApplyWindow {
     /// remain.
     pub(crate) fn hand_out(&mut self, entries: &Entries, last: Index, complete: bool) {
         let page = Page { last, encoded: entries.encoded_len(), payload: entries.payload_len() };
-        if self.pages.capacity() == 0 {
-            self.pages = VecDeque::with_capacity(1);
-        }
-        self.pages.push_back(page);
+        self.pages.push(page);
         if entries.has_conf_change() {
             let changes = entries.iter().filter(|entry| entry.payload.is_conf_change());
             self.changes.get_or_insert_default().unapplied.extend(changes.map(|change| change.index));
@@ -164,11 +161,7 @@ impl ApplyWindow {
     #[inline]
     pub(crate) fn on_applied(&mut self, index: Index) -> u64 {
         let mut payload: u64 = 0;
-        while let Some(page) = self.pages.front().copied() {
-            if page.last > index {
-                break;
-            }
-            self.pages.pop_front();
+        while let Some(page) = self.pages.pop_if(|page| page.last <= index) {
             self.outstanding = self.outstanding.saturating_sub(page.encoded);
             payload = payload.saturating_add(page.payload);
         }

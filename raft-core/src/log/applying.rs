@@ -39,13 +39,10 @@ impl<S: Storage> RaftLog<S> {
             return Ok(false);
         }
         let end = range.end;
-        *into = match self.take_committed(range, self.apply_window.allowance()) {
-            Ok(page) => page,
-            Err(error) => {
-                self.apply_window.read_failed = true;
-                return Err(error);
-            }
-        };
+        if let Err(error) = self.take_committed(range, into) {
+            self.apply_window.read_failed = true;
+            return Err(error);
+        }
         let must_sync = into.has_conf_change() && self.apply_window.require_sync(into, self.committed);
         if let Some(last) = into.last().map(|entry| entry.index) {
             // A change that waits for its commit index needn't also wait until this batch is applied.
@@ -57,14 +54,17 @@ impl<S: Storage> RaftLog<S> {
         Ok(must_sync)
     }
 
-    /// Returns entries to apply. Nearly always they are the first batch in memory, which was kept only for
+    /// Takes the entries to apply. Nearly always they are the first batch in memory, which was kept only for
     /// this.
-    fn take_committed(&mut self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
+    fn take_committed(&mut self, range: Range<Index>, into: &mut Entries) -> Result<(), StorageError> {
+        let max_bytes = self.apply_window.allowance();
         let is_first = self.tail.begins_with(&range, max_bytes);
         if is_first && range.start >= self.storage.first_index()? {
-            return Ok(self.tail.take_first());
+            *into = self.tail.take_first();
+        } else {
+            *into = self.read(range, max_bytes)?;
         }
-        self.read(range, max_bytes)
+        Ok(())
     }
 
     /// Allows committed entries to be read again after a failure.

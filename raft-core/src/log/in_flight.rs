@@ -16,10 +16,11 @@
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
 
 use raft_proto::{Index, Term};
+
+use crate::queue::Queue;
 
 /// A write that was handed out.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,7 +50,7 @@ impl Hash for Write {
 /// The writes in flight, in order.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct InFlight {
-    writes: VecDeque<Write>,
+    writes: Queue<Write>,
 }
 
 impl InFlight {
@@ -60,17 +61,14 @@ impl InFlight {
     /// Adds a write that is handed out now.
     #[inline(always)]
     pub(crate) fn push(&mut self, write: Write) {
-        if self.writes.capacity() == 0 {
-            // Most callers have one write in flight at a time.
-            self.writes = VecDeque::with_capacity(1);
-        }
-        self.writes.push_back(write);
+        self.writes.push(write);
     }
 
     /// Notes that the latest write syncs the commit index of a change. Adds the write if it was omitted.
     #[cold]
     pub(crate) fn mark_commit(&mut self, number: u64) {
-        match self.writes.back_mut().filter(|write| write.number == number) {
+        let latest = self.writes.iter_mut().next_back();
+        match latest.filter(|write| write.number == number) {
             Some(write) => write.commit = true,
             None => self.push(Write { number, commit: true, ..Write::default() }),
         }
@@ -78,7 +76,7 @@ impl InFlight {
 
     /// Removes the oldest write and returns it, if its number is at most `number`.
     pub(crate) fn acknowledge(&mut self, number: u64) -> Option<Write> {
-        if self.writes.front()?.number <= number { self.writes.pop_front() } else { None }
+        self.writes.pop_if(|write| write.number <= number)
     }
 
     /// Returns the last index that the writes up to this number cover, or zero if they cover nothing.
@@ -90,7 +88,7 @@ impl InFlight {
 
     /// Voids the writes that cover truncated entries. `last` is the last entry that remains.
     pub(crate) fn on_cut(&mut self, last: Index) {
-        for write in &mut self.writes {
+        for write in self.writes.iter_mut() {
             if write.covers > last {
                 write.covers = Index::ZERO;
             }
@@ -100,7 +98,7 @@ impl InFlight {
     /// Voids all writes, because a snapshot replaced the log. That includes a write with an earlier snapshot,
     /// even of the same index.
     pub(crate) fn on_restore(&mut self) {
-        for write in &mut self.writes {
+        for write in self.writes.iter_mut() {
             (write.covers, write.snapshot) = (Index::ZERO, false);
         }
     }
@@ -112,6 +110,10 @@ impl InFlight {
         let before = self.writes.iter().take_while(|write| write.number < number).map(count).sum();
         let of_this = self.writes.iter().find(|write| write.number == number).map_or(0, count);
         before..of_this.saturating_add(before)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -149,6 +149,13 @@ impl LogTail {
         extended(page, range, max_bytes, |next| self.from(next))
     }
 
+    /// Returns the entries from `first` on, if they are exactly one batch and none of them is durable.
+    #[inline]
+    pub(crate) fn new_batch(&mut self, first: Index) -> Option<&Entries> {
+        self.seal();
+        self.batches.last_from(first).filter(|_| first > self.base.index)
+    }
+
     /// Returns the entries that aren't in a batch yet.
     fn open(&self) -> &[Entry] {
         self.open.as_ref().map_or(&[], |open| &open.entries)
@@ -193,6 +200,7 @@ impl LogTail {
     }
 
     /// Appends `entries` after `prev`. They replace whatever is there.
+    #[inline(always)]
     pub(crate) fn replace_after(&mut self, prev: LogPosition, entries: Entries) {
         self.seal();
         if prev.index < self.last.index {

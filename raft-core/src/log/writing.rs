@@ -70,6 +70,10 @@ impl<S: Storage> RaftLog<S> {
         self.in_flight.self_acks(number)
     }
 
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     pub(crate) fn writes_in_flight(&self) -> usize {
         self.in_flight.len()
     }

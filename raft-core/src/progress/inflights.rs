@@ -1,10 +1,9 @@
 //! The window of appends in flight to a peer.
 
-use alloc::collections::VecDeque;
-
 use raft_proto::Index;
 
 use super::Window;
+use crate::queue::Queue;
 
 /// Memory for more messages than this is freed when no message is in flight.
 const KEEP_CAPACITY: usize = 32;
@@ -13,32 +12,25 @@ const KEEP_CAPACITY: usize = 32;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Inflights {
     /// The last index and the payload bytes of each message, in order.
-    messages: VecDeque<(Index, u64)>,
+    messages: Queue<(Index, u64)>,
     bytes: u64,
 }
 
 impl Inflights {
     /// Adds a message that was sent. `last` is the index of its last entry.
     pub(crate) fn add(&mut self, last: Index, bytes: u64) {
-        if self.messages.capacity() == 0 {
-            self.messages = VecDeque::with_capacity(1);
-        }
-        self.messages.push_back((last, bytes));
+        self.messages.push((last, bytes));
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
     /// Removes the messages up to `index`, which the peer has acknowledged.
     pub(crate) fn free_up_to(&mut self, index: Index) {
-        while let Some((last, bytes)) = self.messages.front().copied() {
-            if last > index {
-                break;
-            }
-            self.messages.pop_front();
+        while let Some((_, bytes)) = self.messages.pop_if(|(last, _)| *last <= index) {
             self.bytes = self.bytes.saturating_sub(bytes);
         }
         // Free the memory of a window that was once full of small messages.
         if self.messages.is_empty() && self.messages.capacity() > KEEP_CAPACITY {
-            self.messages = VecDeque::new();
+            self.messages.shrink_to_fit();
         }
     }
 

@@ -463,7 +463,7 @@ fn only_a_large_window_is_freed_when_it_is_empty() {
     let (used, left) = capacity_after(8);
     assert!(used >= 8 && left == used, "a small buffer is reused");
     assert_eq!(capacity_after(32), (32, 32), "the largest buffer that is kept");
-    assert_eq!(capacity_after(1), (1, 1), "many groups never have more than one message in flight");
+    assert_eq!(capacity_after(1), (0, 0), "many groups never have more than one message in flight");
 }
 
 #[test]

@@ -249,7 +249,7 @@ impl<S: Storage> Common<S> {
     #[cold]
     fn on_busy_query(&mut self, leader: NodeId) -> bool {
         self.announce_group(leader);
-        self.log.writes_in_flight() > 0 || self.log.is_frozen(self.term())
+        self.log.is_writing() || self.log.is_frozen(self.term())
     }
 
     /// Replies to a heartbeat. If the node is bound by a lease, the reply is a promise to the leader of this

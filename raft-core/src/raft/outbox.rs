@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::mem::ManuallyDrop;
 
 use raft_proto::{Index, Message, NodeId};
 
@@ -103,13 +104,15 @@ pub(crate) fn reserve(queue: &mut Vec<Message>, messages: usize) {
 /// nodes.
 #[inline(always)]
 fn push_tight<T>(list: &mut Vec<T>, one: T) {
-    if list.capacity() == 0 {
+    // With nothing to drop if the allocation panics, the item is built in place instead of on the stack.
+    let one = ManuallyDrop::new(one);
+    while list.len() == list.capacity() {
         make_room(list);
     }
-    list.push(one);
+    list.push(ManuallyDrop::into_inner(one));
 }
 
 #[cold]
 fn make_room<T>(list: &mut Vec<T>) {
-    list.reserve_exact(1);
+    if list.is_empty() { list.reserve_exact(1) } else { list.reserve(1) }
 }

@@ -202,11 +202,17 @@ impl<S: Storage> Raft<S> {
     fn prepare<'a>(&self, body: &'a mut Body) -> Result<Prepared<'a>, StepError> {
         let log = &self.common.log;
         match body {
-            Body::AppendEntries(append) => match log.plan_append(append.prev, &append.entries) {
-                Ok(plan) => Ok(Prepared::Append(append, plan)),
-                Err(AppendError::Conflict(index)) => Err(StepError::ConflictsWithCommitted { index }),
-                Err(AppendError::Storage(error)) => Err(error.into()),
-            },
+            Body::AppendEntries(append) => {
+                // Nearly always the entries follow the last one of the log.
+                if append.prev == log.last() {
+                    return Ok(Prepared::Append(append, AppendPlan::Append { known: 0 }));
+                }
+                match log.plan_append(append.prev, &append.entries) {
+                    Ok(plan) => Ok(Prepared::Append(append, plan)),
+                    Err(AppendError::Conflict(index)) => Err(StepError::ConflictsWithCommitted { index }),
+                    Err(AppendError::Storage(error)) => Err(error.into()),
+                }
+            }
             Body::InstallSnapshot(install) => {
                 let plan = snapshot::plan(&self.common, &install.snapshot)?;
                 Ok(Prepared::Snapshot(&mut install.snapshot, Box::new(plan)))

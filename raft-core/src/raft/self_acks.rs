@@ -5,10 +5,11 @@
 mod tests;
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
 
 use raft_proto::{AppendEntriesReply, Body, Index, Message, NodeId, Term, VoteReply};
+
+use crate::queue::Queue;
 
 /// A reply of this node to itself. It becomes a message only when it is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,12 +40,12 @@ impl SelfAck {
 
 /// The replies that wait for a write. `None` on a node that never campaigned, as on most nodes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SelfAcks(Option<Box<Queue>>);
+pub(crate) struct SelfAcks(Option<Box<Waiting>>);
 
 #[derive(Clone, Debug, Default)]
-struct Queue {
+struct Waiting {
     /// The replies of the writes in flight, in the order of these writes, then those of the next write.
-    list: VecDeque<SelfAck>,
+    list: Queue<SelfAck>,
     /// How many replies belong to the next write.
     next: u32,
 }
@@ -58,14 +59,11 @@ impl Hash for SelfAcks {
 }
 
 impl SelfAcks {
-    /// Queues a reply that depends on the next write.
+    /// Waitings a reply that depends on the next write.
     #[inline(always)]
     pub(crate) fn push(&mut self, ack: SelfAck) {
-        let Queue { list, next } = &mut **self.0.get_or_insert_default();
-        if list.capacity() == 0 {
-            *list = VecDeque::with_capacity(1);
-        }
-        list.push_back(ack);
+        let Waiting { list, next } = &mut **self.0.get_or_insert_default();
+        list.push(ack);
         *next = next.saturating_add(1);
     }
 
@@ -82,12 +80,12 @@ impl SelfAcks {
 
     /// Removes the oldest reply, whose write is durable.
     pub(crate) fn pop(&mut self) -> Option<SelfAck> {
-        self.0.as_mut()?.list.pop_front()
+        self.0.as_mut()?.list.pop_if(|_| true)
     }
 
     /// Returns all replies, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &SelfAck> {
-        self.0.iter().flat_map(|queue| &queue.list)
+        self.0.iter().flat_map(|queue| queue.list.iter())
     }
 
     /// Frees the memory of an empty queue.

@@ -90,8 +90,20 @@ impl MemoryStorage {
     ///
     /// # Errors
     /// Returns [`StorageError::Unavailable`] if this would leave a gap.
+    #[inline(always)]
     pub fn append(&mut self, entries: &Entries) -> Result<(), StorageError> {
+        let entries = entries.clone();
         let Some(first) = entries.first().map(|entry| entry.index) else { return Ok(()) };
+        if first.since(self.log.last().index) != 1 {
+            return self.overwrite(first, entries);
+        }
+        self.log.push(entries);
+        Ok(())
+    }
+
+    /// Appends entries whose `first` index doesn't follow the last entry.
+    #[cold]
+    fn overwrite(&mut self, first: Index, entries: Entries) -> Result<(), StorageError> {
         let before = self.log.before().index;
         if first <= before {
             let skip = entries.iter().take_while(|entry| entry.index <= before).count();
@@ -101,7 +113,7 @@ impl MemoryStorage {
             return Err(StorageError::Unavailable);
         }
         self.log.cut_after(first.prev());
-        self.log.push(entries.clone());
+        self.log.push(entries);
         Ok(())
     }
 

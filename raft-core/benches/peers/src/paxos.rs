@@ -126,7 +126,9 @@ impl<D: Data, const BATCH: usize> Replica for Paxos<D, BATCH> {
         self.node.take_outgoing_messages(messages);
         let (sends, applies) = (!messages.is_empty(), self.node.get_decided_idx() > self.applied());
         if sends {
-            messages.drain(..).for_each(|message| send(message.get_receiver(), message));
+            for message in messages.drain(..) {
+                send(message.get_receiver(), message);
+            }
         }
         if applies {
             self.apply();

@@ -41,12 +41,13 @@ fn replies_are_found_by_the_number_of_their_write() {
 }
 
 #[test]
-fn memory_is_reserved_for_one_write_and_freed_when_none_is_in_flight() {
+fn memory_is_reserved_from_the_second_write_and_freed_when_none_is_in_flight() {
     let mut ledger = ledger(&[write(1, 0)]);
-    assert_eq!(ledger.writes.capacity(), 1);
+    assert_eq!(ledger.writes.capacity(), 0);
+    ledger.push(write(2, 0));
     ledger.shrink_to_fit();
-    assert_eq!(ledger.writes.capacity(), 1, "it is in use");
-    ledger.acknowledge(1);
+    assert!(ledger.writes.capacity() > 0, "it is in use");
+    while ledger.acknowledge(2).is_some() {}
     ledger.shrink_to_fit();
     assert_eq!(ledger.writes.capacity(), 0);
 }

@@ -38,6 +38,9 @@ impl ReadCache {
         if first > common.log.last().index {
             return Ok(Entries::default());
         }
+        if let Some(batch) = common.log.new_batch(first, common.config.max_message_bytes) {
+            return Ok(batch.clone());
+        }
         if self.entries.is_empty() || self.first != first {
             self.entries = common.log.batch_from(first, common.config.max_message_bytes)?;
             self.first = first;
@@ -73,6 +76,7 @@ pub(super) fn send_append<S: Storage>(
 
 /// Sends a peer as many entries as its window allows. With `sends_commit`, first sends the commit index if
 /// the peer lacks it, even without entries.
+#[inline(always)]
 fn send_next<S: Storage>(
     common: &mut Common<S>,
     to: NodeId,
@@ -81,6 +85,13 @@ fn send_next<S: Storage>(
     cache: &mut ReadCache,
 ) {
     if sends_commit && peer.lacks_commit(common.log.committed()) {
+        let (prev, commit) = (common.log.last(), common.log.committed());
+        if peer.next_index().prev() == prev.index && !peer.is_paused() {
+            // The peer was sent the whole log, so nothing has to be read.
+            peer.on_sent(0, prev.index, 0, commit);
+            let entries = Entries::default();
+            return common.send(to, Body::AppendEntries(AppendEntries { prev, entries, commit }));
+        }
         send_append(common, to, peer, Empty::Allowed, cache);
     }
     while peer.next_index() <= common.log.last().index
@@ -193,6 +204,7 @@ fn snapshot_interval(config: &Config, peer: &Progress) -> u32 {
 
 /// Sends a peer a snapshot (§7) if the peer was recently active. For an unreachable one, the work would be
 /// wasted.
+#[cold]
 fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) -> bool {
     if !peer.recently_active {
         debug!(common.trace, "no snapshot for an inactive peer", "to" => to);

@@ -73,6 +73,7 @@ impl Leader {
 
     /// Returns whether a node has the whole log, may campaign, and can be elected. A node that is catching up
     /// may not campaign. If too many voters are catching up, they can't elect any node.
+    #[cold]
     fn is_ready_to_lead<S: Storage>(&self, common: &mut Common<S>, id: NodeId) -> bool {
         let last = common.log.last().index;
         let is_full = |id| self.progress.get(id).is_some_and(|peer| peer.promises() != Promises::Provisional);
@@ -101,6 +102,7 @@ impl Leader {
     }
 
     /// Completes the transfer if its target has caught up.
+    #[inline]
     pub(super) fn continue_transfer<S: Storage>(&mut self, common: &mut Common<S>, from: NodeId) {
         if self.transferee == Some(from) && self.is_ready_to_lead(common, from) {
             self.send_timeout_now(common, from);
