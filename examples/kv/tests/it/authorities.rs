@@ -48,7 +48,13 @@ fn certificates() -> TempDir {
 
 /// Sends bytes with the certificate of `client`, and trusts the authority `ca` for the server's `name`.
 /// Returns the start of the response, or the error.
-fn exchange(dir: &Path, addr: SocketAddr, [ca, name]: [&str; 2], client: Option<&str>, sent: &str) -> String {
+fn exchange<const BYTES: usize>(
+    dir: &Path,
+    addr: SocketAddr,
+    [ca, name]: [&str; 2],
+    client: Option<&str>,
+    sent: &str,
+) -> String {
     let chain = |name: &str| read_certificates(&dir.join(format!("{name}.pem"))).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(chain(ca));
@@ -62,7 +68,7 @@ fn exchange(dir: &Path, addr: SocketAddr, [ca, name]: [&str; 2], client: Option<
         }
     };
     let encrypted = ClientConnection::new(Arc::new(config), name.to_owned().try_into().unwrap()).unwrap();
-    let mut start = [0; 12];
+    let mut start = [0; BYTES];
     let exchanged = TcpStream::connect(addr).and_then(|stream| {
         let mut stream = StreamOwned::new(encrypted, stream);
         stream.write_all(sent.as_bytes()).and_then(|()| stream.read_exact(&mut start))
@@ -74,7 +80,7 @@ fn exchange(dir: &Path, addr: SocketAddr, [ca, name]: [&str; 2], client: Option<
 fn status(dir: &Path, addr: SocketAddr, client: Option<&str>, request: &str) -> Option<u16> {
     let sent =
         format!("{request} HTTP/1.1\r\nhost: etcd.example\r\ncontent-length: 14\r\n\r\n{{\"key\":\"aw==\"}}");
-    exchange(dir, addr, ["etcd", "etcd.example"], client, &sent).strip_prefix("HTTP/1.1 ")?.parse().ok()
+    exchange::<12>(dir, addr, ["etcd", "etcd.example"], client, &sent).strip_prefix("HTTP/1.1 ")?.parse().ok()
 }
 
 fn wait_for_log(node: &Node, message: &str, reason: &str) {
@@ -104,6 +110,9 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
         wait_until("the client writes", || status(dir, addr, Some("apiserver"), put) == Some(200));
     }
     wait_for_log(first, "connections are encrypted, but any client has all rights", "--tokens");
+    let watch = "GET /watch/node HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let stream = exchange::<600>(dir, first.http, ["ca", "node-1.raft"], None, watch);
+    assert!(stream.contains("data: "), "the HTTP port needs no certificate: {stream}");
     assert_eq!(status(dir, addrs[0], Some("other"), range), Some(403));
     wait_for_log(first, "refused a client's certificate", "--etcd-client 'write:other'");
     assert_eq!(status(dir, addrs[0], None, range), Some(400));
@@ -112,7 +121,7 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
         assert_eq!(status(dir, addrs[1], Some(of_nodes), range), None);
     }
     wait_for_log(second, "refused a client's certificate", "UnknownIssuer");
-    exchange(dir, first.raft, ["ca", "node-1.raft"], Some("impostor"), "hello");
+    exchange::<12>(dir, first.raft, ["ca", "node-1.raft"], Some("impostor"), "hello");
     wait_for_log(first, "refused a connection", "UnknownIssuer");
 
     // Whichever node leads, it doesn't know the other's token, which forwarding must not need.

@@ -224,7 +224,7 @@ async fn while_allowed(
     let service = &api.service;
     tokio::select! {
         biased;
-        denied = service.withdrawn(caller.identity(), needed) => Err(denied.into()),
+        denied = service.withdrawn(|now| now.right_of(caller.identity()), needed) => Err(denied.into()),
         result = serve => result,
         unfit = service.unfit(caller.needs_leader) => Err(unfit.into()),
         () = service.stopped() => Err(Error::STOPPED),

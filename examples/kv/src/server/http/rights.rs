@@ -16,20 +16,19 @@ pub(super) fn check(
     headers: &HeaderMap,
 ) -> Result<(), Failure> {
     let Some(needed) = needed(method, path) else { return Ok(()) };
-    let right = identity(headers).right(tokens, None);
-    right.and_then(|right| right.allows(needed)).map_err(|denied| match denied {
+    right(tokens, headers).and_then(|right| right.allows(needed)).map_err(|denied| match denied {
         Denied::Insufficient => Failure::forbidden("your token doesn't have the right to do this"),
         Denied::NoToken | Denied::UnknownToken => Failure::unauthorized(),
     })
 }
 
-/// Identifies a client by its token.
-pub(super) fn identity(headers: &HeaderMap) -> Identity<'_> {
+/// Returns the right of a client's token. Certificates count only on etcd's port.
+pub(super) fn right(tokens: Option<&Tokens>, headers: &HeaderMap) -> Result<Right, Denied> {
     let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.as_bytes().split_at_checked(7));
     let token = sent
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
         .map(|(_, it)| it.trim_ascii_start());
-    Identity { token, certified: None }
+    Identity { token, certified: None }.right(tokens, None)
 }
 
 /// Returns the right that a request needs. Load balancers can check a server's health without a token.

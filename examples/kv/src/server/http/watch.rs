@@ -45,6 +45,8 @@ pub(super) async fn node(State(api): Shared, headers: HeaderMap) -> Response {
 
 /// Ends a response when the client's token is withdrawn.
 fn while_allowed(service: Arc<Service>, headers: HeaderMap, response: Response) -> Response {
-    let withdrawn = async move { service.withdrawn(rights::identity(&headers), Right::Read).await };
+    let withdrawn = async move {
+        service.withdrawn(|now| rights::right(now.tokens.as_ref(), &headers), Right::Read).await
+    };
     response.map(|body| Body::from_stream(body.into_data_stream().take_until(withdrawn)))
 }

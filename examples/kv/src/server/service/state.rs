@@ -149,12 +149,17 @@ impl Service {
         self.settings.credentials.borrow().right_of(client)
     }
 
-    /// Waits until a client no longer has a right, because the settings were reloaded.
-    pub(in crate::server) async fn withdrawn(&self, client: Identity<'_>, needed: Right) -> Denied {
+    /// Waits until a client no longer has a right, because the settings were reloaded. Each port has its
+    /// own rule for a client's `right`.
+    pub(in crate::server) async fn withdrawn(
+        &self,
+        right: impl Fn(&Credentials) -> Result<Right, Denied>,
+        needed: Right,
+    ) -> Denied {
         let mut credentials = self.settings.credentials.clone();
         loop {
-            credentials.mark_unchanged();
-            if let Err(denied) = self.right_of(client).and_then(|right| right.allows(needed)) {
+            let now = right(&credentials.borrow_and_update());
+            if let Err(denied) = now.and_then(|right| right.allows(needed)) {
                 return denied;
             }
             if credentials.changed().await.is_err() {
