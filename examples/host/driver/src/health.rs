@@ -12,7 +12,7 @@
 //! # Limits
 //!
 //! - A disk, a link or a state machine is only found to be stuck while an entry waits for it.
-//! - A follower learns from its leader that it lags or isn't heard. A leader of commit 59cd4ac8 doesn't tell.
+//! - A follower learns from its leader that it lags or isn't heard. A leader of version 0.1.0 doesn't tell.
 //! - The result describes one moment, and reserves nothing. Two operators can each be told that their node
 //!   can be stopped.
 

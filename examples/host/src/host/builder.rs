@@ -171,7 +171,7 @@ impl<M> HostBuilder<M> {
     ///
     /// - A new group holds its first election only after the first group has recorded it. So no group is
     ///   bootstrapped twice, whatever voters a node with a lost disk passes. That needs a majority, and a
-    ///   leader that is later than commit 59cd4ac8. [`self_repair`](HostBuilder::self_repair) implies it.
+    ///   leader that is later than version 0.1.0. [`self_repair`](HostBuilder::self_repair) implies it.
     /// - A node that you [remove](crate::Host::remove) from the first group or replace there leaves all
     ///   other groups before, unless you force the change.
     pub fn manage_groups(mut self, enabled: bool) -> HostBuilder<M> {

@@ -45,8 +45,9 @@ pub(super) struct Queues<M: Machine> {
 
 /// Everything that passes from one thread to the other.
 struct Running<M: Machine> {
-    event_loop: EventLoop<M>,
+    /// Dropped first, so that callers who lose their answer see that the node has stopped.
     queues: Queues<M>,
+    event_loop: EventLoop<M>,
     disk: Arc<DiskQueue<M>>,
     /// Whether jobs are queued that no thread is going to write yet.
     has_jobs: bool,
@@ -76,7 +77,7 @@ pub(super) fn run<M: Machine>(
     disk: Arc<DiskQueue<M>>,
     runtime: &Arc<Runtime>,
 ) -> Result<(), String> {
-    let (pool, next_turn) = (event_loop.pool.clone(), Instant::now());
+    let (pool, inbox, next_turn) = (event_loop.pool.clone(), event_loop.inbox.clone(), Instant::now());
     let timer = {
         let _entered = runtime.enter();
         Box::pin(sleep_until(next_turn))
@@ -100,6 +101,8 @@ pub(super) fn run<M: Machine>(
     });
     let spawned = spawned.map_err(|error| format!("can't start a thread: {error}"));
     let result = spawned.and_then(|()| ended.recv().map_err(|error| error.to_string())?);
+    // If one thread has panicked outside the loop, the other still runs it.
+    let _ = inbox.blocking_send(Input::Stop);
     standby.end();
     result
 }

@@ -56,7 +56,8 @@ impl<T> Standby<T> {
         self.state().left.take()
     }
 
-    /// Waits for work that the other thread has left. Returns `None` after [`end`](Standby::end).
+    /// Waits for work that the other thread has left. Returns `None` if there is none after
+    /// [`end`](Standby::end).
     pub(super) fn take_over(&self) -> Option<T> {
         let mut state = self.state();
         state.is_ready = true;

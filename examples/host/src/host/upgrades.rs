@@ -15,8 +15,8 @@ impl<M: Machine> Host<M> {
     /// on the first group, before the upgrade. The hold outlasts restarts and elections.
     ///
     /// # Errors
-    /// Returns [`AdminError::Refused`] if a member has never connected to the leader, or runs commit
-    /// 59cd4ac8. For an upgrade from there, use [`manual_upgrades`](crate::HostBuilder::manual_upgrades).
+    /// Returns [`AdminError::Refused`] if a member has never connected to the leader, or runs version
+    /// 0.1.0. For an upgrade from there, use [`manual_upgrades`](crate::HostBuilder::manual_upgrades).
     pub async fn hold_upgrade(&self, deadline: Instant) -> Result<(), AdminError> {
         self.operate(Operation::Upgrade { hold: true }, deadline, || self.upgrade_here(true, deadline)).await
     }

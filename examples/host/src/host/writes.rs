@@ -96,7 +96,7 @@ impl<M: Machine> Host<M> {
     /// [`remembered_clients`](crate::HostBuilder::remembered_clients). After that it is `Expired`, except
     /// that serial 1 looks like a new client unless you pass [`WriteOptions::since`].
     ///
-    /// Until an upgrade from commit 59cd4ac8 is complete, a call with serial 1 doesn't retry after an unknown
+    /// Until an upgrade from version 0.1.0 is complete, a call with serial 1 doesn't retry after an unknown
     /// outcome, and a reused id isn't noticed.
     ///
     /// # Errors
