@@ -77,6 +77,13 @@ pub(crate) fn query(location: &Location, sql: &str) -> io::Result<Outcome> {
         .fit(|limits| sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql, Some(limits)))))
 }
 
+/// Returns the statements that create this node's schema. Blocks the thread, but not the writes.
+pub(crate) fn schema(location: &Location) -> io::Result<Vec<String>> {
+    let path = location.blocking_read();
+    let list = "SELECT sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY type IN ('index', 'trigger')";
+    io(|| Ok(reader(&path)?.prepare(list)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?))
+}
+
 impl Database {
     /// Opens or creates `db.sqlite` in `directory`.
     pub(crate) fn open(directory: &Path) -> io::Result<Database> {

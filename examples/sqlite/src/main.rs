@@ -15,6 +15,7 @@ mod digest;
 mod functions;
 mod offline;
 mod sql;
+mod trial;
 mod work;
 
 use std::error::Error;
@@ -40,8 +41,13 @@ use sql::Outcome;
 
 type Node = Host<OnDisk<Database>>;
 
-/// Encodes SQL in the latest version that all members know.
-async fn command(node: &Node, sql: &str) -> Result<String, Box<dyn Error>> {
+/// Tries SQL, and encodes it in the latest version that all members know.
+async fn command(node: &Node, location: Location, sql: &str) -> Result<String, Box<dyn Error>> {
+    if trial::is_needed(sql) {
+        node.confirm(Consistency::Linearizable).await?;
+        let sql = sql.to_owned();
+        spawn_blocking(move || trial::run(&database::schema(&location)?, &sql)).await??;
+    }
     // A new cluster agrees on its version just after its first election, so the first command waits for that.
     static DEADLINE: OnceCell<Instant> = OnceCell::const_new();
     let elected = async || {
@@ -75,12 +81,12 @@ async fn respond(node: &Node, location: Location, line: &str) -> Result<String, 
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     match (verb, &rest.splitn(3, ' ').collect::<Vec<_>>()[..]) {
         ("execute", _) => {
-            let command = command(node, rest).await?;
+            let command = command(node, location, rest).await?;
             Ok(node.write(command).await??)
         }
         ("once", [client, serial, sql]) => {
             let id = RequestId { client: client.parse()?, serial: serial.parse()? };
-            let command = command(node, sql).await?;
+            let command = command(node, location, sql).await?;
             Ok(write_once(node, id, command).await??)
         }
         ("query", _) => {
@@ -118,7 +124,9 @@ fn show(level: Level, line: &str) {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let result = if arguments.first().is_some_and(|first| first.starts_with(char::is_alphabetic)) {
+    let result = if arguments == [trial::ARGUMENT] {
+        trial::child()
+    } else if arguments.first().is_some_and(|first| first.starts_with(char::is_alphabetic)) {
         offline::run(&Vec::from_iter(arguments.iter().map(String::as_str))).map(|result| println!("{result}"))
     } else {
         serve(arguments)

@@ -12,7 +12,7 @@ use rusqlite::{Batch, Connection, ErrorCode, Result, Row, Statement, StatementSt
 use serde_json::json;
 
 use crate::functions::{charge, refusal};
-use crate::work::{Current, Limits, MAX_LENGTH, MAX_PATTERN, WORK, Work};
+use crate::work::{Current, Limits, MAX_ARGUMENTS, MAX_LENGTH, MAX_PATTERN, WORK, Work};
 
 /// The rows that the SQL returned, as JSON, or the reason why it failed and changed nothing.
 pub(crate) type Outcome = Result<String, String>;
@@ -173,11 +173,19 @@ fn rows(db: &Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
     loop {
         set_limits(db, None)?;
         WORK.with_borrow_mut(|work| work.current = Current::default());
-        let Some(mut statement) = statements.next()? else { break };
+        // This limit must not hold while a statement runs, because SQLite may then read the schema again.
+        db.set_limit(Limit::SQLITE_LIMIT_FUNCTION_ARG, limits.map_or(MAX_ARGUMENTS, |it| it.arguments))?;
+        let next = statements.next();
+        db.set_limit(Limit::SQLITE_LIMIT_FUNCTION_ARG, MAX_ARGUMENTS)?;
+        let Some(mut statement) = next? else { break };
         if statement.is_explain() != 0 && !db.is_readonly("main")? {
             return Err(refusal("EXPLAIN would differ between nodes"));
         }
         if let Some(limits) = limits {
+            if limits.is_trial && !WORK.with_borrow(|work| work.current.changes_schema || work.current.alters)
+            {
+                continue;
+            }
             check_room(WORK.with_borrow(|work| work.current.name_bytes), limits)?;
         }
         let (table, alters) = WORK.with_borrow(|work| (work.current.defines.clone(), work.current.alters));

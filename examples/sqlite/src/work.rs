@@ -14,10 +14,14 @@ use rusqlite::hooks::AuthAction;
 pub(crate) const MAX_LENGTH: i32 = 16 << 20;
 /// SQLite's own limit on the patterns of `LIKE` and `GLOB`, in bytes.
 pub(crate) const MAX_PATTERN: i32 = 50_000;
+/// SQLite's own limit on the arguments of a call.
+pub(crate) const MAX_ARGUMENTS: i32 = 1000;
+/// The arguments that a call may have at no cost.
+const MIN_ARGUMENTS: i32 = 32;
 /// The lowest limit on values and rows, in bytes. A step with such values costs 1.
 const MIN_LENGTH: i32 = 4 << 10;
-/// The highest cost of a step, because SQLite can't be interrupted within one.
-const MAX_STEP_COST: u64 = 1 << 15;
+/// The highest cost of matching a pattern, because SQLite can't be interrupted within one.
+const MAX_MATCH_COST: u64 = 1 << 15;
 /// The work between two calls of the progress handler. It is also the limit of a recursive statement, which
 /// can fill the disk from no data.
 const UNIT: u64 = if cfg!(test) { 1 << 18 } else { 1 << 24 };
@@ -34,15 +38,31 @@ pub(crate) struct Limits {
     pub(crate) length: i32,
     /// The longest pattern in bytes, or `None` if patterns cost nothing.
     pub(crate) pattern: Option<i32>,
+    /// The most arguments of a call in the command's own text.
+    pub(crate) arguments: i32,
+    /// Whether statements are only compiled, unless they change the schema.
+    pub(crate) is_trial: bool,
     budget: u64,
 }
 
 impl Limits {
-    pub(crate) const WRITE: Limits = Limits { length: MIN_LENGTH, pattern: Some(0), budget: 8 * UNIT };
+    pub(crate) const WRITE: Limits = Limits {
+        length: MIN_LENGTH,
+        pattern: Some(0),
+        arguments: MIN_ARGUMENTS,
+        is_trial: false,
+        budget: 8 * UNIT,
+    };
+    pub(crate) const TRIAL: Limits = Limits { is_trial: true, ..Limits::WRITE };
     /// A query gets more, because it delays no write and ends with its process.
-    pub(crate) const QUERY: Limits = Limits { length: MIN_LENGTH, pattern: None, budget: 64 * UNIT };
+    pub(crate) const QUERY: Limits = Limits { pattern: None, budget: 64 * UNIT, ..Limits::WRITE };
 
     fn step_cost(self) -> u64 {
+        // A step either matches a pattern or has many arguments.
+        self.match_cost().max((self.length / MIN_LENGTH * (self.arguments / MIN_ARGUMENTS)) as u64)
+    }
+
+    fn match_cost(self) -> u64 {
         (self.length / MIN_LENGTH * (self.pattern.unwrap_or(0) / 2).max(1)) as u64
     }
 
@@ -51,16 +71,19 @@ impl Limits {
         (UNIT / self.step_cost()) as i32
     }
 
-    /// Calls `attempt` until its values and patterns fit into the limits. A failed attempt must undo itself.
+    /// Calls `attempt` until values, patterns and calls fit the limits. A failed attempt must undo itself.
     pub(crate) fn fit<T>(
         mut self,
         mut attempt: impl FnMut(Limits) -> io::Result<Result<T, String>>,
     ) -> io::Result<Result<T, String>> {
-        while self.step_cost() <= MAX_STEP_COST {
+        while self.match_cost() <= MAX_MATCH_COST {
             match (attempt(self)?, self.pattern) {
                 (Err(error), _) if error.contains("too big") && self.length < MAX_LENGTH => self.length *= 8,
                 (Err(error), Some(bytes @ ..MAX_PATTERN)) if error.contains("pattern too complex") => {
                     self.pattern = Some((8 * bytes).max(16));
+                }
+                (Err(error), _) if error.contains("too many arguments") && self.arguments < MAX_ARGUMENTS => {
+                    self.arguments *= 8;
                 }
                 (outcome, _) => return Ok(outcome),
             }
@@ -79,6 +102,7 @@ pub(crate) struct Current {
     /// The table whose definition or indexes it changes.
     pub(crate) defines: Option<String>,
     pub(crate) alters: bool,
+    pub(crate) changes_schema: bool,
     /// The length of the name of the index or trigger that it creates.
     pub(crate) name_bytes: usize,
     /// Whether the rows of that table must be checked against a new constraint.
@@ -111,6 +135,9 @@ impl Work {
             current.name_bytes = name.len();
         }
         match *action {
+            Insert { table_name: "sqlite_master" } | Delete { table_name: "sqlite_master" } => {
+                current.changes_schema = true
+            }
             Recursive => current.is_recursive = true,
             Pragma { .. } => current.needs_check = current.alters && self.limits.is_some(),
             CreateTable { table_name } | AlterTable { table_name, .. } | CreateIndex { table_name, .. } => {
@@ -141,7 +168,7 @@ impl Work {
     }
 
     fn exceeds(&mut self, unsettled: u64) -> bool {
-        let Some(limits @ Limits { length, pattern, budget }) = self.limits else { return false };
+        let Some(limits @ Limits { length, pattern, budget, .. }) = self.limits else { return false };
         let (most, advice) = match &self.current {
             it if it.is_recursive && it.spent + unsettled >= UNIT => (UNIT, "make its recursion end sooner"),
             _ if self.spent + unsettled < budget => return false,
@@ -150,8 +177,8 @@ impl Work {
         };
         let patterns = pattern.filter(|bytes| *bytes > 0).map(|bytes| format!(" and patterns of {bytes}"));
         self.refusal = Some(format!(
-            "the command exceeds {} steps with values of up to {length} bytes{} (searches in text and date \
-             functions count as many steps): {advice}",
+            "the command exceeds {} steps with values of up to {length} bytes{} (searches in text, dates \
+             and wide calls count as more): {advice}",
             most / limits.step_cost(),
             patterns.unwrap_or_default()
         ));

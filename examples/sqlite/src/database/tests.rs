@@ -516,3 +516,16 @@ fn definitions_near_the_first_limit_on_values_work() {
         }
     }
 }
+
+#[test]
+fn calls_with_many_arguments_get_fewer_steps_except_in_version_1() {
+    let sum = |arguments| format!("SELECT sum(max(1{})) FROM t", ", 1".repeat(arguments));
+    let (mut database, _directory) = database(&format!("CREATE TABLE t(a); CREATE VIEW v AS {}", sum(900)));
+    let changes = "ALTER TABLE t ADD b; ALTER TABLE t DROP b; INSERT INTO t VALUES (1); SELECT * FROM v";
+    assert_eq!(execute(&mut database, changes).unwrap(), "[[1]]");
+    execute(&mut database, &"INSERT INTO t SELECT a FROM t;".repeat(14)).unwrap();
+    assert_eq!(execute(&mut database, &sum(100)).unwrap(), "[[16384]]");
+    assert!(execute(&mut database, &sum(900)).unwrap_err().contains("wide calls"));
+    assert_eq!(database.execute(&sum(900).into(), &mut Vec::new()).unwrap().unwrap(), "[[16384]]");
+    assert_refused("too many arguments", &[&sum(1000)]);
+}
