@@ -15,6 +15,7 @@ use raft_etcd::wire::reply;
 use raft_kv_client::Exit;
 use raft_kv_client::client::{Ask, Client};
 use raft_kv_client::grpc::{Failure, Link, Responses, parse, within};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::node::Node;
@@ -25,6 +26,9 @@ const KEYS: u64 = 40;
 /// Large enough to fill a log file about once a minute.
 const VALUE: &[u8] = &[b'v'; 10_000];
 const LEASE_SECONDS: i64 = 3;
+/// The number of client ids that the store remembers, and of the connections that fill that table.
+const SESSIONS: usize = 10_000;
+const FILLERS: usize = 16;
 
 /// The task of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,6 +108,25 @@ impl Load {
         }
         Ok(all)
     }
+}
+
+/// Fills the table of sessions, which would otherwise grow for half an hour and look like a leak.
+pub(crate) async fn fill_sessions(http: &Client, server: SocketAddr) -> Result<(), Exit> {
+    let mut fillers = JoinSet::new();
+    for first in 0..FILLERS {
+        let http = http.for_crowds(TIMEOUT);
+        fillers.spawn(async move {
+            for client in (first..SESSIONS).step_by(FILLERS) {
+                let ask = Ask::put("filler", "value").session(format!("filler-{client:09}"), 1);
+                let answer = http.send(server, &ask).await.map_err(Exit::failed)?;
+                if answer.status != 204 {
+                    return Err(Exit::failed(format!("{} -> {}", ask.describe(), answer.describe())));
+                }
+            }
+            Ok(())
+        });
+    }
+    fillers.join_all().await.into_iter().collect()
 }
 
 /// A client of one node.

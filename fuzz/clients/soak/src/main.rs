@@ -83,6 +83,8 @@ async fn soak(options: &Options, dir: &Path) -> Result<(), Exit> {
     let http = Client::for_restarts(None, None).map_err(Exit::Failed)?;
     let mut nodes = Node::cluster(&options.raft_kv, dir)?;
     nodes.iter_mut().try_for_each(Node::start)?;
+    nodes[0].lead(&http).await?;
+    load::fill_sessions(&http, nodes[0].http.addr).await?;
     let (load, mut verdict) = (Load::start(&http, &nodes), Verdict::default());
     for cycle in 0..CYCLES {
         for step in STEPS {
