@@ -107,7 +107,8 @@ fn hello(purpose: &str, from: u64, to: u64) -> Vec<u8> {
     let address = "127.0.0.1:1";
     let from = serde_json::json!({
         "cluster": "raft-kv", "id": from, "directory": 1, "process": 1,
-        "addr": address, "service_addr": address, "commands": 4, "silence_ms": 60_000, "relays": true,
+        "addr": address, "service_addr": address, "commands": raft_kv::command::KNOWN,
+        "silence_ms": 60_000, "relays": true,
     });
     let hello = serde_json::json!({ "purpose": purpose, "from": from, "to": to }).to_string();
     frame(&[b"rafthost", &2_u16.to_be_bytes()[..], hello.as_bytes()].concat())

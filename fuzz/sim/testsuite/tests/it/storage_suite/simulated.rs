@@ -43,7 +43,7 @@ fn a_storage_fault_is_reported_with_its_seed() {
     use Fault::*;
     let faults = [
         (OneEntryTooMany, Invariant::AppendContents, "bytes in one message"),
-        (NothingUnderASmallLimit, Invariant::Convergence, "the cluster hasn't settled"),
+        (NothingUnderASmallLimit, Invariant::Convergence, "No write succeeds"),
         (KeepsTheOldTail, Invariant::ContiguousLog, "after a write: last_index is"),
         (
             ForgetsVotes,
