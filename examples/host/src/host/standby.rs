@@ -56,7 +56,7 @@ impl<T> Standby<T> {
         self.state().left.take()
     }
 
-    /// Waits for work that the other thread has left. Returns `None` if there is none after
+    /// Waits for work that the other thread has left. Returns `None` if no work is left after
     /// [`end`](Standby::end).
     pub(super) fn take_over(&self) -> Option<T> {
         let mut state = self.state();
