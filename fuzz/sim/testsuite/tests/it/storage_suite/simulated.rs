@@ -43,7 +43,7 @@ fn a_storage_fault_is_reported_with_its_seed() {
     use Fault::*;
     let faults = [
         (OneEntryTooMany, Invariant::AppendContents, "bytes in one message"),
-        (NothingUnderASmallLimit, Invariant::Convergence, "No write succeeds"),
+        (NothingUnderASmallLimit, Invariant::Convergence, "no write succeeds"),
         (KeepsTheOldTail, Invariant::ContiguousLog, "after a write: last_index is"),
         (
             ForgetsVotes,
