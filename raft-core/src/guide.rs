@@ -13,7 +13,7 @@
 //! [The loop]: crate#the-loop
 //! [Without std]: crate::guide::no_std
 //! [Your first service]: crate::guide::first_service
-//! [`COMPATIBILITY.md`]: crate::guide#files-in-the-repository
+//! [`raft-core/COMPATIBILITY.md`]: crate::guide#files-in-the-repository
 //! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`examples/host`]: crate::guide#files-in-the-repository
 //! [`examples`]: crate::guide#files-in-the-repository

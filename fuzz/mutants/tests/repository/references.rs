@@ -63,7 +63,7 @@ fn only_the_changelog_and_the_compatibility_page_name_our_commits() {
     let hash = Regex::new(r"\b[0-9a-f]{7,40}\b").unwrap();
     let pages = texts().into_iter().filter(|(name, _)| name.ends_with(".md"));
     let (allowed, others): (Vec<_>, Vec<_>) =
-        pages.partition(|(name, _)| name == "CHANGELOG.md" || name == "COMPATIBILITY.md");
+        pages.partition(|(name, _)| name == "CHANGELOG.md" || name == "raft-core/COMPATIBILITY.md");
     let history = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "rev-list", "HEAD"]).output();
     let history = String::from_utf8(history.unwrap().stdout).unwrap();
     let released = allowed.iter().flat_map(|(_, text)| hash.find_iter(text).map(|found| found.as_str()));
