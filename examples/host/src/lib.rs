@@ -86,7 +86,8 @@
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` provides without tokio |
 //!
 //! Your state machine runs on the node's own threads. A slow command or query delays its own group on that
-//! node. It delays no heartbeat, and votes and other groups by a few milliseconds at most.
+//! node. Periodic heartbeats stay on time. Other messages and other groups may wait briefly, until another
+//! thread takes over.
 //!
 //! # Rules for operators
 //!

@@ -92,7 +92,7 @@ pub(in crate::server) struct Service {
     pub(in crate::server) peers: Peers,
     /// The memory of all request bodies.
     pub(in crate::server) requests: Budget,
-    /// Has a receiver for each call that may still have to leave a queue.
+    /// Each running `Lock` or `Campaign` call holds a receiver, so that a shutdown can wait for its cleanup.
     pub(in crate::server) waiters: watch::Sender<()>,
     /// A random id of this process.
     pub(super) process: u64,
