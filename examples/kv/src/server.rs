@@ -195,7 +195,7 @@ async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), E
 
 async fn finish(log_writer: LogWriter) {
     // Blocks until the logging thread has written its queue.
-    let _ = tokio::task::spawn_blocking(move || log_writer.finish()).await;
+    let _ = crate::task::spawn_blocking(move || log_writer.finish()).await;
 }
 
 async fn bind(addr: SocketAddr, option: &str) -> Result<TcpListener, Exit> {

@@ -98,6 +98,6 @@ pub(super) async fn run(options: ServeOptions, node: Host<Replica>) {
 /// Prints on another thread, because a terminal that is on hold must not keep requests waiting.
 async fn print(lines: Vec<String>) {
     if !lines.is_empty() {
-        let _ = tokio::task::spawn_blocking(move || say!("{}", lines.join("\n"))).await;
+        let _ = crate::task::spawn_blocking(move || say!("{}", lines.join("\n"))).await;
     }
 }

@@ -75,7 +75,7 @@ async fn ask(
         let mut lab = lab.lock().unwrap_or_else(PoisonError::into_inner);
         answer(&mut lab, values.each_ref().map(String::as_str))
     };
-    let answer = tokio::task::spawn_blocking(work).await.map_err(Failure::unavailable)?;
+    let answer = crate::task::spawn_blocking(work).await.map_err(Failure::unavailable)?;
     Ok(json_response(StatusCode::OK, &answer.map_err(Failure::bad_request)?))
 }
 

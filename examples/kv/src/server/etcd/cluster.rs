@@ -103,7 +103,7 @@ pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
     api.service.confirm(ReadMode::Quorum, deadline).await?;
     let (snapshot, (sender, mut blobs)) = (api.service.backup(deadline).await?, mpsc::channel(1));
     let write = move || backup::write_for_etcd(snapshot, io::BufWriter::with_capacity(BLOB, Blobs(sender)));
-    let (written, header) = (tokio::task::spawn_blocking(write), api.header());
+    let (written, header) = (crate::task::spawn_blocking(write), api.header());
     let incomplete = |reason: String| {
         warn!(api.service.settings.log, "the backup is incomplete"; "reason" => &reason);
         Error::new(Code::Internal, reason)
@@ -112,8 +112,7 @@ pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
         let sent = outlet.send([SnapshotResponse { header, blob, ..SnapshotResponse::default() }]);
         timeout(PATIENCE, sent).await.map_err(|_| incomplete("the client stopped reading".to_owned()))??;
     }
-    let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-    written.map_err(|error| incomplete(error.to_string()))
+    written.await.flatten().map_err(|error| incomplete(error.to_string()))
 }
 
 /// Sends everything that is written to it in parts.

@@ -36,7 +36,10 @@ pub(super) async fn encode<T: Send + 'static>(
     encode: impl FnOnce(T) -> Vec<u8> + Send + 'static,
 ) -> Result<Charged<Vec<u8>>, Error> {
     let mut encoded = match response.is_large() {
-        true => Box::pin(service.aside(None, move || response.map(encode))).await?,
+        true => {
+            let work: Box<dyn FnOnce() -> _ + Send> = Box::new(move || response.map(encode));
+            Box::pin(service.aside(None, work)).await?
+        }
         false => response.map(encode),
     };
     encoded.shrink_to(encoded.value.capacity());

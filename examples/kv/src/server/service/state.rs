@@ -219,7 +219,7 @@ impl Service {
             None => turn.await,
         };
         // The turn lasts until the work ends, even if the client has gone.
-        let done = tokio::task::spawn_blocking(move || (work(), turn)).await;
+        let done = crate::task::spawn_blocking(move || (work(), turn)).await;
         done.map(|(output, _)| output).map_err(|_| raft_etcd::Error::STOPPED.into())
     }
 }

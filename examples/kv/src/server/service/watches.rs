@@ -12,12 +12,13 @@ use raft_etcd::hub::{Fetch, Step, StreamId};
 use raft_etcd::messages::{Event, WatchRequest, WatchResponse};
 use raft_kv::machine::Pinned;
 use tokio::sync::Notify;
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 
 use super::keys::UNDER_LOCK;
 use super::memory::{Charged, SMALL};
 use super::state::{Receiver, Service, Sink, Watches};
 use crate::server::error::Error;
+use crate::task::spawn_blocking;
 
 /// The number of changes beyond which they are dispatched on a thread of their own.
 const MANY: usize = 10_000;
