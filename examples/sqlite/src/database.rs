@@ -13,6 +13,7 @@ use tokio::sync::RwLock;
 use crate::digest;
 use crate::functions::replace_functions;
 use crate::sql::{self, Outcome};
+use crate::trial::Trials;
 use crate::work::Limits;
 
 /// The path of the database. Other connections hold the read lock, so that `install` can wait for them.
@@ -25,11 +26,19 @@ type Done = Vec<(String, Option<Limits>)>;
 pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
 
 pub(crate) struct Database {
-    db: Connection,
+    pub(crate) db: Connection,
     /// Stays open, because closing any descriptor of the file would release SQLite's POSIX locks.
     file: Arc<File>,
     path: PathBuf,
     pub(crate) location: Location,
+    pub(crate) trials: Arc<Trials>,
+}
+
+impl Drop for Database {
+    /// Ends the child first, because only the last connection merges the WAL when it closes.
+    fn drop(&mut self) {
+        self.trials.pause().take();
+    }
 }
 
 /// Runs `work`, and converts its error.
@@ -77,13 +86,6 @@ pub(crate) fn query(location: &Location, sql: &str) -> io::Result<Outcome> {
         .fit(|limits| sql::outcome(reader(&path).and_then(|mut db| sql::run(&mut db, sql, Some(limits)))))
 }
 
-/// Returns the statements that create this node's schema. Blocks the thread, but not the writes.
-pub(crate) fn schema(location: &Location) -> io::Result<Vec<String>> {
-    let path = location.blocking_read();
-    let list = "SELECT sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY type IN ('index', 'trigger')";
-    io(|| Ok(reader(&path)?.prepare(list)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?))
-}
-
 impl Database {
     /// Opens or creates `db.sqlite` in `directory`.
     pub(crate) fn open(directory: &Path) -> io::Result<Database> {
@@ -91,11 +93,11 @@ impl Database {
         let path = directory.join("db.sqlite");
         let db = writer(&path).map_err(io::Error::other)?;
         let (file, location) = (Arc::new(File::open(&path)?), Arc::new(RwLock::new(path.clone())));
-        Ok(Database { db, file, path, location })
+        Ok(Database { db, file, path, location, trials: Trials::new(directory) })
     }
 
     /// Runs a command in the open transaction, entirely or not at all. `done` has the transaction's commands.
-    fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
+    pub(crate) fn execute(&mut self, command: &Bytes, done: &mut Done) -> io::Result<Outcome> {
         let command = str::from_utf8(command).map_err(io::Error::other)?;
         match command.strip_prefix(sql::VERSION_2) {
             Some(sql) => Limits::WRITE.fit(|limits| self.attempt(sql, Some(limits), done)),
@@ -155,6 +157,8 @@ impl DurableMachine for Database {
     }
 
     fn apply(&mut self, batch: &mut Batch<'_, Outcome>) -> io::Result<()> {
+        let trials = self.trials.clone();
+        let _paused = trials.pause();
         io(|| {
             self.db.execute_batch("BEGIN")?;
             let mut done = Vec::new();
@@ -173,6 +177,7 @@ impl DurableMachine for Database {
     /// Streams the live files: the length of the WAL, the WAL, and the database. While a reader is open,
     /// SQLite copies no later commit into the database, and keeps the part of the WAL that it hasn't copied.
     fn snapshot(&mut self) -> io::Result<WriteSnapshot> {
+        let _paused = self.trials.pause();
         io(|| {
             let (_, frames, copied): (bool, u32, u32) =
                 self.db.query_row("PRAGMA wal_checkpoint", [], |row| row.try_into())?;
@@ -218,6 +223,8 @@ impl DurableMachine for Database {
             File::open(&incoming)?.sync_all()?;
 
             let path = self.location.blocking_write();
+            let mut child = self.trials.pause();
+            *child = None;
             self.db.execute_batch("PRAGMA journal_mode = DELETE")?;
             // The old WAL must be gone from the disk before the new database appears.
             let directory = File::open(path.with_file_name("."))?;

@@ -14,14 +14,16 @@ mod database;
 mod digest;
 mod functions;
 mod offline;
+mod sandbox;
 mod sql;
 mod trial;
 mod work;
 
 use std::error::Error;
-use std::io::stdin;
+use std::io::{ErrorKind, stdin};
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_host::admin::Request;
@@ -38,16 +40,12 @@ use tokio::time::sleep;
 use database::{Database, Location};
 use offline::node_id;
 use sql::Outcome;
+use trial::Trials;
 
 type Node = Host<OnDisk<Database>>;
 
-/// Tries SQL, and encodes it in the latest version that all members know.
-async fn command(node: &Node, location: Location, sql: &str) -> Result<String, Box<dyn Error>> {
-    if trial::is_needed(sql) {
-        node.confirm(Consistency::Linearizable).await?;
-        let sql = sql.to_owned();
-        spawn_blocking(move || trial::run(&database::schema(&location)?, &sql)).await??;
-    }
+/// Encodes SQL in the latest version that all members know.
+async fn command(node: &Node, sql: &str) -> Result<String, Box<dyn Error>> {
     // A new cluster agrees on its version just after its first election, so the first command waits for that.
     static DEADLINE: OnceCell<Instant> = OnceCell::const_new();
     let elected = async || {
@@ -62,32 +60,70 @@ async fn command(node: &Node, location: Location, sql: &str) -> Result<String, B
     Ok([sql::VERSION_2, sql].concat())
 }
 
+/// Returns the output of a write that was applied already, whichever version its SQL was encoded in.
+async fn stored_output(node: &Node, id: RequestId, command: &str) -> Result<Outcome, WriteError> {
+    let sql = command.strip_prefix(sql::VERSION_2).unwrap_or(command);
+    // If the client has been forgotten in the meantime, the write expires.
+    let fetch = |command: String| node.write_with(command, WriteOptions::new().id(id).since(Index::ZERO));
+    match fetch(sql.to_owned()).await {
+        Err(WriteError::IdReused) if node.command_version() >= 2 => {
+            fetch([sql::VERSION_2, sql].concat()).await
+        }
+        result => result,
+    }
+    .map(|written| written.output)
+}
+
 /// Writes a command once, even if an earlier attempt has encoded its SQL in the other version.
 async fn write_once(node: &Node, id: RequestId, command: String) -> Result<Outcome, WriteError> {
     match node.write_once(id, command.clone()).await {
-        Err(WriteError::IdReused) if node.command_version() >= 2 => {
-            let other = match command.strip_prefix(sql::VERSION_2) {
-                Some(sql) => sql.to_owned(),
-                None => [sql::VERSION_2, &command].concat(),
-            };
-            // This only fetches the stored output. If the client is forgotten in between, the write expires.
-            Ok(node.write_with(other, WriteOptions::new().id(id).since(Index::ZERO)).await?.output)
-        }
+        Err(WriteError::IdReused) => stored_output(node, id, &command).await,
         result => result,
     }
 }
 
-async fn respond(node: &Node, location: Location, line: &str) -> Result<String, Box<dyn Error>> {
+/// Tries SQL on the latest state, and writes it if it passes.
+async fn write(
+    node: &Node,
+    trials: &Arc<Trials>,
+    id: Option<RequestId>,
+    sql: &str,
+) -> Result<Outcome, Box<dyn Error>> {
+    if sql.contains('\0') {
+        return Err("SQL must be UTF-8 without NUL".into());
+    }
+    let command = command(node, sql).await?;
+    node.confirm(Consistency::Linearizable).await?;
+    match (trials.run(command.clone()).await, id) {
+        (Ok(()), None) => Ok(node.write(command).await?),
+        (Ok(()), Some(id)) => Ok(write_once(node, id, command).await?),
+        (Err(error), _) if error.kind() == ErrorKind::InvalidData => {
+            node.report_damage(&error.to_string()).await;
+            Err(error.into())
+        }
+        // An earlier attempt may have passed. Using up the id either reveals it, or keeps it from applying.
+        (Err(error), Some(id)) if error.kind() == ErrorKind::QuotaExceeded => {
+            match node.write_once(id, "-- refused").await {
+                Err(WriteError::IdReused) => Ok(stored_output(node, id, &command).await?),
+                result => Ok(result?.and(Err(error.to_string()))),
+            }
+        }
+        (Err(error), _) => Err(error.into()),
+    }
+}
+
+async fn respond(
+    node: &Node,
+    location: Location,
+    trials: &Arc<Trials>,
+    line: &str,
+) -> Result<String, Box<dyn Error>> {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     match (verb, &rest.splitn(3, ' ').collect::<Vec<_>>()[..]) {
-        ("execute", _) => {
-            let command = command(node, location, rest).await?;
-            Ok(node.write(command).await??)
-        }
+        ("execute", _) => Ok(write(node, trials, None, rest).await??),
         ("once", [client, serial, sql]) => {
             let id = RequestId { client: client.parse()?, serial: serial.parse()? };
-            let command = command(node, location, sql).await?;
-            Ok(write_once(node, id, command).await??)
+            Ok(write(node, trials, Some(id), sql).await??)
         }
         ("query", _) => {
             node.confirm(Consistency::Linearizable).await?;
@@ -124,8 +160,10 @@ fn show(level: Level, line: &str) {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let result = if arguments == [trial::ARGUMENT] {
-        trial::child()
+    let result = if let [first, directory] = &arguments[..]
+        && first == trial::ARGUMENT
+    {
+        sandbox::serve(directory.as_ref()).map_err(Into::into)
     } else if arguments.first().is_some_and(|first| first.starts_with(char::is_alphabetic)) {
         offline::run(&Vec::from_iter(arguments.iter().map(String::as_str))).map(|result| println!("{result}"))
     } else {
@@ -145,6 +183,7 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
         nodes.push((node_id(id)?.get(), addr));
     }
     let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
+    sandbox::timeout()?;
     let is_empty = !directory.join("raft").exists();
     if is_empty && directory.join(offline::IMPORTING).exists() {
         return Err(format!("an import into {} is unfinished: run it again", directory.display()).into());
@@ -159,7 +198,7 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     let builder = builder.replace_lost_leaders(true).log(logging::with(Level::Info, show));
     let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
     let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;
-    let location = node.read_stale(|database| database.location.clone());
+    let (location, trials) = node.read_stale(|database| (database.location.clone(), database.trials.clone()));
     let watched = node.clone();
     runtime.spawn(async move {
         if let Err(error) = watched.ended().await {
@@ -175,14 +214,15 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
     }
     println!("node {id} is running");
     for line in stdin().lines() {
-        let (node, location, line) = (node.clone(), location.clone(), line?);
+        let (node, location, trials, line) = (node.clone(), location.clone(), trials.clone(), line?);
         // Lines that start with `once` run concurrently, so their responses name the client.
         let client = line.strip_prefix("once ").and_then(|rest| rest.split(' ').next());
         let label = client.map(|client| format!("client {client}: "));
         let is_concurrent = label.is_some();
         let task = runtime.spawn(async move {
-            let response =
-                respond(&node, location, &line).await.unwrap_or_else(|error| format!("error: {error}"));
+            let response = respond(&node, location, &trials, &line)
+                .await
+                .unwrap_or_else(|error| format!("error: {error}"));
             println!("{}{response}", label.unwrap_or_default());
         });
         if !is_concurrent {

@@ -182,10 +182,6 @@ fn rows(db: &Connection, sql: &str, limits: Option<Limits>) -> Result<String> {
             return Err(refusal("EXPLAIN would differ between nodes"));
         }
         if let Some(limits) = limits {
-            if limits.is_trial && !WORK.with_borrow(|work| work.current.changes_schema || work.current.alters)
-            {
-                continue;
-            }
             check_room(WORK.with_borrow(|work| work.current.name_bytes), limits)?;
         }
         let (table, alters) = WORK.with_borrow(|work| (work.current.defines.clone(), work.current.alters));

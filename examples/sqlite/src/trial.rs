@@ -1,112 +1,93 @@
-//! Compiles a write in a child process before it is proposed.
+//! Runs each write in a child process, and rolls it back, before it is proposed.
 //!
-//! SQLite expands views, subqueries, triggers and generated columns without counting that work, so short SQL
-//! can exhaust the memory or the stack. In the log, it would end every node at every start. Only one node
-//! runs the trial, so its limits needn't be deterministic.
+//! SQLite can't count all work, so short SQL can take hours, or exhaust the memory, the stack or the disk. In
+//! the log, it would do so on every node at every start. Only one node runs the trial, so its limits needn't
+//! be deterministic. [`sandbox`](crate::sandbox) is the child's side.
 
-use std::error::Error;
-use std::io::{self, Write};
-use std::process::{Command, Stdio};
-use std::sync::{Mutex, mpsc};
-use std::time::Duration;
-use std::{env, thread};
+use std::env;
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rusqlite::fallible_iterator::FallibleIterator;
-use rusqlite::limits::Limit;
-use rusqlite::{Connection, ErrorCode};
-
-use crate::functions::replace_functions;
-use crate::sql;
-use crate::work::Limits;
-
-/// The argument that makes this program the child process.
+/// The argument that makes this program the child process. The directory of the database follows.
 pub(crate) const ARGUMENT: &str = "--trial";
-const TIMEOUT: Duration = Duration::from_secs(30);
-const HEAP_BYTES: u32 = 256 << 20;
-/// Less than the 2 MiB of the thread that applies writes.
-const STACK_BYTES: usize = 3 << 19;
-/// The instructions of a compiled statement, besides four for each byte of the write.
-const INSTRUCTIONS: usize = 1 << 18;
+/// The child's response to a write that stays within the limits, even if its SQL is wrong.
+pub(crate) const PASSED: &str = "passed";
+/// Precedes the error if the child finds the database corrupt.
+pub(crate) const DAMAGED: &str = "damaged: ";
 
-fn has_word(sql: &str, words: &[&str]) -> bool {
-    let mut all = sql.split(|it: char| !it.is_ascii_alphabetic());
-    all.any(|it| words.iter().any(|word| word.eq_ignore_ascii_case(it)))
-}
+/// The child, which serves trials until one fails. It is killed when this is dropped.
+pub(crate) struct Process(Child);
 
-/// Returns whether the SQL may nest queries or definitions. Other SQL only uses a schema that has been tried.
-pub(crate) fn is_needed(sql: &str) -> bool {
-    has_word(sql, &["select", "with", "create", "alter"])
-}
-
-/// Fails unless a child process survives compiling `sql` with this schema. Blocks the thread.
-pub(crate) fn run(schema: &[String], sql: &str) -> io::Result<()> {
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let (_turn, input) = (ONE_AT_A_TIME.lock(), serde_json::to_vec(&(schema, sql))?);
-    // This link still works after an upgrade has replaced the program's file.
-    let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { env::current_exe()? };
-    let mut child =
-        Command::new(program).arg(ARGUMENT).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let sent = child.stdin.take().expect("it is piped").write_all(&input);
-    let output = child.wait_with_output()?;
-    if output.status.success() {
-        return sent;
+impl Process {
+    fn start(directory: &Path) -> io::Result<Process> {
+        // This link still works after an upgrade has replaced the program's file.
+        let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { env::current_exe()? };
+        let mut command = Command::new(program);
+        command.arg(ARGUMENT).arg(directory).stdin(Stdio::piped()).stdout(Stdio::null());
+        command.stderr(Stdio::piped()).spawn().map(Process)
     }
-    let (printed, status) = (String::from_utf8_lossy(&output.stderr), output.status.to_string());
-    let cause = printed.lines().last().unwrap_or(&status).trim_start_matches("error: ");
-    Err(io::Error::other(format!(
-        "the write or its schema is too complex to compile ({cause}): nest fewer views, subqueries, triggers \
-         or generated columns"
-    )))
-}
 
-/// Runs in the child process, which ends in time even if its parent is killed.
-pub(crate) fn child() -> Result<(), Box<dyn Error>> {
-    let (schema, sql): (Vec<String>, String) = serde_json::from_str(&io::read_to_string(io::stdin())?)?;
-    let (sender, result) = mpsc::channel();
-    let work = move || sender.send(compile(&schema, &sql).map_err(|error| error.to_string()));
-    thread::Builder::new().stack_size(STACK_BYTES).spawn(work)?;
-    Ok(result.recv_timeout(TIMEOUT).map_err(|_| format!("no result within {TIMEOUT:?}"))??)
-}
-
-/// Ignores the mistakes in SQL, which the real write reports.
-fn survive<T>(result: rusqlite::Result<T>) -> rusqlite::Result<Option<T>> {
-    match result {
-        Err(error) if error.sqlite_error_code() == Some(ErrorCode::OutOfMemory) => Err(error),
-        result => Ok(result.ok()),
+    /// Returns the child's response. It uses standard error, so that the message of a crash is one too.
+    fn ask(&mut self, command: &str) -> io::Result<String> {
+        let line = serde_json::to_string(command)? + "\n";
+        // This fails if the child has ended, and then its output has the reason.
+        let _ = self.0.stdin.as_mut().expect("it is piped").write_all(line.as_bytes());
+        let mut lines = BufReader::new(self.0.stderr.as_mut().expect("it is piped")).lines();
+        let response = lines.find(|line| !line.as_ref().is_ok_and(String::is_empty));
+        response.unwrap_or_else(|| Ok(self.0.wait()?.to_string()))
     }
 }
 
-fn compile(schema: &[String], sql: &str) -> Result<(), Box<dyn Error>> {
-    // A temporary file, because `CREATE TABLE ... AS` can produce rows from empty tables.
-    let mut db = Connection::open("")?;
-    replace_functions(&db)?;
-    db.execute_batch(&format!("PRAGMA foreign_keys = OFF; PRAGMA hard_heap_limit = {HEAP_BYTES}"))?;
-    for definition in schema {
-        survive(db.execute(definition, []))?;
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
     }
-    db.set_limit(Limit::SQLITE_LIMIT_VDBE_OP, (INSTRUCTIONS + 4 * sql.len()).try_into()?)?;
-    let outcome = Limits::TRIAL.fit(|limits| {
-        let begin = if db.is_autocommit() { "BEGIN" } else { "ROLLBACK; BEGIN" };
-        sql::outcome(db.execute_batch(begin).and_then(|()| sql::run(&mut db, sql, Some(limits))))
-    })?;
-    if outcome.is_ok() && has_word(sql, &["create", "alter"]) {
-        compile_schema(&db)?;
-    }
-    Ok(())
 }
 
-/// Compiles each use of each table and view, and thereby their triggers.
-fn compile_schema(db: &Connection) -> rusqlite::Result<()> {
-    let list = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')";
-    let names: Vec<String> = db.prepare(list)?.query([])?.map(|row| row.get(0)).collect()?;
-    for name in names {
-        let set = r#"SELECT group_concat(format('"%w" = 0', name)) FROM pragma_table_info(?)"#;
-        let set: String = survive(db.query_row(set, [&name], |row| row.get(0)))?.unwrap_or_default();
-        let table = format!("\"{}\"", name.replace('"', "\"\""));
-        survive(db.prepare(&format!("SELECT * FROM {table}")))?;
-        survive(db.prepare(&format!("INSERT INTO {table} DEFAULT VALUES")))?;
-        survive(db.prepare(&format!("UPDATE {table} SET {set}")))?;
-        survive(db.prepare(&format!("DELETE FROM {table}")))?;
+/// The trials of one database.
+pub(crate) struct Trials {
+    directory: PathBuf,
+    /// Trials wait here, so that they need no thread each, and only one competes with `pause`.
+    queue: tokio::sync::Mutex<()>,
+    process: Mutex<Option<Process>>,
+}
+
+impl Trials {
+    pub(crate) fn new(directory: &Path) -> Arc<Trials> {
+        Arc::new(Trials { directory: directory.to_owned(), queue: ().into(), process: None.into() })
     }
-    Ok(())
+
+    /// Waits for the current trial and holds back the next, because SQLite allows only one writer.
+    pub(crate) fn pause(&self) -> MutexGuard<'_, Option<Process>> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails with `QuotaExceeded` if the command exceeds a limit, or `InvalidData` if the file is corrupt.
+    pub(crate) async fn run(self: &Arc<Trials>, command: String) -> io::Result<()> {
+        let (_turn, this) = (self.queue.lock().await, self.clone());
+        tokio::task::spawn_blocking(move || this.run_now(&command)).await?
+    }
+
+    fn run_now(&self, command: &str) -> io::Result<()> {
+        let mut idle = self.pause();
+        let running = idle.take_if(|process| matches!(process.0.try_wait(), Ok(None)));
+        let mut process = running.map_or_else(|| Process::start(&self.directory), Ok)?;
+        let response = process.ask(command)?;
+        if response == PASSED {
+            *idle = Some(process);
+            return Ok(());
+        }
+        Err(match response.strip_prefix(DAMAGED) {
+            Some(error) => io::Error::new(io::ErrorKind::InvalidData, error),
+            None => io::Error::new(
+                io::ErrorKind::QuotaExceeded,
+                format!(
+                    "the write failed its trial run ({response}): split it, or nest fewer views, subqueries, \
+                 triggers or generated columns"
+                ),
+            ),
+        })
+    }
 }

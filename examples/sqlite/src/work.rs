@@ -40,20 +40,12 @@ pub(crate) struct Limits {
     pub(crate) pattern: Option<i32>,
     /// The most arguments of a call in the command's own text.
     pub(crate) arguments: i32,
-    /// Whether statements are only compiled, unless they change the schema.
-    pub(crate) is_trial: bool,
     budget: u64,
 }
 
 impl Limits {
-    pub(crate) const WRITE: Limits = Limits {
-        length: MIN_LENGTH,
-        pattern: Some(0),
-        arguments: MIN_ARGUMENTS,
-        is_trial: false,
-        budget: 8 * UNIT,
-    };
-    pub(crate) const TRIAL: Limits = Limits { is_trial: true, ..Limits::WRITE };
+    pub(crate) const WRITE: Limits =
+        Limits { length: MIN_LENGTH, pattern: Some(0), arguments: MIN_ARGUMENTS, budget: 8 * UNIT };
     /// A query gets more, because it delays no write and ends with its process.
     pub(crate) const QUERY: Limits = Limits { pattern: None, budget: 64 * UNIT, ..Limits::WRITE };
 
@@ -102,7 +94,6 @@ pub(crate) struct Current {
     /// The table whose definition or indexes it changes.
     pub(crate) defines: Option<String>,
     pub(crate) alters: bool,
-    pub(crate) changes_schema: bool,
     /// The length of the name of the index or trigger that it creates.
     pub(crate) name_bytes: usize,
     /// Whether the rows of that table must be checked against a new constraint.
@@ -135,9 +126,6 @@ impl Work {
             current.name_bytes = name.len();
         }
         match *action {
-            Insert { table_name: "sqlite_master" } | Delete { table_name: "sqlite_master" } => {
-                current.changes_schema = true
-            }
             Recursive => current.is_recursive = true,
             Pragma { .. } => current.needs_check = current.alters && self.limits.is_some(),
             CreateTable { table_name } | AlterTable { table_name, .. } | CreateIndex { table_name, .. } => {

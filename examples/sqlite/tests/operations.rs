@@ -6,16 +6,14 @@ mod formats;
 #[path = "../benches/scale/measure.rs"]
 mod measure;
 mod terminal;
+mod trials;
 
 use std::fs::File;
-use std::io::Write;
-use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::Duration;
 
 use cluster::{Cluster, addresses};
 use rusqlite::Connection;
-use terminal::Terminal;
 
 const CLIENTS: usize = 16;
 
@@ -118,46 +116,4 @@ fn any_node_takes_the_requests_of_operators() {
     let cluster = start();
     assert_eq!(cluster.ask(2, "members").matches("; voter ").count(), 3);
     assert_eq!(cluster.ask(3, "can-stop 1"), "node 1 can be stopped");
-}
-
-#[test]
-fn a_write_that_is_too_complex_to_compile_never_enters_the_log() {
-    let directory = tempfile::tempdir().unwrap();
-    let open = |arguments| {
-        let node = Terminal::open(terminal::command(directory.path(), "ulimit -c 0", arguments));
-        assert_eq!(node.read(), "node 1 is running");
-        node
-    };
-    let views = |levels: Range<u32>, value: &str| -> String {
-        levels.map(|at| format!("CREATE VIEW v{} AS SELECT {value} AS a FROM v{at};", at + 1)).collect()
-    };
-    let member = format!("1={}", addresses::free(1).into_iter().next().unwrap().1);
-    let (first, again) = (format!("1 data {member}"), format!("1 --join data {member}"));
-    let node = open(&first);
-    node.ask(&format!("once 1 1 CREATE TABLE v0(a); {}", views(0..8, "a + a")));
-    let wide = format!("max(a{})", ", a".repeat(999));
-    let deep: String = (0..200).map(|at| format!(", c{} AS (c{at}{})", at + 1, "+1".repeat(500))).collect();
-    for (sql, cause) in [
-        // Too much memory, too many instructions, and too much stack.
-        (format!("SELECT {wide} FROM (SELECT {wide} AS a FROM v8)"), "out of memory"),
-        (views(8..9, &wide), "out of memory"),
-        (format!("CREATE TRIGGER r UPDATE OF a ON v0 BEGIN SELECT {wide} FROM v8; END"), "out of memory"),
-        (format!("CREATE TABLE g(c0{deep})"), "stack overflow"),
-    ] {
-        let mut response = String::new();
-        // Under load, the node may time out before the trial.
-        for _ in 0..3 {
-            writeln!(node.process.stdin.as_ref().unwrap(), "execute INSERT INTO v0 VALUES (5); {sql}")
-                .unwrap();
-            response = node.read();
-            if response.contains("too complex") {
-                break;
-            }
-        }
-        assert!(response.contains("too complex") && response.contains(cause), "{sql:.40}: {response}");
-    }
-    drop(node);
-    let node = open(&again);
-    node.ask(&format!("once 1 2 INSERT INTO v0 SELECT 1{}", " + 0".repeat(900)));
-    assert_eq!(node.ask("execute SELECT a FROM v8"), "[[256]]");
 }

@@ -339,7 +339,7 @@ fn no_function_leaves_a_schema_that_sqlite_rejects() {
     }
     execute(&mut database, "CREATE TABLE pragma_function_list(a)").unwrap();
     drop(database);
-    let db = Database::open(directory.path()).unwrap().db;
+    let db = &Database::open(directory.path()).unwrap().db;
     assert_eq!(db.query_row("PRAGMA fullfsync", [], |row| row.get(0)), Ok(true));
 }
 
