@@ -29,7 +29,7 @@ pub(crate) struct Database {
     pub(crate) db: Connection,
     /// Stays open, because closing any descriptor of the file would release SQLite's POSIX locks.
     file: Arc<File>,
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     pub(crate) location: Location,
     pub(crate) trials: Arc<Trials>,
 }

@@ -99,7 +99,7 @@ async fn write(
         (Ok(()), Some(id)) => Ok(write_once(node, id, command).await?),
         (Err(error), _) if error.kind() == ErrorKind::InvalidData => {
             node.report_damage(&error.to_string()).await;
-            Err(error.into())
+            Err(format!("this node needs a repair ({error}): retry on another one").into())
         }
         // An earlier attempt may have passed. Using up the id either reveals it, or keeps it from applying.
         (Err(error), Some(id)) if error.kind() == ErrorKind::QuotaExceeded => {

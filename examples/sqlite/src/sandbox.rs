@@ -24,13 +24,15 @@ const STACK_BYTES: usize = 3 << 19;
 const INSTRUCTIONS: usize = 1 << 18;
 /// The size up to which SQLite's write-ahead log (WAL) may always grow, so that small deletions work.
 const SMALL_WAL_BYTES: u64 = 16 << 20;
+/// The free space that the database must leave for Raft's log and for deletions. The WAL may use half of it.
+const RESERVE_BYTES: u64 = 64 << 20;
 /// The time between two checks of the time and the disk.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the longest time of a trial, or an error if the setting is invalid.
 pub(crate) fn timeout() -> io::Result<Duration> {
     let text = env::var_os(SECONDS).unwrap_or("60".into());
-    let invalid = |_| io::Error::other(format!("{SECONDS} must be a positive whole number, not {text:?}"));
+    let invalid = |_| io::Error::other(format!("{SECONDS} must be from 1 to {}, not {text:?}", u32::MAX));
     let seconds: NonZeroU32 = text.to_string_lossy().parse().map_err(invalid)?;
     Ok(Duration::from_secs(seconds.get().into()))
 }
@@ -75,14 +77,21 @@ fn watch(events: &Receiver<()>, wal: &Path, timeout: Duration) -> io::Result<()>
             if start.elapsed() > timeout {
                 return Err(io::Error::other(format!("no result within {timeout:?}; see {SECONDS}")));
             }
-            // A checkpoint copies the WAL into the database, and Raft's log needs space too.
-            let (size, disk) = (wal.metadata()?.len(), rustix::fs::statvfs(wal)?);
-            if size > before && 2 * size > disk.f_bavail * disk.f_frsize {
-                return Err(io::Error::other("it needs more than a third of the free disk space"));
+            if wal.metadata()?.len() > before {
+                check_space(wal, RESERVE_BYTES / 2)?;
             }
         }
     }
     Ok(())
+}
+
+fn check_space(file: &Path, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(file)?;
+    if bytes > disk.f_bavail * disk.f_frsize { Err(io::Error::other("the disk is too full")) } else { Ok(()) }
+}
+
+fn pragma(db: &Connection, name: &str) -> io::Result<u64> {
+    db.pragma_query_value(None, name, |row| row.get(0)).map(i64::cast_unsigned).map_err(io::Error::other)
 }
 
 /// Runs a command and rolls it back. Ignores the mistakes in its SQL, which the real write reports.
@@ -91,17 +100,21 @@ fn attempt(database: &mut Database, command: String) -> io::Result<()> {
     database.db.set_limit(Limit::SQLITE_LIMIT_VDBE_OP, instructions).map_err(io::Error::other)?;
     let begin = format!("PRAGMA hard_heap_limit = {HEAP_BYTES}; BEGIN IMMEDIATE");
     database.db.execute_batch(&begin).map_err(io::Error::other)?;
-    let schema = |db: &Connection| {
-        db.query_row("PRAGMA schema_version", [], |row| row.get::<_, i64>(0)).map_err(io::Error::other)
-    };
-    let (before, text) = (schema(&database.db)?, command.to_ascii_lowercase());
+    let (schema, pages) = (pragma(&database.db, "schema_version")?, pragma(&database.db, "page_count")?);
+    let text = command.to_ascii_lowercase();
     let _ = database.execute(&command.into(), &mut Vec::new())?;
+    let (db, path) = (&database.db, &database.path);
+    if pragma(db, "page_count")? > pages {
+        // The file grows only at the next checkpoint.
+        let size = pragma(db, "page_count")? * pragma(db, "page_size")?;
+        check_space(path, size.saturating_sub(path.metadata()?.len()) + RESERVE_BYTES)?;
+    }
     // A `DROP` must pass even if the remaining schema is too complex.
     let mut words = text.split(|it: char| !it.is_ascii_alphabetic());
-    if schema(&database.db)? != before && words.any(|word| word == "create" || word == "alter") {
-        compile_schema(&database.db).map_err(io::Error::other)?;
+    if pragma(db, "schema_version")? != schema && words.any(|word| word == "create" || word == "alter") {
+        compile_schema(db).map_err(io::Error::other)?;
     }
-    database.db.execute_batch("ROLLBACK").map_err(io::Error::other)
+    db.execute_batch("ROLLBACK").map_err(io::Error::other)
 }
 
 /// Ignores all errors but a lack of memory.

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rusqlite::Connection;
+
 /// The argument that makes this program the child process. The directory of the database follows.
 pub(crate) const ARGUMENT: &str = "--trial";
 /// The child's response to a write that stays within the limits, even if its SQL is wrong.
@@ -79,15 +81,19 @@ impl Trials {
             *idle = Some(process);
             return Ok(());
         }
-        Err(match response.strip_prefix(DAMAGED) {
-            Some(error) => io::Error::new(io::ErrorKind::InvalidData, error),
-            None => io::Error::new(
-                io::ErrorKind::QuotaExceeded,
-                format!(
-                    "the write failed its trial run ({response}): split it, or nest fewer views, subqueries, \
-                 triggers or generated columns"
-                ),
-            ),
-        })
+        drop(process);
+        if let Some(error) = response.strip_prefix(DAMAGED) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
+        // Returns the space that the trial took. If a reader prevents that, later writes shrink the file.
+        let truncate = "PRAGMA fullfsync = ON; PRAGMA busy_timeout = 0; PRAGMA wal_checkpoint(TRUNCATE)";
+        let _ = Connection::open(self.directory.join("db.sqlite")).and_then(|db| db.execute_batch(truncate));
+        let advice = if response.contains("disk") {
+            "delete rows, or give the nodes more space"
+        } else {
+            "split it, or nest fewer views, subqueries, triggers or generated columns"
+        };
+        let reason = format!("the write failed its trial run ({response}): {advice}");
+        Err(io::Error::new(io::ErrorKind::QuotaExceeded, reason))
     }
 }

@@ -117,3 +117,35 @@ fn slow_steps_block_no_node_across_a_restart() {
     assert_refused(&node, slow, "no result within 1s");
     assert_eq!(node.ask("execute SELECT count(*) FROM u"), "[[0]]");
 }
+
+#[test]
+fn writes_of_any_size_are_refused_before_the_disk_is_full() {
+    let Single { directory, member } = Single::new();
+    let disk =
+        r#"mkdir -p disk; exec unshare -rm sh -ec 'mount -t tmpfs -o size=140m none disk; exec "$@"' -"#;
+    if !terminal::command(directory.path(), &format!("{disk} true"), "").status().unwrap().success() {
+        return println!("SKIPPED: can't mount a small disk");
+    }
+    let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("1 disk/data {member}"));
+    let node = Terminal::open(terminal::command(directory.path(), &setup, &arguments));
+    assert_eq!(node.read(), "node 1 is running");
+    node.ask("once 1 1 CREATE TABLE t(a)");
+    let insert = |mib: u32| {
+        format!(
+            "execute WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 256 * {mib}) \
+             INSERT INTO t SELECT zeroblob(4000) FROM n"
+        )
+    };
+    assert_refused(&node, &insert(300), "more space");
+    // That refusal has left nothing behind.
+    node.ask(&insert(20));
+    for mib in [20, 1] {
+        let is_refused = |_| {
+            send(&node, &insert(mib));
+            node.read().contains("more space")
+        };
+        assert!((0..140).any(is_refused), "writes of {mib} MiB");
+    }
+    node.ask("execute DELETE FROM t");
+    node.ask(&insert(1));
+}
