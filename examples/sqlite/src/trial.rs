@@ -4,13 +4,14 @@
 //! the log, it would do so on every node at every start. Only one node runs the trial, so its limits needn't
 //! be deterministic. [`sandbox`](crate::sandbox) is the child's side.
 
-use std::env;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::{env, thread};
 
 use rusqlite::Connection;
+use tokio::sync::oneshot;
 
 /// The argument that makes this program the child process. The directory of the database follows.
 pub(crate) const ARGUMENT: &str = "--trial";
@@ -48,17 +49,20 @@ impl Drop for Process {
     }
 }
 
+type Job = Box<dyn FnOnce() + Send>;
+
 /// The trials of one database.
 pub(crate) struct Trials {
     directory: PathBuf,
-    /// Trials wait here, so that they need no thread each, and only one competes with `pause`.
-    queue: tokio::sync::Mutex<()>,
+    /// The thread that talks to the child; tokio's pool would grow by several stacks under load. Trials wait
+    /// for this lock, which gives `pause` a chance between two of them.
+    thread: tokio::sync::Mutex<Option<mpsc::Sender<Job>>>,
     process: Mutex<Option<Process>>,
 }
 
 impl Trials {
     pub(crate) fn new(directory: &Path) -> Arc<Trials> {
-        Arc::new(Trials { directory: directory.to_owned(), queue: ().into(), process: None.into() })
+        Arc::new(Trials { directory: directory.to_owned(), thread: None.into(), process: None.into() })
     }
 
     /// Waits for the current trial and holds back the next, because SQLite allows only one writer.
@@ -68,8 +72,18 @@ impl Trials {
 
     /// Fails with `QuotaExceeded` if the command exceeds a limit, or `InvalidData` if the file is corrupt.
     pub(crate) async fn run(self: &Arc<Trials>, command: String) -> io::Result<()> {
-        let (_turn, this) = (self.queue.lock().await, self.clone());
-        tokio::task::spawn_blocking(move || this.run_now(&command)).await?
+        let mut turn = self.thread.lock().await;
+        let jobs = match &mut *turn {
+            Some(jobs) => jobs,
+            none => {
+                let (jobs, received) = mpsc::channel::<Job>();
+                thread::Builder::new().spawn(|| received.into_iter().for_each(|job| job()))?;
+                none.insert(jobs)
+            }
+        };
+        let (this, (done, result)) = (self.clone(), oneshot::channel());
+        let _ = jobs.send(Box::new(move || _ = done.send(this.run_now(&command))));
+        result.await.map_err(io::Error::other)?
     }
 
     fn run_now(&self, command: &str) -> io::Result<()> {
