@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let numbers = arguments.map(|argument| argument.parse()).collect::<Result<Vec<u64>, _>>();
     let numbers = numbers.map_err(|_| "the arguments are MEMORY_MB DATABASE_MB...")?;
     let (memory, sizes) = match &numbers[..] {
-        [] => (50, &[500, 5_000][..]),
+        [] => (80, &[500, 5_000][..]),
         [_] => return Err("name at least one size of the database, in MB".into()),
         [memory, sizes @ ..] => (*memory, sizes),
     };
