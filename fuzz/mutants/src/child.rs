@@ -60,8 +60,8 @@ impl Finished {
     }
 }
 
-/// Maximum size of the output, in units of 512 bytes.
-const OUTPUT_BLOCKS: u64 = 200_000;
+/// The size of the output at which a program is killed. `ulimit -f` would limit the compiler's files too.
+const OUTPUT_BYTES: u64 = 100_000_000;
 
 /// Runs a command until it ends or its time is up. Its output goes through the file `output`.
 ///
@@ -76,10 +76,7 @@ pub fn run_limited(
     let failed = |error: std::io::Error| format!("{}: {error}", output.display());
     let file = File::create(output).map_err(failed)?;
     let mut limited = Command::new("sh");
-    let script = format!(
-        "ulimit -v {} 2>/dev/null; ulimit -f {OUTPUT_BLOCKS} 2>/dev/null; exec \"$0\" \"$@\"",
-        limits.memory
-    );
+    let script = format!("ulimit -v {} 2>/dev/null; exec \"$0\" \"$@\"", limits.memory);
     limited.arg("-c").arg(script).arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
@@ -99,7 +96,8 @@ pub fn run_limited(
         if let Some(status) = child.try_wait().map_err(failed)? {
             break Some(status);
         }
-        let enough = limits.until.is_some_and(|text| has_printed(output, text));
+        let enough = output.metadata().is_ok_and(|file| file.len() > OUTPUT_BYTES)
+            || limits.until.is_some_and(|text| has_printed(output, text));
         let is_over = cpu.is_some_and(|cpu| cpu > limits.time) || start.elapsed() / 10 > limits.time;
         if stop.is_requested() || is_over || enough {
             let _ = child.kill();

@@ -161,3 +161,17 @@ fn a_program_that_hangs_is_killed() {
     assert!(finished.status.is_none() && !finished.succeeded());
     assert_eq!(finished.output, "begun\n");
 }
+
+#[test]
+fn the_output_of_a_program_is_limited_but_not_its_other_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let run = |script| {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).current_dir(&directory);
+        let limits = Limits::of(Duration::from_secs(60));
+        run_limited(&mut command, limits, &directory.path().join("output"), &Stop::default()).unwrap()
+    };
+    // The files are sparse.
+    assert!(run("dd if=/dev/zero of=large bs=1000 seek=300000 count=1").succeeded());
+    assert!(run("dd if=/dev/zero of=output bs=1000 seek=100001 count=1 && exec sleep 100").status.is_none());
+}
