@@ -39,7 +39,7 @@ use crate::error::{
 };
 use crate::report::{
     ConfChangeError, ConfChangeRefusal, DroppedRead, Proposal, ReadError, ReadMode, RoleKind, SnapshotStatus,
-    SoftState, TransferEnd,
+    SoftState, Standing, TransferEnd,
 };
 use crate::storage::Storage;
 use crate::trace::{Ids, debug, info};
@@ -311,7 +311,8 @@ impl<S: Storage> Raft<S> {
         let Raft { common, role: Role::Follower(follower) } = self else {
             return Err(SnapshotRequestError::NotAFollower);
         };
-        if covers_log {
+        // Without full standing the node needs a fence, and none of its acknowledgements count.
+        if covers_log && common.standing() == Standing::Full {
             common.log.request_covering_snapshot();
         } else {
             common.log.request_snapshot();

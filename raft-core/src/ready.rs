@@ -201,7 +201,7 @@ impl ReadyState {
         !common.outbox.is_empty()
             || common.log.has_unwritten()
             || committed != self.hard_state.commit
-            || (committed > common.log.delivered() && !common.log.to_apply().is_empty())
+            || (common.may_apply() && !common.log.to_apply().is_empty())
             || (common.election.is_changed() && self.differs_from(raft))
     }
 
@@ -228,6 +228,7 @@ impl ReadyState {
                 ready.rewrites_entries = raft.common.log.rewrites_entries();
             }
         }
+        let reported = self.hard_state.commit;
         let promised = raft.common.election.is_changed() && self.report_state(raft, ready);
         let common = &mut raft.common;
         // A node that doesn't know of any committed entry takes its cluster for a new one.
@@ -236,7 +237,7 @@ impl ReadyState {
             ready.hard_state = Some(HardState { commit: common.log.committed(), ..self.hard_state });
             self.hard_state.commit = common.log.committed();
         }
-        let commits_change = common.log.committed() > common.log.delivered()
+        let commits_change = common.may_apply()
             && common.log.hand_out_committed(&mut ready.committed_entries).unwrap_or_else(|error| {
                 common.storage_failed(&error);
                 ready.storage_error = Some(error);
@@ -267,6 +268,9 @@ impl ReadyState {
             // An earlier `Ready` may have had this commit index, and the caller may have skipped that write.
             (ready.hard_state, ready.must_sync, ready.commits_change) = (Some(self.hard_state), true, true);
             common.log.on_commit_handed_out(self.number);
+        } else if ready.hard_state.is_some() && common.log.may_withhold_change(reported) {
+            // The leader takes the acknowledgement of a later entry as proof that the change is stored.
+            (ready.must_sync, ready.commits_change) = (true, true);
         }
     }
 

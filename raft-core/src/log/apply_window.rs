@@ -88,6 +88,10 @@ impl ApplyWindow {
         self.paused || self.awaits_commit_sync()
     }
 
+    pub(crate) fn syncs_changes(&self) -> bool {
+        self.commit_sync != CommitSync::Off
+    }
+
     pub(crate) fn awaits_commit_sync(&self) -> bool {
         self.commit_sync == CommitSync::Awaited
     }
@@ -122,7 +126,7 @@ impl ApplyWindow {
     pub(crate) fn require_sync(&mut self, batch: &mut Entries, committed: Index) -> bool {
         let synced = self.changes.as_ref().map_or(Index::ZERO, |changes| changes.synced);
         let change = batch.iter().position(|entry| entry.index > synced && entry.payload.is_conf_change());
-        let Some(change) = change.filter(|_| self.commit_sync != CommitSync::Off) else { return false };
+        let Some(change) = change.filter(|_| self.syncs_changes()) else { return false };
         self.changes.get_or_insert_default().synced = committed;
         if self.async_writes {
             *batch = batch.slice(..change);

@@ -19,6 +19,21 @@ impl<S: Storage> RaftLog<S> {
         self.apply_window.awaits_commit_sync()
     }
 
+    /// Returns whether a membership change after `known` may be committed but not delivered, so that its
+    /// commit index must be synced now. Doesn't read the storage.
+    #[inline]
+    pub(crate) fn may_withhold_change(&self, known: Index) -> bool {
+        self.committed > self.delivered && self.may_commit_change_after(known.max(self.delivered))
+    }
+
+    #[cold]
+    fn may_commit_change_after(&self, after: Index) -> bool {
+        let mut new = self.tail.from(after.next()).take_while(|entry| entry.index <= self.committed);
+        self.apply_window.syncs_changes()
+            && self.committed > after
+            && (after < self.tail.start().index || new.any(|entry| entry.payload.is_conf_change()))
+    }
+
     /// Returns the range of committed entries that may be handed out to apply now.
     pub(crate) fn to_apply(&self) -> Range<Index> {
         let waits_for_snapshot = self.tail.snapshot().is_some() || !self.snapshot_request.is_zero();

@@ -181,6 +181,18 @@ impl<S: Storage> Common<S> {
         }
     }
 
+    /// Returns whether committed entries may be handed out. A state machine must not be ahead of the durable
+    /// term: after a crash, the node would follow an earlier leader that lacks those entries.
+    #[inline]
+    pub(crate) fn may_apply(&self) -> bool {
+        self.log.committed() > self.log.delivered() && (!self.config.async_writes || self.is_term_durable())
+    }
+
+    #[inline]
+    pub(crate) fn is_term_durable(&self) -> bool {
+        self.durable_term >= self.term()
+    }
+
     /// Returns whether leadership depends on progress, and not only on replies as in etcd.
     pub(crate) fn judges_progress(&self) -> bool {
         self.config.check_quorum_each_tick && !self.election.ignores_gray_failures
@@ -267,7 +279,7 @@ impl<S: Storage> Common<S> {
             term: self.term(),
             body: Body::HeartbeatReply(HeartbeatReply { context }),
         };
-        if self.is_bound() && self.durable_term < self.term() {
+        if self.is_bound() && !self.is_term_durable() {
             self.outbox.held.push(message);
         } else {
             self.dispatch(message);

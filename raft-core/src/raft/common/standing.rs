@@ -174,6 +174,10 @@ impl<S: Storage> Common<S> {
             self.lost = Some(lost.into());
             self.outbox.events().data_loss = Some(lost);
         }
+        if self.log.snapshot_request().is_some() {
+            // A request that covers the log would keep the fence out.
+            self.log.request_snapshot();
+        }
         self.election.provenance = Provenance::Unknown;
         self.set_standing(Standing::CatchingUp);
     }

@@ -305,6 +305,10 @@ impl Leader {
         if self.gave_up_lease || self.transferee.is_some() || !common.config.lease_reads {
             return false;
         }
+        // A pair elects a leader with the vote of an empty node, which has forgotten its promise.
+        if self.change_before(common, common.log.last().index.next()).is_some_and(|it| it.voters.is_pair()) {
+            return false;
+        }
         let margin = u64::from(common.config.lease_drift_ticks).saturating_add(1);
         let until = self.reads.lease.as_ref().map_or(0, |lease| lease.promised_until);
         common.clock.now().saturating_add(margin) < until
