@@ -145,11 +145,11 @@ impl ApplyWindow {
         self.changes.as_ref()?.unapplied.first().copied()
     }
 
-    /// Notes that the caller applies the next membership change. Returns whether there was one.
-    pub(crate) fn on_change_applied(&mut self) -> bool {
+    /// Notes that the caller applies the next membership change. Returns its index.
+    pub(crate) fn on_change_applied(&mut self) -> Option<Index> {
         let next = self.next_change();
         self.forget_changes(next.unwrap_or_default());
-        next.is_some()
+        next
     }
 
     #[inline]

@@ -103,9 +103,8 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Notes that the caller applies the next membership change that was handed out. Returns whether there
-    /// was one.
-    pub(crate) fn on_change_applied(&mut self) -> bool {
+    /// Notes that the caller applies the next membership change that was handed out. Returns its index.
+    pub(crate) fn on_change_applied(&mut self) -> Option<Index> {
         self.apply_window.on_change_applied()
     }
 

@@ -45,13 +45,14 @@ impl<S: Storage> RaftLog<S> {
         self.find(range, visit).map(|_| ())
     }
 
-    /// Returns the last membership change among the last `count` applied entries, as far as the log still has
+    /// Returns the last membership change among the `count` entries up to `last`, as far as the log still has
     /// them.
-    pub(crate) fn last_applied_change(
+    pub(crate) fn last_change(
         &self,
+        last: Index,
         count: u64,
     ) -> Result<Option<(Index, ConfChangeV2)>, StorageError> {
-        let end = self.applied.next();
+        let end = last.next();
         let first = self.first_index()?.max(Index::new(end.get().saturating_sub(count)));
         let mut last = None;
         self.for_each_conf_change(first..end, |index, change| last = Some((index, change)))?;

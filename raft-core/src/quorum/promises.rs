@@ -14,7 +14,8 @@
 //!
 //! New voters can leave a configuration without a quorum that has full standing. The *previous* voters then
 //! elect a leader and commit the fences, as they would if they were slow to apply the change. That is safe
-//! until the log holds the next change.
+//! until the log holds the next change. A joint configuration names them. Otherwise they are all voters but
+//! the *newest*, which the last change has added, and which a restarted node looks up in its log.
 //!
 //! # The exception
 //!
@@ -30,13 +31,13 @@
 
 use raft_proto::NodeId;
 
-use super::{JointQuorum, MajorityQuorum, VoteResult};
+use super::{JointQuorum, VoteResult};
 
 /// The voters that count for an election or for a fence.
 #[derive(Debug)]
 pub(crate) struct Electorate<'a> {
-    /// The voters before the last change, if they are known.
-    pub(crate) previous: Option<&'a MajorityQuorum>,
+    /// The voter that the last change has added, if it is known and the number of voters is even.
+    pub(crate) newest: Option<NodeId>,
     /// The voters of the configuration that the node uses.
     pub(crate) present: &'a JointQuorum,
     /// The voters after a change that is in the log, but isn't applied yet.
@@ -46,13 +47,20 @@ pub(crate) struct Electorate<'a> {
 impl Electorate<'_> {
     /// Returns whether enough voters with full standing support a candidate or the fence of a leader.
     pub(crate) fn supports(&self, leader: NodeId, counts: impl Fn(NodeId) -> bool) -> bool {
-        let is_quorum =
-            |voters: &MajorityQuorum| voters.vote_result(|id| Some(counts(id))) == VoteResult::Won;
         match self.next {
             Some(next) if next.is_pair() && !next.is_quorum(&counts) => false,
             Some(_) => self.present.is_quorum(&counts),
             None if self.present.is_pair() => self.present.contains(leader) && counts(leader),
-            None => self.present.is_quorum(&counts) || self.previous.is_some_and(is_quorum),
+            None => self.present.is_quorum(&counts) || self.has_previous_quorum(counts),
         }
+    }
+
+    #[cold]
+    fn has_previous_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        if self.present.is_joint() {
+            return self.present.outgoing.vote_result(|id| Some(counts(id))) == VoteResult::Won;
+        }
+        // Half of an even number is a majority of one fewer.
+        self.newest.is_some_and(|newest| self.present.is_blocking(|id| id != newest && counts(id)))
     }
 }

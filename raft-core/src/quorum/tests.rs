@@ -307,6 +307,21 @@ fn the_quorums_of_neighbouring_configurations_meet() {
     }
 }
 
+/// The proof assumes this too, even if the newest voter was a voter before.
+#[test]
+fn the_quorums_without_the_newest_voter_meet_those_before_and_after_its_addition() {
+    for voters in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 5, 6]] {
+        let (present, before) = (joint(voters, &[]), joint(&voters[1..], &[]));
+        let electorate = Electorate { newest: Some(id(1)), present: &present, next: None };
+        let supports = |set: u64| electorate.supports(id(2), |id| meet(set, bit(id)));
+        for set in 0..1 << voters.len() {
+            assert!(supports(set) || !present.is_quorum(|id| meet(set, bit(id))));
+            assert_eq!(supports(set), before.is_quorum(|id| meet(set, bit(id))));
+            assert!(!(supports(set) && supports(!set)));
+        }
+    }
+}
+
 /// The page of the lab follows the same table.
 #[test]
 fn voters_decide_as_in_the_table() {
@@ -317,8 +332,7 @@ fn voters_decide_as_in_the_table() {
         let columns: Vec<_> = line.split_whitespace().collect();
         let [voters, outgoing, agree, lost, age, decide] = columns[..] else { panic!("{line}") };
         let present = joint(&nodes(voters), &nodes(outgoing));
-        let previous = present.is_joint().then_some(&present.outgoing);
-        let electorate = Electorate { previous, present: &present, next: None };
+        let electorate = Electorate { newest: None, present: &present, next: None };
         let wins = |leader| electorate.supports(leader, |id| has(agree, id) && !has(lost, id));
         let founds = age == "new" && present.voters().all(|id| has(agree, id));
         let decided = founds || present.is_quorum(|id| has(agree, id)) && present.voters().any(wins);

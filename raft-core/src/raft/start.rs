@@ -33,7 +33,7 @@ impl<S: Storage> Raft<S> {
         if membership.is_empty() && log.lacks_first_configuration()? {
             log.request_snapshot();
         }
-        if let Ok(Some((index, change))) = log.last_applied_change(CHECKED_ENTRIES)
+        if let Ok(Some((index, change))) = log.last_change(log.applied(), CHECKED_ENTRIES)
             && membership.apply(&change).is_ok_and(|next| next != membership)
         {
             return Err(StartError::OutdatedConfState { index });
@@ -55,7 +55,7 @@ impl<S: Storage> Raft<S> {
             lost: None,
             next_read: rng.next().max(1),
             election: ElectionState::new(initial.hard_state, standing),
-            membership: History::new(membership, log.applied()),
+            membership: History::new(membership, log.applied(), log.last().index),
             log,
             outbox: Outbox::default(),
             clock,

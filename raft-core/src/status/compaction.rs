@@ -15,10 +15,22 @@ pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_
     let index = peers
         .filter(|(id, _)| *id != raft.common.id())
         .filter_map(|(_, peer)| continues_after(raft, peer))
+        .chain(before_addition(raft, compacted))
         // A peer that the log no longer serves needs a snapshot in any case.
         .filter(|index| *index >= compacted && limit.since(*index) <= max_lag)
         .fold(limit, Index::min);
     (index > compacted).then_some(index)
+}
+
+/// Returns the index before the change that has added the newest voter, while a restart may need it: until
+/// the new voters have committed an entry, and on a leader until that voter has caught up.
+fn before_addition<S: Storage>(raft: &Raft<S>, compacted: Index) -> Option<Index> {
+    let addition = raft.common.membership.addition().filter(|_| !raft.common.election.trusts_peers)?;
+    let is_needed = match (raft.leader(), addition.voter) {
+        (Some(leader), Some(voter)) => !leader.progress.is_full(voter),
+        _ => raft.common.log.committed() <= addition.tail,
+    };
+    is_needed.then(|| addition.voter.map_or(compacted, |_| addition.index.prev()))
 }
 
 /// Returns the index after which a peer needs the log, or `None` if the peer is unresponsive.

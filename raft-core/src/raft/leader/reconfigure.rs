@@ -42,7 +42,8 @@ pub(super) fn admit<S: Storage>(
     };
     // Without validation, this rule presumes more, but still applies: no caller can know which voters have
     // caught up.
-    let catching_up = next.ok().and_then(|next| check_caught_up(common, leader, &next).err());
+    let next = next.ok().filter(|next| common.membership.is_changed_by(change, next));
+    let catching_up = next.and_then(|next| check_caught_up(common, leader, &next).err());
     match refusal.filter(|_| !common.config.disable_conf_change_validation).or(catching_up) {
         Some(refusal) => {
             debug!(common.trace, "membership change refused", "index" => index, "why" => refusal);
@@ -64,15 +65,14 @@ fn check_caught_up<S: Storage>(
     next: &Configuration,
 ) -> Result<(), ConfChangeRefusal> {
     let (voters, next, progress) = (common.membership.voters(), next.voters(), &leader.progress);
-    if next == voters || common.election.trusts_peers {
+    if common.election.trusts_peers {
         return Ok(());
     }
-    // Without validation, voters that haven't accepted anything in this term are presumed to have full
-    // standing. Once a quorum has, the next voters need more than a presumption.
-    let is_presumed = common.config.disable_conf_change_validation
-        && progress.iter().all(|(_, peer)| peer.promises() != Promises::Provisional);
-    let is_known = leader.has_committed_in_term(common);
-    if is_presumed && (!is_known || next.is_blocking(|id| progress.is_full(id))) {
+    // Without validation, a new leader needn't wait for its first commit, so it presumes full standing.
+    if common.config.disable_conf_change_validation
+        && !leader.has_committed_in_term(common)
+        && progress.iter().all(|(_, peer)| peer.promises() != Promises::Provisional)
+    {
         return Ok(());
     }
     let can_commit = voters.is_quorum(|id| leader.is_active(common, id) && progress.is_full(id));
@@ -97,8 +97,9 @@ impl Leader {
     ) {
         self.pending_conf_index = index;
         let change = entries.iter().rev().find_map(|entry| entry.payload.as_conf_change());
-        if let Some(Ok(next)) = change.map(|change| common.membership.apply(&change))
-            && next.voters() != common.membership.voters()
+        if let Some(change) = change
+            && let Ok(next) = common.membership.apply(&change)
+            && common.membership.is_changed_by(&change, &next)
             && !common.election.trusts_peers
         {
             self.voter_change = Some(Box::new(PendingChange { index, voters: next.voters().clone() }));
