@@ -67,10 +67,8 @@ pub(crate) struct Progress {
     promises: Promises,
     /// Whether the window was lowered below the number of messages in flight, and is still exceeded.
     draining: bool,
-    /// Whether the match index has grown since the last quorum check.
-    pub(crate) has_advanced: bool,
-    /// Whether the peer's last answer since that check says that it is writing or catching up.
-    pub(crate) is_busy: bool,
+    /// Whether the match index has grown since the last survey began, or a snapshot was being taken for it.
+    pub(crate) is_served: bool,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
     /// How the transfer of a requested snapshot ended, while earlier requests may still be in flight.
@@ -132,8 +130,7 @@ impl Progress {
             max_bytes: window.bytes,
             promises: Promises::Unknown,
             draining: false,
-            has_advanced: false,
-            is_busy: false,
+            is_served: false,
             has_retried: false,
             snapshot_end: None,
             log_reads: LogReads::Succeed,
@@ -208,7 +205,6 @@ impl Progress {
 
     /// Starts the election timeout until the next quorum check.
     pub(crate) fn begin_period(&mut self) {
-        (self.has_advanced, self.is_busy) = (false, false);
         self.log_reads = match self.log_reads {
             LogReads::Succeed => return,
             LogReads::Fail => LogReads::StillFail,
@@ -339,7 +335,7 @@ impl Progress {
         let advanced = index > self.match_index;
         if advanced {
             self.match_index = index;
-            self.has_advanced = true;
+            self.is_served = true;
             self.paused = false;
         }
         self.next_index = self.next_index.max(index.next());

@@ -136,22 +136,11 @@ impl<S: Storage> Raft<S> {
             info!(self.common.trace, "election timeout", "ticks" => self.common.clock.election_elapsed(),
                 "term" => self.common.term());
             let term = self.common.term();
-            let must_yield = match &self.role {
-                // Otherwise two nodes that can't commit could replace each other forever.
-                Role::Follower(follower) => follower.leader.is_some() && self.common.has_given_way(),
-                // Its calls have kept restarting the timers of its voters.
-                Role::Candidate(candidate) => candidate.holds_roll_call() && self.common.backoff_factor() > 1,
-                Role::Leader(_) => false,
-            };
-            // Each campaign restarts the timers of its voters, even if it can never win.
-            let won_pre_vote = self.common.config.pre_vote
-                && self.common.elections_keep_failing()
-                && matches!(&self.role, Role::Candidate(candidate) if candidate.ballot() == Ballot::Vote);
-            if won_pre_vote || self.common.durable_term < term {
-                self.common.back_off();
+            if self.common.is_casting_vote() && self.soft_state().leader.is_none() {
+                return self.common.clock.restart_election();
             }
-            if must_yield {
-                return self.become_next(Next::Follow { term, leader: None, timer: Timer::Yield });
+            if self.common.keeps_yielding() {
+                return self.become_next(Next::Follow { term, leader: None, timer: Timer::Restart });
             }
             // The caller may have set a timeout shorter than any random one, so the leader may still be
             // active.
@@ -459,10 +448,9 @@ impl<S: Storage> Raft<S> {
                     Timer::Restart => common.clock.restart(&mut common.rng),
                     Timer::End => common.clock.end_election_timeout(),
                     Timer::Keep => {}
-                    Timer::Yield => {
-                        let ticks = common.clock.election_ticks().saturating_mul(common.backoff_factor());
-                        common.clock.postpone_election(ticks);
-                    }
+                }
+                if leader.is_some() {
+                    common.election.deferred_ticks = 0;
                 }
                 Role::Follower(Follower::of(leader))
             }
@@ -475,7 +463,6 @@ impl<S: Storage> Raft<S> {
                 common.election.enter(common.term().next());
                 common.election.vote_for(common.id());
                 common.clock.restart(&mut common.rng);
-                common.await_election();
                 Role::Candidate(Candidate::campaign(common, Ballot::Vote, common.term(), by_transfer))
             }
             Next::Lead => {

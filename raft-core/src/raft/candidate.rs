@@ -46,6 +46,16 @@ pub(crate) struct Candidate {
     pub(crate) timed_out: bool,
     /// `None` unless the votes are enough, but have to be confirmed.
     roll_call: Option<Box<RollCall>>,
+    /// `None` during the first election timeout.
+    extra_time: Option<Box<ExtraTime>>,
+}
+
+/// The further timeouts for which a candidate that has backed off waits for votes. It sends pre-votes
+/// meanwhile. Their replies follow the votes, so once a quorum has replied, the missing votes are lost.
+#[derive(Clone, Debug, Default, Hash)]
+struct ExtraTime {
+    timeouts: u32,
+    replied: Vec<NodeId>,
 }
 
 impl Candidate {
@@ -59,6 +69,7 @@ impl Candidate {
     ) -> Candidate {
         let request = RequestVote { last: common.log.last(), by_transfer, priority: common.config.priority };
         let me = common.id();
+        common.election.deferred_ticks = 0;
         // Taken out while the messages are sent, because `common` can't be borrowed twice. Sending doesn't
         // need it.
         let membership = core::mem::take(&mut common.membership);
@@ -77,7 +88,7 @@ impl Candidate {
             }
         }
         common.membership = membership;
-        Candidate { ballot, votes: Vec::new(), timed_out: false, roll_call: None }
+        Candidate { ballot, votes: Vec::new(), timed_out: false, roll_call: None, extra_time: None }
     }
 
     pub(crate) fn ballot(&self) -> Ballot {
@@ -123,11 +134,31 @@ impl Candidate {
         {
             roll_call.repeat(common);
         }
-        times_out && common.check_electable().is_ok()
+        times_out && common.check_electable().is_ok() && !self.extend(common)
     }
 
-    pub(crate) fn holds_roll_call(&self) -> bool {
-        self.roll_call.is_some()
+    /// Waits for another timeout if votes may still be in flight. Returns whether it does.
+    fn extend<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
+        let timeouts = self.extra_time.as_ref().map_or(1, |extra| extra.timeouts);
+        let waits = self.ballot == Ballot::Vote && self.roll_call.is_none() && !common.is_casting_vote();
+        if !waits || timeouts >= common.backoff_factor() || self.has_quorum_replied(common) {
+            return false;
+        }
+        self.extra_time.get_or_insert_default().timeouts = timeouts.saturating_add(1);
+        common.clock.restart_election();
+        let request =
+            RequestVote { last: common.log.last(), by_transfer: false, priority: common.config.priority };
+        let others: Vec<NodeId> =
+            common.membership.voters().voters().filter(|id| *id != common.id()).collect();
+        others
+            .into_iter()
+            .for_each(|to| common.send_in_term(to, common.term().next(), Body::PreVote(request)));
+        true
+    }
+
+    fn has_quorum_replied<S: Storage>(&self, common: &Common<S>) -> bool {
+        let Some(extra) = &self.extra_time else { return false };
+        common.membership.voters().is_quorum(|id| id == common.id() || extra.replied.contains(&id))
     }
 
     /// Returns the first tick at which something may be due.
@@ -158,8 +189,13 @@ impl Candidate {
             if ballot == Ballot::Vote {
                 common.on_late_message(from);
                 common.back_off();
+            } else if let Some(extra) = self.extra_time.as_mut().filter(|it| !it.replied.contains(&from)) {
+                extra.replied.push(from);
             }
             return Next::Stay;
+        }
+        if self.extra_time.is_some() {
+            common.on_late_message(from);
         }
         if let VoteReply::Refused { commit } = reply {
             tell_commit(common, from, term, commit);
@@ -210,7 +246,7 @@ impl Candidate {
 
     /// Leads, or holds a roll call first.
     fn on_enough_votes<S: Storage>(&mut self, common: &mut Common<S>, tally: Tally) -> Next {
-        if tally == Tally::Elected && !common.may_have_lost_a_disk() {
+        if tally == Tally::Elected && !common.may_have_lost_a_disk() && !common.has_lost_quorum() {
             return Next::Lead;
         }
         // Late votes can arrive before this node's own is durable.

@@ -95,7 +95,6 @@ impl Clock {
 
     pub(crate) fn set_election_timeout(&mut self, ticks: u32) {
         self.election_timeout = ticks;
-        self.election_since = self.election_since.min(self.now);
         self.wake();
     }
 
@@ -117,12 +116,6 @@ impl Clock {
     /// Restarts the election timer, with the same timeout.
     pub(crate) fn restart_election(&mut self) {
         self.election_since = self.now;
-    }
-
-    /// Lets the election timer start only after `ticks`. No leader must be known.
-    pub(crate) fn postpone_election(&mut self, ticks: u32) {
-        self.election_since = self.now.saturating_add(u64::from(ticks));
-        self.wake();
     }
 
     /// Returns the tick at which the node campaigns.

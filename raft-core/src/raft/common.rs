@@ -3,11 +3,12 @@
 mod backoff;
 mod diagnostics;
 mod election_state;
-mod groups;
 mod standing;
+mod survey;
 mod vote_check;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
@@ -30,7 +31,7 @@ use crate::trace::{Trace, debug, trace};
 use backoff::Backoff;
 pub(crate) use diagnostics::{Diagnostics, NoSnapshot};
 pub(crate) use election_state::ElectionState;
-pub(crate) use groups::Groups;
+pub(crate) use survey::Survey;
 
 /// The maximum number of reads that may wait on a node.
 pub(crate) const MAX_PENDING_READS: usize = 65_536;
@@ -38,9 +39,20 @@ pub(crate) const MAX_PENDING_READS: usize = 65_536;
 /// Marks the number of a round of heartbeats on which no lease depends.
 pub(crate) const WITHOUT_PROMISE: u64 = 1 << 63;
 
-/// The context of a heartbeat that asks whether the follower is writing or catching up. If so, the reply has
-/// one more byte. It is shorter than the number of a round, and asks for no promise.
-pub(crate) const BUSY_QUERY: &[u8] = b"\xffBUSY";
+/// The context with which a stalled leader of 0.1.1 asks whether the follower is writing. Unless the reply
+/// has one more byte, that leader steps down.
+const BUSY_QUERY: &[u8] = b"\xffBUSY";
+
+/// The commit group of each node.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Groups(pub(crate) BTreeMap<NodeId, u64>);
+
+impl Groups {
+    /// Returns the group of a node, or zero if it has none.
+    pub(crate) fn of(&self, id: NodeId) -> u64 {
+        self.0.get(&id).copied().unwrap_or_default()
+    }
+}
 
 /// The state of a node that doesn't depend on its role.
 #[derive(Clone, Debug)]
@@ -102,8 +114,6 @@ pub(crate) enum Timer {
     /// refused vote requests restarted it too, a candidate that can't win would keep the others from
     /// campaigning.
     Keep,
-    /// It restarts late, so that the others campaign first. The node has failed to commit or to win.
-    Yield,
 }
 
 /// Hashes the state for [`RawNode::hash_state`](crate::RawNode::hash_state).
@@ -257,10 +267,9 @@ impl<S: Storage> Common<S> {
         self.outbox.push_heartbeat(|| Message { from, to, term, body: Body::Heartbeat(heartbeat()) });
     }
 
-    /// Handles the query of a stalled leader. Returns whether this node is writing or waits for a snapshot.
+    /// Returns whether this node is writing or waits for a snapshot.
     #[cold]
-    fn on_busy_query(&mut self, leader: NodeId) -> bool {
-        self.announce_group(leader);
+    fn is_busy(&self) -> bool {
         self.log.is_writing() || self.log.is_frozen(self.term())
     }
 
@@ -269,7 +278,7 @@ impl<S: Storage> Common<S> {
     #[inline]
     pub(crate) fn answer_heartbeat(&mut self, to: NodeId, mut context: Bytes) {
         if !context.is_empty()
-            && (self.standing() != Standing::Full || (context == BUSY_QUERY && self.on_busy_query(to)))
+            && (self.standing() != Standing::Full || (context == BUSY_QUERY && self.is_busy()))
         {
             context = provisional(&context);
         }

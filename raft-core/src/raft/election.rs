@@ -44,6 +44,9 @@ pub(crate) fn on_request<S: Storage>(
     if ballot == Ballot::Vote && common.vote() == Some(from) && request.last.index.is_zero() {
         return common.count_dropped();
     }
+    if ballot == Ballot::PreVote && common.is_casting_vote() {
+        return common.count_dropped();
+    }
     // The gate drops requests of a higher term while a lease may rely on this node. But the node may have
     // entered this term before the request arrived.
     let bound = common.is_bound() && !request.by_transfer;
@@ -69,11 +72,8 @@ pub(crate) fn on_request<S: Storage>(
     common.send_in_term(from, term, reply(ballot, vote));
     if ballot == Ballot::Vote {
         info!(common.trace, "vote granted", "to" => from, "term" => term);
-        common.clock.restart_election();
+        common.defer_campaign();
         common.election.vote_for(from);
-        if leader.is_none() {
-            common.await_election();
-        }
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) struct Follower {
     /// Reads that were forwarded to the leader. `None` until there is one.
     reads: Option<Box<ForwardedReads>>,
     catch_up: CatchUp,
+    /// A frozen log grows all the same until this index is committed.
+    thawed_until: Index,
 }
 
 /// Reads that were forwarded to the leader, oldest first.
@@ -66,8 +68,7 @@ impl Follower {
             // A term has one leader (§5.2). So this is either the first contact with it, or the caller made
             // the node forget it in the meantime.
             self.leader = Some(leader);
-            // The election timer may have been postponed.
-            common.clock.wake();
+            common.election.deferred_ticks = 0;
             common.election.mark_changed();
             info!(common.trace, "leader found", "leader" => leader, "term" => common.term());
         }
@@ -83,7 +84,7 @@ impl Follower {
         plan: AppendPlan,
     ) {
         self.on_leader_contact(common, from);
-        if common.log.is_frozen(common.term()) {
+        if common.log.is_frozen(common.term()) && common.log.committed() >= self.thawed_until {
             return;
         }
         let accepted = match plan {
@@ -148,6 +149,12 @@ impl Follower {
         common.answer_heartbeat(from, core::mem::take(&mut heartbeat.context));
         common.ask_for_snapshot(from);
         self.catch_up.proceed(common, from);
+    }
+
+    /// Notes that the leader is stalled. If this log is frozen at an entry that isn't committed, that entry
+    /// may need a voter that waits for a later one, its fence.
+    pub(crate) fn on_leader_stalled<S: Storage>(&mut self, common: &Common<S>) {
+        self.thawed_until = common.log.committed().next().min(common.log.last().index);
     }
 
     /// Handles InstallSnapshot (§7).

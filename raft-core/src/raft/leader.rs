@@ -245,6 +245,9 @@ impl Leader {
             let silent = |id: &NodeId| *id != me && self.progress.get(*id).is_some_and(is_silent);
             let silent: Vec<NodeId> = common.membership.voters().voters().filter(silent).collect();
             info!(common.trace, "quorum lost", "term" => common.term(), "silent" => Ids(&silent));
+            if !self.has_committed_in_term(common) {
+                common.on_quorum_lost();
+            }
             return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
         }
         if period_over {
@@ -252,7 +255,7 @@ impl Leader {
                 info!(common.trace, "no progress: giving way", "term" => common.term(),
                     "commit" => common.log.committed(), "durable" => common.log.durable());
                 common.give_way();
-                return Next::Follow { term: common.term(), leader: None, timer: Timer::Yield };
+                return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
             }
             for (id, peer) in self.progress.iter_mut() {
                 peer.begin_period();
@@ -267,9 +270,6 @@ impl Leader {
             self.queue_heartbeats(common);
             // A joint configuration may have waited for a quorum to answer.
             self.leave_joint_if_due(common);
-            if self.is_stalled() {
-                self.query_voters(common);
-            }
         }
         Next::Stay
     }

@@ -9,16 +9,19 @@
 //! | 1 | the text `RAFTNOT`, then the kind in the upper half of a byte and its flags in the lower half |
 //! | 2, 3 | the incarnations of the candidate and of the voter, or zero; with a commit, the term and zero |
 //! | 4, 5 | the term and the index of a log position, or zero |
+//!
+//! In a survey, words 2 to 5 are the first four fields of [`Route`].
 
 use bytes::Bytes;
-use raft_proto::{Index, LogPosition, Term};
+use raft_proto::{Index, LogPosition, NodeId, Term};
 
 const LEN: usize = 48;
 const MARK: u64 = u64::from_be_bytes(*b"RAFTNOT\0");
 const CALL: u64 = 0x10;
 const CONFIRMATION: u64 = 0x20;
 const COMMIT: u64 = 0x30;
-const REACHABLE: u64 = 0x40;
+// Nodes of 0.1.1 use 0x40.
+const SURVEY: u64 = 0x50;
 
 /// The contents of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +32,22 @@ pub(crate) enum Note {
     Confirmation(Confirmation),
     /// The last entry that a candidate knows to be committed, and the candidate's term.
     Commit(LogPosition, Term),
-    /// A voter outside the leader's commit group is up: the sender, or one that has contacted the sender.
-    Reachable,
+    /// A node finds out whether two others work and reach each other.
+    Survey(Route),
+}
+
+/// The note of a survey, which travels from its origin through a hub to a voter, and back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    pub(crate) origin: NodeId,
+    pub(crate) voter: NodeId,
+    /// The origin's tick at which the survey began.
+    pub(crate) began: u64,
+    /// The highest commit index on the way. No node adopts it.
+    pub(crate) commit: Index,
+    pub(crate) origin_leads: bool,
+    /// Whether the note has reached the voter.
+    pub(crate) returns: bool,
 }
 
 /// A request in a [roll call](super::roll_call).
@@ -84,7 +101,7 @@ impl Note {
                 is_full: context.len() == LEN,
                 is_founder: true,
             }),
-            note @ (Note::Confirmation(_) | Note::Commit(..) | Note::Reachable) => note,
+            note @ (Note::Confirmation(_) | Note::Commit(..) | Note::Survey(_)) => note,
         })
     }
 
@@ -108,7 +125,14 @@ impl Note {
                 is_founder: three,
             })),
             COMMIT => Some(Note::Commit(position, Term::new(candidate))),
-            REACHABLE => Some(Note::Reachable),
+            SURVEY => Some(Note::Survey(Route {
+                origin: NodeId::new(candidate)?,
+                voter: NodeId::new(voter)?,
+                began: term,
+                commit: position.index,
+                origin_leads: one,
+                returns: two,
+            })),
             _ => None,
         }
     }
@@ -133,7 +157,10 @@ impl Note {
                 (CONFIRMATION, [is_second, is_full, is_founder], candidate, voter, LogPosition::ZERO)
             }
             Note::Commit(position, term) => (COMMIT, [false; 3], term.get(), 0, position),
-            Note::Reachable => (REACHABLE, [false; 3], 0, 0, LogPosition::ZERO),
+            Note::Survey(Route { origin, voter, began, commit, origin_leads, returns }) => {
+                let words = LogPosition::new(Term::new(began), commit);
+                (SURVEY, [origin_leads, returns, false], origin.get(), voter.get(), words)
+            }
         };
         let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;
         let words = [first, kind, candidate, voter, position.term.get(), position.index.get()];

@@ -92,15 +92,15 @@ impl<S: Storage> Raft<S> {
         };
         let Some(note) = note else { return self.step_rare(message) };
         match term_gate::validate(self.common.id(), &self.common.membership, message) {
-            // The sender may have become a member by the change that it reports.
-            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(..)) => {}
+            // The sender may have become a member by a change that this node hasn't applied.
+            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(..) | Note::Survey(_)) => {}
             Err(error) => return self.refuse(message, error),
             Ok(()) => {}
         }
         let Raft { common, role } = self;
         let mut next = Next::Stay;
         match (note, role) {
-            (Note::Call(call), Role::Follower(_)) => {
+            (Note::Call(call), Role::Follower(_) | Role::Candidate(_)) => {
                 roll_call::on_call(common, message.from, message.term, call)
             }
             (Note::Confirmation(reply), Role::Candidate(candidate)) if message.term == common.term() => {
@@ -116,13 +116,15 @@ impl<S: Storage> Raft<S> {
                 next = candidate.on_commit(common, commit)
             }
             (Note::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
-            (Note::Reachable, Role::Follower(follower)) if message.term == common.term() => {
-                common.report_group(message.from, follower.leader);
+            (Note::Survey(route), role) if route.origin != common.id() => {
+                if let Role::Follower(follower) = role {
+                    follower.on_leader_stalled(common);
+                }
+                common.pass_on(message.from, message.term, route);
             }
-            (Note::Reachable, Role::Leader(leader)) => leader.on_group_reachable(),
-            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..) | Note::Reachable, _) => {
-                common.count_dropped()
-            }
+            (Note::Survey(route), Role::Leader(leader)) => leader.on_survey_return(message.from, route),
+            (Note::Survey(route), _) => common.on_survey_return(message.from, route),
+            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..), _) => common.count_dropped(),
         }
         self.become_next(next);
         Ok(())
@@ -186,9 +188,6 @@ impl<S: Storage> Raft<S> {
                 debug!(self.common.trace, "message dropped", "kind" => message.body.name(),
                     "from" => message.from, "term" => message.term, "why" => why);
                 self.common.count_dropped();
-                if let (term_gate::Dropped::InLease, Role::Follower(follower)) = (why, &self.role) {
-                    self.common.report_group(message.from, follower.leader);
-                }
                 return Ok(());
             }
         };
@@ -273,9 +272,6 @@ impl<S: Storage> Raft<S> {
                 election::on_request(common, leader, Ballot::PreVote, from, term, *request);
             }
             (Prepared::Plain(Body::RequestVoteReply(reply)), Role::Candidate(candidate)) => {
-                if candidate.ballot() == Ballot::Vote && common.is_in_extra_time() {
-                    common.on_late_message(from);
-                }
                 let next = candidate.on_reply(common, Ballot::Vote, from, term, *reply);
                 self.become_next(next);
             }

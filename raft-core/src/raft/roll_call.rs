@@ -154,7 +154,7 @@ pub(crate) fn on_call<S: Storage>(common: &mut Common<S>, from: NodeId, term: Te
     if !election::accepts_log(common, call.last) {
         return common.count_dropped();
     }
-    common.clock.restart_election();
+    common.defer_campaign();
     let reply = confirmation(common, call.candidate, common.votes_fully(call.last), call.voter.is_some());
     let body = Body::HeartbeatReply(HeartbeatReply { context: Note::Confirmation(reply).encode() });
     // A late vote can cause a call before the present one is durable.

@@ -157,46 +157,80 @@ fn a_leader_stays_if_the_voters_before_and_after_a_committed_change_need_it() {
     assert_eq!(ticks_in_office(&mut cluster), 200);
 }
 
-/// Node 1 has the longest log and the shortest timeout, so it would win every election.
-#[test]
-fn a_leader_that_gave_way_lets_the_others_campaign_first() {
-    let mut cluster = elected(3, |config| config.election_ticks = if config.id == id(1) { 10 } else { 14 });
+/// Node 1 has the longest log and the shortest timeout, so it wins whenever it campaigns.
+fn with_eager_leader() -> Cluster {
+    let mut cluster =
+        elected(3, |config| config.election_ticks = if config.id == id(1) { 10 } else { 1_000 });
     lose_appends(&mut cluster);
-    assert!(ticks_in_office(&mut cluster) < 60);
-    cluster.sent.clear();
-    cluster.ticks(1, 28);
-    assert_eq!(cluster.sent, []);
-    cluster.ticks(1, 12);
-    assert!(cluster.sent.iter().any(is_pre_vote), "it may be the only node that can win");
+    cluster
+}
+
+fn ticks_out_of_office(cluster: &mut Cluster) -> usize {
+    (0..1_000)
+        .take_while(|_| {
+            cluster.round();
+            cluster.role(1) == RoleKind::Follower
+        })
+        .count()
+}
+
+#[test]
+fn a_leader_that_gave_way_lets_the_others_campaign_first_while_they_can_do_without_it() {
+    for (dead, ticks) in [(None, 170..340), (Some(3), 10..40)] {
+        let mut cluster = with_eager_leader();
+        for _ in 0..3 {
+            ticks_in_office(&mut cluster);
+            [2, 3].into_iter().for_each(|n| cluster.restart(n));
+            cluster.elect_among(&[1]);
+        }
+        assert!(ticks_in_office(&mut cluster) + ticks_in_office(&mut cluster) < 400);
+        dead.into_iter().for_each(|n| cluster.crash(n));
+        let waited = ticks_out_of_office(&mut cluster);
+        assert!(ticks.contains(&waited), "{waited}");
+    }
 }
 
 /// Otherwise two such nodes with short timeouts would replace each other forever.
 #[test]
 fn a_leader_that_gave_way_lets_the_others_replace_a_successor_that_commits_nothing() {
-    let mut cluster = elected(3, |_| {});
-    lose_appends(&mut cluster);
+    let mut cluster = with_eager_leader();
     assert!(ticks_in_office(&mut cluster) < 60);
-    cluster.isolate(1);
     cluster.step(message(2, 1, 2, heartbeat(0))).unwrap();
-    cluster.ticks(1, 39);
-    assert_eq!(cluster.role(1), RoleKind::Follower);
-    cluster.ticks(1, 21);
-    assert_eq!(cluster.role(1), RoleKind::PreCandidate);
+    assert!((29..60).contains(&ticks_out_of_office(&mut cluster)));
 }
 
 #[test]
 fn a_leader_that_is_elected_again_waits_longer_until_it_has_committed() {
-    let mut cluster = elected(3, |_| {});
-    cluster.crash(3);
-    lose_appends(&mut cluster);
+    let mut cluster = with_eager_leader();
     for timeouts in [5, 8, 14] {
         assert_eq!(ticks_in_office(&mut cluster).div_ceil(10), timeouts);
+        [2, 3].into_iter().for_each(|n| cluster.restart(n));
         cluster.elect_among(&[1]);
     }
     cluster.heal();
     cluster.rounds(10);
     lose_appends(&mut cluster);
     assert_eq!(ticks_in_office(&mut cluster).div_ceil(10), 5);
+}
+
+#[test]
+fn a_leader_gives_way_neither_to_dead_voters_nor_to_those_that_cannot_reach_each_other() {
+    let faults: [fn(&mut Cluster); 2] = [|cluster| cluster.crash(3), |cluster| cluster.cut_link(2, 3)];
+    for fault in faults {
+        let mut cluster = elected(3, |_| {});
+        fault(&mut cluster);
+        lose_appends(&mut cluster);
+        assert_eq!(ticks_in_office(&mut cluster), 200);
+    }
+}
+
+#[test]
+fn three_of_five_keep_their_leader_although_one_has_a_slow_disk() {
+    let mut cluster = elected(5, |_| {});
+    [4, 5].into_iter().for_each(|n| cluster.crash(n));
+    run_slowly(&mut cluster, &[2], 60, |cluster, now| now < 300 && cluster.propose(1, "x").is_ok());
+    assert_eq!((cluster.leader(), cluster.term(1)), (Some(1), 1));
+    assert!(cluster.applied(1).len() > 150);
 }
 
 #[test]
@@ -230,13 +264,13 @@ fn a_leader_stays_if_every_other_quorum_needs_a_node_that_catches_up() {
     }
 }
 
-/// Node 3 is down, and node 2 lacks 30 entries.
-fn with_lagging_follower(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = elected(3, configure);
-    cluster.isolate(2);
+/// Nodes 2 and 3 lack 30 entries, and node 5 is down. Node 4 could be elected, but would wait as well.
+fn with_lagging_followers(configure: impl Fn(&mut Config)) -> Cluster {
+    let mut cluster = elected(5, configure);
+    [2, 3].into_iter().for_each(|n| cluster.isolate(n));
     (0..30).for_each(|_| _ = cluster.propose(1, "x").unwrap());
     cluster.settle();
-    cluster.crash(3);
+    cluster.crash(5);
     cluster.propose(1, "waits").unwrap();
     cluster.heal();
     cluster
@@ -245,15 +279,15 @@ fn with_lagging_follower(configure: impl Fn(&mut Config)) -> Cluster {
 #[test]
 fn a_leader_stays_while_a_follower_that_it_needs_receives_a_long_log() {
     let mut cluster =
-        with_lagging_follower(|config| (config.max_message_bytes, config.max_inflight_messages) = (0, 1));
-    run_slowly(&mut cluster, &[2], 4, |_, now| now < 300);
+        with_lagging_followers(|config| (config.max_message_bytes, config.max_inflight_messages) = (0, 1));
+    run_slowly(&mut cluster, &[2, 3], 4, |_, now| now < 300);
     assert_eq!((cluster.term(1), cluster.applied(1).len()), (1, 31));
 }
 
 #[test]
 fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
     for (retry, stays) in [(1_000, true), (30, false)] {
-        let mut cluster = with_lagging_follower(|config| config.snapshot_retry_ticks = retry);
+        let mut cluster = with_lagging_followers(|config| config.snapshot_retry_ticks = retry);
         cluster.compact(1);
         cluster.lose_if(is_snapshot);
         assert_eq!(ticks_in_office(&mut cluster) == 200, stays);
@@ -373,17 +407,54 @@ fn a_candidate_waits_longer_after_a_late_vote() {
 }
 
 #[test]
-fn a_voter_waits_longer_after_its_vote_took_an_election_timeout_to_write() {
+fn a_voter_neither_begins_nor_supports_a_campaign_while_it_writes_its_vote() {
     let mut cluster = Cluster::with(3, asynchronous);
     cluster.set_disk(2, Disk::Held);
-    for (t, campaigns) in [(1, true), (2, false)] {
-        cluster.step(message(1, 2, t, request_vote(at(0, 0)))).unwrap();
-        cluster.ticks(2, 19);
-        assert_eq!(cluster.role(2) == RoleKind::PreCandidate, campaigns);
-    }
-    cluster.step(message(1, 2, 2, heartbeat(0))).unwrap();
+    cluster.step(message(1, 2, 1, request_vote(at(0, 0)))).unwrap();
+    cluster.ticks(2, 50);
+    cluster.step(message(3, 2, 2, pre_vote(at(0, 0)))).unwrap();
+    cluster.persist_all(2);
+    assert_eq!(cluster.take_all(), [message(2, 1, 1, granted())]);
     cluster.ticks(2, 19);
-    assert_eq!(cluster.role(2), RoleKind::PreCandidate, "a lost leader is noticed as soon as ever");
+    assert_eq!(cluster.role(2), RoleKind::PreCandidate);
+}
+
+#[test]
+fn a_node_that_wins_and_then_loses_its_quorum_gives_its_voters_a_turn() {
+    let mut cluster =
+        Cluster::with(3, |config| config.election_ticks = if config.id == id(1) { 5 } else { 25 });
+    cluster
+        .lose_if(|message| message.to == id(1) && (is_heartbeat_reply(message) || is_append_reply(message)));
+    cluster.elect_among_others(1);
+}
+
+#[test]
+fn the_backoff_ends_when_the_network_recovers() {
+    for (is_lost, arrives_late) in [
+        (is_append as fn(&Message) -> bool, false),
+        (is_heartbeat_reply, false),
+        (is_vote_reply, false),
+        (is_vote_reply, true),
+    ] {
+        for dead in 1..=3 {
+            let mut cluster = elected(3, |_| {});
+            cluster.restart_as_new_cluster();
+            cluster.lose_if(is_lost);
+            for _ in 0..20 {
+                cluster.rounds(50);
+                let is_old =
+                    |message: &Message| arrives_late && message.term.get() < cluster.term(message.to.get());
+                let old: Vec<Message> =
+                    cluster.sent.iter().filter(|it| is_lost(it) && is_old(it)).cloned().collect();
+                old.into_iter().for_each(|message| cluster.step(message).unwrap());
+            }
+            cluster.heal();
+            cluster.crash(dead);
+            cluster.rounds(60);
+            let leader = cluster.leader().unwrap();
+            assert_eq!(cluster.commit(leader), cluster.last(leader));
+        }
+    }
 }
 
 // -- transfers

@@ -416,3 +416,16 @@ fn followers_without_leases_confirm_reads_but_give_no_lease() {
     cluster.settle();
     assert_eq!(answered(&mut cluster, 1), 1);
 }
+
+/// The pair could elect a leader with the vote of a node that has lost its disk, and with it its promise.
+#[test]
+fn no_lease_is_held_while_a_change_to_two_voters_is_unapplied() {
+    for (voters, holds) in [(3, false), (4, true)] {
+        let mut cluster = Cluster::with(voters, |config| config.lease_reads = true);
+        cluster.elect(1);
+        cluster.read(1, "first", ReadMode::Lease).unwrap();
+        cluster.settle();
+        cluster.propose_change(1, ConfChangeV2::remove(id(1)));
+        assert_eq!(cluster.node(1).inspect().holds_lease(), holds);
+    }
+}

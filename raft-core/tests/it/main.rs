@@ -22,6 +22,7 @@ mod node;
 mod oracle;
 mod random_schedule;
 
+mod availability;
 mod clocks;
 mod compaction;
 mod disruption;

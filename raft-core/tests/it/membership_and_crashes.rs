@@ -37,7 +37,7 @@ fn the_last_voter_leads_after_a_crash_right_after_the_removal() {
 #[test]
 fn a_change_that_is_delivered_late_has_its_commit_index_synced() {
     let mut node = follower(Config { max_committed_bytes: 1, ..Config::new(id(1), 0) });
-    assert!(!persist(&mut node).must_sync);
+    assert!(persist(&mut node).must_sync, "before any later entry is acknowledged");
     node.on_applied(index(2)).unwrap();
     let ready = node.ready();
     assert!(ready.committed_entries.has_conf_change() && ready.must_sync);

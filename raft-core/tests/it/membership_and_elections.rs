@@ -199,12 +199,13 @@ fn a_commit_index_for_a_voter_that_named_none_confirms_no_read() {
 }
 
 #[test]
-fn the_report_of_a_reachable_commit_group_confirms_no_read_either() {
+fn a_survey_confirms_no_read_either() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);
-    cluster.node_mut(2).set_commit_groups(Some([(id(1), 1), (id(2), 1), (id(3), 2)].into()));
-    cluster.deliver(message(3, 2, cluster.term(2) + 1, pre_vote(at(0, 0))));
-    let note = cluster.take_if(is_heartbeat_reply).remove(0);
+    cluster.lose_if(|message| is_append(message) || message.from == id(1) && is_heartbeat_reply(message));
+    cluster.propose(1, "stuck").unwrap();
+    cluster.rounds(20);
+    let note = cluster.take_lost().into_iter().find(is_heartbeat_reply).unwrap();
     assert!(
         matches!(&note.body, Body::HeartbeatReply(reply) if reply.context.starts_with(&[0; 8])),
         "{note}"

@@ -1,80 +1,122 @@
-//! Longer timeouts while the cluster is too slow for the configured ones.
+//! More patience while the cluster is too slow for the configured timeouts, and a turn for the others while
+//! this node can't commit.
 //!
-//! An election takes two writes in a row. If they take longer than an election timeout, each campaign is
-//! given up before its votes arrive. So a node doubles its patience for each term that ended too early, until
-//! an entry is committed. That also gives the others a turn if this node keeps winning but never commits.
-//! A partition is no sign of slowness, and changes nothing.
+//! A node doubles a factor for each term that ended too early, until an entry is committed. The factor only
+//! limits a wait. The node checks at each election timeout that the reason still holds, so a cluster whose
+//! network recovers is hardly later than one that never backed off.
 
 use alloc::boxed::Box;
 
-use raft_proto::{Index, Term};
+use raft_proto::{Index, NodeId, Term};
 
-use super::Common;
+use super::{Common, Survey};
+use crate::raft::note::Route;
 use crate::storage::Storage;
 
 const MAX_FACTOR: u32 = 16;
 
-/// The number of terms in a row that split votes or lost messages can plausibly leave without a leader.
-const UNLUCKY_TERMS: u64 = 3;
+/// The number of election timeouts after which the campaigns of others no longer defer a node's own.
+const MAX_DEFERRAL: u32 = 3;
 
 /// The factor for timeouts, with the term and the commit index at which it was last doubled.
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Backoff {
     factor: u32,
     term: Term,
     commit: Index,
-    /// Whether the node has given way as a leader at this commit index.
-    gave_way: bool,
+    /// Whether the node has lost its quorum as a leader at this commit index.
+    lost_quorum: bool,
+    /// After giving way: how many more campaigns the node may skip, and the survey that decides the next.
+    yields: Option<(u32, Survey)>,
 }
 
 impl<S: Storage> Common<S> {
-    /// Returns how many times longer than usual this node waits for an election or for progress.
+    fn current_backoff(&self) -> Option<&Backoff> {
+        self.backoff.as_deref().filter(|backoff| backoff.commit == self.log.committed())
+    }
+
+    /// Returns how many times longer than usual this node may wait for an election or for progress.
     pub(crate) fn backoff_factor(&self) -> u32 {
-        let current = self.backoff.as_ref().filter(|backoff| backoff.commit == self.log.committed());
-        current.map_or(1, |backoff| backoff.factor)
+        self.current_backoff().map_or(1, |backoff| backoff.factor)
     }
 
     /// Doubles the factor, at most once per term.
     #[cold]
     pub(crate) fn back_off(&mut self) {
-        if self.judges_progress() && self.backoff.as_ref().is_none_or(|backoff| backoff.term != self.term()) {
+        if self.judges_progress() && self.current_backoff().is_none_or(|backoff| backoff.term != self.term())
+        {
             let factor = self.backoff_factor().saturating_mul(2).min(MAX_FACTOR);
-            let gave_way = self.has_given_way();
-            self.backoff =
-                Some(Box::new(Backoff { factor, term: self.term(), commit: self.log.committed(), gave_way }));
+            let (term, commit, lost_quorum) = (self.term(), self.log.committed(), self.has_lost_quorum());
+            self.backoff = Some(Box::new(Backoff { factor, term, commit, lost_quorum, yields: None }));
         }
     }
 
-    /// Returns whether more terms have passed without a new entry than bad luck explains.
-    pub(crate) fn elections_keep_failing(&self) -> bool {
-        self.term().get().saturating_sub(self.log.last().term.get()) > UNLUCKY_TERMS
+    /// Backs off because this leader has lost its quorum before it has committed anything.
+    #[cold]
+    pub(crate) fn on_quorum_lost(&mut self) {
+        self.back_off();
+        self.backoff.iter_mut().for_each(|backoff| backoff.lost_quorum = true);
     }
 
-    /// Backs off because this leader makes no progress.
+    /// Returns whether that has happened since the last commit. The node then holds a roll call before it
+    /// leads again, which shows that heartbeats and their replies arrive.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
+        self.current_backoff().is_some_and(|backoff| backoff.lost_quorum)
+    }
+
+    /// Backs off because this leader makes no progress, and lets the others campaign first.
+    #[cold]
     pub(crate) fn give_way(&mut self) {
         self.back_off();
-        self.backoff.iter_mut().for_each(|backoff| backoff.gave_way = true);
+        self.yield_for(self.backoff_factor());
     }
 
-    /// Returns whether this node has given way as a leader, and has committed nothing since.
-    pub(crate) fn has_given_way(&self) -> bool {
-        self.backoff_factor() > 1 && self.backoff.as_ref().is_some_and(|backoff| backoff.gave_way)
-    }
-
-    /// Postpones the election timer that a vote has restarted, to wait for the result of that election.
-    pub(crate) fn await_election(&mut self) {
-        if self.backoff.is_some() {
-            self.clock.postpone_election(self.extra_ticks());
+    fn yield_for(&mut self, campaigns: u32) {
+        let survey = Survey::new(self);
+        survey.send(self, false);
+        if let Some(backoff) = &mut self.backoff {
+            backoff.yields = Some((campaigns, survey));
         }
     }
 
-    /// Returns whether this candidate still waits for votes only because it has backed off.
-    pub(crate) fn is_in_extra_time(&self) -> bool {
-        self.backoff.is_some()
-            && self.clock.election_at().saturating_sub(self.clock.now()) < u64::from(self.extra_ticks())
+    /// Returns whether this node has given way, and has neither campaigned nor committed since.
+    pub(super) fn is_yielding(&self) -> bool {
+        self.current_backoff().is_some_and(|backoff| backoff.yields.is_some())
     }
 
-    fn extra_ticks(&self) -> u32 {
-        self.clock.election_timeout().saturating_mul(self.backoff_factor().saturating_sub(1))
+    /// Handles a note that returns to this node after it has given way.
+    pub(crate) fn on_survey_return(&mut self, hub: NodeId, route: Route) {
+        if let Some(Backoff { yields: Some((_, survey)), .. }) = self.backoff.as_deref_mut() {
+            survey.on_return(hub, route);
+        }
+    }
+
+    /// Handles an election timeout. Returns whether the node leaves the campaign to the others.
+    pub(crate) fn keeps_yielding(&mut self) -> bool {
+        if self.is_yielding()
+            && let Some((campaigns, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
+            && let Some(rest) = campaigns.checked_sub(1)
+            && survey.has_quorum(self, |_| true)
+        {
+            self.yield_for(rest);
+        }
+        self.is_yielding()
+    }
+
+    /// Returns whether the node is still writing its vote. It then neither begins nor supports another
+    /// campaign, which would end the present one before the vote has counted.
+    pub(crate) fn is_casting_vote(&self) -> bool {
+        !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.judges_progress()
+    }
+
+    /// Restarts the election timer for another node's campaign (§5.2), but not for ever: a candidate with a
+    /// short timeout may be unable to win.
+    pub(crate) fn defer_campaign(&mut self) {
+        let limit = self.clock.election_ticks().saturating_mul(MAX_DEFERRAL);
+        if self.election.deferred_ticks < limit || !self.judges_progress() {
+            self.election.deferred_ticks =
+                self.election.deferred_ticks.saturating_add(self.clock.election_elapsed());
+            self.clock.restart_election();
+        }
     }
 }

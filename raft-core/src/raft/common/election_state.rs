@@ -33,6 +33,8 @@ pub(crate) struct ElectionState {
     pub(crate) ignores_gray_failures: bool,
     /// Whether the caller has switched off the replies to appends that only commit.
     pub(crate) skips_commit_replies: bool,
+    /// The ticks by which others have deferred this node's campaign since it last campaigned or had a leader.
+    pub(crate) deferred_ticks: u32,
     changed: bool,
 }
 
@@ -47,8 +49,10 @@ impl Hash for ElectionState {
             trusts_peers,
             ignores_gray_failures,
             skips_commit_replies,
+            deferred_ticks,
             changed: _,
         } = self;
+        deferred_ticks.hash(state);
         (term, vote, standing, provenance, trusts_peers, ignores_gray_failures, skips_commit_replies)
             .hash(state);
     }
@@ -65,6 +69,7 @@ impl ElectionState {
             trusts_peers: false,
             ignores_gray_failures: false,
             skips_commit_replies: false,
+            deferred_ticks: 0,
             changed: false,
         }
     }

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::error::StepError;
 use crate::membership::Configuration;
 use crate::progress::{LogReads, Progress, ProgressState, Promises, Window};
-use crate::raft::common::{BUSY_QUERY, Common, NoSnapshot};
+use crate::raft::common::{Common, NoSnapshot};
 use crate::report::SnapshotStatus;
 use crate::storage::{Inconsistency, Storage, StorageError};
 use crate::trace::{debug, info};
@@ -218,6 +218,7 @@ fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Prog
     let snapshot = match read_snapshot(common, to, at_least) {
         Ok(snapshot) => snapshot,
         Err(error) => {
+            peer.is_served |= matches!(error, StorageError::SnapshotTemporarilyUnavailable);
             common.storage_failed(&error);
             return false;
         }
@@ -431,14 +432,8 @@ impl Leader {
         if peer.awaits_snapshot() && peer.is_snapshot_overdue(now, snapshot_interval(&common.config, peer)) {
             on_snapshot_ended(common, from, peer, SnapshotStatus::Failed);
         }
-        if !context.is_empty() {
-            if let Some(mark) = context.strip_prefix(BUSY_QUERY) {
-                peer.is_busy = !mark.is_empty();
-                return;
-            }
-            if peer.has_retried && common.saves_messages() {
-                return self.on_round_answered(common, from, context);
-            }
+        if !context.is_empty() && peer.has_retried && common.saves_messages() {
+            return self.on_round_answered(common, from, context);
         }
         peer.has_retried = true;
         // A peer that has caught up says so only once, and that message may be lost.

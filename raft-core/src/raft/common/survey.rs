@@ -1,0 +1,106 @@
+//! The survey, by which a node that can't commit finds out whether the others could do without it.
+//!
+//! ```text
+//!   origin ──▶ hub ──▶ voter
+//!   origin ◀── hub ◀──┘
+//! ```
+//!
+//! The origin sends a note along this route for each two other voters. A node passes it on only if it has
+//! full standing and accepts entries, and only once its earlier writes are durable. So a hub whose notes
+//! return from a quorum has what a leader needs. Dead, hung and empty nodes return nothing.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use raft_proto::{Body, HeartbeatReply, Index, Message, NodeId, Term};
+
+use super::Common;
+use crate::membership::PendingChange;
+use crate::quorum::JointQuorum;
+use crate::raft::note::{Note, Route};
+use crate::report::Standing;
+use crate::storage::Storage;
+
+/// The origin's record of a survey.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Survey {
+    /// The tick at which it began, which tells it from earlier ones.
+    began: u64,
+    /// For each hub and voter, whether the note has returned.
+    routes: BTreeMap<(NodeId, NodeId), bool>,
+    /// The origin's unapplied change of the voters, which others may have applied.
+    change: Option<Box<PendingChange>>,
+    /// The highest commit index on any route.
+    commit: Index,
+}
+
+impl Survey {
+    pub(crate) fn new<S: Storage>(common: &Common<S>) -> Survey {
+        let change = common.pending_change(common.log.last().index).ok().flatten();
+        let next = change.iter().flat_map(|change| change.voters.voters());
+        let all = common.membership.voters().voters().chain(next);
+        let others: Vec<NodeId> = all.filter(|id| *id != common.id()).collect();
+        let routes = others.iter().flat_map(|hub| others.iter().map(|voter| ((*hub, *voter), false)));
+        Survey { began: common.clock.now(), routes: routes.collect(), change, commit: common.log.committed() }
+    }
+
+    /// Sends the notes that haven't returned.
+    pub(crate) fn send<S: Storage>(&self, common: &mut Common<S>, origin_leads: bool) {
+        let (origin, began, commit) = (common.id(), self.began, self.commit);
+        for (&(hub, voter), _) in self.routes.iter().filter(|(_, has_returned)| !**has_returned) {
+            common.send(hub, body(Route { origin, voter, began, commit, origin_leads, returns: false }));
+        }
+    }
+
+    pub(crate) fn on_return(&mut self, hub: NodeId, route: Route) {
+        if route.began == self.began {
+            self.routes.entry((hub, route.voter)).and_modify(|has_returned| *has_returned = true);
+            self.commit = self.commit.max(route.commit);
+        }
+    }
+
+    /// Returns whether a hub could commit with the voters that it reaches, as far as they are `free`.
+    pub(crate) fn has_quorum<S: Storage>(&self, common: &Common<S>, free: impl Fn(NodeId) -> bool) -> bool {
+        let change = self.change.as_ref().filter(|change| change.index <= self.commit);
+        let mut hubs = self.routes.keys().filter(|(hub, voter)| hub == voter);
+        hubs.any(|&(hub, _)| {
+            let helps = |id| self.routes.get(&(hub, id)) == Some(&true) && free(id);
+            let commits_after = |change: &PendingChange| {
+                // The origin may lack nothing but the news that the change is committed.
+                let is_uninformed = common.log.committed() < change.index;
+                commits(common, &change.voters, |id| helps(id) || (id == common.id() && is_uninformed))
+            };
+            commits(common, common.membership.voters(), helps) || change.is_some_and(|it| commits_after(it))
+        })
+    }
+}
+
+/// Returns whether an entry is committed once these voters hold it.
+fn commits<S>(common: &Common<S>, voters: &JointQuorum, holds: impl Fn(NodeId) -> bool) -> bool {
+    let group = |id| common.groups.as_ref().map_or(1, |groups| groups.of(id));
+    voters.group_committed_index(|id| (Index::new(holds(id).into()), group(id))) > Some(Index::ZERO)
+}
+
+/// Returns the message for a note. Nodes that know no surveys ignore it.
+fn body(route: Route) -> Body {
+    Body::HeartbeatReply(HeartbeatReply { context: Note::Survey(route).encode_for_any() })
+}
+
+impl<S: Storage> Common<S> {
+    /// Passes on the note of another node's survey, in the origin's term.
+    pub(crate) fn pass_on(&mut self, from: NodeId, term: Term, route: Route) {
+        // Two nodes must not leave the next campaign to each other.
+        let both_yield = self.is_yielding() && !route.origin_leads;
+        if self.standing() != Standing::Full || self.log.is_frozen(self.term()) || both_yield {
+            return self.count_dropped();
+        }
+        let (me, commit) = (self.id(), route.commit.max(self.log.committed()));
+        if route.returns {
+            return self.send_in_term(route.origin, term, body(route));
+        }
+        let returns = route.voter == me;
+        let to = if returns { from } else { route.voter };
+        self.outbox.held.push(Message { from: me, to, term, body: body(Route { commit, returns, ..route }) });
+    }
+}

@@ -1,0 +1,122 @@
+//! Runs without a lost disk in which the rules for lost disks must not stop a majority.
+
+use raft_core::{ConfChangeProposal, ConfChangeV2, Config, MemoryStorage, Standing};
+
+use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::helpers::*;
+
+/// Node 1 leads, and has made the empty node 4 a voter, whose snapshots don't arrive yet.
+fn with_empty_voter(voters: &[u64]) -> Cluster {
+    let mut cluster = Cluster::with_spares(voters, &[4], |config| config.snapshot_retry_ticks = 10);
+    cluster.wipe(4, MemoryStorage::joining());
+    cluster.elect(1);
+    cluster.lose_if(|message| message.to == id(4) && (is_snapshot(message) || is_append(message)));
+    cluster.change_and_settle(1, ConfChangeV2::add_voter(id(4)));
+    cluster
+}
+
+/// Restarts nodes 1 and 2 with durable state machines, so that they apply no change again.
+fn restart_both(cluster: &mut Cluster) {
+    for n in [1, 2] {
+        let applied = cluster.node(n).applied_index();
+        cluster.start(n, |config| config.applied = applied);
+    }
+}
+
+#[track_caller]
+fn assert_new_voter_catches_up(cluster: &mut Cluster) {
+    let leader = cluster.elect_among_others(4);
+    cluster.compact_if_new(leader);
+    cluster.heal();
+    cluster.rounds(60);
+    assert_eq!(cluster.status(4).standing, Standing::Full);
+    assert_eq!(cluster.commit(leader), cluster.last(leader));
+}
+
+#[test]
+fn the_previous_voters_elect_a_leader_after_a_restart() {
+    for writes in [0, 600] {
+        let mut cluster = with_empty_voter(&[1, 2, 3]);
+        (0..writes).for_each(|_| _ = cluster.propose(1, "x").unwrap());
+        cluster.settle();
+        cluster.crash(3);
+        restart_both(&mut cluster);
+        assert_new_voter_catches_up(&mut cluster);
+    }
+}
+
+#[test]
+fn compaction_keeps_the_addition_of_a_voter_until_it_has_caught_up() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    let limit = |cluster: &Cluster, n| cluster.node(n).inspect().compaction_index(index(100), 100);
+    assert_eq!([limit(&cluster, 1), limit(&cluster, 2)], [Some(index(1)); 2]);
+    restart_both(&mut cluster);
+    assert_eq!(limit(&cluster, 2), None);
+    assert_new_voter_catches_up(&mut cluster);
+    assert_eq!(limit(&cluster, 2), Some(index(cluster.last(2))));
+}
+
+/// Otherwise nodes 1 and 2 could decide without node 4, and nodes 3 and 4 without node 2.
+#[test]
+fn adding_another_voter_again_is_a_change_of_the_electorate() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    cluster.crash(3);
+    cluster.propose_change(1, ConfChangeV2::add_voter(id(2)));
+    cluster.settle();
+    restart_both(&mut cluster);
+    cluster.rounds(100);
+    assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn only_the_newest_voter_is_added_again_while_the_previous_ones_are_needed() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    cluster.crash(3);
+    cluster.rounds(12);
+    let other = cluster.change(1, ConfChangeV2::add_voter(id(2)));
+    assert!(matches!(other, Ok(ConfChangeProposal::Refused { .. })));
+    cluster.propose_change(1, ConfChangeV2::add_voter(id(4)));
+    cluster.settle();
+    restart_both(&mut cluster);
+    assert_new_voter_catches_up(&mut cluster);
+}
+
+#[test]
+fn a_request_for_a_covering_snapshot_keeps_no_fence_out() {
+    for (voters, asks) in [(&[1][..], 4), (&[1, 2, 3], 2)] {
+        let mut cluster = with_empty_voter(voters);
+        voters.iter().skip(2).for_each(|n| cluster.crash(*n));
+        cluster.propose(1, "waits").unwrap();
+        cluster.settle();
+        cluster.node_mut(asks).request_covering_snapshot().unwrap();
+        assert_new_voter_catches_up(&mut cluster);
+    }
+}
+
+#[test]
+fn no_entry_is_applied_before_the_term_that_committed_it_is_durable() {
+    let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], asynchronous);
+    cluster.isolate(3);
+    cluster.elect(1);
+    cluster.set_disk(3, Disk::Held);
+    cluster.step(message(1, 3, cluster.term(1), append(at(1, 1), entries(2, &[]), 2))).unwrap();
+    assert_eq!((cluster.commit(3), cluster.node(3).applied_index()), (1, index(0)));
+    cluster.persist_all(3);
+    assert_eq!(cluster.node(3).applied_index(), index(1));
+}
+
+/// A synchronous node with a held disk applies nothing.
+#[test]
+fn a_leader_whose_state_machine_hangs_can_transfer_its_leadership() {
+    let mut cluster = Cluster::with(3, |config: &mut Config| config.max_uncommitted_bytes = 1);
+    cluster.elect(1);
+    cluster.set_disk(1, Disk::Held);
+    cluster.propose(1, "first").unwrap();
+    cluster.settle();
+    assert!(cluster.propose(1, "refused").is_err());
+    let next = cluster.node_mut(1).transfer_leader_to_best().unwrap().get();
+    cluster.round();
+    cluster.propose(next, "second").unwrap();
+    cluster.settle();
+    assert_eq!(cluster.applied(next), ["first", "second"]);
+}
