@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use raft_core::{
-    Body, ConfState, Config, Entries, HardState, Index, Message, NodeId, RawNode, Snapshot, StartError,
-    Storage,
+    Body, ConfChangeKind, ConfChangeTransition, ConfChangeV2, ConfState, Config, Entries, HardState, Index,
+    LogPosition, MemoryStorage, Message, NodeId, RawNode, Snapshot, StartError, Storage,
 };
 
 use crate::disk::{Disk, ReadFault};
@@ -135,6 +135,8 @@ pub struct Node<P: Parts = Own> {
     /// The writes during which it will crash, each with a number that decides the point.
     pub(crate) tears: Vec<(Occasion, usize)>,
     at_first: ConfState,
+    /// The voter that its last change has added, if it has applied that since its start.
+    added: Option<NodeId>,
 }
 
 /// Returns how many messages with entries may be in flight, and how many bytes. The message that crosses the
@@ -174,6 +176,7 @@ impl<P: Parts> Node<P> {
             tears: Vec::new(),
             options,
             at_first: conf_state,
+            added: None,
         })
     }
 
@@ -197,7 +200,7 @@ impl<P: Parts> Node<P> {
     /// can't be restored.
     pub fn start(&mut self, parts: &P) -> Check {
         self.incarnation += 1;
-        self.crash_point = None;
+        (self.crash_point, self.added) = (None, None);
         self.to_apply.clear();
         self.disk.fail_reads(0, ReadFault::Fetching);
         self.disk.give_at_most(self.options.page);
@@ -231,6 +234,43 @@ impl<P: Parts> Node<P> {
         self.last_hard_state = raw.hard_state();
         self.raw = Some(raw);
         Ok(())
+    }
+
+    /// Records the result of a membership change.
+    pub(crate) fn on_configured(&mut self, change: &ConfChangeV2, state: &ConfState) {
+        let before = std::mem::replace(&mut self.machine.conf_state, state.clone());
+        let has_same_voters = before.voters == state.voters && state.voters_outgoing.is_empty();
+        self.added = added_by(change).or(self.added.filter(|_| has_same_voters));
+    }
+
+    /// Returns the voter that the last change has added, if the node remembers it or finds it in its log,
+    /// and the addition of no other is in progress.
+    pub(crate) fn newest_voter(&self) -> Option<NodeId> {
+        self.disk.look(|log| {
+            let changes =
+                log.all_entries().filter_map(|entry| Some((entry.index, entry.payload.as_conf_change()?)));
+            let (applied, pending): (Vec<_>, Vec<_>) =
+                changes.partition(|(at, _)| *at <= self.machine.index());
+            let newest = self.added.or_else(|| added_by(&applied.last()?.1))?;
+            pending.iter().filter_map(|(_, change)| added_by(change)).all(|id| id == newest).then_some(newest)
+        })
+    }
+
+    /// Returns a copy of the disk from which a node can start, and the position of its snapshot.
+    pub(crate) fn copy_disk(&self) -> (MemoryStorage, LogPosition) {
+        let mut disk = self.disk.look(MemoryStorage::clone);
+        let snapshot = disk.snapshot(Index::ZERO, self.id).ok();
+        let position = snapshot.as_ref().map_or(LogPosition::ZERO, Snapshot::position);
+        disk.set_conf_state(snapshot.map_or_else(|| self.at_first.clone(), |it| it.metadata.conf_state));
+        (disk, position)
+    }
+
+    /// Sets `snapshot_retry_ticks`, also for later starts.
+    pub(crate) fn set_snapshot_retry(&mut self, ticks: u32) -> Check {
+        self.options.config.snapshot_retry_ticks = ticks;
+        let Some(raw) = &mut self.raw else { return Ok(()) };
+        let result = raw.reconfigure(|config| config.snapshot_retry_ticks = ticks);
+        result.or_else(|error| broken(Invariant::Reconfiguration, format!("node {}: {error}", self.id)))
     }
 
     /// Returns whether the state machine survives a restart. Otherwise the node restores its newest snapshot.
@@ -304,7 +344,7 @@ impl<P: Parts> Node<P> {
                 format!("node {} can't decode the snapshot at {}", self.id, snapshot.position()),
             );
         };
-        self.machine = machine;
+        (self.machine, self.added) = (machine, None);
         self.damaged = false;
         self.tested.restore(tested).or_else(|error| {
             broken(
@@ -435,6 +475,14 @@ impl<P: Parts> Node<P> {
     pub fn make_wanted_snapshot(&mut self) -> Check {
         if self.disk.take_wants_snapshot() { self.make_snapshot(u64::MAX) } else { Ok(()) }
     }
+}
+
+/// Returns the voter that a change adds without a joint configuration.
+fn added_by(change: &ConfChangeV2) -> Option<NodeId> {
+    let (ConfChangeTransition::Auto, [step]) = (change.transition, change.changes.as_slice()) else {
+        return None;
+    };
+    step.node.filter(|_| step.kind == ConfChangeKind::AddVoter)
 }
 
 /// Returns an empty disk.

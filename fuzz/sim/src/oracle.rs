@@ -540,6 +540,7 @@ impl Oracle {
         commits::check_agreement(cx, raw, &self.history, &self.logs[cx.at])?;
         self.configurations.check(cx, raw)?;
         self.configurations.note_finished(cx);
+        self.configurations.check_confirmed(cx, raw)?;
         if raw.role() == RoleKind::Leader && cause == Cause::Tick {
             match raw.check_invariants() {
                 // The limits may have been lowered since the entries were sent. `flow` checks against the

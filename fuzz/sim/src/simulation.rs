@@ -13,6 +13,8 @@ mod lease_race;
 mod liveness;
 mod majority;
 mod observe;
+mod outage;
+mod plain;
 mod premises;
 pub(crate) mod random;
 mod replay;

@@ -1,10 +1,10 @@
 //! Checks membership changes (`SingleChange`, `QuorumOverlap`, `ConfigurationAgreement`, `VotingLeader`).
 
-use raft_core::{ConfChangeV2, ConfState, EntryBatches, Index, LogPosition, RoleKind};
+use raft_core::{ConfChangeV2, ConfState, EntryBatches, Index, LogPosition, RoleKind, Storage};
 
 use super::history::History;
 use super::{Check, Context, broken};
-use crate::cluster::{LogModel, Raw};
+use crate::cluster::{LogModel, Node, Raw};
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
 use crate::members::Members;
@@ -28,6 +28,8 @@ pub(super) struct Configurations {
     appended: Vec<(LogPosition, Members)>,
     /// The index of the last change that a quorum of its new voters has applied. No restart undoes that.
     finished: Index,
+    /// The last change that a leader has applied, with the end of its log at that moment.
+    unconfirmed: Option<(Configured, LogPosition)>,
 }
 
 impl Configurations {
@@ -36,6 +38,7 @@ impl Configurations {
             applied: vec![Configured { at, made: true, members }],
             appended: Vec::new(),
             finished: at,
+            unconfirmed: None,
         }
     }
 
@@ -51,6 +54,24 @@ impl Configurations {
             change.members.is_quorum(done.map(|node| &node.id).collect())
         });
         self.finished = finished.map_or(self.finished, |change| change.at);
+    }
+
+    /// Checks the guide's test for a finished change: once the leader has committed a later entry, a majority
+    /// has stored the change's commit index (`MustSync`).
+    pub(super) fn check_confirmed<P: Parts>(&mut self, cx: &Context<P>, raw: &Raw<P>) -> Check {
+        let is_passed = |last: LogPosition| raw.term() == last.term && raw.commit_index() > last.index;
+        let Some((change, _)) = self.unconfirmed.take_if(|(_, last)| is_passed(*last)) else { return Ok(()) };
+        let has_stored = |node: &&Node<P>| {
+            let is_compacted = node.disk.look(|log| log.first_index().is_ok_and(|first| first > change.at));
+            node.disk.synced().commit >= change.at || is_compacted || node.disks > 0
+        };
+        if change.members.is_quorum(cx.nodes.iter().filter(has_stored).map(|node| &node.id).collect()) {
+            return Ok(());
+        }
+        broken(
+            Invariant::MustSync,
+            format!("a later entry is committed, but a power cut would undo the change at {}", change.at),
+        )
     }
 
     /// Records the changes among a leader's new entries.
@@ -135,6 +156,9 @@ impl Configurations {
                 Invariant::ConfigurationAgreement,
                 format!("the change at {index} results in {result:?} on node {id} instead of {members}"),
             );
+        }
+        if let Some(raw) = cx.raw().filter(|raw| raw.role() == RoleKind::Leader) {
+            self.unconfirmed = Some((expected, raw.last_position()));
         }
         if expected.made { self.check_renewed(cx, index, change) } else { Ok(()) }
     }

@@ -43,6 +43,7 @@ pub(super) enum Due {
     Rescue(usize),
     Damage(usize),
     Withdraw(usize, u32),
+    LeaseCut,
     LeaseRead(usize),
     LeaseRace(usize),
     Tear(usize),
@@ -67,6 +68,8 @@ struct Watch {
     asleep_until: u64,
     /// The time until which its disk is stuck.
     stuck_until: u64,
+    /// The time until which its state machine is stuck.
+    applies_from: u64,
     /// The time until which its clock is skewed, and the time between two ticks until then.
     skew: (u64, u64),
 }
@@ -82,6 +85,9 @@ pub(super) struct Driver {
     /// The links and the disks that stay broken while a bare majority must make progress.
     pub(super) defects: BTreeMap<(usize, usize), Defect>,
     pub(super) hung: Set,
+    /// The time that a snapshot takes, and the time by which the last one has arrived or is repeated.
+    pub(super) transfer: u64,
+    pub(super) transfers_until: u64,
     /// The faults that wait for an event.
     pub(super) armed: Vec<Trigger>,
     /// The time before which no fault is drawn, because an earlier one needs a while to take effect.
@@ -114,6 +120,8 @@ impl Driver {
             holds: Holds::default(),
             defects: BTreeMap::new(),
             hung: Set::EMPTY,
+            transfer: 0,
+            transfers_until: 0,
             armed: Vec::new(),
             no_faults_until: 0,
             chaos: true,
@@ -276,7 +284,13 @@ impl Driver {
     }
 
     fn transmit<P: Parts>(&mut self, world: &World<P>, sent: Sent) {
-        let (delay, straggles) = self.conditions.delay(&mut self.rng);
+        let (mut delay, straggles) = self.conditions.delay(&mut self.rng);
+        if sent.id.kind == Kind::Snapshot {
+            let options = &world.nodes[sent.id.from].options;
+            self.transfers_until =
+                world.now + u64::from(options.config.snapshot_retry_ticks) * options.tick_every;
+            delay += self.transfer;
+        }
         world.coverage.hit_if(straggles, Mark::Straggler);
         let slot = self.store(sent);
         self.schedule(world.now + delay, Due::Arrival(slot));
@@ -374,7 +388,7 @@ impl Driver {
             let slowest = if self.chaos { self.plan.apply } else { 1_000 };
             let after = self.rng.u64(100..slowest);
             self.watches[at].apply_due = incarnation;
-            self.schedule(now + after, Due::Apply(at, node.incarnation));
+            self.schedule((now + after).max(self.watches[at].applies_from), Due::Apply(at, node.incarnation));
         }
     }
 
@@ -484,6 +498,7 @@ impl Driver {
                 self.perform(world, Action::Withdraw(at))
             }
             Due::Withdraw(..) => Ok(()),
+            Due::LeaseCut => self.cut_off_minority(world).map(|_| ()),
             Due::LeaseRead(at) => self.read_by_lease(world, at),
             Due::LeaseRace(at) => self.race_lease(world, at),
             Due::Return(at) => self.bring_back(world, at),
@@ -510,6 +525,7 @@ impl Driver {
             | Due::Rescue(_)
             | Due::Damage(_)
             | Due::Withdraw(..)
+            | Due::LeaseCut
             | Due::LeaseRead(_)
             | Due::LeaseRace(_)
             | Due::Tear(_)
@@ -579,6 +595,11 @@ impl Driver {
     /// Pauses a node.
     pub(super) fn pause<P: Parts>(&mut self, world: &World<P>, at: usize, micros: u64) {
         self.watches[at].asleep_until = world.now + micros;
+    }
+
+    /// Makes the state machine of an asynchronous node stuck, so that its apply window fills.
+    pub(super) fn stick_machine<P: Parts>(&mut self, world: &World<P>, at: usize, micros: u64) {
+        self.watches[at].applies_from = world.now + micros;
     }
 
     /// Makes a node's disk stuck.

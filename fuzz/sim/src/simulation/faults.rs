@@ -32,7 +32,7 @@ impl Driver {
         if self.plan.leases && self.rng.u32(0..4) == 0 {
             return self.fault_of(world, Fault::LeaseRace);
         }
-        let fault = match self.rng.u32(0..31) {
+        let fault = match self.rng.u32(0..32) {
             0..8 if self.plan.has(Fault::Lie) => Fault::Lie,
             0..8 => Fault::Crash,
             8 => Fault::Outage,
@@ -41,7 +41,7 @@ impl Driver {
             13 | 26 | 27 => Fault::Partition,
             14 => Fault::NetworkConditions,
             15..17 => Fault::Reads,
-            17 => Fault::Stuck,
+            17 | 31 => Fault::Stuck,
             18 | 28 => Fault::Pause,
             19 => Fault::CorruptDisk,
             20 => Fault::Echo,
@@ -111,6 +111,12 @@ impl Driver {
                 let fault = if self.rng.bool() { ReadFault::Fetching } else { ReadFault::Error };
                 let count = self.rng.u32(1..5);
                 self.perform(world, Action::FailReads { at, count, fault })?;
+            }
+            Fault::Stuck if self.rng.bool() => {
+                for at in all {
+                    let micros = self.rng.u64(0..8_000_000).saturating_sub(3_000_000);
+                    self.stick_machine(world, at, micros);
+                }
             }
             Fault::Stuck => {
                 world.coverage.hit(Mark::DiskStuck);

@@ -377,7 +377,7 @@ impl<P: Parts> World<P> {
         }
         let state = result.ok();
         if let Some(state) = &state {
-            node.machine.conf_state = state.clone();
+            node.on_configured(&change, state);
             self.report.changes_applied += 1;
         }
         let (oracle, cx) = self.look(at);

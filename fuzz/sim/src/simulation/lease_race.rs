@@ -3,8 +3,11 @@
 //! One node that breaks its promise does no harm while all others keep theirs. So a minority loses contact
 //! with the leader first. Its promises end, and the lease then depends on every node that is left.
 
-use super::action::Action;
+use raft_core::ConfChangeKind;
+
+use super::action::{Action, Change};
 use super::driver::{Driver, Due};
+use super::fault::Fault;
 use super::random::AnyIndex;
 use super::world::World;
 use crate::coverage::Mark;
@@ -14,9 +17,28 @@ use crate::parts::Parts;
 use crate::violation::Check;
 
 impl Driver {
+    /// Begins a race. Often the leader first removes itself, and is the only node that doesn't apply that.
+    pub(super) fn begin_lease_race<P: Parts>(&mut self, world: &mut World<P>) -> Check<bool> {
+        let may_change = self.plan.leases && self.plan.changes && self.plan.has(Fault::Stuck);
+        let Some(at) =
+            world.leader().filter(|at| may_change && world.nodes[*at].is_async() && self.rng.u32(0..4) > 0)
+        else {
+            return self.cut_off_minority(world);
+        };
+        let timeout = world.nodes[at].election_timeout();
+        self.links.mend();
+        self.conditions = NetworkConditions::reliable();
+        self.suspend_faults(world.now + 6 * timeout);
+        self.stick_machine(world, at, 6 * timeout);
+        let change = Change::of(ConfChangeKind::Remove, world.nodes[at].id);
+        self.perform(world, Action::Change { at, change, old_format: false })?;
+        self.schedule(world.now + timeout, Due::LeaseCut);
+        Ok(true)
+    }
+
     /// Cuts off a minority of the voters from the leader until their promises have ended. Sometimes the
     /// leader tries to transfer leadership to any of them meanwhile.
-    pub(super) fn begin_lease_race<P: Parts>(&mut self, world: &mut World<P>) -> Check<bool> {
+    pub(super) fn cut_off_minority<P: Parts>(&mut self, world: &mut World<P>) -> Check<bool> {
         let Some(at) = world.leader().filter(|_| self.plan.leases) else { return Ok(false) };
         let Some(raw) = &world.nodes[at].raw else { return Ok(false) };
         let members = Members::of(raw.membership());
@@ -71,7 +93,7 @@ impl Driver {
     }
 
     /// Cuts off a leader, and makes the other nodes campaign until well after the end of its lease. Some of
-    /// them restart or forget the leader first, which must not free them from their promises.
+    /// them restart, lose their disk or forget the leader first, which must not end the lease early.
     pub(super) fn race_lease<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
         if !self.chaos || world.leader() != Some(at) {
             return Ok(());
@@ -102,8 +124,13 @@ impl Driver {
             }
         }
         let timeout = world.nodes[at].election_timeout();
+        let is_changing = world.oracle.changed_at() > world.nodes[at].machine.index();
         for other in others {
+            let follows = world.nodes[other].raw.as_ref().is_some_and(|raw| raw.leader().is_some());
             match self.rng.u32(0..6) {
+                1.. if is_changing && follows && self.plan.has(Fault::Wiped) => {
+                    _ = self.wipe(world, other)?
+                }
                 0 | 1 => {
                     self.perform(world, Action::Crash { at: other, keep: usize::MAX, torn: false })?;
                     let soon = self.rng.u64(1_000..50_000);

@@ -7,6 +7,7 @@ use raft_core::{ConfChangeKind, ConfChangeProposal, NodeId, PeerState, RoleKind,
 
 use super::action::{Action, Change};
 use super::driver::{Driver, Due};
+use super::fault::Fault;
 use super::random::AnyIndex;
 use super::trail::describe_cluster;
 use super::world::World;
@@ -75,6 +76,9 @@ impl Driver {
     /// settles. Then checks another majority of the idle cluster, often right after a membership change.
     pub(super) fn check_liveness<P: Parts>(&mut self, world: &mut World<P>) -> Check {
         let (election, healed) = (election_timeout(world), world.now);
+        if self.plan.has(Fault::Crash) && self.rng.u32(0..4) == 0 {
+            self.check_outage(world, election, Set::EMPTY)?;
+        }
         self.cut_power(world)?;
         self.check_majority(world, election)?;
         // The last lingering message arrives meanwhile.
@@ -93,6 +97,9 @@ impl Driver {
             }
         }
         self.check_repaired(world, election)?;
+        if self.plan.has(Fault::Crash) && self.rng.bool() {
+            self.check_hard_outage(world, election)?;
+        }
         if let Some(at) = world.leader().filter(|_| self.plan.changes) {
             let wanted = self.rng.u32(1..=5);
             let change = self.any_orderly_change(world, wanted);

@@ -26,9 +26,10 @@ const WRITES: usize = 3;
 impl Driver {
     /// Often crashes all running nodes at once and restarts them, so that they keep only what they synced.
     pub(super) fn cut_power<P: Parts>(&mut self, world: &mut World<P>) -> Check {
-        if !self.plan.has(Fault::Outage) || self.rng.u32(0..3) > 0 {
-            return Ok(());
-        }
+        if self.plan.has(Fault::Outage) && self.rng.u32(0..3) == 0 { self.restart_all(world) } else { Ok(()) }
+    }
+
+    pub(super) fn restart_all<P: Parts>(&mut self, world: &mut World<P>) -> Check {
         for at in 0..world.nodes.len() {
             if world.nodes[at].raw.is_some() {
                 self.perform(world, Action::Crash { at, keep: 0, torn: false })?;
@@ -105,7 +106,7 @@ impl Driver {
 
     /// Does the operator's part. Withdraws the majority's requests for snapshots, and restarts a leader that
     /// is set to lead on after its removal, because it accepts no proposals.
-    fn assist<P: Parts>(&mut self, world: &mut World<P>, spared: Set) -> Check {
+    pub(super) fn assist<P: Parts>(&mut self, world: &mut World<P>, spared: Set) -> Check {
         for at in 0..world.nodes.len() {
             let Some(raw) = &world.nodes[at].raw else { continue };
             if raw.role() == RoleKind::Leader && !raw.membership().contains(raw.id()) {
@@ -118,23 +119,35 @@ impl Driver {
         Ok(())
     }
 
-    /// Proposes a large entry to each leader until one has applied it, and so could reply to a client.
+    /// Proposes a large entry to each new leader. Returns whether one has applied it, and so could reply to a
+    /// client.
+    pub(super) fn offer_write<P: Parts>(
+        &mut self,
+        world: &mut World<P>,
+        proposed: &mut [LogPosition],
+    ) -> Check<bool> {
+        for (at, entry) in proposed.iter_mut().enumerate() {
+            let Some(raw) = &world.nodes[at].raw else { continue };
+            let applied = world.nodes[at].machine.applied;
+            if entry.index > Index::ZERO && applied.term == entry.term && applied.index >= entry.index {
+                return Ok(true);
+            }
+            if raw.role() == RoleKind::Leader && raw.term() != entry.term {
+                let next = LogPosition::new(raw.term(), raw.last_index().next());
+                self.perform(world, Action::Propose { at, count: 1, bytes: Defect::LARGE })?;
+                if world.nodes[at].raw.as_ref().is_some_and(|raw| raw.last_index() >= next.index) {
+                    *entry = next;
+                }
+            }
+        }
+        Ok(false)
+    }
+
     fn check_write<P: Parts>(&mut self, world: &mut World<P>, election: u64, spared: Set) -> Check {
         let mut proposed = vec![LogPosition::ZERO; world.nodes.len()];
         for _ in 0..4 * PATIENCE {
-            for (at, entry) in proposed.iter_mut().enumerate() {
-                let Some(raw) = &world.nodes[at].raw else { continue };
-                let applied = world.nodes[at].machine.applied;
-                if entry.index > Index::ZERO && applied.term == entry.term && applied.index >= entry.index {
-                    return Ok(());
-                }
-                if raw.role() == RoleKind::Leader && raw.term() != entry.term {
-                    let next = LogPosition::new(raw.term(), raw.last_index().next());
-                    self.perform(world, Action::Propose { at, count: 1, bytes: Defect::LARGE })?;
-                    if world.nodes[at].raw.as_ref().is_some_and(|raw| raw.last_index() >= next.index) {
-                        *entry = next;
-                    }
-                }
+            if self.offer_write(world, &mut proposed)? {
+                return Ok(());
             }
             self.run_until(world, world.now + election / 4)?;
             if !world.can_spare(spared) {

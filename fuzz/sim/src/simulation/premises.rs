@@ -60,13 +60,58 @@ impl<P: Parts> World<P> {
     /// unless the operator vouches for them.
     pub(super) fn can_spare(&self, down: Set) -> bool {
         let others = down.iter().fold(self.reliable(), Set::without);
-        let all = self.in_force();
-        let has_begun = |node: &Node<P>| {
-            all[0].is_voter(node.id)
-                && others.contains(node.id)
-                && (node.vouched || !node.disk.last().is_zero())
+        self.has_begun(others) && self.is_majority(others)
+    }
+
+    fn has_begun(&self, nodes: Set) -> bool {
+        let first = self.in_force()[0];
+        let begun = self.nodes_that(|node| node.vouched || !node.disk.last().is_zero());
+        nodes.iter().any(|id| first.is_voter(id) && begun.contains(id))
+    }
+
+    /// Returns whether these nodes are a majority in each configuration in force.
+    pub(super) fn is_majority(&self, nodes: Set) -> bool {
+        self.in_force().iter().all(|members| members.is_quorum(nodes))
+    }
+
+    /// Returns whether the guide's table of exceptions lets the running nodes wait where plain Raft goes on:
+    /// the cluster is new, or it needs a voter that hasn't caught up, and the previous voters can't help.
+    pub(super) fn is_exception(&self) -> bool {
+        let (all, full) = (self.in_force(), self.reliable());
+        let decides = |(at, members): (usize, &Members)| {
+            let is_last =
+                all[at..].iter().all(|it| (it.voters, it.outgoing) == (members.voters, members.outgoing));
+            members.is_quorum(full) || is_last && self.have_previous_voters_quorum(members, full)
         };
-        self.nodes.iter().any(has_begun) && all.iter().all(|members| members.is_quorum(others))
+        !(self.has_begun(full) && all.iter().enumerate().all(decides))
+    }
+
+    fn have_previous_voters_quorum(&self, members: &Members, full: Set) -> bool {
+        let is_majority_of = |voters| Members { voters, ..Members::default() }.is_quorum(full);
+        if members.is_joint() {
+            return is_majority_of(members.outgoing);
+        }
+        if members.is_pair() || !members.is_blocking(full) {
+            return members.is_blocking(full);
+        }
+        let voters = || self.nodes.iter().filter(|node| full.contains(node.id) && members.is_voter(node.id));
+        let longest = voters().map(|node| node.disk.last_position()).max();
+        let mut electable = voters().filter(|node| Some(node.disk.last_position()) == longest);
+        electable.all(|node| {
+            let own = Members::of_state(&node.machine.conf_state).voters;
+            let unapplied = members.voters.iter().find(|id| !own.contains(*id));
+            unapplied.or(node.newest_voter()).is_some_and(|id| is_majority_of(members.voters.without(id)))
+        })
+    }
+
+    /// Returns whether the cluster needs its previous voters, and a restart has cost the knowledge of them.
+    fn has_forgotten_previous_voters(&self) -> bool {
+        let (members, full) = (self.oracle.newest_members(), self.reliable());
+        !self.oracle.has_first_members()
+            && !members.is_joint()
+            && !members.is_quorum(full)
+            && members.is_blocking(full)
+            && !self.have_previous_voters_quorum(&members, full)
     }
 
     /// Returns whether the cluster recovers if all nodes run and these have full standing. They must be a
@@ -88,7 +133,7 @@ impl<P: Parts> World<P> {
         let is_new = self.oracle.committed().is_zero();
         let recovers = self.recovers_with(self.nodes_that(Node::remembers))
             || is_new && all[0].is_quorum(self.nodes_that(|node| node.disks == 0))
-            || !has_voter(self.nodes_that(Node::is_forgetful));
+            || !has_voter(self.nodes_that(Node::is_forgetful)) && !self.has_forgotten_previous_voters();
         self.can_spare(Set::EMPTY) || recovers && !has_voter(self.nodes_that(|node| node.raw.is_none()))
     }
 }
