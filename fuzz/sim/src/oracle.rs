@@ -232,9 +232,7 @@ impl Oracle {
         let node = cx.node();
         let is_refounded =
             node.disks > 0 && node.disk.last().is_zero() && !node.machine.conf_state.voters.is_empty();
-        self.proof.take_if(|proof| {
-            is_refounded || node.is_async() && !proof.covers_start(node.id, raw.applied_index())
-        });
+        self.proof.take_if(|_| is_refounded);
         self.prove(|proof| {
             proof.on_start(node.id);
             proof.on_call(node.id, memory_of(raw))
@@ -257,7 +255,7 @@ impl Oracle {
     /// Notes that a crash may have cost a node entries that it had acknowledged.
     pub(crate) fn on_entries_lost(&mut self, id: NodeId) {
         if let Some(proof) = &mut self.proof {
-            proof.on_loss(id);
+            proof.on_torn(id);
         }
     }
 
@@ -489,12 +487,13 @@ impl Oracle {
         }
     }
 
-    /// Checks an entry that a node applies (`StateMachineSafety`, `CursorOrder`).
+    /// Checks an entry that a node applies (`StateMachineSafety`, `CursorOrder`, `LeadersCommit`).
     ///
     /// # Errors
     /// Returns the first violation.
     pub fn on_applied<P: Parts>(&self, cx: &Context<P>, entry: &Entry) -> Check {
-        commits::on_applied(cx, entry, &self.history)
+        commits::on_applied(cx, entry, &self.history)?;
+        self.proof.as_ref().map_or(Ok(()), |proof| proof.on_applied(cx.node().id, entry.position()))
     }
 
     /// Checks the answer and the state of a tested state machine after the entry at `index`. If the entry

@@ -81,6 +81,10 @@ struct Past {
     /// Whether it is an initial member that has lost nothing.
     is_founding: bool,
     is_sound: bool,
+    /// Whether it has crashed while a requested snapshot rewrote its entries, and hasn't caught up.
+    is_torn: bool,
+    /// The log with which its process started.
+    first_log: LogPosition,
     /// Counts its starts and its losses of data.
     process: u32,
     /// The process that used each incarnation, and each number of a request to catch up.
@@ -129,28 +133,27 @@ impl Proof {
         Proof { terms: Terms::new(root), leaders: BTreeMap::new(), nodes }
     }
 
-    /// Returns whether a node that starts with this applied index is in a state of the proof. With writes in
-    /// the background, it may have applied entries and then lost the term in which they were committed.
-    pub(crate) fn covers_start(&self, id: NodeId, applied: Index) -> bool {
-        let Stored { hard, log, .. } = self.past(id).stored;
-        log.index.is_zero() || self.terms.is_committed_in(log, applied, hard.term)
-    }
-
     /// Records that a node begins a new process.
     pub(crate) fn on_start(&mut self, id: NodeId) {
         let past = self.past_mut(id);
         past.process += 1;
-        past.memory = None;
+        (past.memory, past.first_log) = (None, past.stored.log);
     }
 
     /// Records that a node has lost its disk.
     pub(crate) fn on_replaced(&mut self, id: NodeId) {
+        let past = self.past_mut(id);
+        (past.stored, past.is_torn) = (Stored::default(), false);
         self.on_loss(id);
-        self.past_mut(id).stored = Stored::default();
     }
 
-    /// Records that a node may have lost entries.
-    pub(crate) fn on_loss(&mut self, id: NodeId) {
+    /// Records that a node has crashed while a requested snapshot rewrote its entries.
+    pub(crate) fn on_torn(&mut self, id: NodeId) {
+        self.past_mut(id).is_torn = true;
+        self.on_loss(id);
+    }
+
+    fn on_loss(&mut self, id: NodeId) {
         self.on_start(id);
         let tips: Vec<_> = self.terms.branches.iter().map(|(term, branch)| (*term, branch.last)).collect();
         let past = self.past_mut(id);

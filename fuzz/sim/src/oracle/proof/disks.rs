@@ -16,6 +16,7 @@ impl Proof {
         }
         let is_sound = past.is_founding || !hard.catching_up && !log.index.is_zero();
         let was_sound = std::mem::replace(&mut past.is_sound, is_sound);
+        past.is_torn &= !is_sound;
         let (term, has_caught_up) = (hard.term, is_sound && !was_sound);
         let is_known = self.terms.is_made(log) && log.term <= term;
         require!("log", LogMatching, is_known, "node {id} stores the log {log} in term {term}");
@@ -48,6 +49,18 @@ impl Proof {
             self.check_kept_entries(id)?;
         }
         self.check_stored_commit(id)
+    }
+
+    /// Checks an entry that a node applies. A durable state machine makes it the stored commit index.
+    pub(crate) fn on_applied(&self, id: NodeId, entry: LogPosition) -> Check {
+        let term = self.past(id).stored.hard.term;
+        require!(
+            "stored",
+            LeadersCommit,
+            self.terms.is_covered(entry, term),
+            "node {id} applies entry {entry}, which isn't committed by its durable term {term}"
+        );
+        Ok(())
     }
 
     /// Records a new term or vote. A node's vote for itself begins a campaign.
@@ -113,20 +126,17 @@ impl Proof {
         let past = self.past(id);
         let Stored { hard, log, applied } = past.stored;
         let commit = hard.commit.max(applied);
-        // Entries may be applied before the term that committed them is durable, but changes may not.
-        let last_change = self.terms.changes(log).iter().rfind(|(at, _)| at.index <= applied);
-        let known = last_change.map_or(hard.commit, |(at, _)| at.index.max(hard.commit));
         require!(
             "stored",
             LeadersCommit,
-            self.terms.is_committed_in(log, known, hard.term),
+            self.terms.is_committed_in(log, commit, hard.term),
             "node {id} stores commit index {commit} in term {} with the log {log}",
             hard.term
         );
         require!(
             "one change at a time",
             SingleChange,
-            !matches!(self.terms.changes(log), [.., (change, _), _] if change.index > commit),
+            past.is_torn || !self.terms.has_two_changes_after(log, commit),
             "node {id} stores two changes of the voters after commit index {commit}"
         );
         let Some(growth) = self.terms.growth(log).filter(|_| past.is_sound) else { return Ok(()) };

@@ -228,7 +228,8 @@ impl Proof {
         require!("ReadIndexReply", DataLoss, is_answer, "{message} names no request or no entry of its term");
         let is_current = asker == Some(&past.process);
         let [(changed_at, _), _] = self.terms.configurations(fence);
-        let is_new = changed_at != fence && !(is_current && past.is_old(fence));
+        let is_earlier = past.is_old(fence) || self.terms.contains(past.first_log, fence);
+        let is_new = changed_at != fence && !(is_current && is_earlier);
         require!("fence", DataLoss, is_new, "{message} names an entry that wasn't appended for the request");
         let is_secured =
             self.terms.is_covered(fence, fence.term) || self.terms.waits_in_pair(fence, message.to);

@@ -42,6 +42,13 @@ impl Proof {
             self.leaders.entry(term).and_modify(|leader| leader.commit = commit);
         }
         require!("NODES APPLY THE HISTORY", QuorumDurability, is_committed, "{}", what());
+        require!(
+            "one change in memory",
+            SingleChange,
+            !self.terms.has_two_changes_after(log, commit)
+                || self.terms.contains(self.past(id).first_log, log),
+            "node {id} has accepted the log {log} with two changes of the voters after commit index {commit}"
+        );
         self.check_leader(id, &memory)
     }
 

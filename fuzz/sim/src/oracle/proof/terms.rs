@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Entry, Index, LogPosition, NodeId, Term};
+use raft_core::{ConfChangeKind, ConfChangeV2, Entry, Index, LogPosition, NodeId, Term};
 
 use crate::members::{Members, Set};
 
-/// A change of the voters: its entry, and the configuration after it.
+/// A change of the voters or of the newest voter: its entry, and the configuration after it.
 pub(super) type Change = (LogPosition, Members);
 
 /// The entries of one term.
@@ -36,11 +36,20 @@ pub(super) struct Terms {
     pub(super) branches: BTreeMap<Term, Branch>,
     /// The entries that were committed by counting, in the order of time, with the nodes that held them then.
     counted: Vec<(LogPosition, Set)>,
+    /// The newest voter of each change that has one.
+    newest: BTreeMap<LogPosition, NodeId>,
+}
+
+/// Returns the voter that a simple change adds or repeats, if that leaves an even number of at least four.
+fn newest_voter(change: &ConfChangeV2, after: Members) -> Option<NodeId> {
+    let [single] = change.changes.as_slice() else { return None };
+    let has_fallback = !after.is_joint() && after.voters.len() >= 4 && after.voters.len().is_multiple_of(2);
+    single.node.filter(|_| has_fallback && single.kind == ConfChangeKind::AddVoter)
 }
 
 impl Terms {
     pub(super) fn new(root: Change) -> Terms {
-        Terms { root, branches: BTreeMap::new(), counted: Vec::new() }
+        Terms { root, branches: BTreeMap::new(), counted: Vec::new(), newest: BTreeMap::new() }
     }
 
     /// Records that the leader of `term` was elected with the log `parent`.
@@ -55,14 +64,20 @@ impl Terms {
         self.branches.get(&log.term).map_or(&[], |branch| &branch.inherited)
     }
 
-    /// Records an entry, unless it is known. If it changes the voters, returns the change before it.
+    /// Records an entry, unless it is known. If it is a change, returns the change before it.
     pub(super) fn append(&mut self, entry: &Entry) -> Option<LogPosition> {
         let branch = self.branches.get_mut(&entry.term).filter(|it| it.last < entry.index)?;
         branch.last = entry.index;
         let (previous, before) = *branch.changes.last().unwrap_or(&self.root);
-        let after = entry.payload.as_conf_change().and_then(|change| before.after(&change));
-        let after = after.filter(|after| (after.voters, after.outgoing) != (before.voters, before.outgoing));
-        branch.changes.push((entry.position(), after?));
+        let change = entry.payload.as_conf_change()?;
+        let after = before.after(&change)?;
+        let newest = newest_voter(&change, after);
+        let keeps_newest = newest.is_none_or(|id| self.newest.get(&previous) == Some(&id));
+        if keeps_newest && (after.voters, after.outgoing) == (before.voters, before.outgoing) {
+            return None;
+        }
+        self.newest.extend(newest.map(|id| (entry.position(), id)));
+        branch.changes.push((entry.position(), after));
         Some(previous)
     }
 
@@ -93,6 +108,10 @@ impl Terms {
     pub(super) fn changes(&self, log: LogPosition) -> &[Change] {
         let all = self.branches.get(&log.term).map_or(&[][..], |branch| &branch.changes);
         &all[..all.partition_point(|(at, _)| at.index <= log.index)]
+    }
+
+    pub(super) fn has_two_changes_after(&self, log: LogPosition, commit: Index) -> bool {
+        matches!(self.changes(log), [.., (change, _), _] if change.index > commit)
     }
 
     /// Returns the last and the second-last configuration of a log. They are equal if there is only one.
@@ -149,11 +168,14 @@ impl Terms {
         })
     }
 
-    /// Returns whether these nodes are a quorum of a log's last or second-last configuration, which is
-    /// committed by `term`.
+    /// Returns whether these nodes are a quorum of a log's last or second-last configuration, or a fallback
+    /// quorum of the last. That configuration must be committed by `term`.
     pub(super) fn is_quorum(&self, nodes: Set, log: LogPosition, term: Term) -> bool {
         let counts = |(at, members): &Change| members.is_quorum(nodes) && self.is_covered(*at, term);
-        self.configurations(log).iter().any(counts)
+        let recent @ [(at, last), _] = self.configurations(log);
+        // The fallback quorums of a joint configuration are the quorums of the second-last one.
+        let without = |id: &NodeId| (at, Members { voters: last.voters.without(*id), ..last });
+        recent.iter().any(counts) || self.newest.get(&at).map(without).as_ref().is_some_and(counts)
     }
 
     /// Returns the two voters if the last configuration before this entry is a pair.

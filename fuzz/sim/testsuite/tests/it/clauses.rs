@@ -9,7 +9,7 @@ use raft_core::ConfChangeKind::{AddVoter, Remove};
 use raft_core::RoleKind::{Candidate, Follower, Leader};
 use raft_core::{
     AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, InstallSnapshot, LogPosition,
-    RequestVote, VoteReply,
+    RequestVote, Term, VoteReply,
 };
 use raft_sim::violation::Check;
 
@@ -65,11 +65,21 @@ const ROLES: &[Case] = &[
 const CHANGES: &[Case] = &[
     ("changes", |f| f.change(3, AddVoter, 4).and(f.change(4, Remove, 3))),
     ("leader's configuration", |f| add_fourth_voter(f).and(f.change(4, Remove, 3))),
+    ("one change at a time", |f| append_two_changes(f).and(f.copy(3, 1, at(1, 4)))),
     ("one change at a time", |f| {
-        add_fourth_voter(f)?;
-        f.members.voters = f.members.voters.with(id(4));
-        f.run(1, Leader, 3).and(f.change(4, Remove, 3))?;
-        f.copy(3, 1, at(1, 4))
+        tear_with_two_changes(f).unwrap();
+        for node in [2, 4] {
+            f.write(node, |disk| {
+                (disk.hard.term, disk.hard.commit, disk.log) = (Term::new(1), Index::new(3), at(1, 5))
+            })
+            .unwrap();
+        }
+        f.copy(3, 1, at(1, 5)).unwrap();
+        f.write(3, |disk| disk.hard.catching_up = false)
+    }),
+    ("one change in memory", |f| {
+        tear_with_two_changes(f).and(f.run(3, Follower, 0)).unwrap();
+        f.copy(3, 1, at(1, 5)).and(f.run(3, Follower, 0))
     }),
     ("a pair votes", |f| f.change(3, Remove, 3).and(f.copy(1, 1, at(1, 3))).and(f.elect(1, 2, 3))),
     ("held growth", store_growth_late),
@@ -89,12 +99,7 @@ const MESSAGES: &[Case] = &[
     ("Refused", |f| f.send(1, 2, Body::PreVoteReply(VoteReply::Refused { commit: at(1, 2) }))),
     ("AppendEntries", |f| f.send(1, 2, append(at(1, 3), 1))),
     ("commit index", |f| f.send(1, 2, append(at(1, 2), 2))),
-    ("commit index", |f| {
-        add_fourth_voter(f)?;
-        f.members.voters = f.members.voters.with(id(4));
-        f.run(1, Leader, 3).and(f.change(4, Remove, 3))?;
-        f.send(1, 2, append(at(1, 4), 2))
-    }),
+    ("commit index", |f| append_two_changes(f).and(f.send(1, 2, append(at(1, 4), 2)))),
     ("InstallSnapshot", |f| {
         let mut install = Box::<InstallSnapshot>::default();
         let metadata = &mut install.snapshot.metadata;
@@ -120,6 +125,26 @@ const MESSAGES: &[Case] = &[
 /// Commits the promotion of the learner as entry 3.
 fn add_fourth_voter(f: &mut Forge) -> Check {
     f.change(3, AddVoter, 4).and(f.copy(1, 1, at(1, 3))).and(f.copy(2, 1, at(1, 3)))
+}
+
+/// Lets the leader apply that promotion.
+fn apply_fourth_voter(f: &mut Forge) -> Check {
+    add_fourth_voter(f)?;
+    f.members.voters = f.members.voters.with(id(4));
+    f.run(1, Leader, 3).and(f.write(1, |disk| disk.hard.commit = Index::new(3)))
+}
+
+fn append_two_changes(f: &mut Forge) -> Check {
+    apply_fourth_voter(f).and(f.change(4, Remove, 3))
+}
+
+/// Lets node 3 restart with two changes, but without its commit index. The leader then appends entry 5.
+fn tear_with_two_changes(f: &mut Forge) -> Check {
+    append_two_changes(f).and(f.copy(1, 1, at(1, 4)))?;
+    f.proof.on_torn(id(3));
+    f.write(3, |disk| (disk.hard.catching_up, disk.log) = (true, at(1, 4)))?;
+    f.proof.on_start(id(3));
+    f.append(1)
 }
 
 /// Lets a single voter store the addition of a second one only in the next term.
@@ -162,11 +187,31 @@ fn each_clause_that_is_listed_as_checked_can_fail() {
 }
 
 #[test]
-fn the_proof_has_no_node_that_starts_with_a_commit_of_a_later_term() -> Check {
+fn a_node_applies_only_entries_that_are_committed_by_its_durable_term() -> Check {
     let mut f = Forge::new(3)?;
     f.copy(4, 1, at(1, 2)).and(f.elect(1, 2, 2)).and(f.append(1)).and(f.copy(2, 2, at(2, 3)))?;
-    assert!(!f.proof.covers_start(id(4), Index::new(2)));
-    f.copy(4, 2, at(1, 2))?;
-    assert!(f.proof.covers_start(id(4), Index::new(2)));
+    assert!(f.proof.on_applied(id(4), at(1, 2)).is_err());
+    f.copy(4, 2, at(1, 2)).and(f.proof.on_applied(id(4), at(1, 2)))
+}
+
+#[test]
+fn a_repeated_voter_becomes_the_newest_one() -> Check {
+    // Nodes 1 and 2 hold entry 5. They are a fallback quorum unless one of them is the newest voter.
+    for (repeated, is_committed, counts) in
+        [(4, false, true), (3, false, false), (3, true, true), (2, true, false)]
+    {
+        let mut f = Forge::new(3)?;
+        apply_fourth_voter(&mut f).and(f.change(4, AddVoter, repeated))?;
+        for node in 1..=if is_committed { 3 } else { 2 } {
+            f.write(node, |disk| (disk.hard.commit, disk.log) = (Index::new(3), at(1, 4)))?;
+        }
+        f.append(1).and(f.copy(2, 1, at(1, 5)))?;
+        assert_eq!(f.run(1, Leader, 5).is_ok(), counts, "voter {repeated}, committed: {is_committed}");
+    }
     Ok(())
+}
+
+#[test]
+fn a_note_that_only_affects_progress_is_ignored() -> Check {
+    Forge::new(3)?.send_in(9, 1, 2, reply(words(&[0, 0x50, 3, 0, 0, 0])))
 }
