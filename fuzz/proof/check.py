@@ -5,6 +5,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import ahead
 import nodes
 import rule
 from examples import has_example
@@ -12,7 +13,8 @@ from logic import Expr, as_text
 from messages import KINDS
 from obligations import BEFORE, NODES, changed, effect, induction
 from protocol import STEPS
-from world import flag
+from protocol.common import runs_ahead
+from world import flag, k, n, q, quorum
 from z3 import And, Context, Not, SimpleSolver, unsat
 
 HERE = Path(__file__).resolve().parent
@@ -50,6 +52,14 @@ def steps_can_happen() -> Results:
     """Finds a state in which each move and each step is possible, with and without its `flag`."""
     guards = {f"move {name}": move.guard for name, move in rule.moves(BEFORE).items()}
     guards |= {name: make(BEFORE).premises() for name, make in STEPS.items()}
+    seen = ahead.memory(BEFORE)
+    is_ahead = [runs_ahead(BEFORE), seen.now(n) > BEFORE.now(n), seen.full(n), Not(BEFORE.sound(n))]
+    for name in ("accept", "catch up", "commit by heartbeat", "learn the commit index"):
+        guards[f"early {name}"] = STEPS[name](seen).premises() + is_ahead
+    yield "answer a heartbeat / ahead", has_example(guards["answer a heartbeat"] + is_ahead)
+    yield "catch up / torn", has_example([*guards["catch up"], BEFORE.torn(n)])
+    for name in ("win", "answer early"):
+        yield f"{name} / fallback", has_example([*guards[name], Not(flag), Not(quorum(q, k))])
     for name, guard in guards.items():
         for case in [flag, Not(flag)] if "(declare-fun flag " in as_text(guard) else [True]:
             yield f"{name} / {case}", has_example([*guard, case])

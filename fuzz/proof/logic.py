@@ -66,6 +66,8 @@ class Step:
     moves: list[Callable[[State], Move]] = field(default_factory=list)
     # Facts that are proved about the step, and then help to prove the rest.
     claims: list[Expr] = field(default_factory=list)
+    # The claims for taking the step in memory, ahead of the disk: see ahead.py.
+    early: list[Expr] = field(default_factory=list)
 
     def premises(self) -> list[Expr]:
         """Returns everything that holds if the step happens."""

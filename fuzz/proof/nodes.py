@@ -14,7 +14,7 @@ VARIABLES = declare(
     full=(Node, Flag),
     founding=(Node, Flag),  # The node runs on the storage with which it began the cluster, or is vouched for.
     commit=(Node, Entry),
-    stored=(Node, Entry),  # The commit index that survives a crash.
+    stored=(Node, Entry),  # The commit index that survives a crash: the stored or the durably applied one.
     seed=(Node, Number),  # Incarnations and the numbers of requests derive from it.
     used=(Node, Number, Flag),
     # The memory of a candidate, and of the leader that it becomes.
@@ -30,6 +30,8 @@ HISTORY = declare(
     stale=(Campaign, Flag),  # When the read began, a leader had committed an entry after its read index.
     answered=(Campaign, Flag),
     last_fence=(Node, Entry),  # The entry by which the node last caught up.
+    torn=(Node, Flag),  # The node has crashed while it rewrote its entries, and hasn't caught up.
+    first_log=(Node, Entry),  # The log with which its process started.
 )
 
 
@@ -56,6 +58,9 @@ def invariant(s: State) -> Clauses:
     def if_current(node: Expr, number: Expr, fact: Expr) -> Expr:
         return And(s.used(node, number), Implies(number == s.seed(node), fact))
 
+    def is_new(node: Expr, fence: Expr) -> Expr:
+        return Not(Or(s.old(node, fence), prefix(fence, s.first_log(node))))
+
     def has_held(node: Expr) -> Expr:
         holds = And(s.now(node) == term(origin), prefix(entry, s.log(node)))
         return Or(
@@ -70,7 +75,7 @@ def invariant(s: State) -> Clauses:
         sender(M) != to(M),
         s.acked(sender(M), entry),
     )
-    is_fence = And(Not(s.old(to(M), entry)), Or(committed_by(s, entry, term(origin)), waits_for_pair))
+    is_fence = And(is_new(to(M), entry), Or(committed_by(s, entry, term(origin)), waits_for_pair))
     return {
         "NODES APPLY THE HISTORY": every(
             [N], And(committed_by(s, s.commit(N), s.now(N)), prefix(s.commit(N), s.log(N)))
@@ -91,7 +96,13 @@ def invariant(s: State) -> Clauses:
         "never lost": every([C], s.begun(C), s.founding(who(C)), Or(s.live(C), C == owner(root))),
         "seed": every([N], And(s.used(N, s.seed(N)), s.old(N, root))),
         "stored": every([N], prefix(s.stored(N), s.commit(N))),
-        "one change at a time": every([N], prefix(previous(config(s.log(N))), s.stored(N))),
+        "one change at a time": every(
+            [N], If(s.torn(N), Not(s.sound(N)), prefix(previous(config(s.log(N))), s.stored(N)))
+        ),
+        "one change in memory": every(
+            [N], Or(prefix(previous(config(s.log(N))), s.commit(N)), prefix(s.log(N), s.first_log(N)))
+        ),
+        "first log": every([N], s.made(s.first_log(N))),
         "acknowledges": every(
             [N, E], s.sound(N), prefix(E, s.log(N)), term_of(E) == s.now(N), Or(E == root, s.acked(N, E))
         ),
@@ -119,7 +130,7 @@ def invariant(s: State) -> Clauses:
         "fence": every(
             [M, E],
             s.fence(M, E),
-            And(s.made(E), Not(is_change(E)), if_current(sender(M), ReadIndex.id(M), Not(s.old(sender(M), E)))),
+            And(s.made(E), Not(is_change(E)), if_current(sender(M), ReadIndex.id(M), is_new(sender(M), E))),
         ),
         "stale": every([C], s.stale(C), And(s.won(C), s.ended(C))),
         "the heir's voters refuse": each(
@@ -218,7 +229,7 @@ def start(s: State) -> Changes:
     """Returns the first state: all nodes are empty, and any of them are founders."""
     return (
         rule.start()
-        | dict.fromkeys("full running fence sent stale answered".split(), never)
-        | dict.fromkeys("commit stored applied reached".split(), lambda _: root)
+        | dict.fromkeys("full running fence sent stale answered torn".split(), never)
+        | dict.fromkeys("commit stored applied reached first_log".split(), lambda _: root)
         | dict(sound=s.founding, used=lambda node, number: number == s.seed(node))
     )

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+import ahead
 import nodes
 import rule
 from logic import Clauses, Expr, State, Step
@@ -31,10 +32,10 @@ def changed(before: Clauses, after: Clauses) -> Clauses:
     return {name: clause for name, clause in after.items() if not clause.eq(before[name])}
 
 
-def effect(step: Step) -> tuple[list[Expr], State]:
+def effect(step: Step, state: State = BEFORE) -> tuple[list[Expr], State]:
     """Returns the guards of a step's moves, and the state after the step."""
     assert step.changes.keys() <= (nodes.VARIABLES | nodes.HISTORY).keys(), "only moves may change the rule's state"
-    guards, state = [], BEFORE
+    guards = []
     for make in step.moves:
         move = make(state)
         guards += move.guard
@@ -50,6 +51,18 @@ def in_turn(
         yield Obligation(step, f"lemma {at + 1}", facts, premises + lemmas[:at], lemma)
     for name, goal in goals.items():
         yield Obligation(step, name, facts, premises + lemmas, goal)
+
+
+def in_memory() -> Iterator[Obligation]:
+    """Shows that the invariant of ahead.py holds without pending writes, and that each early step keeps it."""
+    seen = ahead.memory(BEFORE)
+    clauses = ahead.invariant(BEFORE, seen)
+    yield from in_turn("no pending write", FACTS, [], [], ahead.invariant(BEFORE, BEFORE))
+    for name, make in STEPS.items():
+        if name not in ahead.NEVER_EARLY:
+            step = make(seen)
+            goals = changed(clauses, ahead.invariant(BEFORE, effect(step, seen)[1]))
+            yield from in_turn(f"early {name}", FACTS, [*clauses.values(), *step.premises()], step.early, goals)
 
 
 def induction() -> Iterator[Obligation]:
@@ -68,3 +81,4 @@ def induction() -> Iterator[Obligation]:
         later = {f"{label} afterwards": fact for label, fact in rule.corollaries(after).items()}
         yield from in_turn(name, FACTS, premises, step.claims, {f"guard {at + 1}": it for at, it in enumerate(guards)})
         yield from in_turn(name, FACTS | later, premises + step.claims, [], changed(NODES, nodes.invariant(after)))
+    yield from in_memory()

@@ -4,18 +4,18 @@ A move here may read anything, including the past. protocol/ shows that real nod
 """
 
 from logic import Changes, Clauses, Expr, Move, State, declare, every, put
-from world import C, Campaign, D, E, Entry, F, Flag, N, Node, Number, Quorum, V, W, axiom, base, c, config, e
-from world import flag, is_change, is_recent, k, lacks, member, n, owner, paired, prefix, previous, q, quorum
+from world import C, Campaign, D, E, Entry, F, Flag, N, Node, Number, Quorum, V, W, axiom, base, c, config, decides, e
+from world import flag, is_change, is_recent, k, lacks, member, n, owner, paired, prefix, previous, q
 from world import root, t, term, term_of, v, who
 from z3 import And, BoolVal, If, Implies, IntVal, Not, Or
 
 DISK = declare(now=(Node, Number), vote=(Node, Node, Flag), log=(Node, Entry))
 LEADERS = declare(won=(Campaign, Flag), tip=(Campaign, Entry))  # A leader's log may be ahead of its disk.
 HISTORY = declare(
-    sound=(Node, Flag),  # The node has full standing, or has never lost a disk.
-    old=(Node, Entry, Flag),  # The entry existed when the node last lost its disk.
+    sound=(Node, Flag),  # The node has full standing, or has never lost data.
+    old=(Node, Entry, Flag),  # The entry existed when the node last lost data.
     begun=(Campaign, Flag),
-    live=(Campaign, Flag),  # The candidate has kept its disk since it began.
+    live=(Campaign, Flag),  # The candidate has lost no data since it began.
     pledged=(Node, Campaign, Flag),  # The node has ever voted for it, if only provisionally.
     voted=(Node, Campaign, Flag),  # Its vote counted, and came before the campaign was won.
     made=(Entry, Flag),
@@ -57,7 +57,7 @@ def dropped_by(s: State, entry: Expr, latest: Expr) -> Expr:
 
 
 def forgot(s: State, node: Expr, entry: Expr) -> Expr:
-    """States that a node has lost its disk since the entry exists, and hasn't caught up."""
+    """States that a node has lost data since the entry exists, and hasn't caught up."""
     return And(Not(s.sound(node)), s.old(node, entry))
 
 
@@ -121,7 +121,7 @@ def invariant(s: State) -> Clauses:
             And(
                 is_recent(s.won_in(C), base(C)),
                 committed_by(s, s.won_in(C), term(C) - 1),
-                quorum(s.voters(C), s.won_in(C)),
+                decides(s.voters(C), s.won_in(C), base(C)),
                 Implies(s.alone(C), And(s.won_in(C) == config(base(C)), paired(who(C), s.won_in(C)))),
             ),
         ),
@@ -134,7 +134,7 @@ def invariant(s: State) -> Clauses:
             And(
                 committed_by(s, E, term_of(E)),
                 is_recent(s.counted_in(E), E),
-                quorum(s.counted_by(E), s.counted_in(E)),
+                decides(s.counted_by(E), s.counted_in(E), E),
                 Implies(
                     s.excepted(E),
                     And(s.counted_in(E) == config(E), paired(s.keeper(E), config(E)), s.holder(s.keeper(E), E)),
@@ -254,7 +254,7 @@ def win(s: State, alone: Expr) -> Move:
     return Move(
         [
             And(s.live(c), Not(s.won(c)), who(c) == n, s.now(n) == term(c), s.vote(n, n), s.log(n) == base(c)),
-            And(is_recent(k, base(c)), committed_by(s, k, term(c)), quorum(q, k)),
+            And(is_recent(k, base(c)), committed_by(s, k, term(c)), decides(q, k, base(c))),
             every([N], member(N, q), If(alone, s.pledged(N, c), s.voted(N, c))),
             every([N], paired(N, config(base(c))), Or(alone, s.voted(N, c))),
             Implies(alone, And(k == config(base(c)), paired(n, k))),
@@ -331,7 +331,7 @@ def commit(s: State, k: Expr, q: Expr, excepted: Expr, keeper: Expr) -> Move:
     rival = s.dropper(e)
     return Move(
         [
-            And(s.made(e), Not(s.counted(e)), quorum(q, k)),
+            And(s.made(e), Not(s.counted(e)), decides(q, k, e)),
             And(is_recent(k, e), committed_by(s, k, term_of(e))),
             every([N], member(N, q), acked(N, e)),
             every([N], paired(N, config(e)), Or(is_change(e), acked(N, e))),
@@ -366,14 +366,12 @@ def commit(s: State, k: Expr, q: Expr, excepted: Expr, keeper: Expr) -> Move:
     )
 
 
-def lose_disk(s: State) -> Move:
-    """Node n loses its disk. Nothing limits this move."""
+def lose_entries(s: State, e: Expr) -> Move:
+    """Node n loses its standing, and its entries after e."""
     return Move(
-        [],
+        [prefix(e, s.log(n))],
         dict(
-            now=put(s.now, n, 0),
-            vote=lambda a, b: And(a != n, s.vote(a, b)),
-            log=put(s.log, n, root),
+            log=put(s.log, n, e),
             sound=put(s.sound, n, False),
             old=lambda a, x: If(a == n, s.made(x), s.old(a, x)),
             live=lambda x: And(s.live(x), who(x) != n),
@@ -381,8 +379,13 @@ def lose_disk(s: State) -> Move:
     )
 
 
+def lose_disk(s: State) -> Move:
+    """Node n loses its disk. Nothing limits this move."""
+    return Move([], lose_entries(s, root).changes | enter_term(s, 0).changes)
+
+
 def catch_up(s: State) -> Move:
-    """Node n holds e, which was appended after the loss of its disk, and committed in its own term."""
+    """Node n holds e, which was appended after its loss of data, and committed in its own term."""
     return Move(
         [Not(s.old(n, e)), committed_by(s, e, term_of(e)), prefix(e, s.log(n))], dict(sound=put(s.sound, n, True))
     )
@@ -399,6 +402,7 @@ def moves(s: State) -> dict[str, Move]:
         "accept": accept(s, c),
         "acknowledge": acknowledge(s),
         "commit": commit(s, k, q, flag, v),
+        "lose entries": lose_entries(s, e),
         "lose a disk": lose_disk(s),
         "catch up": catch_up(s),
     }

@@ -26,10 +26,13 @@ who = Function("who", Campaign, Node)
 term = Function("term", Campaign, Number)
 base = Function("base", Campaign, Entry)  # The candidate's log.
 
-is_change = Function("is_change", Entry, Flag)  # The entry changes the voters.
+is_change = Function("is_change", Entry, Flag)  # The entry changes the voters, or the newest voter.
+repeats = Function("repeats", Entry, Flag)  # The change only makes an existing voter the newest one.
 config = Function("config", Entry, Entry)  # The last configuration of a log.
 previous = Function("previous", Entry, Entry)  # The configuration before a configuration.
 quorum = Function("quorum", Quorum, Entry, Flag)
+# A majority of the outgoing voters, or of all voters but the newest one.
+fallback = Function("fallback", Quorum, Entry, Flag)
 member = Function("member", Node, Quorum, Flag)
 shared = Function("shared", Quorum, Quorum, Node)
 paired = Function("paired", Node, Entry, Flag)  # The configuration is a pair with this voter.
@@ -45,6 +48,11 @@ def term_of(entry: Expr) -> Expr:
 def is_recent(configuration: Expr, log: Expr) -> Expr:
     """States that a configuration is one of the last two in a log."""
     return Or(configuration == config(log), configuration == previous(config(log)))
+
+
+def decides(voters: Expr, configuration: Expr, log: Expr) -> Expr:
+    """States that the voters are a quorum of a configuration, or a fallback quorum of the last one in a log."""
+    return Or(quorum(voters, configuration), And(fallback(voters, configuration), configuration == config(log)))
 
 
 def are_neighbours(a: Expr, b: Expr) -> Expr:
@@ -91,7 +99,7 @@ AXIOMS = {
         [is_change(E), previous(F)],
         Implies(And(is_change(E), prefix(E, F), E != F), prefix(E, previous(F))),
     ),
-    # This is all that the proof needs of single and joint changes.
+    # These two are all that the proof needs of single and joint changes.
     "quorums meet": axiom(
         [P, Q, E, F],
         [quorum(P, E), quorum(Q, F)],
@@ -100,6 +108,14 @@ AXIOMS = {
             And(member(shared(P, Q), P), member(shared(P, Q), Q)),
         ),
     ),
+    "fallbacks meet": every(
+        [P, Q, E],
+        is_change(E),
+        fallback(P, E),
+        Or(fallback(Q, E), quorum(Q, E), quorum(Q, previous(E))),
+        And(member(shared(P, Q), P), member(shared(P, Q), Q)),
+    ),
+    "a pair has no fallback": every([N, E, Q], paired(N, E), Not(fallback(Q, E))),
     "a pair needs both": every([N, E, Q], paired(N, E), quorum(Q, E), member(N, Q)),
     "both are enough": every([N, E], paired(N, E), quorum(both(E), E)),
     "a pair has two": every([N, V, W, E], paired(N, E), paired(V, E), member(W, both(E)), Or(N == V, W == N, W == V)),

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import ahead
 import rule
 from logic import Changes, Condition, Expr, Move, State, Step, every, put
 from messages import Accepted, AcceptedProvisionally
@@ -9,8 +10,8 @@ from messages import Message
 from messages import about, header, m, out, sender, sent_in, subject, to
 from nodes import accepted_index
 from rule import committed_by
-from world import N, Node, c, e, index
-from world import is_recent, n, owner, prefix, q, root
+from world import N, Node, c, config, e, index
+from world import is_recent, n, owner, prefix, q, quorum, repeats, root
 from world import term, who
 from z3 import And, BoolVal, Function, If, Not, Or
 
@@ -68,6 +69,25 @@ def later(a: Expr, b: Expr) -> Expr:
 def answers(s: State, entry: Expr = root) -> Expr:
     """States that `out` is a reply to m."""
     return And(receives(s), header(n, s.now(n), about(m), entry), to(out) == sender(m))
+
+
+def runs_ahead(s: State) -> Expr:
+    """States all that is known about `ahead.memory`."""
+    return And(*ahead.invariant(s, ahead.memory(s)).values())
+
+
+def knows_committed(s: State) -> Expr:
+    """States that the node's commit index in memory covers e."""
+    return Or(prefix(e, ahead.memory(s).commit(n)), And(leads(s), prefix(e, s.reached(c))))
+
+
+def fallback_ends(s: State, log: Expr, is_exception: Expr) -> list[Condition]:
+    """Checks that q is an ordinary quorum if the log holds a change that isn't applied."""
+    holds, is_repeated = Or(is_exception, quorum(q, s.applied(c)), s.applied(c) == config(log)), repeats(config(log))
+    return [
+        Condition("promises::supports", "previous_voters_despite_change", Or(holds, is_repeated)),
+        Condition("history::is_changed_by", "repeated_voter_is_no_change", Or(holds, Not(is_repeated))),
+    ]
 
 
 def commit_unless(s: State, is_done: Expr, configuration: Expr) -> Move:

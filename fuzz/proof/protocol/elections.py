@@ -1,5 +1,6 @@
 """Campaigns, votes and roll calls."""
 
+import ahead
 import rule
 from logic import Condition, Expr, State, Step, every, put
 from messages import Call, Commit, Confirmation, Granted
@@ -7,13 +8,13 @@ from messages import Kind, Provisional
 from messages import Refused, RequestVote, about, header, m, out, sender, sent_in, subject
 from nodes import confirms
 from rule import committed_by
-from world import N, V, base, c, config, e, flag, index
+from world import N, V, base, c, config, e, fallback, flag, index
 from world import is_change, is_recent, k, member, n, paired, prefix, previous, q, quorum, single
 from world import t, term, term_of, v, who
 from z3 import And, If, Implies, Not, Or
 
-from protocol.common import answers, campaigns, commit_unless, later, leads, receives, replied, reply, resign
-from protocol.common import same_term, send, step
+from protocol.common import answers, campaigns, commit_unless, later, receives, replied, reply, resign
+from protocol.common import fallback_ends, knows_committed, runs_ahead, same_term, send, step
 
 
 @step
@@ -103,7 +104,7 @@ def confirm_a_vote(s: State) -> Step:
 
 @step
 def win(s: State) -> Step:
-    """The quorum q of configuration k has voted. With `flag`, the candidate uses the exception for a pair."""
+    """The voters q of configuration k have voted. With `flag`, the candidate uses the exception for a pair."""
     last, vote = config(s.log(n)), reply(N)
     has_vote = And(replied(s), Or(Granted(vote), Provisional(vote), Confirmation(vote)))
     counts = Or(N == n, And(has_vote, Or(Granted(vote), And(Confirmation(vote), confirms(vote)))))
@@ -111,7 +112,7 @@ def win(s: State) -> Step:
     return Step(
         [
             campaigns(s),
-            Or(k == s.applied(c), And(k == previous(s.applied(c)), Not(flag))),
+            k == s.applied(c),
             every([N], member(N, q), Or(N == n, has_vote)),
         ],
         [
@@ -126,13 +127,11 @@ def win(s: State) -> Step:
                 "roll_call_of_other_candidate",
                 every([N], has_vote, Confirmation(vote), Confirmation.candidate(vote) == s.seed(n)),
             ),
-            Condition("candidate::count_votes", "provisional_minority", quorum(q, k)),
+            Condition("candidate::count_votes", "provisional_minority", Or(quorum(q, k), fallback(q, k))),
             Condition("candidate::count_votes", "provisional_votes_decide", every([N], member(N, q), Or(flag, counts))),
             Condition("promises::supports", "forgetful_quorum", Implies(flag, paired(n, k))),
             Condition("promises::supports", "consent_of_old_voters", Implies(flag, s.applied(c) == last)),
-            Condition(
-                "promises::supports", "previous_voters_despite_change", Or(k == s.applied(c), s.applied(c) == last)
-            ),
+            *fallback_ends(s, s.log(n), flag),
             Condition("promises::supports", "pair_binds_no_candidate", every([N], is_bound, counts)),
             Condition(
                 "election::take_office",
@@ -173,10 +172,11 @@ def commit_alone(s: State) -> Step:
 
 @step
 def tell_the_commit_index(s: State) -> Step:
-    """The node refuses a vote, or sends a note to a voter that has refused."""
-    refusal = And(Refused(out), Refused.names("commit", out, e), t == s.now(n))
-    note = And(Commit(out), Commit.names("position", out, e), Commit.term(out) == s.now(n))
-    return Step([e == If(leads(s), s.reached(c), s.commit(n)), header(n, t, c, e), Or(refusal, note)], [], send(s))
+    """The node refuses a vote, or sends a note to a voter that has refused. The note doesn't wait for the disk."""
+    seen = ahead.memory(s)
+    refusal = And(Refused(out), Refused.names("commit", out, e), t == seen.now(n))
+    note = And(Commit(out), Commit.names("position", out, e), Commit.term(out) == seen.now(n))
+    return Step([runs_ahead(s), knows_committed(s), header(n, t, c, e), Or(refusal, note)], [], send(s))
 
 
 @step
@@ -203,4 +203,5 @@ def learn_the_commit_index(s: State) -> Step:
         ],
         dict(commit=put(s.commit, n, later(s.commit(n), e))),
         claims=[e == subject(m)],
+        early=[e == subject(m)],
     )

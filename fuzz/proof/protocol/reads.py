@@ -1,14 +1,16 @@
 """Reads that a quorum confirms."""
 
+import ahead
 from logic import Condition, Expr, State, Step, every, put
 from messages import Heartbeat, HeartbeatReply
 from messages import about, header, m, out, sent_in
-from world import N, are_neighbours, base, c, d
+from rule import overlap
+from world import N, base, c, d, decides
 from world import is_change, member, n, prefix, q, quorum
 from world import t, term_of
 from z3 import And, Implies, Not, Or
 
-from protocol.common import leads, receives, replied, reply, send, step
+from protocol.common import leads, receives, replied, reply, runs_ahead, send, step
 
 
 @step
@@ -28,9 +30,11 @@ def begin_a_read(s: State) -> Step:
 
 @step
 def answer_a_heartbeat(s: State) -> Step:
-    """The reply doesn't wait for the disk, so the stored term may be lower."""
+    """The reply doesn't wait for the disk, so the term and the standing are those in memory."""
+    seen = ahead.memory(s)
     return Step(
         [
+            runs_ahead(s),
             receives(s),
             Heartbeat(m),
             header(n, sent_in(m), about(m)),
@@ -38,21 +42,21 @@ def answer_a_heartbeat(s: State) -> Step:
             HeartbeatReply.context_round(out) == Heartbeat.context_round(m),
         ],
         [
-            Condition("term_gate::judge_lower", "stale_heartbeat_accepted", s.now(n) <= sent_in(m)),
+            Condition("term_gate::judge_lower", "stale_heartbeat_accepted", seen.now(n) <= sent_in(m)),
             Condition(
                 "common::answer_heartbeat",
                 "forgetful_heartbeat_reply",
-                Or(s.full(n), HeartbeatReply.context_is_provisional(out)),
+                Or(seen.full(n), HeartbeatReply.context_is_provisional(out)),
             ),
         ],
         send(s),
-        claims=[refuses(s, about(m))],
+        claims=[Implies(seen.full(n), refuses(s, about(m)))],
     )
 
 
 def refuses(s: State, leader: Expr) -> Expr:
-    """Claims that the node, if it is sound, didn't elect the heir of a leader."""
-    return Not(And(s.ended(leader), s.sound(n), member(n, s.voters(s.heir(leader)))))
+    """Claims that the node didn't elect the heir of a leader."""
+    return Not(And(s.ended(leader), member(n, s.voters(s.heir(leader)))))
 
 
 @step
@@ -86,8 +90,8 @@ def confirm_a_read(s: State) -> Step:
                 And(
                     is_change(s.applied(c)),
                     is_change(s.won_in(heir)),
-                    quorum(s.voters(heir), s.won_in(heir)),
-                    are_neighbours(s.applied(c), s.won_in(heir)),
+                    decides(s.voters(heir), s.won_in(heir), base(heir)),
+                    overlap(s.applied(c), s.tip(c), s.won_in(heir), base(heir)),
                 ),
             ),
         ],

@@ -1,5 +1,6 @@
 """Appends, snapshots, heartbeats and commits."""
 
+import ahead
 import rule
 from logic import Condition, Expr, State, Step, every, put
 from messages import Accepted, AcceptedProvisionally, AppendEntries
@@ -13,7 +14,18 @@ from world import t, term, term_of, who
 from z3 import And, Const, If, Implies, Not, Or
 
 from protocol.common import acceptances_count, acceptances_hold, answers, commit_unless, has_accepted, later, leads
-from protocol.common import receives, same_term, send, step
+from protocol.common import knows_committed, receives, runs_ahead, same_term, send, step
+
+
+@step
+def hand_out_to_apply(s: State) -> Step:
+    """The node delivers its durable entries up to e while writes are pending. A restart may find them applied."""
+    return Step(
+        [runs_ahead(s), knows_committed(s), prefix(e, s.log(n))],
+        [Condition("common::may_apply", "applied_before_term_is_durable", ahead.memory(s).now(n) == s.now(n))],
+        dict(commit=put(s.commit, n, later(s.commit(n), e))),
+        claims=[committed_by(s, e, s.now(n))],
+    )
 
 
 @step
@@ -99,6 +111,15 @@ def accept(s: State) -> Step:
         Or(g == e, index(g) == AppendEntries.commit(m)),
     )
     snapshot = And(InstallSnapshot(m), e == InstallSnapshot.snapshot(m), g == e)
+    claims = [
+        And(s.won(about(m)), term(about(m)) == s.now(n), prefix(e, s.tip(about(m)))),
+        # The node's entries up to f, followed by those of the message, are the leader's log up to e.
+        Implies(is_append, prefix(f, e)),
+        committed_by(s, g, s.now(n)),
+        prefix(previous(config(e)), g),
+        every([E], flag, prefix(E, s.log(n)), prefix(E, s.tip(about(m))), prefix(E, e)),
+        Implies(flag, prefix(s.commit(n), e)),
+    ]
     return Step(
         [
             receives(s),
@@ -116,15 +137,8 @@ def accept(s: State) -> Step:
         ],
         dict(commit=put(s.commit, n, commit), stored=put(s.stored, n, If(flag, commit, s.stored(n)))),
         [lambda s: rule.accept(s, about(m)).only_if(flag, s), rule.acknowledge],
-        [
-            And(s.won(about(m)), term(about(m)) == s.now(n), prefix(e, s.tip(about(m)))),
-            # The node's entries up to f, followed by those of the message, are the leader's log up to e.
-            Implies(is_append, prefix(f, e)),
-            committed_by(s, g, s.now(n)),
-            prefix(previous(config(e)), g),
-            every([E], flag, prefix(E, s.log(n)), prefix(E, s.tip(about(m))), prefix(E, e)),
-            Implies(flag, prefix(s.commit(n), e)),
-        ],
+        claims,
+        early=claims,
     )
 
 
@@ -132,7 +146,8 @@ def accept(s: State) -> Step:
 def write_in_steps(s: State) -> Step:
     """The node has accepted entries that it lacks, and has written only some of `Ready::steps`.
 
-    Its log ends at e, anywhere from the truncation to the last entry. It has stored the commit index g.
+    Its log ends at e, anywhere from the truncation to the last entry. It has stored the commit index g, and
+    knows that this log is committed up to f.
     """
     last, stored = AppendEntries.entries(m), later(s.stored(n), g)
     is_full = Const("is_full", Flag)
@@ -141,6 +156,7 @@ def write_in_steps(s: State) -> Step:
             And(receives(s), AppendEntries(m), sent_in(m) >= s.now(n), Not(prefix(last, s.log(n)))),
             And(prefix(e, last), every([E], prefix(E, s.log(n)), prefix(E, last), prefix(E, e))),
             And(prefix(g, last), index(g) <= AppendEntries.commit(m), Implies(s.full(n), is_full)),
+            And(prefix(f, e), index(f) <= AppendEntries.commit(m), Or(f == e, index(f) == AppendEntries.commit(m))),
             every([C], s.running(C), who(C) == n, s.won(C)),
         ],
         [
@@ -154,14 +170,14 @@ def write_in_steps(s: State) -> Step:
             ),
         ],
         dict(
-            commit=put(s.commit, n, later(s.commit(n), g)),
+            commit=put(s.commit, n, later(s.commit(n), f)),
             stored=put(s.stored, n, stored),
             full=put(s.full, n, is_full),
         ),
         [lambda s: rule.accept(s, about(m)), rule.acknowledge],
         [
             And(s.won(about(m)), term(about(m)) == s.now(n), prefix(last, s.tip(about(m))), prefix(e, s.tip(about(m)))),
-            committed_by(s, g, s.now(n)),
+            And(committed_by(s, f, s.now(n)), prefix(g, f)),
             every([E], prefix(E, s.log(n)), prefix(E, s.tip(about(m))), prefix(E, e)),
             And(prefix(s.commit(n), e), prefix(s.stored(n), e)),
             And(
@@ -170,7 +186,8 @@ def write_in_steps(s: State) -> Step:
                     for x in (last, s.log(n))
                 )
             ),
-            Or(prefix(previous(config(e)), g), prefix(previous(config(e)), s.stored(n))),
+            Or(s.torn(n), prefix(previous(config(e)), g), prefix(previous(config(e)), s.stored(n))),
+            prefix(previous(config(e)), f),
         ],
     )
 
@@ -264,6 +281,7 @@ def send_a_heartbeat(s: State) -> Step:
 def commit_by_heartbeat(s: State) -> Step:
     """The node's entry at the match index is f, and that at the commit index is e."""
     its_term = Heartbeat.match_position_term(m)
+    claims = [Implies(s.full(n), prefix(subject(m), s.log(n))), f == subject(m), committed_by(s, e, s.now(n))]
     return Step(
         [
             receives(s),
@@ -279,5 +297,6 @@ def commit_by_heartbeat(s: State) -> Step:
             Condition("follower::on_heartbeat", "heartbeat_of_unknown_term_commits", Or(its_term != 0, s.full(n))),
         ],
         dict(commit=put(s.commit, n, later(s.commit(n), e))),
-        claims=[Implies(s.sound(n), prefix(subject(m), s.log(n))), f == subject(m), committed_by(s, e, s.now(n))],
+        claims=claims,
+        early=claims,
     )
