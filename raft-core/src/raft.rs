@@ -449,9 +449,6 @@ impl<S: Storage> Raft<S> {
                     Timer::End => common.clock.end_election_timeout(),
                     Timer::Keep => {}
                 }
-                if leader.is_some() {
-                    common.election.deferred_ticks = 0;
-                }
                 Role::Follower(Follower::of(leader))
             }
             Next::PreCampaign => {

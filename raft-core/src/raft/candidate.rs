@@ -55,6 +55,8 @@ pub(crate) struct Candidate {
 #[derive(Clone, Debug, Default, Hash)]
 struct ExtraTime {
     timeouts: u32,
+    /// The number that it waits in any case. Slow disks need a wider spread to avoid split votes.
+    least: u32,
     replied: Vec<NodeId>,
 }
 
@@ -69,7 +71,7 @@ impl Candidate {
     ) -> Candidate {
         let request = RequestVote { last: common.log.last(), by_transfer, priority: common.config.priority };
         let me = common.id();
-        common.election.deferred_ticks = 0;
+        common.election.defers_until = 0;
         // Taken out while the messages are sent, because `common` can't be borrowed twice. Sending doesn't
         // need it.
         let membership = core::mem::take(&mut common.membership);
@@ -139,12 +141,20 @@ impl Candidate {
 
     /// Waits for another timeout if votes may still be in flight. Returns whether it does.
     fn extend<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        let timeouts = self.extra_time.as_ref().map_or(1, |extra| extra.timeouts);
-        let waits = self.ballot == Ballot::Vote && self.roll_call.is_none() && !common.is_casting_vote();
-        if !waits || timeouts >= common.backoff_factor() || self.has_quorum_replied(common) {
+        if self.ballot != Ballot::Vote || self.roll_call.is_some() {
             return false;
         }
-        self.extra_time.get_or_insert_default().timeouts = timeouts.saturating_add(1);
+        if common.is_casting_vote() {
+            common.back_off();
+            self.extra_time.get_or_insert_default().least = common.rng.below(common.backoff_factor());
+            return false;
+        }
+        let (timeouts, least) =
+            self.extra_time.as_ref().map_or((1, 0), |it| (it.timeouts.saturating_add(1), it.least));
+        if timeouts >= common.backoff_factor() || (timeouts > least && self.has_quorum_replied(common)) {
+            return false;
+        }
+        self.extra_time.get_or_insert_default().timeouts = timeouts;
         common.clock.restart_election();
         let request =
             RequestVote { last: common.log.last(), by_transfer: false, priority: common.config.priority };

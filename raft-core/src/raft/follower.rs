@@ -63,12 +63,12 @@ impl Follower {
     #[inline]
     fn on_leader_contact<S: Storage>(&mut self, common: &mut Common<S>, leader: NodeId) {
         common.clock.restart_election();
+        common.election.defers_until = 0;
         self.leader_is_silent = false;
         if self.leader != Some(leader) {
             // A term has one leader (§5.2). So this is either the first contact with it, or the caller made
             // the node forget it in the meantime.
             self.leader = Some(leader);
-            common.election.deferred_ticks = 0;
             common.election.mark_changed();
             info!(common.trace, "leader found", "leader" => leader, "term" => common.term());
         }

@@ -251,10 +251,10 @@ impl Leader {
             return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
         }
         if period_over {
-            if self.must_give_way(common) {
+            if let Some(evidence) = self.check_progress(common) {
                 info!(common.trace, "no progress: giving way", "term" => common.term(),
                     "commit" => common.log.committed(), "durable" => common.log.durable());
-                common.give_way();
+                common.give_way(*evidence);
                 return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
             }
             for (id, peer) in self.progress.iter_mut() {

@@ -10,7 +10,8 @@
 //! | 2, 3 | the incarnations of the candidate and of the voter, or zero; with a commit, the term and zero |
 //! | 4, 5 | the term and the index of a log position, or zero |
 //!
-//! In a survey, words 2 to 5 are the first four fields of [`Route`].
+//! In a survey, words 2 to 5 are the first four fields of [`Route`]. Each further word of a heartbeat
+//! is the voter of another route through the same hub.
 
 use bytes::Bytes;
 use raft_proto::{Index, LogPosition, NodeId, Term};
@@ -50,6 +51,20 @@ pub(crate) struct Route {
     pub(crate) returns: bool,
 }
 
+impl Route {
+    /// Encodes this route and those to `more` voters for a heartbeat.
+    pub(crate) fn encode_with(self, more: impl Iterator<Item = NodeId>) -> Bytes {
+        Note::Survey(self).encode().into_iter().chain(more.flat_map(|id| id.get().to_be_bytes())).collect()
+    }
+
+    /// Returns this route, and the others in the context that it came from.
+    pub(crate) fn all_in(self, context: &[u8]) -> impl Iterator<Item = Route> {
+        let (more, _) = context.get(LEN..).unwrap_or_default().as_chunks();
+        let more = more.iter().filter_map(|word| NodeId::new(u64::from_be_bytes(*word)));
+        core::iter::once(self.voter).chain(more).map(move |voter| Route { voter, ..self })
+    }
+}
+
 /// A request in a [roll call](super::roll_call).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
@@ -87,7 +102,7 @@ impl Note {
 
     /// Reads the context of a heartbeat.
     pub(crate) fn in_heartbeat(context: &[u8]) -> Option<Note> {
-        Note::decode(context).filter(|note| matches!(note, Note::Call(_)))
+        Note::decode(context).filter(|note| matches!(note, Note::Call(_) | Note::Survey(_)))
     }
 
     /// Reads the context of a heartbeat reply. A node that knows no roll calls repeats the call, and appends

@@ -117,10 +117,16 @@ impl<S: Storage> Raft<S> {
             }
             (Note::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
             (Note::Survey(route), role) if route.origin != common.id() => {
+                let Body::Heartbeat(heartbeat) = &message.body else {
+                    common.pass_on(message.from, message.term, route);
+                    return Ok(());
+                };
                 if let Role::Follower(follower) = role {
                     follower.on_leader_stalled(common);
                 }
-                common.pass_on(message.from, message.term, route);
+                route
+                    .all_in(&heartbeat.context)
+                    .for_each(|route| common.pass_on(message.from, message.term, route));
             }
             (Note::Survey(route), Role::Leader(leader)) => leader.on_survey_return(message.from, route),
             (Note::Survey(route), _) => common.on_survey_return(message.from, route),

@@ -425,6 +425,7 @@ fn a_node_that_wins_and_then_loses_its_quorum_gives_its_voters_a_turn() {
         Cluster::with(3, |config| config.election_ticks = if config.id == id(1) { 5 } else { 25 });
     cluster
         .lose_if(|message| message.to == id(1) && (is_heartbeat_reply(message) || is_append_reply(message)));
+    cluster.rounds(100);
     cluster.elect_among_others(1);
 }
 

@@ -2,7 +2,7 @@
 //! for these promises only while clients use lease reads.
 
 use raft_core::ConfChangeKind::AddVoter;
-use raft_core::{Body, CampaignError, Config, ConfigError, Message, ReadMode, RoleKind};
+use raft_core::{Body, CampaignError, ConfChangeV2, Config, ConfigError, Message, ReadMode, RoleKind};
 
 use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;

@@ -202,10 +202,11 @@ fn a_commit_index_for_a_voter_that_named_none_confirms_no_read() {
 fn a_survey_confirms_no_read_either() {
     let mut cluster = Cluster::new(3);
     cluster.elect(1);
-    cluster.lose_if(|message| is_append(message) || message.from == id(1) && is_heartbeat_reply(message));
+    cluster.lose_if(is_append);
     cluster.propose(1, "stuck").unwrap();
     cluster.rounds(20);
-    let note = cluster.take_lost().into_iter().find(is_heartbeat_reply).unwrap();
+    let note =
+        cluster.sent.iter().find(|message| message.to != id(1) && is_heartbeat_reply(message)).unwrap();
     assert!(
         matches!(&note.body, Body::HeartbeatReply(reply) if reply.context.starts_with(&[0; 8])),
         "{note}"

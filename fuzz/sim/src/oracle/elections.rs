@@ -15,6 +15,10 @@ use crate::members::{Members, Set};
 use crate::network::{Kind, Summary};
 use crate::parts::Parts;
 
+/// A vote restarts the election timer, unless the voter has been without a leader or a campaign of its own
+/// for this many election timeouts.
+const MAX_DEFERRAL: u64 = 5;
+
 /// A leader's log at its election.
 #[derive(Clone, Debug)]
 struct Leadership {
@@ -31,6 +35,8 @@ struct Campaigner {
     ticks: u64,
     /// When it last heard from its leader, voted or campaigned.
     quiet_since: u64,
+    /// When it last heard from its leader or campaigned.
+    deferred_since: u64,
     /// The shortest election timeout that the simulator has set since the node's last campaign.
     set_timeout: Option<u32>,
     /// When it last heard from its leader.
@@ -235,8 +241,9 @@ impl Elections {
                 raw.commit_index().is_zero() || !before.request.last.index.is_zero()
             }
         };
-        if granted {
-            self.campaigners[cx.at].quiet_since = self.campaigners[cx.at].ticks;
+        let Campaigner { ticks, quiet_since, deferred_since, .. } = &mut self.campaigners[cx.at];
+        if granted && *ticks - *deferred_since < MAX_DEFERRAL * u64::from(raw.config().election_ticks) {
+            *quiet_since = *ticks;
         }
         if granted && !may {
             return broken(
@@ -268,6 +275,7 @@ impl Elections {
         if from_leader && taken && raw.term() == summary.term && raw.leader() == Some(summary.from) {
             let campaigner = &mut self.campaigners[cx.at];
             campaigner.quiet_since = campaigner.ticks;
+            campaigner.deferred_since = campaigner.ticks;
             campaigner.led_at = Some(campaigner.ticks);
         }
     }
@@ -351,7 +359,8 @@ impl Elections {
         cause: Cause,
         log: &LogModel,
     ) -> Check {
-        let (id, campaigner) = (cx.node().id, &self.campaigners[cx.at]);
+        let (id, campaigner) = (cx.node().id, &mut self.campaigners[cx.at]);
+        campaigner.deferred_since = campaigner.ticks;
         let least = raw.config().election_ticks;
         let least = campaigner.set_timeout.map_or(least, |set_timeout| set_timeout.min(least));
         let members = Members::of(raw.membership());

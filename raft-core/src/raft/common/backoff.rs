@@ -16,7 +16,7 @@ use crate::storage::Storage;
 const MAX_FACTOR: u32 = 16;
 
 /// The number of election timeouts after which the campaigns of others no longer defer a node's own.
-const MAX_DEFERRAL: u32 = 3;
+const MAX_DEFERRAL: u64 = 5;
 
 /// The factor for timeouts, with the term and the commit index at which it was last doubled.
 #[derive(Clone, Debug, Hash)]
@@ -66,14 +66,13 @@ impl<S: Storage> Common<S> {
 
     /// Backs off because this leader makes no progress, and lets the others campaign first.
     #[cold]
-    pub(crate) fn give_way(&mut self) {
+    pub(crate) fn give_way(&mut self, evidence: Survey) {
         self.back_off();
-        self.yield_for(self.backoff_factor());
+        self.yield_for(self.backoff_factor(), evidence);
     }
 
-    fn yield_for(&mut self, campaigns: u32) {
-        let survey = Survey::new(self);
-        survey.send(self, false);
+    fn yield_for(&mut self, campaigns: u32, mut survey: Survey) {
+        survey.renew(self);
         if let Some(backoff) = &mut self.backoff {
             backoff.yields = Some((campaigns, survey));
         }
@@ -98,7 +97,7 @@ impl<S: Storage> Common<S> {
             && let Some(rest) = campaigns.checked_sub(1)
             && survey.has_quorum(self, |_| true)
         {
-            self.yield_for(rest);
+            self.yield_for(rest, survey);
         }
         self.is_yielding()
     }
@@ -112,10 +111,12 @@ impl<S: Storage> Common<S> {
     /// Restarts the election timer for another node's campaign (§5.2), but not for ever: a candidate with a
     /// short timeout may be unable to win.
     pub(crate) fn defer_campaign(&mut self) {
-        let limit = self.clock.election_ticks().saturating_mul(MAX_DEFERRAL);
-        if self.election.deferred_ticks < limit || !self.judges_progress() {
-            self.election.deferred_ticks =
-                self.election.deferred_ticks.saturating_add(self.clock.election_elapsed());
+        let now = self.clock.now();
+        let limit = u64::from(self.clock.election_ticks()).saturating_mul(MAX_DEFERRAL);
+        if self.election.defers_until == 0 {
+            self.election.defers_until = now.saturating_add(limit);
+        }
+        if now < self.election.defers_until || !self.judges_progress() {
             self.clock.restart_election();
         }
     }

@@ -33,8 +33,9 @@ pub(crate) struct ElectionState {
     pub(crate) ignores_gray_failures: bool,
     /// Whether the caller has switched off the replies to appends that only commit.
     pub(crate) skips_commit_replies: bool,
-    /// The ticks by which others have deferred this node's campaign since it last campaigned or had a leader.
-    pub(crate) deferred_ticks: u32,
+    /// The tick until which the campaigns of others defer this node's own. Zero if there was none since the
+    /// node last campaigned or had a leader.
+    pub(crate) defers_until: u64,
     changed: bool,
 }
 
@@ -49,10 +50,10 @@ impl Hash for ElectionState {
             trusts_peers,
             ignores_gray_failures,
             skips_commit_replies,
-            deferred_ticks,
+            defers_until,
             changed: _,
         } = self;
-        deferred_ticks.hash(state);
+        defers_until.hash(state);
         (term, vote, standing, provenance, trusts_peers, ignores_gray_failures, skips_commit_replies)
             .hash(state);
     }
@@ -69,7 +70,7 @@ impl ElectionState {
             trusts_peers: false,
             ignores_gray_failures: false,
             skips_commit_replies: false,
-            deferred_ticks: 0,
+            defers_until: 0,
             changed: false,
         }
     }

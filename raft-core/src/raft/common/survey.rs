@@ -13,7 +13,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use raft_proto::{Body, HeartbeatReply, Index, Message, NodeId, Term};
+use raft_proto::{Body, Heartbeat, HeartbeatReply, Index, Message, NodeId, Term};
 
 use super::Common;
 use crate::membership::PendingChange;
@@ -25,6 +25,8 @@ use crate::storage::Storage;
 /// The origin's record of a survey.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Survey {
+    /// The term that the origin leads, or has led.
+    term: Term,
     /// The tick at which it began, which tells it from earlier ones.
     began: u64,
     /// For each hub and voter, whether the note has returned.
@@ -42,19 +44,43 @@ impl Survey {
         let all = common.membership.voters().voters().chain(next);
         let others: Vec<NodeId> = all.filter(|id| *id != common.id()).collect();
         let routes = others.iter().flat_map(|hub| others.iter().map(|voter| ((*hub, *voter), false)));
-        Survey { began: common.clock.now(), routes: routes.collect(), change, commit: common.log.committed() }
+        Survey {
+            term: common.term(),
+            began: common.clock.now(),
+            routes: routes.collect(),
+            change,
+            commit: common.log.committed(),
+        }
     }
 
-    /// Sends the notes that haven't returned.
+    /// Begins again after the origin has given way, on the routes that have worked. A node that knows no
+    /// surveys would take a note for a sign that the origin still leads.
+    pub(super) fn renew<S: Storage>(&mut self, common: &mut Common<S>) {
+        self.began = common.clock.now();
+        self.routes.retain(|_, has_returned| core::mem::take(has_returned));
+        self.send(common, false);
+    }
+
+    /// Sends the notes that haven't returned, in one heartbeat for each hub.
     pub(crate) fn send<S: Storage>(&self, common: &mut Common<S>, origin_leads: bool) {
         let (origin, began, commit) = (common.id(), self.began, self.commit);
-        for (&(hub, voter), _) in self.routes.iter().filter(|(_, has_returned)| !**has_returned) {
-            common.send(hub, body(Route { origin, voter, began, commit, origin_leads, returns: false }));
+        let open: Vec<_> =
+            self.routes.iter().filter(|(_, has_returned)| !**has_returned).map(|(route, _)| *route).collect();
+        for routes in open.chunk_by(|a, b| a.0 == b.0) {
+            let Some((&(hub, voter), more)) = routes.split_first() else { continue };
+            let first = Route { origin, voter, began, commit, origin_leads, returns: false };
+            let context = first.encode_with(more.iter().map(|(_, voter)| *voter));
+            common.send_in_term(
+                hub,
+                self.term,
+                Body::Heartbeat(Heartbeat { context, ..Heartbeat::default() }),
+            );
         }
     }
 
     pub(crate) fn on_return(&mut self, hub: NodeId, route: Route) {
-        if route.began == self.began {
+        // A node that knows no surveys repeats the note as it is.
+        if route.returns && route.began == self.began {
             self.routes.entry((hub, route.voter)).and_modify(|has_returned| *has_returned = true);
             self.commit = self.commit.max(route.commit);
         }

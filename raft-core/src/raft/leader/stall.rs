@@ -48,36 +48,42 @@ pub(super) struct Stall {
 }
 
 impl Leader {
-    /// Checks the progress of the last election timeout. Returns whether this leader must give way.
-    pub(super) fn must_give_way<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
+    /// Checks the progress of the last election timeout. Returns the evidence if this leader must give way.
+    pub(super) fn check_progress<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
         let may_give_way = common.config.check_quorum && common.judges_progress();
         // With any settings, a fence may need the followers to know of the stall.
         let awaited = if may_give_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
         let (awaited, number) = awaited.map_or((None, 0), |(what, at)| (Some(what), at));
         if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
             self.stall = Stall { awaited, number, ..Stall::default() };
-            return false;
+            return None;
         }
-        self.continue_surveys(common)
-            && may_give_way
-            && self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
-            && !self.may_be_in_transit(common)
+        self.continue_surveys(common, may_give_way)
     }
 
-    /// Repeats the survey until it has found a quorum, and then begins the next. Returns whether one has just
-    /// counted against this leader.
+    /// Repeats the survey until it has found a quorum, and then begins the next.
     #[cold]
-    fn continue_surveys<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
+    fn continue_surveys<S: Storage>(
+        &mut self,
+        common: &mut Common<S>,
+        may_give_way: bool,
+    ) -> Option<Box<Survey>> {
         let done = self.stall.survey.take_if(|survey| survey.has_quorum(common, |_| true));
         let is_free = |id| self.progress.get(id).is_none_or(|peer| !self.is_updating(common, peer));
-        let counts = done.is_some_and(|survey| survey.has_quorum(common, is_free));
-        self.stall.strikes = self.stall.strikes.saturating_add(counts.into());
+        if may_give_way && done.as_ref().is_some_and(|survey| survey.has_quorum(common, is_free)) {
+            self.stall.strikes = self.stall.strikes.saturating_add(1);
+            if self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
+                && !self.may_be_in_transit(common)
+            {
+                return done;
+            }
+        }
         let survey = self.stall.survey.get_or_insert_with(|| {
             self.progress.iter_mut().for_each(|(_, peer)| peer.is_served = false);
             Box::new(Survey::new(common))
         });
         survey.send(common, true);
-        counts
+        None
     }
 
     /// Returns whether this leader is bringing a peer up to date.
