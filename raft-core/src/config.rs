@@ -148,8 +148,8 @@ pub struct Config {
     pub forward_proposals: bool,
 
     // -- Disk writes
-    /// Whether committed entries are delivered to apply only once they are durable on this node. Set this if
-    /// you apply the committed entries of a `Ready` while its own entries are still being written.
+    /// Whether committed entries are delivered to apply only once they and the current term are durable on
+    /// this node. Set this if you apply the committed entries of a `Ready` while it is still being written.
     ///
     /// Default false: the committed entries of a `Ready` may be among the entries that it asks you to write.
     /// Apply them after the write.
@@ -226,7 +226,7 @@ pub struct Config {
     /// configuration must be left first, or if no node could apply the change.
     ///
     /// A change of the voters still has to wait until a majority has [full standing](crate::Standing::Full),
-    /// as far as the leader knows. It assumes so for voters that it hasn't heard from in its term.
+    /// as far as the leader knows. Until its first commit, it assumes so for voters that haven't replied.
     ///
     /// Default false, as in etcd. Set it only if your program enforces these rules itself.
     pub disable_conf_change_validation: bool,

@@ -306,7 +306,8 @@ impl<S: Storage> RawNode<S> {
     /// whole log. Storing it then removes no acknowledged entry, so a crash right afterwards loses none.
     ///
     /// Once its log has an entry of the current term, the node appends nothing until the snapshot arrives. If
-    /// the quorum needs this node, new proposals wait that long.
+    /// the quorum needs this node, new proposals wait that long. Without [full standing](crate::Standing::Full)
+    /// the request is a plain one, because no acknowledgement of the node counts.
     ///
     /// A joining node requests a snapshot by itself, to learn the members. If you
     /// [vouch](RawNode::vouch_for_storage) for such a node, its acknowledgements count meanwhile. To write in

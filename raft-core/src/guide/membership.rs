@@ -14,6 +14,13 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
+//! [`compaction_index`]: crate::Inspect::compaction_index
+//! [`why_not_committed`]: crate::Inspect::why_not_committed
+//! [`cancel_snapshot_request`]: crate::RawNode::cancel_snapshot_request
+//! [`request_covering_snapshot`]: crate::RawNode::request_covering_snapshot
+//! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
+//! [give way]: super::network#gray-failures
+//! [steps]: crate::Ready::steps
 //! [fence]: super::glossary#fence
 //! [full standing]: super::glossary#full-standing
 //! [mixed cluster]: super::network#mixed-clusters

@@ -9,6 +9,7 @@
 //! [`is_fatal`]: crate::StepError::is_fatal
 //! [`late_messages`]: crate::Inspect::late_messages
 //! [`max_message_bytes`]: crate::Config::max_message_bytes
+//! [`max_uncommitted_bytes`]: crate::Config::max_uncommitted_bytes
 //! [`report_snapshot`]: crate::RawNode::report_snapshot
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
 //! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
