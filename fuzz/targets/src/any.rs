@@ -67,6 +67,12 @@ fn maybe_node(dice: &mut Dice) -> Option<NodeId> {
 
 /// Returns arbitrary bytes, or a number such as the core uses for its own contexts.
 pub(super) fn context(dice: &mut Dice) -> Bytes {
+    if dice.one_in(8) {
+        // A note of any kind, with a further route.
+        let mark = u64::from_be_bytes(*b"RAFTNOT\0") | dice.below(0x60);
+        let words = [0, mark].into_iter().chain([(); 5].map(|()| dice.below(6)));
+        return words.flat_map(u64::to_be_bytes).collect();
+    }
     if dice.one_in(2) { dice.bytes(10) } else { Bytes::copy_from_slice(&dice.below(8).to_be_bytes()) }
 }
 

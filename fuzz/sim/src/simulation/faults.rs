@@ -25,6 +25,10 @@ impl Driver {
         if world.now < self.no_faults_until {
             return Ok(());
         }
+        let may_become_pair = self.plan.changes && world.oracle.newest_members().voters.len() == 3;
+        if self.plan.leases && may_become_pair && self.rng.bool() {
+            return self.fault_of(world, Fault::LeaseRace);
+        }
         if self.plan.loses_disks && self.rng.u32(0..3) > 0 {
             self.links.mend();
             return self.fault_of(world, Fault::Wiped);

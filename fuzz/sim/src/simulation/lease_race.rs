@@ -20,8 +20,11 @@ impl Driver {
     /// Begins a race. Often the leader first removes itself, and is the only node that doesn't apply that.
     pub(super) fn begin_lease_race<P: Parts>(&mut self, world: &mut World<P>) -> Check<bool> {
         let may_change = self.plan.leases && self.plan.changes && self.plan.has(Fault::Stuck);
-        let Some(at) =
-            world.leader().filter(|at| may_change && world.nodes[*at].is_async() && self.rng.u32(0..4) > 0)
+        // Two voters have rules of their own.
+        let one_in = if world.oracle.newest_members().voters.len() == 3 { 1 } else { 8 };
+        let Some(at) = world
+            .leader()
+            .filter(|at| may_change && world.nodes[*at].is_async() && self.rng.u32(0..one_in) == 0)
         else {
             return self.cut_off_minority(world);
         };
@@ -66,7 +69,7 @@ impl Driver {
             self.links.cut(at, other);
             self.links.cut(other, at);
         }
-        if self.rng.bool() {
+        if !lags_change(world, at) && self.rng.bool() {
             self.perform(world, Action::Transfer { at, to })?;
         }
         let after = self.rng.u64(timeout..timeout * 5 / 2);
@@ -80,7 +83,7 @@ impl Driver {
         if !self.chaos {
             return Ok(());
         }
-        if self.rng.bool() {
+        if !lags_change(world, at) && self.rng.bool() {
             let max_delay = self.rng.u64(10_000..world.nodes[at].election_timeout());
             self.conditions = NetworkConditions { max_delay, ..NetworkConditions::reliable() };
         }
@@ -88,6 +91,7 @@ impl Driver {
         self.perform(world, Action::Read { at, client: 0, lease: true })?;
         self.perform(world, Action::Ping(at))?;
         let after = if self.rng.u32(0..3) == 0 { 0 } else { self.rng.u64(20_000..500_000) };
+        let after = if lags_change(world, at) { 30_000 } else { after };
         self.schedule(world.now + after, Due::LeaseRace(at));
         Ok(())
     }
@@ -124,12 +128,14 @@ impl Driver {
             }
         }
         let timeout = world.nodes[at].election_timeout();
-        let is_changing = world.oracle.changed_at() > world.nodes[at].machine.index();
+        let is_changing = lags_change(world, at);
         for other in others {
             let follows = world.nodes[other].raw.as_ref().is_some_and(|raw| raw.leader().is_some());
             match self.rng.u32(0..6) {
-                1.. if is_changing && follows && self.plan.has(Fault::Wiped) => {
-                    _ = self.wipe(world, other)?
+                _ if is_changing && follows && self.plan.has(Fault::Wiped) => {
+                    if self.wipe(world, other)? {
+                        self.start(world, other)?;
+                    }
                 }
                 0 | 1 => {
                     self.perform(world, Action::Crash { at: other, keep: usize::MAX, torn: false })?;
@@ -139,6 +145,9 @@ impl Driver {
                 2 => self.perform(world, Action::Forget(other))?,
                 _ => {}
             }
+            if is_changing {
+                self.schedule(world.now + 20_000, Due::Campaign(other));
+            }
             for _ in 0..CAMPAIGNS {
                 let after = self.rng.u64(0..timeout * 3 / 2);
                 self.schedule(world.now + after, Due::Campaign(other));
@@ -146,6 +155,11 @@ impl Driver {
         }
         Ok(())
     }
+}
+
+/// Returns whether other nodes have applied a membership change before this one.
+fn lags_change<P: Parts>(world: &World<P>, at: usize) -> bool {
+    world.oracle.changed_at() > world.nodes[at].machine.index()
 }
 
 /// How often each node campaigns in a race.
