@@ -126,6 +126,8 @@ pub(super) enum Action {
     Ping(usize),
     /// Reports a peer as unreachable.
     Unreachable { at: usize, peer: usize },
+    /// Tells a node the commit index of a peer, unless that peer has a later term.
+    Committed { at: usize, peer: usize },
     /// Reports the result of sending a snapshot.
     Report { at: usize, peer: usize, finished: bool },
     /// Changes a node's limits.
@@ -190,6 +192,7 @@ impl Action {
             | Action::Changes { at, .. }
             | Action::Transfer { at, .. }
             | Action::Unreachable { at, .. }
+            | Action::Committed { at, .. }
             | Action::Report { at, .. }
             | Action::Reconfigure { at, .. }
             | Action::Window { at, .. }

@@ -101,6 +101,7 @@ impl Driver {
                 let second = if self.rng.bool() { Some(self.rng.u16(..)) } else { None };
                 Action::Groups { at, second }
             }
+            19 if self.plan.changes && other != at => Action::Committed { at: other, peer: at },
             _ => Action::Campaign(self.rng.index(0..world.nodes.len())),
         };
         self.perform(world, action)

@@ -129,6 +129,11 @@ impl Driver {
             }
         }
         self.cut_power(world)?;
+        if is_led(world, left) && self.plan.has(Fault::Stuck) && self.rng.u32(0..4) == 0 {
+            // A write takes as long as a snapshot.
+            needed.iter().for_each(|id| self.stick(world, id.get() as usize - 1, self.transfer));
+            self.transfers_until = self.transfers_until.max(world.now + self.transfer);
+        }
         // Slow writes split votes, in any Raft.
         let usual = std::mem::replace(&mut self.plan.write, (1_000, 10_000));
         self.race_plain_raft(world, election, left)?;
@@ -184,4 +189,10 @@ impl Driver {
         }
         Ok(())
     }
+}
+
+/// Returns whether a leader runs whose term is durable on all these nodes, so that it needs no election.
+fn is_led<P: Parts>(world: &World<P>, nodes: Set) -> bool {
+    let term = world.leader().map(|at| world.nodes[at].disk.synced().term);
+    world.nodes.iter().all(|node| !nodes.contains(node.id) || Some(node.disk.synced().term) == term)
 }

@@ -221,7 +221,10 @@ fn exists<P: Parts>(world: &World<P>, action: Action) -> bool {
         Action::Deliver(id) => id.from,
         Action::Changes { from, .. } => from,
         Action::Transfer { to, .. } => to.unwrap_or(0),
-        Action::Unreachable { peer, .. } | Action::Report { peer, .. } | Action::Window { peer, .. } => peer,
+        Action::Unreachable { peer, .. }
+        | Action::Committed { peer, .. }
+        | Action::Report { peer, .. }
+        | Action::Window { peer, .. } => peer,
         _ => 0,
     };
     let client = match action {

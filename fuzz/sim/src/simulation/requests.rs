@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    Body, ConfChange, ConfChangeProposal, Entry, Message, Payload, Proposal, Propose, ProposeError, ReadMode,
-    RoleKind, Term,
+    Body, ConfChange, ConfChangeProposal, Entry, LogPosition, Message, Payload, Proposal, Propose,
+    ProposeError, ReadMode, RoleKind, Term,
 };
 
 use super::action::Change;
@@ -128,6 +128,17 @@ impl<P: Parts> World<P> {
         let body = Body::Propose(Propose { entries: entries.collect() });
         // The core may reject the proposal. The oracle checks what it accepts.
         let _ = raw.step(Message { from, to, term: Term::ZERO, body });
+        self.drain(at, Cause::Other)
+    }
+
+    /// Tells a node the commit index of a peer, unless that peer has a later term.
+    pub(super) fn report_committed(&mut self, at: usize, peer: usize) -> Check {
+        let Some(known) = self.nodes[peer].raw.as_ref().map(|raw| raw.hard_state()) else { return Ok(()) };
+        let Some(raw) = self.nodes[at].raw.as_mut().filter(|raw| raw.term() >= known.term) else {
+            return Ok(());
+        };
+        let term = self.oracle.log(peer).term(known.commit).unwrap_or_default();
+        raw.report_committed(LogPosition::new(term, known.commit));
         self.drain(at, Cause::Other)
     }
 

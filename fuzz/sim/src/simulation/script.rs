@@ -197,6 +197,7 @@ impl fmt::Display for Action {
             Action::Forget(at) => write!(f, "forget {}", at + 1),
             Action::Ping(at) => write!(f, "ping {}", at + 1),
             Action::Unreachable { at, peer } => write!(f, "unreachable {} {}", at + 1, peer + 1),
+            Action::Committed { at, peer } => write!(f, "committed {} {}", at + 1, peer + 1),
             Action::Report { at, peer, finished } => write!(f, "report {} {} {finished}", at + 1, peer + 1),
             Action::Reconfigure { at, limits } => {
                 let Limits { message, inflight, inflight_bytes, committed, uncommitted, priority } = limits;
@@ -319,6 +320,7 @@ impl<'a> Words<'a> {
             "forget" => Action::Forget(self.at()?),
             "ping" => Action::Ping(self.at()?),
             "unreachable" => Action::Unreachable { at: self.at()?, peer: self.at()? },
+            "committed" => Action::Committed { at: self.at()?, peer: self.at()? },
             "report" => Action::Report { at: self.at()?, peer: self.at()?, finished: self.number()? },
             "limits" => {
                 let at = self.at()?;

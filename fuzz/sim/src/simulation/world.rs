@@ -161,6 +161,7 @@ impl<P: Parts> World<P> {
             }),
             Action::Ping(at) => self.call(at, |raw| raw.ping()),
             Action::Unreachable { at, peer } => self.unreachable(at, peer),
+            Action::Committed { at, peer } => self.report_committed(at, peer),
             Action::Report { at, peer, finished } => self.report_snapshot(at, peer, finished),
             Action::Reconfigure { at, limits } => self.reconfigure(at, limits),
             Action::Window { at, peer, messages } => {
