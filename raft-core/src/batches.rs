@@ -127,6 +127,15 @@ impl Batches {
         self.list.range(at..).flat_map(|batch| &batch.entries).skip(skip)
     }
 
+    /// Returns whether a range that starts after [`before`](Batches::before) has a membership change.
+    pub(crate) fn has_conf_change(&self, range: Range<Index>) -> bool {
+        let at = self.place(range.start).unwrap_or(self.list.len());
+        let batches = self.list.range(at..).take_while(|batch| batch.first < range.end);
+        let mut entries =
+            batches.filter(|batch| batch.entries.has_conf_change()).flat_map(|batch| &batch.entries);
+        entries.any(|entry| range.contains(&entry.index) && entry.payload.is_conf_change())
+    }
+
     /// Returns the entries of a range that starts after [`before`](Batches::before): as many as fit into
     /// `max_bytes`, but at least one. Doesn't copy them if they are in one batch.
     ///

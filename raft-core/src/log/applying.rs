@@ -23,15 +23,9 @@ impl<S: Storage> RaftLog<S> {
     /// commit index must be synced now. Doesn't read the storage.
     #[inline]
     pub(crate) fn may_withhold_change(&self, known: Index) -> bool {
-        self.committed > self.delivered && self.may_commit_change_after(known.max(self.delivered))
-    }
-
-    #[cold]
-    fn may_commit_change_after(&self, after: Index) -> bool {
-        let mut new = self.tail.from(after.next()).take_while(|entry| entry.index <= self.committed);
-        self.apply_window.syncs_changes()
-            && self.committed > after
-            && (after < self.tail.start().index || new.any(|entry| entry.payload.is_conf_change()))
+        self.committed > self.delivered
+            && self.apply_window.syncs_changes()
+            && self.tail.may_have_conf_change(known.max(self.delivered).next()..self.committed.next())
     }
 
     /// Returns the range of committed entries that may be handed out to apply now.

@@ -141,6 +141,11 @@ impl LogTail {
         self.batches.from(first).chain(self.open().iter().skip(skip))
     }
 
+    /// Returns whether a range of committed entries has a membership change, or isn't all in memory.
+    pub(crate) fn may_have_conf_change(&self, range: Range<Index>) -> bool {
+        !range.is_empty() && (range.start <= self.start().index || self.batches.has_conf_change(range))
+    }
+
     /// Returns entries of a range that begins after `start()`, up to `max_bytes` but at least one. They
     /// aren't copied if they are all in one batch. If the first batch has many of them, the result may end
     /// there.

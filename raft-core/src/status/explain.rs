@@ -228,6 +228,8 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
         }
         Role::Follower(_) if common.has_lost_members() => Some(WhyNotLeader::SnapshotWithoutMembers),
         Role::Follower(follower) => Some(match (follower.leader, election::may_campaign(common)) {
+            // It keeps a leader that has gone, because only a campaign would make it forget that one.
+            (Some(_), Err(reason)) if common.clock.election_due() => WhyNotLeader::CannotCampaign { reason },
             (Some(leader), _) => WhyNotLeader::Follows { leader },
             (None, Err(reason)) => WhyNotLeader::CannotCampaign { reason },
             (None, Ok(())) => {

@@ -1,6 +1,6 @@
 //! Runs without a lost disk in which the rules for lost disks must not stop a majority.
 
-use raft_core::{ConfChangeProposal, ConfChangeV2, Config, MemoryStorage, Standing};
+use raft_core::{ConfChangeProposal, ConfChangeV2, Config, MemoryStorage, Standing, WhyNotLeader};
 
 use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;
@@ -94,6 +94,16 @@ fn a_request_for_a_covering_snapshot_keeps_no_fence_out() {
 }
 
 #[test]
+fn a_node_that_waits_for_a_snapshot_of_a_dead_leader_says_that_it_cannot_campaign() {
+    let mut cluster = Cluster::new(3);
+    cluster.elect(1);
+    cluster.node_mut(2).request_snapshot().unwrap();
+    assert!(matches!(cluster.node(2).inspect().why_not_leader(), Some(WhyNotLeader::Follows { .. })));
+    cluster.ticks(2, 20);
+    assert!(matches!(cluster.node(2).inspect().why_not_leader(), Some(WhyNotLeader::CannotCampaign { .. })));
+}
+
+#[test]
 fn no_entry_is_applied_before_the_term_that_committed_it_is_durable() {
     let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], asynchronous);
     cluster.isolate(3);
@@ -114,9 +124,9 @@ fn a_leader_whose_state_machine_hangs_can_transfer_its_leadership() {
     cluster.propose(1, "first").unwrap();
     cluster.settle();
     assert!(cluster.propose(1, "refused").is_err());
-    let next = cluster.node_mut(1).transfer_leader_to_best().unwrap().get();
+    cluster.node_mut(1).transfer_leader(id(3)).unwrap();
     cluster.round();
-    cluster.propose(next, "second").unwrap();
+    cluster.propose(3, "second").unwrap();
     cluster.settle();
-    assert_eq!(cluster.applied(next), ["first", "second"]);
+    assert_eq!(cluster.applied(3), ["first", "second"]);
 }
