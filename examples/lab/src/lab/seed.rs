@@ -212,7 +212,11 @@ mod tests {
             let run = Seed::parse(&text(seed)).unwrap().unwrap();
             raft_sim::run(seed, &run.options).err().map(|failure| (run, failure))
         });
-        let (run, failure) = failing.next().expect("no seed fails");
+        // A message must arrive in the last second.
+        let ends_with_message =
+            |trail: &[String]| trail.iter().rfind(|line| line.contains('|')).unwrap().contains("->");
+        let (run, failure) =
+            failing.find(|(_, failure)| ends_with_message(&failure.trail)).expect("no seed fails");
         let (recording, end) = (run.record(), failure.at / 1_000);
         assert_eq!(recording.result, format!("seed {} fails: {}", failure.seed, failure.violation));
 
