@@ -57,6 +57,17 @@ fn backups_of_each_format_can_be_read() {
     }
 }
 
+/// A node that forgot its label would set its files aside again at the next start.
+#[test]
+fn the_labels_of_repairs_can_be_read() {
+    let repaired: Vec<_> = kept().iter().map(|dir| dir.join("repaired")).filter(|dir| dir.is_dir()).collect();
+    assert!(!repaired.is_empty());
+    for dir in repaired {
+        let manifest = raft_host::disk::Marks::of(&dir).manifest();
+        assert_eq!((manifest.restored(), manifest.is_repaired()), (Some("monday"), true));
+    }
+}
+
 #[tokio::test]
 async fn data_directories_of_each_format_can_be_opened() {
     for kept in kept() {
