@@ -26,9 +26,11 @@ pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_
 /// the new voters have committed an entry, and on a leader until that voter has caught up.
 fn before_addition<S: Storage>(raft: &Raft<S>, compacted: Index) -> Option<Index> {
     let addition = raft.common.membership.addition().filter(|_| !raft.common.election.trusts_peers)?;
-    let is_needed = match (raft.leader(), addition.voter) {
-        (Some(leader), Some(voter)) => !leader.progress.is_full(voter),
-        _ => raft.common.log.committed() <= addition.tail,
+    let mut newest =
+        raft.common.membership.voters().voters().filter(|id| addition.voter.is_none_or(|voter| voter == *id));
+    let is_needed = match raft.leader() {
+        Some(leader) => newest.any(|id| !leader.progress.is_full(id)),
+        None => raft.common.log.committed() <= addition.tail,
     };
     is_needed.then(|| addition.voter.map_or(compacted, |_| addition.index.prev()))
 }

@@ -1,7 +1,7 @@
 //! More patience while the cluster is too slow for the configured timeouts, and a turn for the others while
 //! this node can't commit.
 //!
-//! A node doubles a factor for each term that ended too early, until an entry is committed. The factor only
+//! A node doubles a factor for each term that ended too early, until writes are committed. The factor only
 //! limits a wait. The node checks at each election timeout that the reason still holds, so a cluster whose
 //! network recovers is hardly later than one that never backed off.
 
@@ -24,7 +24,7 @@ pub(crate) struct Backoff {
     factor: u32,
     term: Term,
     commit: Index,
-    /// Whether the node has lost its quorum as a leader at this commit index.
+    /// Whether the node has lost its quorum as a leader since it began to back off.
     lost_quorum: bool,
     /// After giving way: how many more campaigns the node may skip, and the survey that decides the next.
     yields: Option<(u32, Survey)>,
@@ -32,7 +32,9 @@ pub(crate) struct Backoff {
 
 impl<S: Storage> Common<S> {
     fn current_backoff(&self) -> Option<&Backoff> {
-        self.backoff.as_deref().filter(|backoff| backoff.commit == self.log.committed())
+        // Leaders that lose all large messages still commit the empty entry of each term.
+        let terms = |backoff: &Backoff| self.log.last().term.get().saturating_sub(backoff.term.get());
+        self.backoff.as_deref().filter(|backoff| self.log.committed().since(backoff.commit) <= terms(backoff))
     }
 
     /// Returns how many times longer than usual this node may wait for an election or for progress.
@@ -58,7 +60,7 @@ impl<S: Storage> Common<S> {
         self.backoff.iter_mut().for_each(|backoff| backoff.lost_quorum = true);
     }
 
-    /// Returns whether that has happened since the last commit. The node then holds a roll call before it
+    /// Returns whether that has happened during this backoff. The node then holds a roll call before it
     /// leads again, which shows that heartbeats and their replies arrive.
     pub(crate) fn has_lost_quorum(&self) -> bool {
         self.current_backoff().is_some_and(|backoff| backoff.lost_quorum)
@@ -78,7 +80,7 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Returns whether this node has given way, and has neither campaigned nor committed since.
+    /// Returns whether this node has given way, and still lets the others campaign first.
     pub(super) fn is_yielding(&self) -> bool {
         self.current_backoff().is_some_and(|backoff| backoff.yields.is_some())
     }
@@ -108,7 +110,7 @@ impl<S: Storage> Common<S> {
         !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.judges_progress()
     }
 
-    /// Restarts the election timer for another node's campaign (§5.2), but not for ever: a candidate with a
+    /// Restarts the election timer for another node's campaign (§5.2), but not forever: a candidate with a
     /// short timeout may be unable to win.
     pub(crate) fn defer_campaign(&mut self) {
         let now = self.clock.now();
