@@ -45,6 +45,22 @@ fn the_previous_voters_elect_a_leader_after_a_restart() {
     }
 }
 
+/// The election needed no previous voters, so the candidate didn't look for them.
+#[test]
+fn the_previous_voters_commit_a_fence_after_a_restart() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    cluster.crash(4);
+    restart_both(&mut cluster);
+    cluster.restart(3);
+    cluster.elect(1);
+    cluster.crash(3);
+    cluster.restart(4);
+    cluster.node_mut(1).storage_mut().set_snapshot(snapshot(at(2, 3), conf_state(&[1, 2, 3, 4], &[])));
+    cluster.heal();
+    cluster.rounds(60);
+    assert_eq!((cluster.status(4).standing, cluster.term(1)), (Standing::Full, 2));
+}
+
 #[test]
 fn compaction_keeps_the_addition_of_a_voter_until_it_has_caught_up() {
     let mut cluster = with_empty_voter(&[1, 2, 3]);
@@ -91,6 +107,31 @@ fn a_request_for_a_covering_snapshot_keeps_no_fence_out() {
         cluster.node_mut(asks).request_covering_snapshot().unwrap();
         assert_new_voter_catches_up(&mut cluster);
     }
+}
+
+#[test]
+fn a_request_for_a_covering_snapshot_freezes_no_log_that_has_lost_data() {
+    let asks: fn(&mut Cluster) = |cluster| cluster.node_mut(2).request_covering_snapshot().unwrap();
+    let finds_loss: fn(&mut Cluster) =
+        |cluster| cluster.deliver(message(1, 2, 1, heartbeat_with_match(1, at(1, 2))));
+    for events in [[asks, finds_loss], [finds_loss, asks]] {
+        let mut cluster = Cluster::new(3);
+        cluster.elect(1);
+        cluster.propose(1, "x").unwrap();
+        events.into_iter().for_each(|event| event(&mut cluster));
+        cluster.deliver_if(is_append);
+        assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 2));
+    }
+}
+
+/// Node 3 may be empty. With the change in its log, a candidate would need that node's full vote.
+#[test]
+fn a_leader_without_validation_presumes_no_standing_after_its_first_commit() {
+    let mut cluster = Cluster::with(3, |config| config.disable_conf_change_validation = true);
+    cluster.crash(3);
+    cluster.elect(1);
+    let removal = cluster.change(1, ConfChangeV2::remove(id(2)));
+    assert!(matches!(removal, Ok(ConfChangeProposal::Refused { .. })));
 }
 
 #[test]

@@ -294,6 +294,13 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
     }
 }
 
+#[test]
+fn a_leader_stays_while_it_takes_a_snapshot_for_a_follower_that_it_needs() {
+    let mut cluster = with_lagging_followers(|_| {});
+    cluster.node_mut(1).storage_mut().compact(index(31)).unwrap();
+    assert_eq!((ticks_in_office(&mut cluster), cluster.commit(1)), (200, 31));
+}
+
 /// Node 1 leads, and has an entry that needs node 3, the only voter of the second commit group.
 fn waiting_for_a_group(fault: fn(&mut Cluster)) -> Cluster {
     let mut cluster = elected(3, |_| {});
@@ -404,6 +411,16 @@ fn a_candidate_waits_longer_after_a_late_vote() {
         run_slowly(&mut cluster, &[2], 25, |cluster, now| now < 1_000 && cluster.leader().is_none());
         assert_eq!(cluster.leader(), Some(1), "pre_vote = {pre_vote}");
     }
+}
+
+#[test]
+fn a_candidate_waits_longer_after_a_slow_write_of_its_own_vote() {
+    let mut cluster = Cluster::with(3, |config| config.pre_vote = false);
+    cluster.set_disk(1, Disk::Held);
+    cluster.ticks(1, 40);
+    cluster.persist_all(1);
+    cluster.ticks(1, 20);
+    assert!(cluster.sent.iter().any(is_pre_vote), "it asks whether votes are still in flight");
 }
 
 #[test]

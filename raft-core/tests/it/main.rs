@@ -62,6 +62,7 @@ mod start;
 mod status;
 mod storage_failures;
 mod storage_snapshots;
+mod surveys;
 mod sync_async;
 mod transfer;
 mod verified_storage;

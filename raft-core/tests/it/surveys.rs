@@ -1,0 +1,87 @@
+//! The evidence on which a leader that can't commit gives way to the other voters.
+
+use raft_core::{Body, Heartbeat, Message, RoleKind};
+
+use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::helpers::*;
+
+/// Node `n` leads three voters, and its appends are lost.
+fn stalled(n: u64) -> Cluster {
+    let mut cluster = Cluster::with(3, asynchronous);
+    cluster.elect(n);
+    cluster.lose_if(is_append);
+    cluster.propose(n, "stuck").unwrap();
+    cluster
+}
+
+fn after_giving_way(n: u64) -> Cluster {
+    let mut cluster = stalled(n);
+    cluster.rounds(50);
+    assert_eq!(cluster.role(n), RoleKind::Follower);
+    cluster
+}
+
+fn is_survey(message: &Message) -> bool {
+    matches!(&message.body, Body::Heartbeat(heartbeat) if !heartbeat.context.is_empty())
+}
+
+#[test]
+fn the_echo_of_a_node_that_knows_no_surveys_is_no_evidence() {
+    let mut cluster = stalled(1);
+    for _ in 0..100 {
+        cluster.tick(1);
+        for Message { to, body, .. } in cluster.take_all() {
+            let Body::Heartbeat(Heartbeat { context, .. }) = body else { continue };
+            cluster.deliver(message(to.get(), 1, 1, heartbeat_reply_with(context)));
+        }
+    }
+    assert!(cluster.sent.iter().any(is_survey));
+    assert_eq!(cluster.leader(), Some(1));
+}
+
+#[test]
+fn a_node_that_gave_way_takes_part_only_in_the_survey_of_a_leader() {
+    let mut notes = after_giving_way(2).sent.into_iter().filter(|it| it.to == id(1) && is_survey(it));
+    let (while_leading, while_yielding) = (notes.next().unwrap(), notes.next_back().unwrap());
+    let mut cluster = after_giving_way(1);
+    cluster.deliver(while_yielding);
+    assert_eq!(cluster.take_all(), []);
+    cluster.deliver(while_leading);
+    assert_eq!(cluster.take_all().len(), 2);
+}
+
+#[test]
+fn a_voter_that_has_lost_data_takes_part_in_no_survey() {
+    let mut cluster = stalled(1);
+    cluster.deliver(message(1, 2, 1, heartbeat_with_match(1, at(1, 2))));
+    cluster.rounds(100);
+    assert_eq!((cluster.leader(), cluster.term(1)), (Some(1), 1));
+}
+
+#[test]
+fn a_quorum_that_lacks_a_commit_group_is_no_evidence() {
+    let mut cluster = Cluster::new(5);
+    cluster.elect(1);
+    let groups = (1..=5).map(id).zip([1, 1, 1, 1, 2]);
+    cluster.node_mut(1).set_commit_groups(Some(groups.collect()));
+    cluster.crash(5);
+    cluster.propose(1, "waits").unwrap();
+    cluster.rounds(60);
+    assert_eq!((cluster.leader(), cluster.commit(1)), (Some(1), 1));
+}
+
+/// A stalled leader of 0.1.1 steps down unless the reply is one byte longer than its query.
+#[test]
+fn a_follower_tells_a_leader_that_knows_no_surveys_whether_it_is_writing() {
+    for (disk, length) in [(Disk::Immediate, 5), (Disk::Held, 6)] {
+        let mut cluster = Cluster::with(3, asynchronous);
+        cluster.elect(1);
+        cluster.set_disk(2, disk);
+        cluster.propose(1, "x").unwrap();
+        cluster.settle();
+        let query = Heartbeat { context: b"\xffBUSY"[..].into(), ..Heartbeat::default() };
+        cluster.deliver(message(1, 2, 1, Body::Heartbeat(query)));
+        let reply = cluster.take_all().remove(0);
+        assert!(matches!(&reply.body, Body::HeartbeatReply(it) if it.context.len() == length), "{reply}");
+    }
+}
