@@ -17,6 +17,9 @@ use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::info;
 
+/// The number of election timeouts over which candidates with slow disks spread their next campaigns.
+const MAX_SPREAD: u32 = 6;
+
 /// The reply of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Vote {
@@ -51,13 +54,13 @@ pub(crate) struct Candidate {
 }
 
 /// The further timeouts for which a candidate that has backed off waits for votes. It sends pre-votes
-/// meanwhile. Their replies follow the votes, so once a quorum has replied, the missing votes are lost.
-#[derive(Clone, Debug, Default, Hash)]
+/// meanwhile. Their replies follow the votes, so a reply without a vote shows that waiting is useless.
+#[derive(Clone, Copy, Debug, Default, Hash)]
 struct ExtraTime {
     timeouts: u32,
     /// The number that it waits in any case. Slow disks need a wider spread to avoid split votes.
     least: u32,
-    replied: Vec<NodeId>,
+    is_useless: bool,
 }
 
 impl Candidate {
@@ -146,12 +149,14 @@ impl Candidate {
         }
         if common.is_casting_vote() {
             common.back_off();
-            self.extra_time.get_or_insert_default().least = common.rng.below(common.backoff_factor());
+            self.extra_time.get_or_insert_default().least =
+                common.rng.below(common.backoff_factor().min(MAX_SPREAD));
             return false;
         }
-        let (timeouts, least) =
-            self.extra_time.as_ref().map_or((1, 0), |it| (it.timeouts.saturating_add(1), it.least));
-        if timeouts >= common.backoff_factor() || (timeouts > least && self.has_quorum_replied(common)) {
+        let ExtraTime { timeouts, least, is_useless } =
+            self.extra_time.as_deref().copied().unwrap_or_default();
+        let timeouts = timeouts.saturating_add(1);
+        if timeouts >= common.backoff_factor() || (timeouts > least && is_useless) {
             return false;
         }
         self.extra_time.get_or_insert_default().timeouts = timeouts;
@@ -164,11 +169,6 @@ impl Candidate {
             .into_iter()
             .for_each(|to| common.send_in_term(to, common.term().next(), Body::PreVote(request)));
         true
-    }
-
-    fn has_quorum_replied<S: Storage>(&self, common: &Common<S>) -> bool {
-        let Some(extra) = &self.extra_time else { return false };
-        common.membership.voters().is_quorum(|id| id == common.id() || extra.replied.contains(&id))
     }
 
     /// Returns the first tick at which something may be due.
@@ -199,8 +199,8 @@ impl Candidate {
             if ballot == Ballot::Vote {
                 common.on_late_message(from);
                 common.back_off();
-            } else if let Some(extra) = self.extra_time.as_mut().filter(|it| !it.replied.contains(&from)) {
-                extra.replied.push(from);
+            } else if self.vote_of(from).is_none_or(|vote| vote == Vote::Refused) {
+                self.extra_time.iter_mut().for_each(|extra| extra.is_useless = true);
             }
             return Next::Stay;
         }

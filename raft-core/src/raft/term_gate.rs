@@ -23,8 +23,8 @@
 //!    check-quorum, and not if the leader itself requested the campaign.
 //! 5. A grant repeats the term that the pre-candidate asked for, which is the one after its own. A grant of
 //!    any other term is a late reply to an earlier request.
-//! 6. Only to a pre-candidate. A voter refuses in its own term, which may be lower. The refusal doesn't count
-//!    as a vote, but the commit index in it is valid in any term.
+//! 6. Only to a node that campaigns. A voter refuses in its own term, which may be lower. The refusal doesn't
+//!    count as a vote, but the commit index in it is valid in any term.
 //! 7. A candidate or pre-candidate campaigns again with the next tick. The voter refused only because of the
 //!    term, and may be campaigning itself, in a configuration without this node. With equal timeouts, it
 //!    would always be a term ahead.
@@ -124,7 +124,9 @@ pub(crate) fn judge(view: &View, message: &Message) -> Verdict {
 
 fn judge_lower(view: &View, body: &Body) -> Verdict {
     match body {
-        Body::PreVoteReply(_) if view.role == RoleKind::PreCandidate => Verdict::Deliver,
+        Body::PreVoteReply(_) if matches!(view.role, RoleKind::PreCandidate | RoleKind::Candidate) => {
+            Verdict::Deliver
+        }
         Body::AppendEntries(_) | Body::Heartbeat(_) if view.answers_lower_terms => {
             Verdict::Answer(Body::AppendEntriesReply(AppendEntriesReply::Accepted { index: Index::ZERO }))
         }

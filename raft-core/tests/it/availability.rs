@@ -56,6 +56,7 @@ fn the_previous_voters_commit_a_fence_after_a_restart() {
     cluster.crash(3);
     cluster.restart(4);
     cluster.node_mut(1).storage_mut().set_snapshot(snapshot(at(2, 3), conf_state(&[1, 2, 3, 4], &[])));
+    assert_eq!(cluster.node(1).inspect().compaction_index(index(3), 100), None);
     cluster.heal();
     cluster.rounds(60);
     assert_eq!((cluster.status(4).standing, cluster.term(1)), (Standing::Full, 2));

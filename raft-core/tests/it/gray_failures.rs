@@ -475,6 +475,37 @@ fn the_backoff_ends_when_the_network_recovers() {
     }
 }
 
+#[test]
+fn a_candidate_stops_waiting_when_a_voter_of_an_earlier_term_responds() {
+    let mut cluster = Cluster::plain(3);
+    for earlier in 0..5 {
+        cluster.node_mut(1).campaign().unwrap();
+        cluster.step(message(2, 1, earlier.max(1), refused())).unwrap();
+    }
+    cluster.ticks(1, 40);
+    assert_eq!(cluster.term(1), 5);
+    cluster.step(message(3, 1, 1, pre_refused())).unwrap();
+    cluster.ticks(1, 19);
+    assert_eq!(cluster.term(1), 6);
+}
+
+/// Each of them commits the empty entry of its term.
+#[test]
+fn two_nodes_that_lose_large_appends_do_not_replace_each_other_forever() {
+    let mut cluster =
+        elected(5, |config| config.election_ticks = if config.id == id(1) { 10 } else { 1_000 });
+    cluster.lose_if(
+        |message| matches!(&message.body, Body::AppendEntries(append) if append.entries.payload_len() > 0),
+    );
+    cluster.propose(1, "large").unwrap();
+    assert!(ticks_in_office(&mut cluster) < 60);
+    cluster.step(message(1, 2, 1, Body::TimeoutNow)).unwrap();
+    cluster.rounds(2);
+    assert_eq!((cluster.leader(), cluster.commit(1)), (Some(2), 2));
+    cluster.crash(2);
+    assert!(ticks_out_of_office(&mut cluster) >= 29, "it still lets the others campaign first");
+}
+
 // -- transfers
 
 #[test]

@@ -116,7 +116,7 @@ fn cell(columns: &[&str], view: &View, term: u64) -> char {
         6.. => (3 + usize::from(view.in_lease), role),
     };
     match columns[column].chars().nth(at).unwrap() {
-        'p' if view.role == RoleKind::PreCandidate => 'D',
+        'p' if matches!(view.role, RoleKind::PreCandidate | RoleKind::Candidate) => 'D',
         'p' => 'x',
         cell => cell,
     }
