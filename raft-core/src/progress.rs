@@ -69,6 +69,8 @@ pub(crate) struct Progress {
     draining: bool,
     /// Whether the match index has grown since the last survey began, or a snapshot was being taken for it.
     pub(crate) is_served: bool,
+    /// The number of snapshots sent during the leader's present stall, since the peer was last unresponsive.
+    pub(crate) snapshot_attempts: u8,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
     /// How the transfer of a requested snapshot ended, while earlier requests may still be in flight.
@@ -131,6 +133,7 @@ impl Progress {
             promises: Promises::Unknown,
             draining: false,
             is_served: false,
+            snapshot_attempts: 0,
             has_retried: false,
             snapshot_end: None,
             log_reads: LogReads::Succeed,
@@ -275,6 +278,7 @@ impl Progress {
     pub(crate) fn become_snapshot(&mut self, index: Index, now: u64) {
         self.enter(ProgressState::Snapshot { pending: index }, self.match_index.max(index).next());
         self.sent_commit = index;
+        self.snapshot_attempts = self.snapshot_attempts.saturating_add(1);
         self.log_reads = LogReads::Succeed;
         self.on_snapshot_sent(now);
     }

@@ -290,6 +290,9 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
         let mut cluster = with_lagging_followers(|config| config.snapshot_retry_ticks = retry);
         cluster.compact(1);
         cluster.lose_if(is_snapshot);
+        // The two transfers never begin together.
+        cluster.rounds(15);
+        cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Failed);
         assert_eq!(ticks_in_office(&mut cluster) == 200, stays);
     }
 }

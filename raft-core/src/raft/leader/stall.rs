@@ -20,6 +20,9 @@ use crate::storage::Storage;
 /// The number of surveys that must count against a leader until it gives way.
 const MAX_STRIKES: u32 = 3;
 
+/// The number of snapshots for a peer after which they seem to get lost.
+const MAX_SNAPSHOT_ATTEMPTS: u8 = 3;
+
 /// A link that carries this many bytes per election timeout is slow, not broken.
 const MIN_LINK_BYTES: u64 = 128 << 10;
 
@@ -68,8 +71,12 @@ impl Leader {
         common: &mut Common<S>,
         may_give_way: bool,
     ) -> Option<Box<Survey>> {
+        let is_new = !self.is_stalled();
+        for (_, peer) in self.progress.iter_mut().filter(|(_, peer)| is_new || !peer.recently_active) {
+            peer.snapshot_attempts = 0;
+        }
         let done = self.stall.survey.take_if(|survey| survey.has_quorum(common, |_| true));
-        let is_free = |id| self.progress.get(id).is_none_or(|peer| !self.is_updating(common, peer));
+        let is_free = |id| self.progress.get(id).is_none_or(|peer| !self.is_updating(peer));
         if may_give_way && done.as_ref().is_some_and(|survey| survey.has_quorum(common, is_free)) {
             self.stall.strikes = self.stall.strikes.saturating_add(1);
             if self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
@@ -87,10 +94,10 @@ impl Leader {
     }
 
     /// Returns whether this leader is bringing a peer up to date.
-    fn is_updating<S: Storage>(&self, common: &Common<S>, peer: &Progress) -> bool {
-        // The first timeout of each transfer doesn't count, because this leader's snapshots may all get lost.
-        let is_long = peer.is_snapshot_overdue(common.clock.now(), common.clock.election_ticks());
-        (peer.is_snapshot() && peer.recently_active && is_long) || (peer.is_served && self.waits_for(peer))
+    fn is_updating(&self, peer: &Progress) -> bool {
+        let restores =
+            peer.is_snapshot() && peer.recently_active && peer.snapshot_attempts < MAX_SNAPSHOT_ATTEMPTS;
+        restores || (peer.is_served && self.waits_for(peer))
     }
 
     fn waits_for(&self, peer: &Progress) -> bool {

@@ -28,7 +28,7 @@ use crate::report::RoleKind;
 /// l  dropped: a leader is active        k  step down, the timer keeps running
 /// a  reply: accepted up to zero         r  reply: pre-vote refused
 /// o  dropped: wrong term                n  delivered if of the next term, else o
-/// p  delivered to a pre-candidate, else x   e  step down, and campaign with the next tick
+/// p  delivered in a campaign, else x        e  step down, and campaign with the next tick
 /// ```
 const TABLE: &str = "
     Propose             D D    DDDD    DDDD    DDDD
