@@ -84,8 +84,8 @@ impl Ready {
     fn state_during_write(&self, target: HardState) -> HardState {
         let earlier = self.earlier_state;
         let gap = self.snapshot.as_ref().filter(|_| self.rewrites_entries);
-        // In the gap, the log may hold several changes after its commit index. The node doesn't campaign until
-        // it has caught up, which raises that index again.
+        // In the gap, the log may hold several changes after its commit index. The node doesn't campaign
+        // until it has caught up, which raises that index again.
         HardState {
             term: target.term,
             vote: earlier.vote.filter(|_| earlier.term == target.term),
