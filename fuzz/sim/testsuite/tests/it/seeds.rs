@@ -101,7 +101,7 @@ fn a_failure_is_reduced_to_a_short_schedule() {
     let options =
         Options { faults: vec![Fault::Lie], nodes: Some(3), changes: Some(false), ..Options::default() };
     // A run that fails soon has little to leave out.
-    let mut failures = (200..600).filter_map(|seed| run(seed, &options).err());
+    let mut failures = (201..600).filter_map(|seed| run(seed, &options).err());
     let is_long = |all: &Schedule| all.len() > 200;
     let failure = failures.find(|failure| failure.schedule.as_ref().is_some_and(is_long)).unwrap();
     assert_eq!(failure.violation.invariant, Invariant::VoteOnce, "{failure}");

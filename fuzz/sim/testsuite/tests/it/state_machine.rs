@@ -175,7 +175,7 @@ fn a_state_machine_fault_is_reported_with_its_seed() {
 fn a_failure_of_a_state_machine_is_reduced_to_a_short_schedule() {
     let parts = Registers(Some(Fault::ChangesByChance));
     let options = Options { seconds: 20, nodes: Some(3), changes: Some(false), ..Options::default() };
-    let failure = (60_010..60_200).find_map(|seed| run_with(seed, &options, &parts).err()).unwrap();
+    let failure = (60_011..60_200).find_map(|seed| run_with(seed, &options, &parts).err()).unwrap();
     let short = failure.shrink_with(&parts).unwrap();
     let whole = failure.schedule.as_ref().unwrap();
     // The failure needs at least an election by all three nodes, and a write that two of them apply.

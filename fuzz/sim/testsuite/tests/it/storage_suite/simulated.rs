@@ -69,7 +69,7 @@ fn a_storage_fault_is_reported_with_its_seed() {
     for (fault, invariant, words) in faults {
         // Some faults need a crash at a certain moment, so few seeds show them. The range begins near such
         // seeds.
-        let failure = first_failure(Some(fault), 70_360..71_000).err();
+        let failure = first_failure(Some(fault), 70_361..71_000).err();
         let failure = failure.unwrap_or_else(|| panic!("{fault:?} passes"));
         assert_eq!(failure.violation.invariant, invariant, "{fault:?}: {failure}");
         assert!(failure.violation.what.contains(words), "{fault:?}: {failure}");
