@@ -133,7 +133,8 @@ impl Driver {
             let follows = world.nodes[other].raw.as_ref().is_some_and(|raw| raw.leader().is_some());
             match self.rng.u32(0..6) {
                 _ if is_changing && follows && self.plan.has(Fault::Wiped) => {
-                    if self.wipe(world, other)? {
+                    let is_wiped = self.wipe(world, other)?;
+                    if is_wiped {
                         self.start(world, other)?;
                     }
                 }
