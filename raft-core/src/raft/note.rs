@@ -46,7 +46,6 @@ pub(crate) struct Route {
     pub(crate) began: u64,
     /// The highest commit index on the way. No node adopts it.
     pub(crate) commit: Index,
-    pub(crate) origin_leads: bool,
     /// Whether the note has reached the voter.
     pub(crate) returns: bool,
 }
@@ -145,8 +144,7 @@ impl Note {
                 voter: NodeId::new(voter)?,
                 began: term,
                 commit: position.index,
-                origin_leads: one,
-                returns: two,
+                returns: one,
             })),
             _ => None,
         }
@@ -172,9 +170,9 @@ impl Note {
                 (CONFIRMATION, [is_second, is_full, is_founder], candidate, voter, LogPosition::ZERO)
             }
             Note::Commit(position, term) => (COMMIT, [false; 3], term.get(), 0, position),
-            Note::Survey(Route { origin, voter, began, commit, origin_leads, returns }) => {
+            Note::Survey(Route { origin, voter, began, commit, returns }) => {
                 let words = LogPosition::new(Term::new(began), commit);
-                (SURVEY, [origin_leads, returns, false], origin.get(), voter.get(), words)
+                (SURVEY, [returns, false, false], origin.get(), voter.get(), words)
             }
         };
         let kind = MARK | kind | u64::from(one) | u64::from(two) << 1 | u64::from(three) << 2;

@@ -40,14 +40,18 @@ fn the_echo_of_a_node_that_knows_no_surveys_is_no_evidence() {
 }
 
 #[test]
-fn a_node_that_gave_way_takes_part_only_in_the_survey_of_a_leader() {
-    let mut notes = after_giving_way(2).sent.into_iter().filter(|it| it.to == id(1) && is_survey(it));
-    let (while_leading, while_yielding) = (notes.next().unwrap(), notes.next_back().unwrap());
-    let mut cluster = after_giving_way(1);
-    cluster.deliver(while_yielding);
-    assert_eq!(cluster.take_all(), []);
-    cluster.deliver(while_leading);
-    assert_eq!(cluster.take_all().len(), 2);
+fn a_node_that_gave_way_takes_part_only_in_the_surveys_of_later_leaders() {
+    let note = after_giving_way(2).sent.into_iter().rfind(|it| it.to == id(1) && is_survey(it)).unwrap();
+    let mut cluster = stalled(1);
+    cluster.restart(1);
+    cluster.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
+    cluster.settle();
+    cluster.rounds(50);
+    assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Follower, 2));
+    for (of_term, passed_on) in [(1, 0), (3, 2)] {
+        cluster.deliver(Message { term: term(of_term), ..note.clone() });
+        assert_eq!(cluster.take_all().len(), passed_on);
+    }
 }
 
 #[test]

@@ -80,9 +80,9 @@ impl<S: Storage> Common<S> {
         }
     }
 
-    /// Returns whether this node has given way, and still lets the others campaign first.
-    pub(super) fn is_yielding(&self) -> bool {
-        self.current_backoff().is_some_and(|backoff| backoff.yields.is_some())
+    /// Returns the term in which this node has given way, if it still lets the others campaign first.
+    pub(super) fn yields_after(&self) -> Option<Term> {
+        self.current_backoff().filter(|backoff| backoff.yields.is_some()).map(|backoff| backoff.term)
     }
 
     /// Handles a note that returns to this node after it has given way.
@@ -94,14 +94,14 @@ impl<S: Storage> Common<S> {
 
     /// Handles an election timeout. Returns whether the node leaves the campaign to the others.
     pub(crate) fn keeps_yielding(&mut self) -> bool {
-        if self.is_yielding()
+        if self.yields_after().is_some()
             && let Some((campaigns, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
             && let Some(rest) = campaigns.checked_sub(1)
             && survey.has_quorum(self, |_| true)
         {
             self.yield_for(rest, survey);
         }
-        self.is_yielding()
+        self.yields_after().is_some()
     }
 
     /// Returns whether the node is still writing its vote. It then neither begins nor supports another

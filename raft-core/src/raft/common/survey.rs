@@ -58,17 +58,17 @@ impl Survey {
     pub(super) fn renew<S: Storage>(&mut self, common: &mut Common<S>) {
         self.began = common.clock.now();
         self.routes.retain(|_, has_returned| core::mem::take(has_returned));
-        self.send(common, false);
+        self.send(common);
     }
 
     /// Sends the notes that haven't returned, in one heartbeat for each hub.
-    pub(crate) fn send<S: Storage>(&self, common: &mut Common<S>, origin_leads: bool) {
+    pub(crate) fn send<S: Storage>(&self, common: &mut Common<S>) {
         let (origin, began, commit) = (common.id(), self.began, self.commit);
         let open: Vec<_> =
             self.routes.iter().filter(|(_, has_returned)| !**has_returned).map(|(route, _)| *route).collect();
         for routes in open.chunk_by(|a, b| a.0 == b.0) {
             let Some((&(hub, voter), more)) = routes.split_first() else { continue };
-            let first = Route { origin, voter, began, commit, origin_leads, returns: false };
+            let first = Route { origin, voter, began, commit, returns: false };
             let context = first.encode_with(more.iter().map(|(_, voter)| *voter));
             common.send_in_term(
                 hub,
@@ -116,8 +116,8 @@ fn body(route: Route) -> Body {
 impl<S: Storage> Common<S> {
     /// Passes on the note of another node's survey, in the origin's term.
     pub(crate) fn pass_on(&mut self, from: NodeId, term: Term, route: Route) {
-        // Two nodes must not leave the next campaign to each other.
-        let both_yield = self.is_yielding() && !route.origin_leads;
+        // Two nodes must not leave the next campaign to each other, so the earlier leader gets no help.
+        let both_yield = self.yields_after().is_some_and(|own| term < own);
         if self.standing() != Standing::Full || self.log.is_frozen(self.term()) || both_yield {
             return self.count_dropped();
         }

@@ -89,7 +89,7 @@ impl Leader {
             self.progress.iter_mut().for_each(|(_, peer)| peer.is_served = false);
             Box::new(Survey::new(common))
         });
-        survey.send(common, true);
+        survey.send(common);
         None
     }
 
