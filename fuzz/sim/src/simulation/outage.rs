@@ -79,8 +79,10 @@ impl Driver {
         self.perform(world, Action::Propose { at: leader, count: 1, bytes: 1 })?;
         self.start(world, at)?;
         if self.plan.has(Fault::Damage) && self.rng.bool() {
-            let any = [at, self.rng.index(0..world.nodes.len())][self.rng.index(0..2)];
+            let any = [at, at, self.rng.index(0..world.nodes.len())][self.rng.index(0..3)];
             self.perform(world, Action::Damage(any))?;
+        } else if self.plan.has(Fault::Outage) && self.rng.u32(0..3) > 0 {
+            self.restart_all(world)?;
         }
         Ok(Set::EMPTY.with(id))
     }

@@ -403,7 +403,7 @@ impl<P: Parts> World<P> {
         let Some(raw) = &mut node.raw else { return Ok(()) };
         // Vouching at the next start would hide that a crash has lost the entries after the snapshot.
         let must_cover = node.writes_in_steps && node.vouched;
-        let covers = must_cover || raw.config().seed % 3 == 0;
+        let covers = must_cover || raw.membership().is_empty() || raw.config().seed % 3 == 0;
         let result = if covers { raw.request_covering_snapshot() } else { raw.request_snapshot() };
         if result.is_ok() {
             node.damaged = true;
