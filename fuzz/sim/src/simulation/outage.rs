@@ -18,7 +18,7 @@ use crate::parts::Parts;
 use crate::violation::{Check, broken};
 
 /// The number of election timeouts by which the cluster may be later than plain Raft. Both draw their own
-/// timeouts, so this includes the longest series of split votes in millions of runs.
+/// timeouts, so this allows for a series of split votes.
 const SLACK: u64 = 12;
 
 /// The number of election timeouts after which a cluster counts as stuck, however busy it is.
