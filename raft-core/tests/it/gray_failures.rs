@@ -190,13 +190,14 @@ fn a_leader_that_gave_way_lets_the_others_campaign_first_while_they_can_do_witho
     }
 }
 
-/// Otherwise two such nodes with short timeouts would replace each other forever.
+/// Otherwise two such nodes with short timeouts would replace each other forever. The wait outlasts
+/// the time for which the successor's campaigns can defer the others.
 #[test]
 fn a_leader_that_gave_way_lets_the_others_replace_a_successor_that_commits_nothing() {
     let mut cluster = with_eager_leader();
     assert!(ticks_in_office(&mut cluster) < 60);
     cluster.step(message(2, 1, 2, heartbeat(0))).unwrap();
-    assert!((29..60).contains(&ticks_out_of_office(&mut cluster)));
+    assert!((109..220).contains(&ticks_out_of_office(&mut cluster)));
 }
 
 #[test]

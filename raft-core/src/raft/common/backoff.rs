@@ -26,8 +26,8 @@ pub(crate) struct Backoff {
     commit: Index,
     /// Whether the node has lost its quorum as a leader since it began to back off.
     lost_quorum: bool,
-    /// After giving way: how many more campaigns the node may skip, and the survey that decides the next.
-    yields: Option<(u32, Survey)>,
+    /// After giving way: how many campaigns the node has skipped, and the survey that decides the next.
+    yields: Option<(u64, Survey)>,
 }
 
 impl<S: Storage> Common<S> {
@@ -70,13 +70,13 @@ impl<S: Storage> Common<S> {
     #[cold]
     pub(crate) fn give_way(&mut self, evidence: Survey) {
         self.back_off();
-        self.yield_for(self.backoff_factor(), evidence);
+        self.yield_again(0, evidence);
     }
 
-    fn yield_for(&mut self, campaigns: u32, mut survey: Survey) {
+    fn yield_again(&mut self, skipped: u64, mut survey: Survey) {
         survey.renew(self);
         if let Some(backoff) = &mut self.backoff {
-            backoff.yields = Some((campaigns, survey));
+            backoff.yields = Some((skipped, survey));
         }
     }
 
@@ -94,12 +94,14 @@ impl<S: Storage> Common<S> {
 
     /// Handles an election timeout. Returns whether the node leaves the campaign to the others.
     pub(crate) fn keeps_yielding(&mut self) -> bool {
-        if self.yields_after().is_some()
-            && let Some((campaigns, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
-            && let Some(rest) = campaigns.checked_sub(1)
+        let Some(term) = self.yields_after() else { return false };
+        // A campaign that has raised the term may have deferred the only node that can win.
+        let turns = if self.term() > term { MAX_DEFERRAL } else { 1 };
+        if let Some((skipped, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
+            && skipped < turns.saturating_mul(self.backoff_factor().into())
             && survey.has_quorum(self, |_| true)
         {
-            self.yield_for(rest, survey);
+            self.yield_again(skipped.saturating_add(1), survey);
         }
         self.yields_after().is_some()
     }
