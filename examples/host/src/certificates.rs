@@ -1,4 +1,4 @@
-//! Issues the certificates that [`Options::tls`](crate::Options::tls) needs. Requires the feature
+//! Issues the certificates that [`Settings::tls`](crate::Settings::tls) needs. Requires the feature
 //! `certificates`.
 //!
 //! ```

@@ -13,9 +13,6 @@
 mod handle;
 
 // The methods of `Host`. The empty lines keep the order in which its documentation shows them.
-mod start;
-
-mod verify_thread;
 mod writes;
 
 mod reads;
@@ -39,7 +36,7 @@ mod monitoring;
 mod faults;
 
 mod assemble;
-mod builder;
+mod bootstrap;
 mod call_options;
 mod catch_up;
 mod disk_queue;
@@ -49,10 +46,10 @@ mod event_loop;
 mod group;
 mod input;
 mod leaving;
+mod legacy;
 mod manifest;
 mod metrics;
 mod notices;
-mod options;
 mod pool;
 mod raft_threads;
 mod readers;
@@ -61,15 +58,19 @@ mod repair;
 mod request;
 mod rounds;
 mod serve;
+mod settings;
 mod shared_group;
+mod source;
+mod spawn;
 mod standby;
+mod start;
 mod starter;
 #[cfg(test)]
 mod tests;
 mod ticks;
+mod verify_thread;
 
 pub use administration::Administration;
-pub use builder::HostBuilder;
 pub use call_options::{Consistency, ReadOptions, WriteOptions};
 pub use calls::Calls;
 pub use catch_up::CatchUp;
@@ -78,6 +79,9 @@ pub use error::StartError;
 pub(crate) use error::not_opened;
 pub use events::{Event, Events};
 pub use handle::Host;
-pub use options::Options;
+#[allow(deprecated)]
+pub use legacy::{HostBuilder, Options};
 pub use request::Call;
+pub use settings::Settings;
+pub use source::{MachineSource, on_disk};
 pub use writes::Written;

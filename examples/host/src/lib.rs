@@ -7,7 +7,7 @@
 //! ```
 //! use std::io::{self, Read};
 //!
-//! use raft_host::{Bytes, Consistency, Host, Index, Options, StateMachine, WriteSnapshot};
+//! use raft_host::{Bytes, Consistency, Index, Settings, StateMachine, WriteSnapshot};
 //!
 //! #[derive(Default)]
 //! struct Counter(u64);
@@ -40,11 +40,15 @@
 //! #   let members = [(1, &addrs[0]), (2, &addrs[1]), (3, &addrs[2])];
 //! #   let dir = tempfile::tempdir()?;
 //! #   std::env::set_current_dir(&dir)?;
+//!     let settings = |id| Settings::new(id, format!("data/{id}"), members);
+//!     // Only once in the life of the cluster.
+//!     for id in 1..=3 {
+//!         settings(id).bootstrap().await?;
+//!     }
+//!
 //!     let mut nodes = Vec::new();
-//!     for (id, addr) in members {
-//!         // At later starts, call `join` in place of `new_cluster`.
-//!         let options = Options::new(id, format!("data/{id}")).listen(addr).new_cluster(members);
-//!         nodes.push(Host::builder(options).forwarding(true).start(Counter::default()).await?);
+//!     for id in 1..=3 {
+//!         nodes.push(settings(id).start(Counter::default()).await?);
 //!     }
 //!     nodes[0].ready().await?;
 //!
@@ -63,25 +67,22 @@
 //! | to … | use |
 //! |---|---|
 //! | keep the state in memory | [`StateMachine`] |
-//! | keep it in a database or in files | [`DurableMachine`] |
-//! | accept writes and membership changes on any node | [`HostBuilder::forwarding`] |
+//! | keep it in a database or in files | [`DurableMachine`], [`on_disk`] |
 //! | retry a write without applying it twice | [`Host::write_once`] |
 //! | run a job on the leader, or ask it something | [`Host::while_leading`], [`Host::call_leader`] |
-//! | prefer a leader, and replace one that is slow or stuck | [`HostBuilder::leader_policy`] |
-//! | fail over faster when a leader crashes or stops | [`HostBuilder::replace_lost_leaders`], [`Host::step_down`] |
+//! | prefer a leader, or give up leadership before a stop | [`Settings::leader_policy`], [`Host::step_down`] |
 //! | subscribe to changes of role and membership | [`Host::events`] |
 //! | test or fuzz your state machine under crashes | `simulation::simulate` |
-//! | add, replace or remove a node | [`Options::join`], [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
-//! | use TLS between nodes | [`Options::tls`], `certificates::Authority` |
+//! | add, replace or remove a node | [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
+//! | use TLS between nodes | [`Settings::tls`], `certificates::Authority` |
 //! | expose admin requests through your own protocol | [`admin`], [`Host::administer`] |
-//! | choose where log lines go | [`HostBuilder::log`], [`logging`] |
+//! | choose where log lines go | [`Settings::log`], [`logging`] |
 //! | give a call a deadline | [`Host::write_with`], [`Host::read_with`] |
 //! | keep a rollback possible during an upgrade | [`Host::hold_upgrade`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | shard the data across many Raft groups | [`Host::group`] |
 //! | check the health of a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
-//! | notice that a node has failed, and monitor it | [`Host::ended`], [`Host::inspect`], [`Host::metrics`] |
-//! | let a node with damaged files repair itself | [`HostBuilder::self_repair`] |
+//! | handle a node's failure, and monitor it | [`Host::supervise`], [`Host::inspect`], [`Host::metrics`] |
 //! | back up, restore, recover from a lost majority, or import a database | [`Host::backup`], [`backup`] |
 //! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` provides without tokio |
 //!
@@ -89,14 +90,28 @@
 //! node. Periodic heartbeats stay on time. Other messages and other groups may wait briefly, until another
 //! thread takes over.
 //!
+//! # What a node does by itself
+//!
+//! * **Forwarding.** A follower passes writes and membership changes to the leader. It responds to a write
+//!   once it has applied the command itself, so a read on the same node shows the write.
+//! * **Fast failover.** Another leader is elected within a few ticks after the leader's process has ended, or
+//!   its connections to a majority have broken. This needs `pre_vote`. After a lease read, it still takes an
+//!   election timeout.
+//! * **Leader choice.** Leadership [moves away](LeaderPolicy) from a bad disk or a stuck state machine.
+//! * **Repair.** A node verifies its files in the background, and heals them from its own state. If that is
+//!   impossible, its next [start](Settings::start) replaces them.
+//! * **Divergence detection.** A node stops and keeps its files if its log's history or its
+//!   [digest](StateMachine::digest) differs from the cluster's. For this, each election adds one entry.
+//! * **Group management.** No [group](Host::group) is bootstrapped twice, and a node that you
+//!   [remove](Host::remove) leaves all groups.
+//!
 //! # Rules for operators
 //!
 //! * A new cluster elects its first leader once all of its initial voters are running. It tolerates a failure
 //!   once [`Host::ready`] has returned.
-//! * Use [`Options::new_cluster`] only at the first start of the initial voters. Use [`Options::join`] at
-//!   every other start of any node, so that lost disks never bootstrap a second cluster.
+//! * [Bootstrap](Settings::bootstrap) by hand, once. Every start after that is the same, also on a new disk.
 //! * A node that starts from a copy of its data directory has forgotten votes and writes. Declare such a copy
-//!   with [`HostBuilder::restored_copy`].
+//!   with [`Settings::restored_copy`].
 //!
 //! # Features
 //!
@@ -128,9 +143,11 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{
-    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, HostBuilder, Options,
-    ReadOptions, StartError, WriteOptions, Written, restart_process,
+    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, MachineSource, ReadOptions,
+    Settings, StartError, WriteOptions, Written, on_disk, restart_process,
 };
+#[allow(deprecated)]
+pub use host::{HostBuilder, Options};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 #[cfg(feature = "simulation")]
 #[doc(inline)]

@@ -87,7 +87,7 @@ mod tls;
 pub(crate) use event::PeerEvent;
 #[cfg(feature = "faults")]
 pub use faults::{LinkFault, LinkFaults, Sent, Traffic};
-pub(crate) use observer::Observer;
+pub(crate) use observer::{Observer, identify};
 pub(crate) use packet::Packet;
 pub use peer::PeerLink;
 #[cfg(feature = "faults")]

@@ -19,7 +19,7 @@
 //! ```
 //!
 //! **Create a new cluster on one node only.** Start that node, which is the only voter of each group. Start
-//! the others with `Options::join` and without any files, and add them to each group.
+//! the others without any files, and add them to each group.
 
 mod error;
 mod format;

@@ -36,9 +36,15 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Awaiting returns an [`AdminError`]. After [`AdminError::Unknown`], the request may still take effect.
     pub fn administer(&self, request: Request) -> Administration<M> {
-        let log = self.node.starter.options.log.clone();
+        let log = self.node.starter.settings.log.clone();
         let report = Box::new(move |now: &str| info!(log, "administration continues"; "progress" => now));
-        Administration { host: self.clone().with_forwarding(), request, deadline: None, report, output: None }
+        Administration {
+            host: Host { forwards: true, ..self.clone() },
+            request,
+            deadline: None,
+            report,
+            output: None,
+        }
     }
 }
 
@@ -67,7 +73,7 @@ impl<M: Machine> IntoFuture for Administration<M> {
             if self.request.is_monitoring() {
                 return self.attempt().await;
             }
-            let log = self.host.node.starter.options.log.clone();
+            let log = self.host.node.starter.settings.log.clone();
             info!(log, "administration requested"; "task" => ?self.request);
             self.retry().await.inspect_err(|error| {
                 info!(log, "administration failed"; "task" => ?self.request, "reason" => %error);
@@ -79,7 +85,7 @@ impl<M: Machine> IntoFuture for Administration<M> {
 impl<M: Machine> Administration<M> {
     /// Gives up a change or [`Request::Ready`] at this time. A new voter that is still catching up then
     /// yields [`AdminError::StillLearner`], in place of reports on its progress. By default, a change gives
-    /// up after [`Options::timeout`](crate::Options::timeout) without progress. To end a backup, drop it.
+    /// up after [`Settings::timeout`](crate::Settings::timeout) without progress. To end a backup, drop it.
     pub fn deadline(self, deadline: Instant) -> Administration<M> {
         Administration { deadline: Some(deadline), ..self }
     }

@@ -13,15 +13,14 @@ use raft_proto::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
-use super::builder::Settings;
 use super::disk_thread::DiskThread;
 use super::error::StartError;
 use super::event_loop::EventLoop;
 use super::metrics::Measured;
 use super::notices::Notices;
-use super::options::Options;
 use super::pool::Pool;
 use super::raft_threads::Queues;
+use super::settings::Settings;
 use super::shared_group::SharedGroup;
 use super::starter::Starter;
 use super::ticks::{Ticks, uptime};
@@ -47,21 +46,21 @@ pub(super) struct Assembled<M: Machine> {
 
 /// Returns the identity of a node that doesn't know its cluster yet.
 pub(super) fn identity(
-    options: &Options,
-    listener: &TcpListener,
+    settings: &Settings,
+    addr: String,
     directory: Uid,
     commands: u32,
 ) -> Result<Identity, StartError> {
     Ok(Identity {
-        cluster: options.cluster.clone(),
+        cluster: settings.cluster.clone(),
         cluster_uid: None,
         founding: false,
         your_directory: None,
-        id: options.node()?,
+        id: settings.node()?,
         directory,
         process: new_uid(),
-        addr: options.advertised(listener)?,
-        service_addr: options.service_addr.clone(),
+        addr,
+        service_addr: settings.service_addr.clone(),
         commands,
         silence_ms: 0,
         relays: true,
@@ -70,36 +69,34 @@ pub(super) fn identity(
 }
 
 /// Lets only one of the listed members begin a cluster from existing data.
-fn check_first_start(options: &Options, marks: &Marks) -> Result<(), StartError> {
+fn check_first_start(settings: &Settings, marks: &Marks) -> Result<(), StartError> {
     if !marks.is_unstarted() {
         return Ok(());
     }
-    let Some((lowest, _)) = options.members.range(..options.id).next() else {
+    let Some((lowest, _)) = settings.members.range(..settings.id).next() else {
         return marks.started().map_err(StartError::Disk);
     };
     Err(StartError::Options(format!(
         "{} begins a cluster of its own, so only one node may restore, recover or import. If node {lowest} or \
          another has done that, move this directory aside and join. Otherwise list only this node at its \
          first start",
-        options.data_dir.display()
+        settings.data_dir.display()
     )))
 }
 
 /// Creates the state of both threads, with the first group.
 pub(super) fn assemble<M: Machine>(
-    options: &Options,
-    settings: Settings,
+    settings: &Arc<Settings>,
     disk: Disk,
     listener: TcpListener,
     machine: M,
 ) -> Result<Assembled<M>, StartError> {
-    let (node, directory) = (options.node()?, disk.uid());
+    let (node, directory) = (settings.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
-    check_first_start(options, &snapshots.marks())?;
+    check_first_start(settings, &snapshots.marks())?;
     let manifest = watch::Sender::new(snapshots.marks().manifest());
     let starter = Starter {
-        options: options.clone(),
-        settings,
+        settings: settings.clone(),
         node,
         directory,
         manifest,
@@ -110,16 +107,16 @@ pub(super) fn assemble<M: Machine>(
     let mut first = starter.start(GroupId::FIRST, Vec::new(), machine)?;
     starter.reader.groups().into_iter().for_each(|group| first.driver.on_group_begun(group));
 
-    let own = identity(options, &listener, directory, M::KNOWN_COMMANDS)?;
-    let members = options.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
+    let own = identity(settings, settings.advertised(&listener)?, directory, M::KNOWN_COMMANDS)?;
+    let members = settings.members.iter().filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone())));
     let members: BTreeMap<NodeId, String> = members.collect();
     // An unresponsive connection is replaced before the others elect a new leader.
-    let patience = options.tick.saturating_mul(options.election_ticks).max(SHORTEST_PATIENCE);
+    let patience = settings.tick.saturating_mul(settings.election_ticks).max(SHORTEST_PATIENCE);
     let (events, peers) = mpsc::channel(QUEUE);
     let (inbox, inputs) = mpsc::channel(QUEUE);
-    let log = &options.log;
-    let settings = transport::Settings { own, tls: options.load_tls()?, patience, members };
-    let transport = Transport::start(settings, listener, events.clone(), snapshots.clone(), log);
+    let log = &settings.log;
+    let connections = transport::Settings { own, tls: settings.load_tls()?, patience, members };
+    let transport = Transport::start(connections, listener, events.clone(), snapshots.clone(), log);
 
     let measured = Measured::new();
     let (jobs, queued) = std::sync::mpsc::channel();
@@ -154,8 +151,8 @@ pub(super) fn assemble<M: Machine>(
         is_write_urgent: false,
         notices: Notices::default(),
         measured,
-        ticks: Ticks::new(options.tick, uptime()),
-        patience: u64::from(options.election_ticks),
+        ticks: Ticks::new(settings.tick, uptime()),
+        patience: u64::from(settings.election_ticks),
         disk_full: false,
         waiting: 0,
         log: log.clone(),

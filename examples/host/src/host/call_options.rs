@@ -35,7 +35,7 @@ impl ReadOptions {
     }
 
     /// Ends the read at this time. By default, its confirmation ends after
-    /// [`Options::timeout`](crate::Options::timeout), and its wait for a busy state machine has no limit.
+    /// [`Settings::timeout`](crate::Settings::timeout), and its wait for a busy state machine has no limit.
     pub fn deadline(self, deadline: Instant) -> ReadOptions {
         ReadOptions { deadline: Some(deadline), ..self }
     }
@@ -66,7 +66,7 @@ impl WriteOptions {
         WriteOptions::default()
     }
 
-    /// Ends the write at this time, instead of after [`Options::timeout`](crate::Options::timeout).
+    /// Ends the write at this time, instead of after [`Settings::timeout`](crate::Settings::timeout).
     pub fn deadline(self, deadline: Instant) -> WriteOptions {
         WriteOptions { deadline: Some(deadline), ..self }
     }

@@ -1,19 +1,36 @@
 //! Leads from damage in a running node to its repair, which needs a new start.
 
+use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, io};
 
 use raft_driver::{Fatal, Machine};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::handle::Host;
 use super::input::Input;
 
 /// # Damage
 impl<M: Machine> Host<M> {
+    /// Waits until the node has stopped. If it has failed, prints the reason to standard error and **ends the
+    /// process**: it [restarts](restart_process) if that repairs the node, and exits with status 1 otherwise.
+    ///
+    /// Run this beside your service, with `tokio::spawn(node.clone().supervise())`. If your process must
+    /// clean up first, use [`ended`](Host::ended) and [`needs_repair`](Host::needs_repair) instead.
+    pub async fn supervise(self) {
+        let Err(reason) = self.ended().await else { return };
+        last_words(format!("the node failed: {reason}")).await;
+        if self.needs_repair() {
+            last_words(format!("can't restart for a repair: {}", restart_process())).await;
+        }
+        std::process::exit(1);
+    }
+
     /// Returns whether the node has [ended](Host::ended) because of damage that
-    /// [its next start repairs](crate::HostBuilder::self_repair). Drop all handles and start it again, or
-    /// call [`restart_process`].
+    /// [its next start repairs](crate::Settings::start). [`supervise`](Host::supervise) handles that.
     pub fn needs_repair(&self) -> bool {
         let starter = &self.node.starter;
         starter.settings.repairs() && starter.snapshots.marks().damage().is_some()
@@ -22,6 +39,10 @@ impl<M: Machine> Host<M> {
     /// Ends the node, and requests a [repair](Host::needs_repair). Call this if you find that the files of a
     /// machine on disk are damaged, for example during a query.
     pub async fn report_damage(&self, reason: &str) {
+        // Another node may be using the directory by now.
+        if self.node.ended.borrow().is_some() {
+            return;
+        }
         let mut failure = Fatal::Damaged { reason: reason.to_owned() }.to_string();
         if let Err(unmarked) = self.node.starter.snapshots.marks().damaged(reason) {
             failure = format!("{failure} (and {unmarked})");
@@ -29,6 +50,11 @@ impl<M: Machine> Host<M> {
         // Sending fails only if the node has stopped already.
         let _ = self.node.inputs.send(Input::Failed(failure)).await;
     }
+}
+
+/// Prints a line, but doesn't let a pipe that nobody reads prevent the exit.
+async fn last_words(line: String) {
+    let _ = timeout(Duration::from_secs(1), spawn_blocking(move || writeln!(io::stderr(), "{line}"))).await;
 }
 
 /// Replaces this process with a new run of the same command line, for a node that

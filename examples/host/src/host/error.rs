@@ -35,7 +35,7 @@ pub enum StartError {
 
 impl StartError {
     /// Returns whether the data directory is damaged, so that
-    /// [`self_repair`](crate::HostBuilder::self_repair) would replace its files.
+    /// a [start](crate::Settings::start) would replace its files.
     pub fn is_damage(&self) -> bool {
         matches!(self, StartError::Disk(error) if error.is_damage())
     }

@@ -125,7 +125,7 @@ impl<M: Machine> Host<M> {
                     return Some(members.voters_outgoing.is_empty());
                 }
             }
-            sleep(self.node.starter.options.tick).await;
+            sleep(self.node.starter.settings.tick).await;
         }
         Some(false)
     }

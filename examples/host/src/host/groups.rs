@@ -14,7 +14,7 @@ impl<M: Machine> Host<M> {
     /// Returns the cluster's [groups](Host::group), including those that don't run on this node. Works on any
     /// member, and with a handle to any group.
     ///
-    /// With [`manage_groups`](crate::HostBuilder::manage_groups), a group is in the list before its first
+    /// A group is in the list before its first
     /// election. Any other group appears a few ticks after that, or after the upgrade of its nodes.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl<M: Machine> Host<M> {
         let first = self.first();
         loop {
             match first.query(move |it| it.has_replayed().then(|| it.groups().is_deleted(id))).await {
-                Some(None) => sleep(self.node.starter.options.tick).await,
+                Some(None) => sleep(self.node.starter.settings.tick).await,
                 known => return known == Some(Some(true)),
             }
         }

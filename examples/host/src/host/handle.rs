@@ -36,10 +36,11 @@ const RETRY: Duration = Duration::from_millis(20);
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let data_dir = tempfile::tempdir()?;
-/// use raft_host::{Consistency, Host, Options};
+/// use raft_host::{Consistency, Settings};
 ///
-/// let options = Options::new(1, data_dir.path());
-/// let node = Host::builder(options).forwarding(true).start(Counter::default()).await?;
+/// let settings = Settings::new(1, data_dir.path(), [(1, "127.0.0.1:0")]);
+/// settings.bootstrap().await?; // Only once in the life of the cluster.
+/// let node = settings.start(Counter::default()).await?;
 /// assert_eq!(node.write("+1").await?, 1);
 /// assert_eq!(node.read(Consistency::Linearizable, |counter| counter.0).await?, 1);
 /// node.stop().await?;
@@ -93,7 +94,7 @@ impl<M: Machine> fmt::Debug for Host<M> {
 impl<M: Machine> Host<M> {
     /// Returns the time at which a request that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.node.starter.options.timeout
+        Instant::now() + self.node.starter.settings.timeout
     }
 
     pub(super) fn request(&self, request: Request<M>) -> Input<M> {

@@ -40,7 +40,7 @@ impl<M: Machine> Host<M> {
                 |detail| NodeHealth::new(starter.node, Some(Problem::new(ProblemKind::Unreachable, detail)));
             let Some(Err(reason)) = ended else { return silent("the node doesn't respond".to_owned()) };
             let mut health = silent(format!("the node has failed: {reason}"));
-            if Quarantine::is_imposed(&starter.options.data_dir) {
+            if Quarantine::is_imposed(&starter.settings.data_dir) {
                 health.add(Problem::new(ProblemKind::Diverged, reason));
             }
             health
@@ -115,7 +115,7 @@ impl<M: Machine> Host<M> {
         let host = Host { stop_guard: None, ..self.clone() };
         self.node.transport.spawn(async move {
             if let Some(reason) = host.cluster_health().await.warning_for_new_voter(new, None) {
-                let log = &host.node.starter.options.log;
+                let log = &host.node.starter.settings.log;
                 warn!(log, "added a voter while another one is unhealthy"; "reason" => reason);
             }
         });

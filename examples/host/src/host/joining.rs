@@ -18,18 +18,18 @@ const REPORT: Duration = Duration::from_secs(1);
 
 /// # Adding and replacing a node
 ///
-/// Only the leader does this, unless you enable [forwarding](crate::HostBuilder::forwarding).
+/// A follower forwards these requests to the leader.
 impl<M: Machine> Host<M> {
-    /// Adds a node that was started with [`Options::join`](crate::Options::join), and waits until it is a
+    /// Adds a node that was started with an empty data directory, and waits until it is a
     /// voter. `addr` is the address at which the others reach it.
     ///
     /// The node first receives the data, which can take long. This waits as long as it makes progress, and
-    /// logs that. It gives up after [`Options::timeout`](crate::Options::timeout) without any.
+    /// logs that. It gives up after [`Settings::timeout`](crate::Settings::timeout) without any.
     ///
     /// # Errors
     /// Returns the errors of [`set_member`](Host::set_member).
     pub async fn add_voter(&self, id: NodeId, addr: impl Into<String>) -> Result<Changed, AdminError> {
-        let log = &self.node.starter.options.log;
+        let log = &self.node.starter.settings.log;
         self.add_voter_with(id, addr, |now| info!(log, "adding a voter"; "progress" => %now)).await
     }
 
@@ -64,7 +64,7 @@ impl<M: Machine> Host<M> {
     ) -> Result<Changed, AdminError> {
         self.replace_in_groups(&member, None, &mut report).await?;
         let id = member.id;
-        let pause = REPORT.min(self.node.starter.options.timeout / 4);
+        let pause = REPORT.min(self.node.starter.settings.timeout / 4);
         let mut furthest = Furthest::default();
         loop {
             let mut attempt = pin!(self.set_own_member(member.clone(), self.deadline()));

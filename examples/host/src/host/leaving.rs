@@ -99,7 +99,7 @@ impl<M: Machine> Host<M> {
                     done.len()
                 )));
             }
-            info!(self.node.starter.options.log, "a node leaves its groups"; "peer" => old.get(),
+            info!(self.node.starter.settings.log, "a node leaves its groups"; "peer" => old.get(),
                 "done" => done.len(), "left" => groups.len());
             let (before, until) = (done.len(), deadline.unwrap_or(self.deadline()).min(self.deadline()));
             for (group, outcome) in self.ask_leaders(Leave { old, new, groups }, until).await {

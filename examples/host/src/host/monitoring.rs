@@ -70,9 +70,9 @@ impl<M: Machine> Host<M> {
     /// Returns the age of the disk write in progress, if it takes longer than an election timeout. The disk
     /// has probably failed then, although the operating system reports no error.
     pub fn stalled_write(&self) -> Option<Duration> {
-        let options = &self.node.starter.options;
+        let settings = &self.node.starter.settings;
         let age = self.node.measured.unfinished_write();
-        (age > options.tick.saturating_mul(options.election_ticks)).then_some(age)
+        (age > settings.tick.saturating_mul(settings.election_ticks)).then_some(age)
     }
 
     /// Returns the metrics of the node and of this group, or `None` if it doesn't respond within a second.
@@ -116,7 +116,7 @@ impl<M: Machine> Host<M> {
     }
 
     /// Returns the address at which clients reach this node or another one: its
-    /// [`Options::service_addr`](crate::Options::service_addr).
+    /// [`Settings::service_addr`](crate::Settings::service_addr).
     /// `None` if the node hasn't connected yet.
     pub fn service_addr(&self, id: NodeId) -> Option<String> {
         self.node.transport.service_addr(id)

@@ -9,13 +9,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::handle::Host;
 use super::remote::Operation;
-use super::request::{HostedDriver, Request};
 use crate::transport::PeerLink;
 use crate::transport::hello::NotGreeted;
 
 /// # Changing the members and the leader
 ///
-/// Only the leader does this, unless you enable [forwarding](crate::HostBuilder::forwarding).
+/// A follower forwards these requests to the leader.
 impl<M: Machine> Host<M> {
     /// Adds a member, or changes its role or address, and waits until that is done. Returns the last change,
     /// or the last applied index if there was nothing to change.
@@ -30,9 +29,9 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
-    /// [`AdminError::Unknown`], and in the [other groups](crate::HostBuilder::manage_groups).
+    /// [`AdminError::Unknown`], and in the [other groups](Host::group).
     pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
-        if self.node.starter.settings.manage_groups {
+        if self.node.starter.settings.protections.manage_groups {
             self.replace_in_groups(&member, Some(deadline), |_| ()).await?;
         }
         self.set_own_member(member, deadline).await
@@ -82,7 +81,7 @@ impl<M: Machine> Host<M> {
         // The driver gives up before the deadline, because only it knows the outcome.
         let ticks = deadline
             .saturating_duration_since(Instant::now())
-            .div_duration_f64(self.node.starter.options.tick);
+            .div_duration_f64(self.node.starter.settings.tick);
         let ticks = (ticks as u64).saturating_sub(1);
         match self
             .admin(deadline, move |driver, answer| driver.set_member(SetMember { member, ticks, answer }))
@@ -130,7 +129,7 @@ impl<M: Machine> Host<M> {
     /// Removes a node. Stop it once this succeeds: the others then don't need it, even if they all crash. It
     /// can't return with its data.
     ///
-    /// With [`manage_groups`](crate::HostBuilder::manage_groups), a node that leaves the first group leaves
+    /// A node that leaves the first group leaves
     /// all others before, however long that takes while there is progress. Each needs a leader and another
     /// voter. An error names the group that lacks them, and the node may have left others by then. Use
     /// [`set_member_with`](Host::set_member_with) to keep the number of voters.
@@ -138,7 +137,7 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns an [`AdminError`], for example if this node doesn't lead.
     pub async fn remove(&self, id: NodeId) -> Result<Changed, AdminError> {
-        if self.node.starter.settings.manage_groups {
+        if self.node.starter.settings.protections.manage_groups {
             self.leave_groups(id, None, None, |_| ()).await?;
         }
         self.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), false, self.deadline())
@@ -161,7 +160,7 @@ impl<M: Machine> Host<M> {
         force: bool,
         deadline: Instant,
     ) -> Result<Changed, AdminError> {
-        if self.node.starter.settings.manage_groups && !force {
+        if self.node.starter.settings.protections.manage_groups && !force {
             for change in &changes {
                 if let (ConfChangeKind::Remove, Some(id)) = (change.kind, change.node) {
                     self.leave_groups(id, None, Some(deadline), |_| ()).await?;
@@ -242,12 +241,5 @@ impl<M: Machine> Host<M> {
     /// Returns an [`AdminError`] if this node leads already or may not campaign.
     pub async fn campaign(&self) -> Result<(), AdminError> {
         self.admin(self.deadline(), |driver, answer| drop(answer.send(driver.campaign()))).await
-    }
-
-    /// Enables [`HostBuilder::replace_lost_leaders`](crate::HostBuilder::replace_lost_leaders) for this group
-    /// of a running node.
-    pub async fn replace_lost_leaders(&self) {
-        // Fails if the node has stopped.
-        let _ = self.node.inputs.send(self.request(Request::with(HostedDriver::replace_lost_leaders))).await;
     }
 }

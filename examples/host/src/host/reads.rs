@@ -21,7 +21,7 @@ const SHARED_TIMEOUT: Duration = Duration::from_millis(500);
 /// # Reading
 impl<M: Machine> Host<M> {
     /// Reads the state machine. Works on every node, and retries through elections and transfers until
-    /// [`Options::timeout`](crate::Options::timeout). Concurrent reads share their round trips.
+    /// [`Settings::timeout`](crate::Settings::timeout). Concurrent reads share their round trips.
     ///
     /// The call waits for a busy state machine without blocking. Then `read` runs on the caller's thread. The
     /// group applies no commands on this node meanwhile, but heartbeats and replication continue. Don't call

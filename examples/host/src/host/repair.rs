@@ -7,15 +7,13 @@ use raft_driver::Uid;
 use raft_driver::disk::{Disk, Marks};
 use raft_driver::internal::new_uid;
 use raft_driver::repair::{Manifest, Repair, Wait};
-use raft_proto::NodeId;
 use slog::{error, warn};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use super::assemble::identity;
-use super::builder::Settings;
 use super::error::StartError;
-use super::options::Options;
+use super::settings::Settings;
 use crate::transport::Observer;
 
 /// The shortest tick of a repair, because its rounds must leave time for the peers to connect.
@@ -28,7 +26,6 @@ const RESTORED: &str = "the data directory is declared a restored copy (if it is
 
 /// A node that is about to start.
 pub(super) struct Preparation<'a> {
-    pub(super) options: &'a Options,
     pub(super) settings: &'a Settings,
     pub(super) listener: &'a TcpListener,
     /// The latest version of commands that the state machine knows.
@@ -38,7 +35,7 @@ pub(super) struct Preparation<'a> {
 impl Preparation<'_> {
     /// Returns a data directory that the node can use, after a repair if `opened` is damaged or a copy.
     pub(super) async fn usable(&self, opened: Result<Disk, StartError>) -> Result<Disk, StartError> {
-        let marks = Marks::of(&self.options.data_dir);
+        let marks = Marks::of(&self.settings.data_dir);
         let is_declared = self.settings.is_restored_copy
             && self
                 .settings
@@ -72,10 +69,10 @@ impl Preparation<'_> {
     ) -> Result<Disk, StartError> {
         let Some(machine_files) = &self.settings.machine_files else {
             let advice =
-                "start the node with `start_on_disk`, so that it can set the state machine's files aside";
+                "start the node with `Settings::start`, so that it can set the state machine's files aside";
             return Err(StartError::Options(format!("{cause}: {advice}")));
         };
-        let (marks, log) = (Marks::of(&self.options.data_dir), &self.options.log);
+        let (marks, log) = (Marks::of(&self.settings.data_dir), &self.settings.log);
         let unusable = marks.lock().map_err(StartError::Disk)?;
         error!(log, "this node can't use its files"; "reason" => %cause);
         let mut manifest = marks.manifest();
@@ -90,7 +87,7 @@ impl Preparation<'_> {
         }
         let path = unusable.set_aside(&manifest, machine_files).map_err(StartError::Disk)?;
         warn!(log, "set the files aside"; "to" => %path.display());
-        Options { join: true, ..self.options.clone() }.open_disk()
+        self.settings.open_disk()
     }
 
     /// Returns the manifest of the repaired node once the files may be set aside. Returns the `cause` if
@@ -108,7 +105,7 @@ impl Preparation<'_> {
         loop {
             tokio::select! {
                 () = &mut connections => {}
-                () = sleep(self.options.tick.max(MIN_TICK)) => {}
+                () = sleep(self.settings.tick.max(MIN_TICK)) => {}
             }
             let mut repair = observer.repair();
             if repair.tick() {
@@ -123,7 +120,7 @@ impl Preparation<'_> {
                     if reported.is_some_and(|(last, at)| last == why && at.elapsed() < REMINDER_INTERVAL) => {
                 }
                 Err(why) => {
-                    error!(self.options.log, "the repair waits"; "reason" => %why);
+                    error!(self.settings.log, "the repair waits"; "reason" => %why);
                     self.report(&cause, why);
                     reported = Some((why, Instant::now()));
                 }
@@ -132,10 +129,14 @@ impl Preparation<'_> {
     }
 
     fn observer(&self, marks: &Marks, directory: Option<Uid>) -> Result<Observer, StartError> {
-        let (options, manifest) = (self.options, marks.manifest());
-        let mut own = identity(options, self.listener, directory.unwrap_or_else(new_uid), self.commands)?;
+        let (settings, manifest) = (self.settings, marks.manifest());
+        let mut own = identity(
+            settings,
+            settings.advertised(self.listener)?,
+            directory.unwrap_or_else(new_uid),
+            self.commands,
+        )?;
         own.cluster_uid = manifest.cluster();
-        let peers = options.members.iter().filter(|(id, _)| **id != options.id);
         Ok(Observer {
             repair: Mutex::new(Repair::new(
                 own.id,
@@ -145,9 +146,9 @@ impl Preparation<'_> {
                 new_uid().0,
             )),
             own,
-            tls: options.load_tls()?,
-            peers: peers.filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone()))).collect(),
-            log: options.log.clone(),
+            tls: settings.load_tls()?,
+            peers: settings.peers(),
+            log: settings.log.clone(),
         })
     }
 

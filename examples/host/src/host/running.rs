@@ -16,8 +16,8 @@ use crate::transport::Tls;
 /// # Stopping, groups and certificates
 impl<M: Machine> Host<M> {
     /// Finishes the pending disk writes and the running commands, and stops the node. The port and the data
-    /// directory are free again once all handles are dropped. Call [`step_down`](Host::step_down) first, or
-    /// the cluster may have no leader for an election timeout.
+    /// directory are free afterwards, but the state machine lives as long as any handle. Call
+    /// [`step_down`](Host::step_down) first, so that the cluster needs no election.
     ///
     /// # Errors
     /// Returns the reason if the node has failed.
@@ -46,23 +46,26 @@ impl<M: Machine> Host<M> {
     /// begins with these voters, and with `machine` as the state before the first command. Pass the same
     /// voters on all of them, which must be members of the first group.
     ///
-    /// With [`manage_groups`](crate::HostBuilder::manage_groups), you may pass voters at each start, because
-    /// the cluster bootstraps each group once. **Otherwise pass them only when you create the group**, unless
-    /// the node is started with [`Options::join`](crate::Options::join).
+    /// You may pass the voters at each start, because the first group ensures that each group is bootstrapped
+    /// once. So a new group needs a majority of the first group.
     ///
     /// This waits for no other node. For a group without data, it waits until the first group has applied
     /// its stored log.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the group runs already or was deleted, or if its data can't be used. With
-    /// [`self_repair`](crate::HostBuilder::self_repair), unusable files also end the node, which then
-    /// [needs a repair](Host::needs_repair).
+    /// Returns a [`StartError`] if the group runs already or was deleted, or if its data can't be used.
+    /// Unusable files also end the node, which then [needs a repair](Host::needs_repair).
     pub async fn group(
         &self,
         id: GroupId,
         voters: impl IntoIterator<Item = NodeId>,
         machine: M,
     ) -> Result<Host<M>, StartError> {
+        let stopped = || StartError::Options("the node has stopped".to_owned());
+        // Another node may be using the directory by now.
+        if self.node.inputs.is_closed() {
+            return Err(stopped());
+        }
         let voters = Vec::from_iter(BTreeSet::from_iter(voters));
         if self.node.starter.reader.group(id, &ConfState::default()).is_blank() && self.has_deleted(id).await
         {
@@ -76,10 +79,7 @@ impl<M: Machine> Host<M> {
         let host = Host { group: group.shared.clone(), ..self.clone() };
         let (answer, answered) = oneshot::channel();
         let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
-        match answered.await {
-            Ok(added) => added.map(|()| host),
-            Err(_) => Err(StartError::Options("the node has stopped".to_owned())),
-        }
+        answered.await.map_err(|_| stopped())?.map(|()| host)
     }
 
     /// Requests a repair if that would let the group start. Returns the error.
@@ -105,7 +105,7 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// Returns an error if a file can't be used, if the other nodes would refuse the new certificate but
-    /// accept the old one, or if the node was started without [`Options::tls`](crate::Options::tls).
+    /// accept the old one, or if the node was started without [`Settings::tls`](crate::Settings::tls).
     /// Nothing has changed then.
     pub fn set_certificates(&self, files: &TlsFiles) -> Result<(), StartError> {
         let set = Tls::load(files).and_then(|tls| self.node.transport.set_tls(tls));

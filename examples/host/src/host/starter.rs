@@ -1,6 +1,7 @@
 //! Starts the groups of a node from their stored data.
 
 use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::thread;
 
 use raft_core::Config;
@@ -12,16 +13,14 @@ use raft_proto::{ConfState, NodeId};
 use slog::o;
 use tokio::sync::watch;
 
-use super::builder::Settings;
 use super::error::{StartError, not_opened};
 use super::group::Group;
-use super::options::Options;
+use super::settings::Settings;
 
 /// Starts the groups of a node.
 #[derive(Debug)]
 pub(super) struct Starter {
-    pub(super) options: Options,
-    pub(super) settings: Settings,
+    pub(super) settings: Arc<Settings>,
     pub(super) node: NodeId,
     pub(super) directory: Uid,
     pub(super) manifest: watch::Sender<Manifest>,
@@ -43,7 +42,7 @@ impl Starter {
     ) -> Result<Group<M>, StartError> {
         let is_repaired = self.manifest.borrow().is_repaired();
         let reader = self.reader.group(id, &ConfState::default());
-        let (config, log) = (self.options.config(self.node), &self.options.log);
+        let (config, log) = (self.settings.config(self.node), &self.settings.log);
         let (config, log) = match id {
             GroupId::FIRST => (config, log.clone()),
             _ => (shared(config), log.new(o!("group" => id.0))),
@@ -52,17 +51,17 @@ impl Starter {
             group: id,
             config,
             directory: self.directory,
-            snapshot_every: self.options.snapshot_every,
+            snapshot_every: self.settings.snapshot_every,
             log,
         };
         let open = || Driver::open(options, reader, &self.snapshots.group(id), machine);
         let (mut driver, applier) =
             if M::IS_ON_DISK { on_own_thread(open)? } else { open() }.map_err(not_opened)?;
         let awaits_bootstrap = !voters.is_empty() && driver.await_bootstrap();
-        if self.options.vouch && !is_repaired && !awaits_bootstrap {
+        if self.settings.vouch && !is_repaired && !awaits_bootstrap {
             driver.vouch_for_storage();
         }
-        if self.settings.detect_divergence {
+        if self.settings.protections.detect_divergence {
             driver.detect_divergence();
         }
         driver.assume_command_version(self.settings.assumed_command_version);
@@ -75,22 +74,19 @@ impl Starter {
         if self.settings.manual_upgrades {
             driver.upgrade_manually();
         }
-        if let Some(policy) = self.settings.leader_policy {
-            driver.set_leader_policy(policy, self.options.tick);
-        }
-        if self.settings.replace_lost_leaders {
-            driver.replace_lost_leaders();
-        }
-        let consent = if self.settings.manage_groups || self.settings.self_repair || is_repaired {
+        driver.set_leader_policy(self.settings.leader_policy, self.settings.tick);
+        driver.replace_lost_leaders();
+        let protections = self.settings.protections;
+        let consent = if protections.manage_groups || protections.self_repair || is_repaired {
             Consent::Required
-        } else if self.options.join {
+        } else if protections.joins {
             Consent::IfSupported
         } else {
             Consent::Assumed
         };
         let mut group = Group::new(id, driver, applier, self.manifest.clone());
         (group.bootstrap, group.vouches) =
-            (awaits_bootstrap.then_some((voters, consent)), self.options.vouch);
+            (awaits_bootstrap.then_some((voters, consent)), self.settings.vouch);
         Ok(group)
     }
 }

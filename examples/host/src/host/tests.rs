@@ -23,9 +23,9 @@ use super::disk_thread::DiskThread;
 use super::event_loop::{EventLoop, pace};
 use super::input::Input;
 use super::notices::Notices;
-use super::options::Options;
 use super::raft_threads::Queues;
 use super::request::{HostedDriver, Request};
+use super::settings::Settings;
 use super::ticks::uptime;
 use crate::transport::{OwnedPort, Packet, PeerEvent};
 
@@ -98,11 +98,15 @@ impl Leader {
         // No peer listens at these addresses and the runtime doesn't run, so each message to a peer counts as
         // dropped.
         let members = (1..=3).map(|id| (id, format!("127.0.0.1:{id}")));
-        let options = Options::new(1, dir.path()).new_cluster(members);
-        let options = Options { pre_vote, vouch: true, ..options };
+        let log = slog::Logger::root(slog::Discard, slog::o!());
+        let mut settings = Settings { pre_vote, vouch: true, log, ..Settings::new(1, dir.path(), members) };
+        // Its entry would shift the indexes.
+        settings.protections.detect_divergence = false;
+        let mut disk = settings.open_disk().unwrap();
+        disk.writer.bootstrap(settings.initial_voters().unwrap()).unwrap();
         let Assembled { event_loop, disk_thread, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            assemble(&options, Default::default(), options.open_disk().unwrap(), listener, Nothing).unwrap()
+            assemble(&settings.into(), disk, listener, Nothing).unwrap()
         });
         Leader { event_loop, disk_thread, queues, _runtime: runtime, _dir: dir }
     }
@@ -177,12 +181,12 @@ impl Leader {
 #[tokio::test]
 async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options::new(1, dir.path());
+    let settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
+    let disk = settings.open_disk().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
-    let node =
-        assemble(&options, Default::default(), options.open_disk().unwrap(), listener, Nothing).unwrap();
+    let node = assemble(&settings.into(), disk, listener, Nothing).unwrap();
     let transport = &node.event_loop.transport;
     transport.free_at_stop(OwnedPort(copy));
     transport.stop();

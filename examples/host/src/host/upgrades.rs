@@ -16,7 +16,7 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// Returns [`AdminError::Refused`] if a member has never connected to the leader, or runs version
-    /// 0.1.0. For an upgrade from there, use [`manual_upgrades`](crate::HostBuilder::manual_upgrades).
+    /// 0.1.0. For an upgrade from there, use [`manual_upgrades`](crate::Settings::manual_upgrades).
     pub async fn hold_upgrade(&self, deadline: Instant) -> Result<(), AdminError> {
         self.operate(Operation::Upgrade { hold: true }, deadline, || self.upgrade_here(true, deadline)).await
     }

@@ -15,8 +15,6 @@ use super::disk_thread::Job;
 use super::input::Input;
 use super::metrics::Measured;
 
-/// The default of [`HostBuilder::verify_rate`](crate::HostBuilder::verify_rate).
-pub(super) const DEFAULT_RATE: u64 = 4 << 20;
 const STEPS_PER_SECOND: u64 = 4;
 /// The pause between two passes.
 const PAUSE: Duration = Duration::from_secs(10);

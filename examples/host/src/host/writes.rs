@@ -70,9 +70,9 @@ impl<M: Machine> Host<M> {
     ///
     /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
     /// the leader's state machine. If another node leads, this fails at once with
-    /// [`ProposeError::NotLeader`], unless the handle [forwards](crate::HostBuilder::forwarding).
+    /// [`ProposeError::NotLeader`], if the handle [doesn't forward](Host::without_forwarding).
     /// Such a handle also retries a write that has certainly had no effect, until
-    /// [`Options::timeout`](crate::Options::timeout).
+    /// [`Settings::timeout`](crate::Settings::timeout).
     ///
     /// # Errors
     /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do
@@ -93,7 +93,7 @@ impl<M: Machine> Host<M> {
     /// time. For one key per request, use the key as the client, with serial 1.
     ///
     /// **One call never takes effect twice.** A later call is recognised while its client is among the
-    /// [`remembered_clients`](crate::HostBuilder::remembered_clients). After that it is `Expired`, except
+    /// [`remembered_clients`](crate::Settings::remembered_clients). After that it is `Expired`, except
     /// that serial 1 looks like a new client unless you pass [`WriteOptions::since`].
     ///
     /// Until an upgrade from version 0.1.0 is complete, a call with serial 1 doesn't retry after an unknown
@@ -122,7 +122,7 @@ impl<M: Machine> Host<M> {
         command: impl Into<Bytes>,
         options: WriteOptions,
     ) -> Result<Written<M::Output>, WriteError> {
-        let (command, start, timing) = (command.into(), Instant::now(), &self.node.starter.options);
+        let (command, start, timing) = (command.into(), Instant::now(), &self.node.starter.settings);
         let deadline = options.deadline.unwrap_or_else(|| start + timing.timeout);
         let number = options.number.unwrap_or_else(|| self.next_write());
         let mut retries = self.retries(&options);
@@ -166,6 +166,13 @@ impl<M: Machine> Host<M> {
         };
         self.node.measured.write(start.elapsed(), result.is_ok());
         result
+    }
+
+    /// Makes the writes and membership changes of this handle and its clones succeed only while this node
+    /// leads. A follower then returns an error that names the leader.
+    #[must_use]
+    pub fn without_forwarding(self) -> Host<M> {
+        Host { forwards: false, ..self }
     }
 
     fn retries(&self, options: &WriteOptions) -> WriteRetries {

@@ -148,22 +148,36 @@ impl Observer {
     }
 
     async fn dial(&self, hello: &Hello, addr: &str) -> io::Result<Stream> {
-        let stream = connect_from(0, addr, TIMEOUT).await?;
-        stream.set_nodelay(true)?;
-        let handshake = async {
-            let mut stream: Stream = match &self.tls {
-                Some(tls) => tls.connect(stream, hello.to).await?,
-                None => Box::new(stream),
-            };
-            send(&mut stream, |out| hello::encode(hello, out)).await?;
-            let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-            match hello::decode(frame)? {
-                Welcome::Accepted(_) => Ok(stream),
-                Welcome::Refused(reason) => Err(invalid(reason)),
-            }
-        };
-        timeout(TIMEOUT, handshake).await?
+        Ok(dial(hello, self.tls.as_ref(), addr).await?.0)
     }
+}
+
+/// Returns the identity of the node at this address. If it refuses, the error has the kind `InvalidData`.
+pub(crate) async fn identify(
+    own: &Identity,
+    tls: Option<&Tls>,
+    to: NodeId,
+    addr: &str,
+) -> io::Result<Identity> {
+    Ok(dial(&Hello { purpose: Purpose::Snapshot, from: own.clone(), to }, tls, addr).await?.1)
+}
+
+async fn dial(hello: &Hello, tls: Option<&Tls>, addr: &str) -> io::Result<(Stream, Identity)> {
+    let stream = connect_from(0, addr, TIMEOUT).await?;
+    stream.set_nodelay(true)?;
+    let handshake = async {
+        let mut stream: Stream = match tls {
+            Some(tls) => tls.connect(stream, hello.to).await?,
+            None => Box::new(stream),
+        };
+        send(&mut stream, |out| hello::encode(hello, out)).await?;
+        let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        match hello::decode(frame)? {
+            Welcome::Accepted(peer) => Ok((stream, peer)),
+            Welcome::Refused(reason) => Err(invalid(reason)),
+        }
+    };
+    timeout(TIMEOUT, handshake).await?
 }
 
 async fn send_all(stream: &mut Stream, messages: Vec<(GroupId, Message)>) -> io::Result<()> {

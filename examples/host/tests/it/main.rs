@@ -1,6 +1,7 @@
 //! The tests of raft-host. They are one program, so that those which compute run while others wait.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+#![allow(deprecated)]
 
 #[path = "../addresses/mod.rs"]
 mod addresses;

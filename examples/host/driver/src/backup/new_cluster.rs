@@ -59,7 +59,7 @@ impl<'a> NewCluster<'a> {
         }
     }
 
-    /// Sets the cluster's name, which must equal `Options::cluster`. Both default to `raft`.
+    /// Sets the cluster's name, which must equal `Settings::cluster`. Both default to `raft`.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.owner.cluster = name.into();
         self
@@ -76,7 +76,7 @@ impl<'a> NewCluster<'a> {
         NewCluster { allows_missing_groups: allow, ..self }
     }
 
-    /// Sets whether the node's first start is refused if `Options::members` has a lower id. If you restore on
+    /// Sets whether the node's first start is refused if `Settings::members` has a lower id. If you restore on
     /// every node by mistake, only one of them then starts, instead of one cluster each. Default: true.
     pub fn check_first_start(self, check: bool) -> Self {
         NewCluster { checks_first_start: check, ..self }

@@ -170,6 +170,10 @@ impl DataDir {
         }
     }
 
+    pub(super) fn unlock(&self) {
+        let _ = self.lock.unlock();
+    }
+
     pub(super) fn uid(&self) -> Uid {
         self.uid
     }
@@ -275,7 +279,7 @@ impl DataDir {
 impl Drop for DataDir {
     fn drop(&mut self) {
         // Closing the file isn't enough, because a child process has a copy of it while it starts.
-        let _ = self.lock.unlock();
+        self.unlock();
     }
 }
 

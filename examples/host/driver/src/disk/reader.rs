@@ -155,6 +155,12 @@ impl LogReader {
         self.log.view_mut().state.bootstrap = bootstrap;
     }
 
+    /// Frees the data directory although handles to it remain. They must not write afterwards.
+    #[doc(hidden)]
+    pub fn unlock_directory(&self) {
+        self.logs.data_dir.unlock();
+    }
+
     pub(super) fn uid(&self) -> Uid {
         self.logs.data_dir.uid()
     }

@@ -1,5 +1,6 @@
 //! Write access to the log: one commit with one flush for everything that waits.
 
+mod bootstrap;
 mod deleting;
 mod healing;
 

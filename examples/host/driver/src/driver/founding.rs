@@ -2,11 +2,14 @@
 
 use raft_core::{Standing, Storage};
 use raft_proto::NodeId;
-use slog::info;
+use slog::{info, warn};
 
 use super::Driver;
 use crate::address_book::members;
 use crate::machine::Machine;
+
+/// The number of terms after which split votes no longer explain why a new cluster has no leader.
+const FAILED_ELECTIONS: u64 = 3;
 
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Logs what a node waits for that has never known a leader: after one election timeout, two, four and so
@@ -15,7 +18,12 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if (self.ticks / u64::from(self.election_ticks())).is_power_of_two()
             && let Some(why) = self.why_not_begun()
         {
-            info!(self.log, "no leader yet"; "reason" => why);
+            // The nodes of a normal start aren't up at the same moment.
+            if self.ticks < 8 * u64::from(self.election_ticks()) {
+                info!(self.log, "no leader yet"; "reason" => why);
+            } else {
+                warn!(self.log, "no leader yet"; "reason" => why);
+            }
         }
     }
 
@@ -27,18 +35,22 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return None;
         }
         if members(&self.roster.conf_state).next().is_none() {
-            return Some("this node joins a cluster, and waits until it is added there".to_owned());
+            let why = "this node is empty, and waits for a cluster that has it as a member. If there has never \
+                been one, stop the node and bootstrap it";
+            return Some(why.to_owned());
         }
         let me = self.raft.id();
         let is_missing = |id: &&NodeId| **id != me && !self.peers.connected.contains(id);
         let missing: Vec<String> =
             self.roster.conf_state.voters.iter().filter(is_missing).map(ToString::to_string).collect();
-        (!missing.is_empty()).then(|| {
-            format!(
-                "this node has no data yet, and a new cluster elects its first leader once all of its voters run: \
-                 waiting for node {}",
-                missing.join(", ")
-            )
-        })
+        if missing.is_empty() {
+            let why = "all voters run, but elect no leader. If the cluster is new, bootstrap each of them";
+            return (self.raft.term().get() > FAILED_ELECTIONS).then(|| why.to_owned());
+        }
+        Some(format!(
+            "this node has no data yet, and a new cluster elects its first leader once all of its voters run: \
+             waiting for node {}",
+            missing.join(", ")
+        ))
     }
 }

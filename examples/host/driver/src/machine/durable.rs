@@ -85,10 +85,9 @@ use super::record::Record;
 ///
 /// # The two directories
 ///
-/// Keep the machine's files outside `Options::data_dir`. At each start the node checks that the two belong
+/// Keep the machine's files outside `Settings::data_dir`. At each start the node checks that the two belong
 /// together. If the machine's files are lost or old, and the log still has the missing commands, it applies
-/// them. In all other cases it refuses to start, unless you use `HostBuilder::start_on_disk` with
-/// `self_repair`: then it sets both aside, and catches up from the other nodes.
+/// them. In all other cases it sets both aside, and catches up from the other nodes.
 ///
 /// A node that receives a snapshot stores it in its data directory until it is installed, so for that time it
 /// needs space for the snapshot and for what `install` writes. The sender needs no extra space.
@@ -188,7 +187,7 @@ pub trait DurableMachine: Send + 'static {
     fn install(&mut self, from: &mut dyn Read) -> io::Result<()>;
 }
 
-/// A [`DurableMachine`], as `Host::start` and [`Driver::open`](crate::driver::Driver::open) take it.
+/// A [`DurableMachine`], as `Host::group` and [`Driver::open`](crate::driver::Driver::open) take it.
 ///
 /// The machine needn't be `Sync`, so reads take turns. For parallel queries, call `Host::confirm`, then read
 /// the database through a connection of your own.

@@ -126,7 +126,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     fn snapshot(&mut self) -> WriteSnapshot;
 
     /// Returns a function that writes bytes which identify the current state: its contents, or a checksum
-    /// that you maintain. With `HostBuilder::detect_divergence`, the nodes hash them at the same index, and a
+    /// that you maintain. The nodes hash them at the same index, and a
     /// node stops if a majority has another hash. The default offers no digest.
     ///
     /// **Equal states must give equal bytes**, also after a [`restore`](StateMachine::restore). If that holds

@@ -2,6 +2,7 @@
 
 mod admin;
 mod backups;
+mod bootstrap;
 mod digests;
 mod events;
 mod forwarding;

@@ -1,0 +1,330 @@
+//! The settings of a node.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::net::{TcpListener, ToSocketAddrs};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use raft_core::Config;
+use raft_driver::disk::{self, Disk, Identity};
+use raft_driver::driver::LeaderPolicy;
+use raft_proto::NodeId;
+use slog::{Level, Logger, o};
+
+use super::error::StartError;
+use crate::files::TlsFiles;
+use crate::logging;
+use crate::transport::Tls;
+
+/// The time after which a leader resends a snapshot if it knows nothing about the transfer. The transport
+/// reports how each transfer ended, so this only covers a lost report.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(600);
+
+/// All settings of a node, which stay the same at every start, and apply to every [group](crate::Host::group).
+///
+/// Call [`bootstrap`](Settings::bootstrap) once to create a cluster, and [`start`](Settings::start) to run a
+/// node. The [protections](crate#what-a-node-does-by-itself) need no setting. Between machines, set `tls`:
+///
+/// ```
+/// use raft_host::{Settings, TlsFiles};
+///
+/// let members = [(1, "10.0.0.1:7101"), (2, "10.0.0.2:7101"), (3, "10.0.0.3:7101")];
+/// let mut settings = Settings::new(1, "data", members);
+/// settings.tls = Some(TlsFiles::of_node("certificates".as_ref(), 1));
+/// ```
+#[derive(Debug)]
+#[must_use = "the node runs only after `start`"]
+pub struct Settings {
+    /// The node's id, at least 1. It must differ from those of all other nodes, former ones included.
+    pub id: u64,
+    /// The data directory. It is created if it doesn't exist.
+    pub data_dir: PathBuf,
+    /// A name that all nodes of the cluster share. Nodes with another name are refused. Default `raft`.
+    pub cluster: String,
+    /// The address on which to accept messages from other nodes, as `IP:PORT` or `HOST:PORT`. Default: this
+    /// node's address in the members that you pass to [`new`](Settings::new).
+    pub listen: String,
+    /// Encrypts the connections between nodes. Required if the node listens on other addresses than those of
+    /// this machine, unless `plain_text` is set. Default: none.
+    pub tls: Option<TlsFiles>,
+    /// Whether to send messages and data through a network without encryption, and to trust everyone who can
+    /// reach this node. Default false.
+    pub plain_text: bool,
+    /// The address at which the other nodes reach this one. Default: its address in `members`, or else the
+    /// one on which it listens.
+    pub advertise: Option<String>,
+    /// The address at which clients reach this node. The others learn it: see
+    /// [`Host::service_addr`](crate::Host::service_addr). Raft doesn't use it.
+    pub service_addr: String,
+    /// The addresses of the members. A node that joins needs one that is running, and learns the others.
+    pub members: BTreeMap<u64, String>,
+    /// The length of a tick. Default 100 ms.
+    pub tick: Duration,
+    /// The shortest election timeout, in ticks. Default 10. If clients use lease reads, leave a node stopped
+    /// for its old timeout before you start it with a shorter one.
+    pub election_ticks: u32,
+    /// The time between two heartbeats, in ticks. Default 1.
+    pub heartbeat_ticks: u32,
+    /// Whether to ask the others before a campaign: see [`Config::pre_vote`]. Default true.
+    pub pre_vote: bool,
+    /// The number of entries after which to make a snapshot. If the last one had more than 16 MiB, the next
+    /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
+    /// 10,000. A [`DurableMachine`](crate::DurableMachine) only syncs its files then.
+    pub snapshot_every: u64,
+    /// The time after which [`Host::write`](crate::Host::write) and the other requests give up. Default 10 s.
+    pub timeout: Duration,
+    /// Whether to assert that the data directory has lost nothing, so that a new cluster can start without
+    /// all of its voters. If one did lose something, acknowledged writes can be lost. Default false.
+    pub vouch: bool,
+    /// Receives the log lines: see [`logging`]. The level `debug` has every step of every write. Default:
+    /// warnings and errors on standard error.
+    pub log: Logger,
+    /// Which node should lead. By default, any healthy one may.
+    pub leader_policy: LeaderPolicy,
+    /// The bytes per second at which the node verifies its log and its snapshots in the background, with a
+    /// pause of 10 s after each pass. With zero, it heals only the damage that its start or a read finds.
+    /// Default 4 MiB.
+    pub verify_rate: u64,
+    /// Stops the node when the last handle to it or to one of its groups is dropped. Default false: the node
+    /// keeps running, with its threads and files, until the process ends.
+    ///
+    /// Use this in tests. The node stops in the background, so call [`Host::stop`](crate::Host::stop) if you
+    /// need its port or its data directory again.
+    pub stop_on_drop: bool,
+    /// Assumes that a member knows this [version of commands](crate::StateMachine::COMMAND_VERSION) until it
+    /// connects and reports its own. Default 1, so a member that is down can delay all new commands.
+    ///
+    /// Set this to the version of the oldest release that you support in a mixed cluster. A member with an
+    /// even older release stops at the first command that it doesn't know.
+    pub assumed_command_version: u32,
+    /// Lets the [version of commands](crate::StateMachine::COMMAND_VERSION) rise without the members that
+    /// have never connected to a leader. Default off. Members that have run before still count while they are
+    /// down.
+    ///
+    /// Use this with [`Settings::vouch`](crate::Settings::vouch). If such a member starts later, it needs a
+    /// release that knows the cluster's commands.
+    pub upgrade_without_absent_members: bool,
+    /// Skips the leader's [`check`](crate::StateMachine::check) of a forwarded command if the follower
+    /// announces no later version of commands. That saves two thread switches for each batch, and is safe if
+    /// you raise the version with each new command. Default false: the leader skips that check only while its
+    /// state machine has been busy for four ticks.
+    pub trust_command_versions: bool,
+    /// Makes every upgrade wait for [`Host::confirm_upgrade`](crate::Host::confirm_upgrade). Enable this on
+    /// all nodes. Default false: new commands are enabled as soon as the last member is upgraded.
+    pub manual_upgrades: bool,
+    /// The number of clients of [`Host::write_once`](crate::Host::write_once) that each group remembers,
+    /// with 32 MiB of outputs for every 65,536. Default 65,536; values are clamped to between 1 and 2²⁴.
+    ///
+    /// With one client for each request, choose the requests per second times the seconds for which they may
+    /// be repeated. The number travels with each write, and a group keeps the largest that it has applied. So
+    /// nodes with different settings agree, and the table never shrinks.
+    pub remembered_clients: Option<u32>,
+    /// A socket that you have bound, to use instead of `listen`. Copies of it that you keep still work after
+    /// the node has stopped.
+    pub listener: Option<TcpListener>,
+    pub(super) is_restored_copy: bool,
+    pub(super) copy_label: Option<String>,
+    pub(super) on_repair_wait: Option<Callback>,
+    /// The files that a repair sets aside with the log. `None` for a machine on disk that hasn't named them.
+    pub(super) machine_files: Option<Vec<PathBuf>>,
+    /// The data directory, if it is open before the start.
+    pub(super) disk: Mutex<Option<Disk>>,
+    pub(super) protections: Protections,
+}
+
+/// The protections that could break a program of an earlier release. Only the deprecated starts lack any.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Protections {
+    pub(super) forwarding: bool,
+    pub(super) detect_divergence: bool,
+    pub(super) manage_groups: bool,
+    pub(super) self_repair: bool,
+    /// Whether the start bootstraps no cluster.
+    pub(super) joins: bool,
+}
+
+impl Protections {
+    pub(super) fn all(on: bool) -> Protections {
+        Protections { forwarding: on, detect_divergence: on, manage_groups: on, self_repair: on, joins: on }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Callback(pub(super) Arc<dyn Fn(&str) + Send + Sync>);
+
+/// Only the start calls the function, so no handle can see what a panic in it has left.
+impl std::panic::RefUnwindSafe for Callback {}
+impl std::panic::UnwindSafe for Callback {}
+
+impl fmt::Debug for Callback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Callback")
+    }
+}
+
+impl Settings {
+    /// Returns the default settings of the node `id`. `members` has the ids and addresses of the nodes, this
+    /// one included.
+    pub fn new<A: Into<String>>(
+        id: u64,
+        data_dir: impl Into<PathBuf>,
+        members: impl IntoIterator<Item = (u64, A)>,
+    ) -> Settings {
+        let members: BTreeMap<u64, String> =
+            members.into_iter().map(|(id, addr)| (id, addr.into())).collect();
+        Settings {
+            id,
+            data_dir: data_dir.into(),
+            cluster: "raft".to_owned(),
+            listen: members.get(&id).cloned().unwrap_or_default(),
+            tls: None,
+            plain_text: false,
+            advertise: None,
+            service_addr: String::new(),
+            members,
+            tick: Duration::from_millis(100),
+            election_ticks: 10,
+            heartbeat_ticks: 1,
+            pre_vote: true,
+            snapshot_every: 10_000,
+            timeout: Duration::from_secs(10),
+            vouch: false,
+            log: logging::stderr(Level::Warning).new(o!("node" => id)),
+            leader_policy: LeaderPolicy::new(),
+            verify_rate: 4 << 20,
+            stop_on_drop: false,
+            assumed_command_version: 1,
+            upgrade_without_absent_members: false,
+            trust_command_versions: false,
+            manual_upgrades: false,
+            remembered_clients: None,
+            listener: None,
+            is_restored_copy: false,
+            copy_label: None,
+            on_repair_wait: None,
+            machine_files: None,
+            disk: Mutex::new(None),
+            protections: Protections::all(true),
+        }
+    }
+
+    /// Declares that the data directory was restored from a copy, and so may lack votes and acknowledged
+    /// writes. The node [treats it as damaged](Settings::start), and has no say until it has caught
+    /// up. The declaration is stored, so it also holds if the node restarts before that.
+    ///
+    /// Without a label, each start with this setting replaces the files. With one, only the first does, so
+    /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all
+    /// wait: [recover](crate::backup::Recovery) a new cluster from their directories.
+    ///
+    /// Start a new or recovered cluster without this setting, because it has no majority to wait for.
+    pub fn restored_copy(&mut self, label: Option<&str>) {
+        (self.is_restored_copy, self.copy_label) = (true, label.map(str::to_owned));
+    }
+
+    /// Calls `report` with the reason and the way out when the start begins to wait for a
+    /// [repair](Settings::start), when the reason changes, and once a minute. It must not block.
+    pub fn on_repair_wait(&mut self, report: impl Fn(&str) + Send + Sync + 'static) {
+        self.on_repair_wait = Some(Callback(Arc::new(report)));
+    }
+
+    /// Creates and locks the data directory before the start, so that you can put files into it, such as a
+    /// log. Leaves a damaged directory to the start.
+    ///
+    /// # Errors
+    /// Returns an error if a setting is invalid, or if the directory is in use or isn't this node's.
+    pub fn open_directory(&mut self) -> Result<(), StartError> {
+        match self.open_disk() {
+            Ok(disk) => self.disk = Mutex::new(Some(disk)),
+            Err(error) if error.is_damage() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Opens the data directory, or creates an empty one. Damage in data that the node doesn't need is no
+    /// error.
+    pub(super) fn open_disk(&self) -> Result<Disk, StartError> {
+        if let Some(disk) = self.disk.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            return Ok(disk);
+        }
+        let identity = Identity { node: self.node()?, cluster: self.cluster.clone() };
+        self.check_access()?;
+        // Lets a follower that is slightly behind catch up without a snapshot, and still discards most of the
+        // log.
+        let keep_entries = (self.snapshot_every / 2).min(1_000);
+        let options = disk::Options { keep_entries, ..disk::Options::default() };
+        Disk::open_healing(&self.data_dir, &identity, options).map_err(StartError::Disk)
+    }
+
+    /// Returns whether a start replaces damaged files.
+    pub(super) fn repairs(&self) -> bool {
+        self.protections.self_repair && self.machine_files.is_some()
+    }
+
+    /// Returns the other members.
+    pub(super) fn peers(&self) -> BTreeMap<NodeId, String> {
+        let others = self.members.iter().filter(|(id, _)| **id != self.id);
+        others.filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone()))).collect()
+    }
+
+    /// Checks that strangers can't control the node.
+    fn check_access(&self) -> Result<(), StartError> {
+        // An address that can't be resolved fails later, with a better message.
+        let local =
+            self.listen.to_socket_addrs().map_or(true, |mut all| all.all(|addr| addr.ip().is_loopback()));
+        if self.tls.is_some() || self.plain_text || local {
+            return Ok(());
+        }
+        Err(StartError::Options(format!(
+            "everyone who can reach {} could control the node: give it certificates, or ask for plain text if you \
+             trust the network",
+            self.listen
+        )))
+    }
+
+    /// Loads the certificates.
+    pub(super) fn load_tls(&self) -> Result<Option<Tls>, StartError> {
+        self.check_access()?;
+        self.tls.as_ref().map(Tls::load).transpose().map_err(StartError::Options)
+    }
+
+    /// Returns the address to tell the other nodes.
+    pub(super) fn advertised(&self, listener: &tokio::net::TcpListener) -> Result<String, StartError> {
+        if let Some(addr) = self.advertise.as_ref().or(self.members.get(&self.id)) {
+            return Ok(addr.clone());
+        }
+        let bound = listener.local_addr().map_err(|error| StartError::Listen(self.listen.clone(), error))?;
+        if bound.ip().is_unspecified() {
+            let why =
+                "the node listens on all addresses, so `advertise` must say which one the others can use";
+            return Err(StartError::Options(why.to_owned()));
+        }
+        Ok(bound.to_string())
+    }
+
+    pub(super) fn node(&self) -> Result<NodeId, StartError> {
+        NodeId::new(self.id).ok_or_else(|| StartError::Options("a node id must be at least 1".to_owned()))
+    }
+
+    pub(super) fn config(&self, node: NodeId) -> Config {
+        // Allows for clocks that differ in speed by a tenth.
+        let lease_drift_ticks = self.election_ticks.div_ceil(10);
+        let retry = SNAPSHOT_RETRY.as_millis() / self.tick.as_millis().max(1);
+        Config {
+            election_ticks: self.election_ticks,
+            heartbeat_ticks: self.heartbeat_ticks,
+            pre_vote: self.pre_vote,
+            lease_reads: lease_drift_ticks.saturating_add(1) < self.election_ticks,
+            lease_drift_ticks,
+            max_inflight_bytes: 16 << 20,
+            max_uncommitted_bytes: 256 << 20,
+            // The event loop handles other inputs between two batches.
+            max_committed_bytes: 1 << 20,
+            snapshot_retry_ticks: u32::try_from(retry).unwrap_or(u32::MAX).max(1),
+            ..Config::new(node, RandomState::new().build_hasher().finish())
+        }
+    }
+}
