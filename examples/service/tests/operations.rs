@@ -5,6 +5,7 @@ mod addresses;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
@@ -47,24 +48,35 @@ struct Service {
 }
 
 impl Service {
-    fn start(nodes: u64) -> Service {
+    fn new(nodes: u64) -> Service {
         let addrs = addresses::free(nodes).into_iter().collect();
-        let dir = tempfile::tempdir().unwrap();
-        let mut service = Service { dir, addrs, nodes: BTreeMap::new(), attempts: 0, count: 0 };
-        (1..=nodes).for_each(|id| service.start_node(id, &[]));
+        Service { dir: tempfile::tempdir().unwrap(), addrs, nodes: BTreeMap::new(), attempts: 0, count: 0 }
+    }
+
+    fn start(nodes: u64) -> Service {
+        let mut service = Service::new(nodes);
+        for id in 1..=nodes {
+            assert!(service.command(id, &["bootstrap"]).status().unwrap().success());
+            service.start_node(id, &["start"]);
+        }
+        service.ask("ready");
         service
     }
 
-    fn start_node(&mut self, id: u64, options: &[&str]) {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_raft-example-service"))
-            .arg(id.to_string())
-            .args(options)
-            .arg(self.dir.path().join(id.to_string()))
-            .args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+    fn data_dir(&self, id: u64) -> PathBuf {
+        self.dir.path().join(id.to_string())
+    }
+
+    fn command(&self, id: u64, words: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-service"));
+        command.args(words).arg(id.to_string()).arg(self.data_dir(id));
+        command.args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")));
+        command
+    }
+
+    fn start_node(&mut self, id: u64, words: &[&str]) {
+        let mut process =
+            self.command(id, words).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
         let (sender, answers) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
@@ -120,14 +132,16 @@ fn the_count_survives_the_kill_of_any_node() {
         service.kill(id);
         // More than the entries that a node keeps before its snapshot, so the killed one needs a snapshot.
         service.increment(200);
-        service.start_node(id, &["--join"]);
+        service.start_node(id, &["start"]);
         service.check();
     }
 }
 
+/// Uses the command line of 0.1.1.
 #[test]
 fn a_machine_is_replaced_and_all_addresses_change() {
-    let mut service = Service::start(3);
+    let mut service = Service::new(3);
+    (1..=3).for_each(|id| service.start_node(id, &[]));
     service.increment(10);
     service.addrs.insert(4, addresses::free(1).remove(0).1);
     service.start_node(4, &["--join"]);
@@ -155,7 +169,7 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
     service.increment(10);
     service.check();
     service.kill(3);
-    std::fs::remove_dir_all(service.dir.path().join("3")).unwrap();
+    std::fs::remove_dir_all(service.data_dir(3)).unwrap();
     service.start_node(3, &["--join"]);
     service.check();
     // Until node 3 has caught up, its answers decide nothing.
@@ -166,8 +180,8 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
     for id in [2, 3, 1] {
         service.kill(id);
     }
-    service.start_node(2, &[]);
-    service.start_node(3, &[]);
+    service.start_node(2, &["start"]);
+    service.start_node(3, &["start"]);
     service.increment(1);
     service.check();
 }

@@ -1,14 +1,5 @@
-//! A replicated SQLite database that takes statements and queries on any node. Start each node in a terminal
-//! of its own, and type `execute SQL` or `query SQL`:
-//!
-//! ```text
-//! cargo run -p raft-example-sqlite -- 1 sqlite-data/1 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
-//! cargo run -p raft-example-sqlite -- 2 sqlite-data/2 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
-//! cargo run -p raft-example-sqlite -- 3 sqlite-data/3 1=127.0.0.1:7501 2=127.0.0.1:7502 3=127.0.0.1:7503
-//! ```
-//!
-//! **Add `--join` after the id at every later start.** Without it, an empty directory bootstraps a cluster,
-//! which a node that has lost its disk must never do.
+//! A replicated SQLite database that takes statements and queries on any node. `README.md` shows how to start
+//! a cluster.
 
 mod database;
 mod digest;
@@ -29,8 +20,8 @@ use std::time::{Duration, Instant};
 use raft_host::admin::Request;
 use raft_host::logging::{self, Level};
 use raft_host::{
-    Consistency, DurableMachine, Host, Index, LeaderPolicy, OnDisk, Options, RequestId, TlsFiles, WriteError,
-    WriteOptions,
+    Consistency, DurableMachine, Host, Index, OnDisk, RequestId, Settings, TlsFiles, WriteError,
+    WriteOptions, on_disk,
 };
 use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
@@ -164,17 +155,33 @@ fn main() -> ExitCode {
         && first == trial::ARGUMENT
     {
         sandbox::serve(directory.as_ref()).map_err(Into::into)
-    } else if arguments.first().is_some_and(|first| first.starts_with(char::is_alphabetic)) {
-        offline::run(&Vec::from_iter(arguments.iter().map(String::as_str))).map(|result| println!("{result}"))
     } else {
-        serve(arguments)
+        run(&Vec::from_iter(arguments.iter().map(String::as_str)))
     };
     result.inspect_err(|error| eprintln!("error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
-    let joins = arguments.iter().position(|argument| argument == "--join").map(|at| arguments.remove(at));
-    let [id, directory, members @ ..] = arguments.as_slice() else {
+fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
+    match arguments {
+        ["start", rest @ ..] => serve(rest),
+        ["bootstrap", rest @ ..] => Ok(Runtime::new()?.block_on(settings(rest)?.0.bootstrap())?),
+        [verb, ..] if verb.starts_with(char::is_alphabetic) => {
+            offline::run(arguments).map(|result| println!("{result}"))
+        }
+        // The command line of 0.1.1 bootstraps unless it has `--join`. The start reports what matters.
+        _ => {
+            let rest = Vec::from_iter(arguments.iter().copied().filter(|argument| *argument != "--join"));
+            if rest == arguments {
+                let _ = Runtime::new()?.block_on(settings(&rest)?.0.bootstrap());
+            }
+            serve(&rest)
+        }
+    }
+}
+
+/// Returns the node's settings, and the directory of its database.
+fn settings<'a>(arguments: &[&'a str]) -> Result<(Settings, &'a Path), Box<dyn Error>> {
+    let &[id, directory, ref members @ ..] = arguments else {
         return Err(offline::USAGE.into());
     };
     let (id, directory, mut nodes) = (node_id(id)?.get(), Path::new(directory), Vec::new());
@@ -182,34 +189,25 @@ fn serve(mut arguments: Vec<String>) -> Result<(), Box<dyn Error>> {
         let (id, addr) = member.split_once('=').ok_or("a member is ID=ADDRESS")?;
         nodes.push((node_id(id)?.get(), addr));
     }
-    let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
+    nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?;
     sandbox::timeout()?;
-    let is_empty = !directory.join("raft").exists();
-    if is_empty && directory.join(offline::IMPORTING).exists() {
+    if !directory.join("raft").exists() && directory.join(offline::IMPORTING).exists() {
         return Err(format!("an import into {} is unfinished: run it again", directory.display()).into());
     }
-    let options = Options { snapshot_every: 1_000, ..Options::new(id, directory.join("raft")).listen(own.1) };
-    let options = if joins.is_some() { options.join(nodes) } else { options.new_cluster(nodes) };
-    let tls = std::env::var_os("RAFT_CERTIFICATES").map(|dir| TlsFiles::of_node(dir.as_ref(), id));
-    let options = Options { tls, ..options };
+    let mut settings = Settings::new(id, directory.join("raft"), nodes);
+    settings.tls = std::env::var_os("RAFT_CERTIFICATES").map(|dir| TlsFiles::of_node(dir.as_ref(), id));
+    (settings.snapshot_every, settings.log) = (1_000, logging::with(Level::Info, show));
+    Ok((settings, directory))
+}
 
-    let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
-    let builder = builder.detect_divergence(true).self_repair(true).on_repair_wait(|why| eprintln!("{why}"));
-    let builder = builder.replace_lost_leaders(true).log(logging::with(Level::Info, show));
+fn serve(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
+    let (settings, directory) = settings(arguments)?;
+    let (id, is_empty) = (settings.id, !settings.data_dir.exists());
     let (runtime, files) = (Runtime::new()?, database::FILES.map(|name| directory.join(name)));
-    let node = runtime.block_on(builder.start_on_disk(files, || Database::open(directory)))?;
+    let node = runtime.block_on(settings.start(on_disk(files, || Database::open(directory))))?;
     let (location, trials) = node.read_stale(|database| (database.location.clone(), database.trials.clone()));
-    let watched = node.clone();
-    runtime.spawn(async move {
-        if let Err(error) = watched.ended().await {
-            eprintln!("the node failed: {error}");
-            if watched.needs_repair() {
-                eprintln!("can't restart for a repair: {}", raft_host::restart_process());
-            }
-            std::process::exit(1);
-        }
-    });
-    if is_empty && joins.is_some() {
+    runtime.spawn(node.clone().supervise());
+    if is_empty {
         eprintln!("{} has no data, so this node waits for a cluster to add it", directory.display());
     }
     println!("node {id} is running");
@@ -241,12 +239,11 @@ mod tests {
     #[test]
     fn a_write_is_recognised_in_the_other_version() {
         let directory = tempfile::tempdir().unwrap();
-        let options = Options::new(1, directory.path().join("raft")).listen("127.0.0.1:0");
-        let options =
-            Options { timeout: Duration::from_secs(60), ..options.new_cluster([(1, "127.0.0.1:0")]) };
+        let mut settings = Settings::new(1, directory.path().join("raft"), [(1, "127.0.0.1:0")]);
+        settings.timeout = Duration::from_secs(60);
         Runtime::new().unwrap().block_on(async {
-            let machine = OnDisk::new(Database::open(directory.path()).unwrap());
-            let node = Host::builder(options).forwarding(true).start(machine).await.unwrap();
+            settings.bootstrap().await.unwrap();
+            let node = settings.start(on_disk([], || Database::open(directory.path()))).await.unwrap();
             while node.command_version() < 2 {
                 sleep(Duration::from_millis(10)).await;
             }

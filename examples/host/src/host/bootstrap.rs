@@ -26,6 +26,12 @@ impl Settings {
         let (voters, tls) = (self.initial_voters()?, self.load_tls()?);
         let refused = |why: String| Err(StartError::Options(format!("can't bootstrap a cluster: {why}")));
         let mut disk = self.open_disk()?;
+        if !disk.writer.is_unused() {
+            return refused(format!(
+                "{} belongs to one already. Just start this node",
+                self.data_dir.display()
+            ));
+        }
         let addr = self.advertise.as_ref().or(self.members.get(&self.id)).unwrap_or(&self.listen);
         let own = identity(self, addr.clone(), new_uid(), 0)?;
         for (id, addr) in self.peers() {
@@ -41,10 +47,7 @@ impl Settings {
                 Ok(_) | Err(_) => {}
             }
         }
-        if disk.writer.bootstrap(voters).map_err(StartError::Disk)? {
-            return Ok(());
-        }
-        refused(format!("{} belongs to one already. Just start this node", self.data_dir.display()))
+        disk.writer.bootstrap(voters).map_err(StartError::Disk)
     }
 
     /// Returns the voters of a new cluster: the members, or this node if none is listed.

@@ -1,5 +1,5 @@
-//! A counter on raft-host, with the settings of the example `service`. The writers are tasks in a node's
-//! process, on tokio's default runtime, so no client protocol is measured.
+//! A counter on raft-host, with its default settings. The writers are tasks in a node's process, on
+//! tokio's default runtime, so no client protocol is measured.
 
 use std::io::{self, Read};
 use std::net::TcpListener;
@@ -7,9 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use raft_host::slog::Level;
-use raft_host::{
-    Bytes, Consistency, Host, Index, LeaderPolicy, NodeId, Options, StateMachine, WriteSnapshot, logging,
-};
+use raft_host::{Bytes, Consistency, Host, Index, NodeId, Settings, StateMachine, WriteSnapshot, logging};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -46,14 +44,12 @@ pub(crate) struct Hosted {
 impl Node for Hosted {
     fn start(id: u64, listener: TcpListener, addrs: &[&str], dir: &Path) -> Result<Hosted> {
         let runtime = Runtime::new()?;
-        listener.set_nonblocking(true)?;
-        let options = Options::new(id, dir).listen(listener.local_addr()?.to_string());
-        let options = options.new_cluster((1..).zip(addrs.iter().copied()));
-        let timeout = options.timeout;
-        let builder = Host::builder(options).forwarding(true).leader_policy(LeaderPolicy::new());
-        let builder = builder.detect_divergence(true).self_repair(true).log(logging::stderr(Level::Error));
+        let mut settings = Settings::new(id, dir, (1..).zip(addrs.iter().copied()));
+        (settings.listener, settings.log) = (Some(listener), logging::stderr(Level::Error));
+        let timeout = settings.timeout;
         let host = runtime.block_on(async {
-            let host = builder.listener(listener.try_into()?).start(Counter::default()).await?;
+            settings.bootstrap().await?;
+            let host = settings.start(Counter::default()).await?;
             host.ready().await?;
             if id == 1 && host.view().leader != NodeId::new(id) {
                 host.transfer(NodeId::new(id), (Instant::now() + timeout).into()).await?;

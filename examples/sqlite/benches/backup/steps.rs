@@ -49,7 +49,7 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     let (first, second) = (&addrs[0].1, &addrs[1].1);
     let create = |verb: &str, source: &str, rows: u64| {
         let created = measure(&open(&format!("{verb} 1 {verb} {source}")), Terminal::read);
-        let node = open(&format!("1 --join {verb} 1={first}"));
+        let node = open(&format!("start 1 {verb} 1={first}"));
         let started = measure(&node, |node| node.read() + &node.ask("query SELECT 1"));
         assert_eq!(node.ask("query SELECT count(*) FROM t WHERE body + 0 = rowid"), format!("[[{rows}]]"));
         (node, format!("| {verb} | {created} | {started} |"))
@@ -62,7 +62,7 @@ pub(crate) fn run(directory: &Path, memory_mib: u64, size_mib: u64) -> String {
     let (node, restored) = create("restore", "backup", rows);
     drop(node);
     // These two nodes only prepare the recovery. Their large writes need more than 48 MiB.
-    let [node, lost] = ["1 --join restore", "2 --join lost"]
+    let [node, lost] = ["start 1 restore", "start 2 lost"]
         .map(|node| Terminal::open(command(directory, "", &format!("{node} 1={first} 2={second}"))));
     node.read();
     lost.read();

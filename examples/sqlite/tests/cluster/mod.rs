@@ -56,7 +56,6 @@ pub(crate) struct Cluster {
     /// The longest time to wait for anything.
     patience: Duration,
     clients: Vec<Client>,
-    is_bootstrapped: bool,
     sent: usize,
     responses: (Sender<Response>, Receiver<Response>),
 }
@@ -66,20 +65,16 @@ impl Cluster {
     pub(crate) fn start(directory: TempDir, memory_kib: Option<u64>, patience: Duration) -> Cluster {
         let (nodes, clients, responses) = (BTreeMap::new(), Vec::new(), mpsc::channel());
         let addrs = addresses::free(4).into_iter().collect();
-        let mut cluster = Cluster {
-            nodes,
-            addrs,
-            directory,
-            memory_kib,
-            patience,
-            clients,
-            is_bootstrapped: false,
-            sent: 0,
-            responses,
-        };
-        (1..=3).for_each(|id| cluster.start_node(id));
+        let mut cluster =
+            Cluster { nodes, addrs, directory, memory_kib, patience, clients, sent: 0, responses };
+        for id in 1..=3 {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-sqlite"));
+            command.args(["bootstrap", &id.to_string()]).arg(cluster.directory(id));
+            command.args(cluster.addrs.range(..=3).map(|(id, addr)| format!("{id}={addr}")));
+            assert!(command.status().unwrap().success());
+            cluster.start_node(id);
+        }
         cluster.ask(1, "ready");
-        cluster.is_bootstrapped = true;
         cluster
     }
 
@@ -93,8 +88,7 @@ impl Cluster {
         let limit = self.memory_kib.map(|kib| format!("ulimit -d {kib} && ")).unwrap_or_default();
         let mut process = Command::new("sh")
             .args(["-c", &format!(r#"{limit}exec "$0" "$@""#)])
-            .args([env!("CARGO_BIN_EXE_raft-example-sqlite"), &id.to_string()])
-            .args(self.is_bootstrapped.then_some("--join"))
+            .args([env!("CARGO_BIN_EXE_raft-example-sqlite"), "start", &id.to_string()])
             .arg(self.directory(id))
             .args(members)
             // Each thread's stack counts towards the limit, so their number must not depend on the machine.

@@ -8,23 +8,27 @@ use crate::disk::error::DiskError;
 use crate::manifest::Manifest;
 
 impl LogWriter {
-    /// Stores the first group's initial voters. Returns false, and changes nothing, if the directory has
-    /// members or entries, or had some before a repair. A vote stays, because an empty node may have voted
-    /// for one that was bootstrapped earlier.
-    ///
-    /// # Errors
-    /// Returns the errors of [`write`](LogWriter::write).
-    pub fn bootstrap(&mut self, voters: ConfState) -> Result<bool, DiskError> {
+    /// Returns whether the directory has no members or entries, and had none before a repair. It may have a
+    /// vote, because an empty node votes for one that was bootstrapped earlier.
+    pub fn is_unused(&self) -> bool {
         let is_new = self.logs.all().iter().all(|(_, log)| {
             let state = &log.view().state;
             state.last.is_zero() && *state.conf_state() == ConfState::default()
         });
-        if !is_new || self.snapshots.marks().manifest() != Manifest::default() {
-            return Ok(false);
+        is_new && self.snapshots.marks().manifest() == Manifest::default()
+    }
+
+    /// Stores the first group's initial voters if the directory [is unused](LogWriter::is_unused).
+    ///
+    /// # Errors
+    /// Returns the errors of [`write`](LogWriter::write).
+    pub fn bootstrap(&mut self, voters: ConfState) -> Result<(), DiskError> {
+        if !self.is_unused() {
+            return Ok(());
         }
         let batch = [WriteBatch::default()];
         let mut plans: Vec<_> = self.plan(&batch)?.into_values().collect();
         plans.iter_mut().for_each(|plan| plan.state.bootstrap.clone_from(&voters));
-        self.execute(plans).map(|()| true)
+        self.execute(plans)
     }
 }
