@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::ops::Range;
 use std::path::Path;
 
-use clap::builder::{BoolishValueParser, OsStr, Resettable, ValueParser};
+use clap::builder::{BoolishValueParser, OsStr, Resettable, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches};
@@ -79,8 +79,22 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     {
         args.extend(read(path, given).map_err(invalid)?);
     }
-    let matches = command().try_get_matches_from(args)?;
+    let matches =
+        command().mut_subcommands(|command| command.mut_args(unset_if_off)).try_get_matches_from(args)?;
     Ok(Cli { json: wants_json(&matches), ..Cli::from_arg_matches(&matches)? })
+}
+
+/// Ignores a variable that turns a flag off. The parser would apply the flag's requirements and conflicts.
+fn unset_if_off(arg: Arg) -> Arg {
+    let is_false = |value: &OsString| {
+        BoolishValueParser::new().parse_ref(&clap::Command::default(), None, value).is_ok_and(|on| !on)
+    };
+    let is_flag = matches!(arg.get_action(), ArgAction::SetTrue);
+    if is_flag && arg.get_env().and_then(std::env::var_os).is_some_and(|value| is_false(&value)) {
+        arg.env(Resettable::Reset)
+    } else {
+        arg
+    }
 }
 
 /// Returns whether the innermost command has the flag `--json`, and it is given.
@@ -268,5 +282,15 @@ tick-ms = 50
             );
         }
         assert!(serve("id = 1\n", &[]).unwrap_err().contains("--http-addr"));
+    }
+
+    #[test]
+    fn no_spelling_of_off_declares_a_copy() {
+        for value in ["false", "0", "''", "[]", "'No'", "'OFF '", "'none'", "'disabled'"] {
+            let options = serve(&format!("{FILE}restored-copy = {value}"), &["--vouch"]).unwrap();
+            assert_eq!((options.restored_copy(), options.validate()), (None, Ok(())), "{value}");
+        }
+        let options = serve(FILE, &["--restored-copy=monday", "--vouch"]).unwrap();
+        assert_eq!((options.restored_copy(), options.validate().is_ok()), (Some(Some("monday")), false));
     }
 }

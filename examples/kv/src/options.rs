@@ -398,6 +398,14 @@ impl FromStr for Members {
     }
 }
 
+/// Returns whether a value is a way to write "off".
+pub(crate) fn is_off(value: &str) -> bool {
+    let value = value.trim().trim_matches(['"', '\'']).to_lowercase();
+    let words =
+        ["", "0", "f", "false", "n", "no", "off", "none", "null", "nil", "never", "disable", "disabled"];
+    words.contains(&value.as_str())
+}
+
 /// Parses `ID` or `ID/HOST`.
 fn parse_node(text: &str) -> Result<(NodeId, Option<String>), String> {
     let (id, host) = text.split_once('/').map_or((text, None), |(id, host)| (id, Some(host.to_owned())));

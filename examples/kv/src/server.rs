@@ -287,8 +287,8 @@ async fn run_parts(
     let builder =
         builder.assume_command_version(raft_kv::command::leases::SINCE).trust_command_versions(true);
     let mut builder = builder.self_repair(true).verify_rate(options.verify_rate).listener(raft_listener);
-    if let Some(label) = &options.restored_copy {
-        builder = builder.restored_copy(label.as_deref());
+    if let Some(label) = options.restored_copy() {
+        builder = builder.restored_copy(label);
     }
     if let Some(disk) = disk {
         builder = builder.disk(disk);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use raft_proto::NodeId;
 
-use super::{LogLevel, Members, Tuning, parse_host_and_port, parse_id};
+use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id};
 use crate::access::Grant;
 
 /// Options of `raft-kv serve`.
@@ -88,9 +88,9 @@ pub(crate) struct ServeOptions {
     pub(crate) vouch: bool,
     /// Declare that the data directory was restored from a copy. The node sets its files aside, and has no
     /// vote until it has caught up. This happens once per label, so use a new label for each restore. Without
-    /// a label, it happens at every start.
-    #[arg(long, value_name = "LABEL", conflicts_with = "vouch")]
-    pub(crate) restored_copy: Option<Option<String>>,
+    /// a label, it happens at every start. A value such as `false`, `no` or `0` declares nothing.
+    #[arg(long, value_name = "LABEL")]
+    restored_copy: Option<Option<String>>,
     /// Leader priority. The voter with the highest priority becomes the leader once it has been healthy for
     /// ten seconds.
     #[arg(long, default_value_t = 0, value_name = "N", allow_negative_numbers = true)]
@@ -181,6 +181,11 @@ impl ServeOptions {
         self.join || self.cluster.addr(self.id).is_none()
     }
 
+    /// Returns the declaration of a restored copy, with its label if it has one.
+    pub(crate) fn restored_copy(&self) -> Option<Option<&str>> {
+        self.restored_copy.as_ref().map(Option::as_deref).filter(|label| !label.is_some_and(is_off))
+    }
+
     fn etcd_advertised(&self) -> Option<String> {
         Some(self.advertise(self.advertise_etcd_addr.as_ref(), self.etcd_addr?))
     }
@@ -212,7 +217,7 @@ impl ServeOptions {
 
     /// Returns the host names that clients may use, in addition to that of the HTTP address.
     pub(crate) fn allowed_hosts(&self) -> Vec<String> {
-        self.allow_host.iter().cloned().chain(self.etcd_host()).collect()
+        self.allow_host.iter().filter(|host| !is_off(host)).cloned().chain(self.etcd_host()).collect()
     }
 
     /// Checks that the options fit together.
@@ -223,6 +228,9 @@ impl ServeOptions {
         if self.raft_advertised().is_none() || (self.vouch && self.joins()) {
             let ids: Vec<String> = self.cluster.iter().map(|(id, _)| id.to_string()).collect();
             return Err(format!("--id {} is not among the nodes of --cluster: {}", self.id, ids.join(", ")));
+        }
+        if self.vouch && self.restored_copy().is_some() {
+            return Err("--vouch can't be used with --restored-copy, because a copy has lost data".to_owned());
         }
         if self.http_addr.port() == 0 {
             return Err(format!("--http-addr {} has no port; the other nodes need one", self.http_addr));

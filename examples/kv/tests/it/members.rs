@@ -345,6 +345,7 @@ fn a_removal_that_would_stop_the_cluster_is_refused() {
     assert_eq!(refused.status, 409);
     assert!(refused.text().contains("the cluster would stop"), "{refused:?}");
     assert_eq!(cluster.nodes[leader].put("/kv/k", "v").unwrap().status, 204);
+    assert_eq!(remove("?force=false").status, 409);
     let removed = remove("?force");
     assert_eq!(removed.status, 200, "{removed:?}");
 }

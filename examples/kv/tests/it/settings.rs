@@ -75,7 +75,8 @@ fn flags_can_be_set_by_variables() {
         ("false", false),
         ("", false),
     ] {
-        let variables = [("RAFT_KV_PLAIN_HTTP", value), ("RAFT_KV_TICK_MS", "")];
+        // A flag that is off neither needs nor excludes another one.
+        let variables = [("RAFT_KV_PLAIN_HTTP", value), ("RAFT_KV_HTTPS", "off"), ("RAFT_KV_TICK_MS", "")];
         let error = check(SETTINGS.as_bytes(), TOKENS.as_bytes(), &variables);
         // Without the flag, this address needs encryption.
         let is_refused = error.as_ref().is_some_and(|error| error.contains("--plain-http"));

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::api::{Api, Shared};
 use super::request::Head;
+use crate::options::is_off;
 use crate::web::failure::{Failure, check_json, json};
 use crate::web::text;
 
@@ -81,7 +82,8 @@ pub(super) async fn remove(
 ) -> Result<Response, Failure> {
     let id = id.parse().map_err(|_| Failure::bad_request(format!("`{id}` is not a node id")))?;
     let [force] = text::query(head.uri.query(), ["force"]).map_err(Failure::bad_request)?;
-    administer(&api, &head, Request::Remove { id: node_id(id)?, force: force.is_some() }).await
+    let force = force.is_some_and(|value| value.is_empty() || !is_off(&String::from_utf8_lossy(&value)));
+    administer(&api, &head, Request::Remove { id: node_id(id)?, force }).await
 }
 
 /// Handles `POST /transfer`.
