@@ -61,16 +61,14 @@ impl Tokens {
 
     pub(crate) fn parse(text: &str) -> Result<Tokens, (usize, &'static str)> {
         let mut tokens = Vec::new();
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        for (number, line) in (1..).zip(text.lines().map(|line| line.trim_start_matches('\u{feff}').trim())) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let Some((right, token)) = right_and_token(line) else {
                 return Err((number, "expected `read`, `write` or `admin`, a space and the token"));
             };
-            if token.len() < SHORTEST {
-                return Err((number, "the token must have at least 16 characters"));
-            }
+            check_token(token).map_err(|why| (number, why))?;
             tokens.push((token.as_bytes().to_vec(), right));
         }
         if tokens.is_empty() { Err((1, "there is no token")) } else { Ok(Tokens(tokens)) }
@@ -110,6 +108,24 @@ impl Tokens {
     /// Returns a token with at least this right. This node uses it to ask other nodes.
     pub(crate) fn with_right(&self, needed: Right) -> Option<&[u8]> {
         self.0.iter().find(|(_, right)| *right >= needed).map(|(token, _)| token.as_slice())
+    }
+}
+
+/// Refuses a token that can be guessed, or that its author probably reads in another way.
+fn check_token(token: &str) -> Result<(), &'static str> {
+    let is_invisible = |char: char| char.is_control() || (!char.is_ascii() && char.escape_debug().len() > 1);
+    let quotes = ['"', '\'', '`', '“', '”', '„', '‘', '’'];
+    if token.len() < SHORTEST {
+        Err("the token must have at least 16 characters")
+    } else if token.contains(is_invisible) {
+        Err("the token has an invisible character; type the line again")
+    } else if token.starts_with(quotes) && token.ends_with(quotes) {
+        Err("remove the quotes around the token")
+    } else if token.contains(' ') && token.split(' ').any(|word| word.len() >= SHORTEST) {
+        // Several short words are a passphrase.
+        Err("the line has more than a token; begin a comment with ` #`, and give each token its own line")
+    } else {
+        Ok(())
     }
 }
 
@@ -234,6 +250,7 @@ mod tests {
             "admin aaaaaaaaaaaa#aaa\nread two words, or more",
             "admin aaaaaaaaaaaa#aaa # alice\r\n\r\nread  two words, or more \r\n# the end",
             "\tadmin\taaaaaaaaaaaa#aaa\t# alice # bob\n  # more\nread two words, or more",
+            "admin aaaaaaaaaaaa#aaa\n\u{feff}read two words, or more",
             "admin\taaaaaaaaaaaa#aaa\talice\t\nread\ttwo words, or more\t\t",
         ] {
             let tokens = Tokens::parse(text).map_err(|(line, why)| format!("{line}: {why}")).unwrap();
@@ -269,5 +286,15 @@ mod tests {
         {
             assert_eq!(Tokens::parse(text).err().map(|(line, _)| line), Some(line), "{text}");
         }
+    }
+
+    #[test]
+    fn a_token_that_would_be_misread_is_refused() {
+        for form in ["T billing", "billing T", "T ; ops", "\"T\"", "“T”", "T\u{200b}", "T\u{a0}x", "Tread T"]
+        {
+            let line = format!("admin {}", form.replace('T', "0123456789abcdef"));
+            assert!(Tokens::parse(&line).is_err(), "{form}");
+        }
+        assert!(Tokens::parse("admin 'Zürich\\0123456789").is_ok());
     }
 }

@@ -13,8 +13,21 @@ use crate::Exit;
 /// # Errors
 /// Returns the errors of [`print()`].
 pub fn show(as_json: bool, value: &Value, text: &str) -> Result<(), Exit> {
-    let text = if as_json { value.to_string() } else { text.trim_end().to_owned() };
+    let text = if as_json { value.to_string() } else { escape(text.trim_end()) };
     print(format!("{text}\n").as_bytes())
+}
+
+/// Escapes the characters that would control a terminal, except for line ends and tabs.
+pub fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for char in text.chars() {
+        if char.is_control() && !matches!(char, '\n' | '\t') {
+            escaped.extend(char.escape_default());
+        } else {
+            escaped.push(char);
+        }
+    }
+    escaped
 }
 
 /// Prints to standard output.
@@ -32,7 +45,7 @@ pub fn print(bytes: &[u8]) -> Result<(), Exit> {
 
 /// Prints a line to standard error, and goes on if it isn't read. `eprintln!` would panic.
 pub fn remark(text: impl fmt::Display) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", escape(&text.to_string()));
 }
 
 /// Checks that standard output is open, for a command that may have nothing to print for a long time.

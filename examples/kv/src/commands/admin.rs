@@ -213,7 +213,21 @@ fn table(answer: &Value) -> String {
         let role = if id.is_some() && id == leader { "leader" } else { text(member, "role").unwrap_or("-") };
         let raft = text(member, "raft_addr").unwrap_or("-");
         let http = text(member, "http_addr").map_or_else(|| "-".to_string(), |http| format!("http://{http}"));
+        // Earlier releases stored any text as an address.
+        let [raft, http] = [raft, &http].map(|addr| addr.escape_debug().to_string());
         let _ = writeln!(table, "node {:<3} {role:<14} raft {raft:<22} {http}", or_dash(id));
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_text_neither_forges_a_line_nor_controls_the_terminal() {
+        let table = table(&json!({ "members": [{ "id": 4, "raft_addr": "a\nnode 5\x1b[2J:1" }] }));
+        assert!(!table.trim_end().contains(char::is_control), "{table}");
+        assert_eq!(crate::output::escape("ü\x1b[2J\r\n"), "ü\\u{1b}[2J\\r\n");
+    }
 }

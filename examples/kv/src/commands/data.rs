@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use crate::Exit;
 use crate::commands::requests::{answer, ask_json, run, text};
 use crate::options::{DeleteOptions, GetOptions, Key, ListOptions, PutOptions, Server};
-use crate::output::{print, show};
+use crate::output::{escape, print, show};
 use crate::web::text::{decode, encode};
 
 /// Timeout for a request.
@@ -34,10 +34,9 @@ pub(crate) fn get(options: &GetOptions) -> Result<(), Exit> {
         found.insert("modified".to_owned(), number(&headers, "x-raft-modified"));
         return show(true, &found.into(), "");
     }
-    let mut value = value.to_vec();
     // For people. A program gets exactly the value.
     if io::stdout().is_terminal() {
-        value.push(b'\n');
+        return print((escape(&String::from_utf8_lossy(&value)) + "\n").as_bytes());
     }
     print(&value)
 }

@@ -84,7 +84,7 @@ pub(crate) fn or_dash(number: Option<u64>) -> String {
 fn print(table: &str, over: usize) -> Result<(), Exit> {
     let overwrites = std::io::stdout().is_terminal() && over > 0;
     let start = if overwrites { format!("\x1b[{over}A\x1b[J") } else { String::new() };
-    output::print(format!("{start}{table}").as_bytes())
+    output::print((start + &output::escape(table)).as_bytes())
 }
 
 /// The answers of all nodes.

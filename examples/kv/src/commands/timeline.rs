@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::Exit;
 use crate::commands::requests::{refused, send};
 use crate::options::Server;
-use crate::output::{check_reader, print};
+use crate::output::{check_reader, escape, print};
 use crate::web::watch::Events;
 
 /// Timeout for the first response, and for each further part. The server sends ten frames a second.
@@ -107,7 +107,7 @@ fn summary(frame: &Frame) -> String {
 
 fn line(event: &Event) -> String {
     let node = event.node.map(|node| format!("node {node} ")).unwrap_or_default();
-    format!("{:>10.2} s  {node}{}\n", event.at, event.text)
+    format!("{:>10.2} s  {node}{}\n", event.at, escape(&event.text))
 }
 
 #[cfg(test)]

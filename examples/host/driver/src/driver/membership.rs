@@ -160,9 +160,14 @@ impl Member {
 /// Checks that other nodes can use this address.
 fn check_addr(addr: &str) -> Result<(), String> {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, ""));
-    let unspecified =
-        host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-    if host.is_empty() || unspecified {
+    // An IPv6 address may name its interface.
+    let ip =
+        host.trim_matches(['[', ']']).split('%').next().and_then(|ip| ip.parse::<std::net::IpAddr>().ok());
+    let signs = if ip.is_some() { ".-_:[]%" } else { ".-_" };
+    let addr = addr.escape_debug();
+    if !host.chars().all(|char| char.is_ascii_alphanumeric() || signs.contains(char)) {
+        Err(format!("`{addr}` is not of the form HOST:PORT"))
+    } else if host.is_empty() || ip.is_some_and(|ip| ip.is_unspecified()) {
         Err(format!("{addr} isn't an address at which other nodes can reach a node: name its host"))
     } else if !port.parse().is_ok_and(|port: u16| port > 0) {
         Err(format!("{addr} has no valid port: expected HOST:PORT with a port from 1 to 65535"))
@@ -467,5 +472,15 @@ mod tests {
         assert_eq!(check(&member(4, false, Some(3))), "only a voter can replace a node, and not itself");
         assert_eq!(check(&Member::new(id(4), true)), "node 4 is new, so its address is required");
         assert_eq!(Member::new(id(5), true).check(&state, GroupId::FIRST), Ok(()));
+    }
+
+    #[test]
+    fn an_address_has_only_a_host_and_a_port() {
+        for addr in ["10.0.0.1:1", "kv_1.a-b.example.:1", "[::1]:1", "[fe80::1%2]:1"] {
+            assert_eq!(check_addr(addr), Ok(()));
+        }
+        for addr in ["http://a:1", " a:1", "a\nb:1", "\x1b[2Ja:1", "a@b:1", "a:1:1", "a:1\n", "[::1%\n]:1"] {
+            assert!(!check_addr(addr).unwrap_err().contains(char::is_control), "{addr}");
+        }
     }
 }
