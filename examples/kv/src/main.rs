@@ -76,6 +76,7 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Recover(options) => recover::run(&options),
         Command::Member(command) => admin::member(&command),
         Command::Transfer(options) => admin::transfer(&options),
+        Command::Upgrade { step, server } => admin::upgrade(&server, &step),
         Command::Limit(options) => admin::limit(&options),
         Command::Status(options) => status::status(&options),
         Command::Health(options) => admin::health(&options),

@@ -89,6 +89,14 @@ pub(crate) enum Command {
     Member(MemberCommand),
     /// Transfer leadership to another node.
     Transfer(TransferOptions),
+    /// Keep a rollback possible during an upgrade, or make the upgrade final.
+    Upgrade {
+        /// `hold` keeps the cluster from using new commands until `confirm`.
+        #[arg(value_parser = ["hold", "confirm"])]
+        step: String,
+        #[command(flatten)]
+        server: Server,
+    },
     /// Show or change the cluster's quota for keys and values.
     Limit(LimitOptions),
     /// Show the status of every node, one line each.

@@ -17,7 +17,7 @@ use crate::transport::PeerLink;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Response {
-    /// The state of the node. Displays as JSON.
+    /// The state of the node.
     Status(Box<Inspection>),
     /// The health of the node.
     Health(NodeHealth),
@@ -53,6 +53,19 @@ pub struct Inspection {
     pub is_upgrade_held: bool,
     /// The age of a disk write that takes too long: see [`stalled_write`](crate::Host::stalled_write).
     pub stalled_write: Option<Duration>,
+}
+
+impl fmt::Display for Inspection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Status { id, role, term, leader, commit, applied, standing, conf_state, .. } = &self.status;
+        let leader = leader.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
+        write!(f, "node {id}: {role} in term {term}, leader {leader}, standing {standing}; ")?;
+        write!(f, "commit {commit}, applied {applied}; voters {:?}; ", conf_state.voters)?;
+        let held = if self.is_upgrade_held { " (held)" } else { "" };
+        write!(f, "command version {}{held}", self.command_version)?;
+        let mut missing = self.links.iter().filter(|link| link.member && !link.connected);
+        missing.try_for_each(|link| write!(f, "; no connection to node {}", link.id))
+    }
 }
 
 /// The members of a group, from [`Host::members`](crate::Host::members).
@@ -119,15 +132,19 @@ pub struct MemberChange {
 impl fmt::Display for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Response::Status(all) => f.write_str(&serde_json::to_string(all).unwrap_or_default()),
+            Response::Status(all) => write!(f, "{all}"),
             Response::Health(health) => {
                 f.write_str(if health.is_healthy() { "healthy" } else { "unhealthy" })?;
                 health.problems.iter().try_for_each(|problem| write!(f, "; {problem}"))
             }
             Response::ClusterHealth(health) => {
                 write!(f, "{health}")?;
-                let mut problems = health.members.iter().flat_map(|member| &member.problems);
-                problems.try_for_each(|problem| write!(f, "; {problem}"))
+                health.members.iter().try_for_each(|member| {
+                    member
+                        .problems
+                        .iter()
+                        .try_for_each(|problem| write!(f, "; node {}: {problem}", member.id))
+                })
             }
             Response::Members(MemberList { leader, members, .. }) => {
                 match leader {
@@ -135,7 +152,8 @@ impl fmt::Display for Response {
                     None => f.write_str("no leader is known")?,
                 }
                 members.iter().try_for_each(|ListedMember { id, role, raft_addr, .. }| {
-                    write!(f, "; {role} {id} at {}", raft_addr.as_deref().unwrap_or("an unknown address"))
+                    let addr = raft_addr.as_deref().unwrap_or("an unknown address");
+                    write!(f, "; {role} {id} at {}", addr.escape_debug())
                 })
             }
             Response::Changed(MemberChange { happened, changed, warning }) => {

@@ -80,6 +80,21 @@ pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
     change(&options.server, Method::POST, "/transfer", Some(&json!({ "to": options.to.get() })))
 }
 
+/// Runs `raft-kv upgrade`.
+///
+/// # Errors
+/// Returns an error if no node can be reached, or if it refuses the request.
+pub(crate) fn upgrade(server: &Server, step: &str) -> Result<(), Exit> {
+    change(server, Method::POST, "/upgrade", Some(&json!({ "do": step }))).map_err(explain_missing_route)
+}
+
+fn explain_missing_route(exit: Exit) -> Exit {
+    match exit {
+        Exit::No(_) => Exit::failed("this server is too old for the command: ask an upgraded one"),
+        exit => exit,
+    }
+}
+
 /// Runs `raft-kv health`.
 ///
 /// # Errors
@@ -96,10 +111,7 @@ pub(crate) fn health(options: &HealthOptions) -> Result<(), Exit> {
 
 fn cluster_health(options: &HealthOptions) -> Result<(), Exit> {
     let asked = run(ask_json(&options.server.url, Method::GET, "/cluster/health", None, SOON));
-    let answer = asked.map_err(|exit| match exit {
-        Exit::No(_) => Exit::failed("this server is too old to check its cluster: ask an upgraded one"),
-        exit => exit,
-    })?;
+    let answer = asked.map_err(explain_missing_route)?;
     let health = ClusterHealth::deserialize(&answer).map_err(Exit::failed)?;
     let faults: String = health.members.iter().filter_map(|it| Some(format!("; {}", it.fault()?))).collect();
     let verdict = match options.can_stop {

@@ -188,6 +188,9 @@ fn table(nodes: &BTreeMap<u64, String>, found: &Answers) -> String {
     if let Some(health) = &found.health {
         let _ = writeln!(table, "{health}");
     }
+    if found.status.values().any(|status| status["upgrade_held"] == true) {
+        table.push_str("new commands are held back until `raft-kv upgrade confirm`\n");
+    }
     table
 }
 

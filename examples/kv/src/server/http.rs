@@ -53,6 +53,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .route("/members", get(members::list).post(members::add))
         .route("/members/{id}", delete(members::remove))
         .route("/transfer", post(members::transfer))
+        .route("/upgrade", post(members::upgrade))
         .route("/limit", get(limit::get).put(limit::put))
         .route("/log-level", get(log_level::get).put(log_level::put))
         .route("/etcd/url", get(members::etcd_url))

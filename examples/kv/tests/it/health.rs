@@ -76,3 +76,14 @@ fn monitoring_responds_while_the_state_machine_hangs() {
     wait_until("the status", || node.status().is_some_and(|status| status["keys"] == 1));
     wait_until("the metrics", || node.get("/metrics").unwrap().text().contains("\nraft_kv_keys 1\n"));
 }
+
+#[test]
+fn an_upgrade_is_held_until_it_is_confirmed() {
+    let mut cluster = Cluster::start(2, &[]);
+    let follower = cluster.followers()[0];
+    let node = &cluster.nodes[follower];
+    expect(node, "upgrade hold", 0, "held back");
+    expect(node, "status", 0, "until `raft-kv upgrade confirm`");
+    expect(node, "upgrade confirm", 0, "confirmed");
+    wait_until("the hold ends", || node.status().is_some_and(|status| status["upgrade_held"] == false));
+}

@@ -1,4 +1,4 @@
-//! Membership changes and leadership transfers.
+//! Membership changes, leadership transfers and upgrades.
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -92,6 +92,18 @@ pub(super) async fn transfer(State(api): Shared, head: Head, body: Body) -> Resu
     let body = api.body(body, MAX_BODY, &head).await?;
     let To { to } = serde_json::from_slice(&body.bytes).map_err(Failure::bad_request)?;
     administer(&api, &head, Request::Transfer(Some(node_id(to)?))).await
+}
+
+/// Handles `POST /upgrade`.
+pub(super) async fn upgrade(State(api): Shared, head: Head, body: Body) -> Result<Response, Failure> {
+    check_json(head.content_type.as_ref())?;
+    let body = api.body(body, MAX_BODY, &head).await?;
+    let request = match serde_json::from_slice::<Value>(&body.bytes).unwrap_or_default()["do"].as_str() {
+        Some("hold") => Request::HoldUpgrade,
+        Some("confirm") => Request::ConfirmUpgrade,
+        _ => return Err(Failure::bad_request(r#"expected {"do": "hold"} or {"do": "confirm"}"#)),
+    };
+    administer(&api, &head, request).await
 }
 
 fn node_id(id: u64) -> Result<NodeId, Failure> {

@@ -37,6 +37,7 @@ struct Status {
     protocol: String,
     /// The latest version of commands that this binary knows. The cluster may still use an earlier one.
     known_command_version: u32,
+    upgrade_held: bool,
     data_format: u32,
 }
 
@@ -64,6 +65,7 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
         version: env!("CARGO_PKG_VERSION"),
         protocol: version::protocol(),
         known_command_version: version::COMMANDS,
+        upgrade_held: api.service.node.is_upgrade_held(),
         data_format: version::DATA_FORMAT,
     };
     Ok(json(StatusCode::OK, &status))

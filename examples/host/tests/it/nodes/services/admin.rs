@@ -4,6 +4,7 @@ use std::fs::File;
 
 use raft_host::AdminError;
 use raft_host::admin::{Request, Response};
+use raft_host::health::{Problem, ProblemKind};
 
 use super::machines::InMemory;
 use super::*;
@@ -24,7 +25,7 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
     let follower = nodes[1].clone().without_forwarding();
     assert!(follower.write("+1").await.is_err());
     for (line, part) in [
-        ("status", r#""role":"follower""#),
+        ("status", "node 2: follower in term "),
         ("health", "healthy"),
         ("cluster-health", "the cluster survives 1 more failure"),
         ("can-stop 3", "node 3 can be stopped"),
@@ -34,6 +35,9 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
     ] {
         until(line, async || ask(&follower, line).await.is_ok_and(|text| text.contains(part))).await;
     }
+    let mut health = follower.cluster_health().await;
+    health.members[2].problems.push(Problem::new(ProblemKind::Repaired, "check its disk"));
+    assert!(Response::ClusterHealth(health).to_string().ends_with("; node 3: check its disk"));
     assert_eq!(ask(&follower, "remove 4").await, Err(AdminError::Refused("node 4 is not a member".into())));
     let replaced = ask(&follower, &format!("replace 3 4 {}", site.addr(4))).await.unwrap();
     assert!(
