@@ -164,7 +164,9 @@ groups:
           summary: "{{ $labels.instance }} will soon refuse clients. Raise its limit on open files."
 
       - alert: RaftKvCertificateExpires
-        expr: raft_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
+        expr: >
+          raft_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
+          or raft_kv_etcd_certificate_expires_timestamp_seconds{job=~".*raft-kv.*"} - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within two weeks. Renew it."
+          summary: "A certificate of {{ $labels.instance }} expires within two weeks. Renew it."

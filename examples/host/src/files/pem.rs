@@ -1,9 +1,11 @@
 //! Certificates and private keys in the PEM format.
 
 use std::path::Path;
+use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use webpki::{EndEntityCert, Error, KeyUsage};
 
 use super::read;
 
@@ -20,6 +22,20 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, St
         certs
             .and_then(|certs| if certs.is_empty() { Err(lacks("certificate", &sections)) } else { Ok(certs) })
     })
+}
+
+/// Returns when the first of these certificates expires, in seconds since 1970.
+pub fn earliest_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
+    // No certificate lasts until the end of time, and the date is verified first.
+    let end = UnixTime::since_unix_epoch(Duration::MAX);
+    let expiry = |cert| {
+        let cert = EndEntityCert::try_from(cert).ok()?;
+        match cert.verify_for_usage(&[], &[], &[], end, KeyUsage::server_auth(), None, None) {
+            Err(Error::CertExpired { not_after, .. }) => Some(not_after.as_secs()),
+            _ => None,
+        }
+    };
+    chain.iter().filter_map(expiry).min()
 }
 
 /// Reads the private key in a file in the PEM format.

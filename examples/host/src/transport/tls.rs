@@ -123,7 +123,7 @@ impl Tls {
 
     /// Returns when the certificate expires, in seconds since 1970.
     pub(crate) fn expires(&self) -> Option<u64> {
-        self.certificate.expires().map(|at| at.as_secs())
+        self.certificate.expires()
     }
 
     /// Encrypts a connection to a node, and checks that it reached this node.

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use raft_host::TlsFiles;
+use raft_host::files::{earliest_expiry, read_certificates};
 use raft_kv_client::connect::{Connector, HttpClient};
+use rustls::pki_types::UnixTime;
 use slog::{Logger, warn};
 use tokio_rustls::TlsAcceptor;
 
@@ -11,6 +13,9 @@ use crate::access::tls::Flaw;
 use crate::access::{Authority, Certificate, Denied, Identity, Right, Tokens, Trust, tls};
 use crate::options::{ServeOptions, Tuning};
 use crate::web::connections;
+
+/// The number of days before a certificate expires from which the log warns.
+const NOTICE_DAYS: u64 = 30;
 
 /// Returns the time limit for connecting to another node. If its machine is down, a new leader can answer
 /// soon after an election.
@@ -25,6 +30,8 @@ pub(super) struct Credentials {
     pub(super) tls: Option<TlsAcceptor>,
     /// Encrypts the connections of etcd's clients, if they are encrypted.
     pub(super) etcd_tls: Option<TlsAcceptor>,
+    /// When the chain in `--etcd-cert` expires, in seconds since 1970.
+    pub(super) etcd_expires: Option<u64>,
     /// Gives rights to the certificates of etcd's clients.
     authority: Option<Authority>,
     /// Sends requests to other nodes.
@@ -60,9 +67,11 @@ impl Credentials {
         let connector = Connector::new(options.raft_ca.as_deref())?.within(connect_limit(&options.tuning));
         let [asked, watched] = connections::outgoing();
         let tokens = options.tokens.as_deref().map(Tokens::load);
+        let etcd_chain = options.etcd_cert.as_deref().map(read_certificates).transpose()?;
         Ok(Credentials {
             tls: tls.filter(|_| options.https),
             etcd_tls: etcd_tls.transpose()?,
+            etcd_expires: etcd_chain.and_then(|chain| earliest_expiry(&chain)),
             others: connector.clone().at_most(asked).client(),
             watched: connector.at_most(watched).client(),
             tokens: tokens.transpose()?,
@@ -92,6 +101,10 @@ impl Credentials {
     pub(super) fn warn(&self, log: &Logger) {
         if let Some(why) = &self.unguarded {
             warn!(log, "connections are encrypted, but any client has all rights"; "reason" => why);
+        }
+        let days_left = self.etcd_expires.map(|at| at.saturating_sub(UnixTime::now().as_secs()) / 86_400);
+        if let Some(days) = days_left.filter(|days| *days < NOTICE_DAYS) {
+            warn!(log, "the etcd port's certificate expires soon"; "days_left" => days);
         }
         if let Some(flaw) = &self.flaw {
             warn!(log, "etcd's clients may refuse this node's certificate"; "reason" => &flaw.why);

@@ -3,6 +3,7 @@
 //! SIGHUP reads all sources of the options again, like a start. If anything is invalid, nothing changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_host::Host;
 use raft_host::logging::json::LevelSwitch;
@@ -10,6 +11,7 @@ use raft_kv::machine::Replica;
 use slog::{Logger, error, info, warn};
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::credentials::{Credentials, tls_files};
 use crate::config;
@@ -25,9 +27,12 @@ pub(super) struct Live {
 }
 
 impl Live {
-    /// Reads the settings again at each signal.
+    /// Reads the settings again at each signal, and repeats the warnings about them once a day.
     pub(super) async fn reload_at(mut self, mut hangup: Signal) {
-        while hangup.recv().await.is_some() {
+        loop {
+            while timeout(Duration::from_secs(86_400), hangup.recv()).await.is_err() {
+                self.credentials.borrow().warn(&self.log);
+            }
             match self.reload() {
                 Ok(()) => info!(self.log, "settings reloaded"),
                 Err(reason) => {

@@ -11,7 +11,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, program, signal, wait_until};
+use crate::harness::{Cluster, Node, free_addr, program, signal, wait_until};
 
 /// Creates certificates for node 1, and an authority unless the directory has one.
 fn certify(dir: &Path) {
@@ -187,4 +187,26 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     files.sign(2, -1..20);
     signal("HUP", node.pid());
     wait_until("the mistake is refused", || logged(node, "settings not reloaded, the old ones stay"));
+}
+
+#[test]
+fn the_earliest_expiry_in_the_chain_of_each_port_is_announced() {
+    let (files, mut cluster) = (Files::new(), Cluster::new(1, &[]));
+    let chain = [3, 365].map(|days| {
+        files.sign(1, -1..days);
+        fs::read_to_string(files.path("cert")).unwrap()
+    });
+    fs::write(files.path("cert"), format!("{}{}", chain[1], chain[0])).unwrap();
+    let node = &mut cluster.nodes[0];
+    files.use_for(node);
+    node.set_argument("--etcd-addr", &free_addr().to_string());
+    for kind in ["cert", "key"] {
+        node.set_argument(&format!("--etcd-{kind}"), &files.path(kind).display().to_string());
+    }
+    node.start();
+    for warning in ["this node's certificate expires soon", "the etcd port's certificate expires soon"] {
+        wait_until(warning, || node.log().iter().any(|line| line["msg"] == warning));
+    }
+    let metric = "\nraft_kv_etcd_certificate_expires_timestamp_seconds ";
+    wait_until(metric, || node.get("/metrics").is_ok_and(|response| response.text().contains(metric)));
 }

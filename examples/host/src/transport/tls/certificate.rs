@@ -11,7 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError as Refusal, Error, RootCertStore};
 
-use crate::files::{CertificateError, TlsFiles, explain_tls_error};
+use crate::files::{CertificateError, TlsFiles, earliest_expiry, explain_tls_error};
 
 /// The time before the end of a certificate from which the log warns.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -116,14 +116,9 @@ impl Certificate {
         }
     }
 
-    /// Returns when the certificate expires.
-    pub(super) fn expires(&self) -> Option<UnixTime> {
-        // No certificate lasts until the end of time, and the date is verified first.
-        let end = UnixTime::since_unix_epoch(Duration::MAX);
-        match self.verify("any.raft", end) {
-            Err(Refusal::ExpiredContext { not_after, .. }) => Some(not_after),
-            _ => None,
-        }
+    /// Returns when the certificate or an intermediate one expires, in seconds since 1970.
+    pub(super) fn expires(&self) -> Option<u64> {
+        earliest_expiry(&self.chain)
     }
 }
 

@@ -44,7 +44,9 @@ impl Service {
             ("raft_kv_full", "Whether puts fail for lack of space", is_full.into()),
         ];
         let limit = self.is_limited(&space).then_some(space.limit);
+        let expires = self.settings.credentials.borrow().etcd_expires;
         let sometimes = [
+            ("raft_kv_etcd_certificate_expires_timestamp_seconds", "When --etcd-cert expires", expires),
             ("etcd_server_quota_backend_bytes", "Limit on the size of the keys and values", limit),
             ("process_resident_memory_bytes", "Size of the process in memory", resident_memory()),
         ];
