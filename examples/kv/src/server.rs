@@ -8,6 +8,7 @@
 
 mod budget;
 mod credentials;
+mod deadline;
 mod error;
 mod etcd;
 mod http;
@@ -35,7 +36,7 @@ use slog::{Logger, error, info, o, warn};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::faults::{Line, Links};
 use crate::options::{LogTo, ServeOptions, talk};
@@ -46,6 +47,7 @@ use crate::web::routes::Routes;
 use crate::web::watch::Monitor;
 use crate::{Exit, output};
 use credentials::{Credentials, tls_files};
+use deadline::Deadline;
 use live::Live;
 use service::{Service, Settings};
 
@@ -53,8 +55,6 @@ use service::{Service, Settings};
 const LAST_TRANSFER: Duration = Duration::from_secs(2);
 /// Timeout for requests in flight when the server stops.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);
-/// Timeout for disk writes when the server stops.
-const LAST_WRITES: Duration = Duration::from_secs(10);
 
 /// The problem with a file that this server reads, but other programs don't.
 const MARKED: &str = "the file begins with a byte order mark, with which openssl, curl and earlier versions of \
@@ -106,7 +106,9 @@ fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
         .worker_threads(processors().div_ceil(2))
         .build()
         .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
-    let result = runtime.block_on(serve(options, credentials));
+    let deadline = Deadline::new()?;
+    let result = runtime.block_on(serve(options, credentials, &deadline));
+    deadline.end_with(result.as_ref().map_or_else(Exit::code, |()| 0));
     // Gives up connections to other nodes and those that clients still hold open.
     runtime.shutdown_timeout(Duration::from_millis(200));
     result
@@ -151,8 +153,12 @@ fn marked(options: &ServeOptions) -> Vec<&Path> {
     files.flatten().map(PathBuf::as_path).filter(is_marked).collect()
 }
 
-async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), Exit> {
-    let (stop, lines) = stop_signals(options.stop_on_stdin_eof)?;
+async fn serve(
+    options: &ServeOptions,
+    credentials: Credentials,
+    deadline: &Arc<Deadline>,
+) -> Result<(), Exit> {
+    let (stop, lines) = stop_signals(options.stop_on_stdin_eof, deadline.clone())?;
     // Until the server can reload its settings, this signal must not end it.
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     let http_listener = bind(options.http_addr, "--http-addr").await?;
@@ -181,21 +187,17 @@ async fn serve(options: &ServeOptions, credentials: Credentials) -> Result<(), E
     let parts =
         Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines };
     let mut needs_repair = false;
-    let result = run_parts(options, parts, stop, &mut needs_repair).await;
+    let result = run_parts(options, parts, stop, deadline, &mut needs_repair).await;
+    deadline.begin();
     match &result {
         Ok(()) => info!(log, "server stopped"),
         Err(exit) => error!(log, "server failed"; "reason" => exit.message()),
     }
-    finish(log_writer).await;
+    log_writer.finish();
     if needs_repair {
         return Err(Exit::failed(format!("can't start: {}", raft_host::restart_process())));
     }
     result
-}
-
-async fn finish(log_writer: LogWriter) {
-    // Blocks until the logging thread has written its queue.
-    let _ = crate::task::spawn_blocking(move || log_writer.finish()).await;
 }
 
 async fn bind(addr: SocketAddr, option: &str) -> Result<TcpListener, Exit> {
@@ -274,6 +276,7 @@ async fn run_parts(
     options: &ServeOptions,
     parts: Parts,
     mut stop: Stop,
+    deadline: &Deadline,
     needs_repair: &mut bool,
 ) -> Result<(), Exit> {
     let Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines } =
@@ -359,7 +362,7 @@ async fn run_parts(
             return Err(Exit::Failed(ended.err().unwrap_or_else(|| "the node stopped unexpectedly".to_owned())));
         }
         ended = &mut http => {
-            let _ = timeout(LAST_WRITES, node.stop()).await;
+            let _ = timeout_at(deadline.begin(), node.stop()).await;
             return Err(Exit::failed(format!("the HTTP server ended unexpectedly: {ended:?}")));
         }
     }
@@ -372,7 +375,7 @@ async fn run_parts(
         listener.abort();
     }
     let _ = timeout(LAST_REQUESTS, service.waiters.closed()).await;
-    match timeout(LAST_WRITES, node.stop()).await {
+    match timeout_at(deadline.begin(), node.stop()).await {
         Ok(stopped) => stopped.map_err(Exit::Failed),
         Err(_) => Err(Exit::failed("the disk writes didn't finish in time")),
     }
@@ -407,7 +410,10 @@ type Stop = watch::Receiver<Option<&'static str>>;
 
 /// Returns channels that receive the reason when the server must stop, and the faults that the parent process
 /// asks for on standard input.
-fn stop_signals(on_stdin_eof: bool) -> Result<(Stop, mpsc::UnboundedReceiver<Line>), Exit> {
+fn stop_signals(
+    on_stdin_eof: bool,
+    deadline: Arc<Deadline>,
+) -> Result<(Stop, mpsc::UnboundedReceiver<Line>), Exit> {
     let (sender, receiver) = watch::channel(None);
     let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
@@ -434,6 +440,7 @@ fn stop_signals(on_stdin_eof: bool) -> Result<(Stop, mpsc::UnboundedReceiver<Lin
             _ = terminate.recv() => "terminated (SIGTERM)",
             _ = ended => "standard input closed",
         };
+        deadline.begin();
         let _ = sender.send(Some(reason));
         drop(eof);
     });

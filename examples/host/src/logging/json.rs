@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use slog::{Drain, KV, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 
 /// The maximum number of lines that wait to be written.
 const QUEUE: usize = 16_384;
+/// Timeout for writing the last lines. The reader of a pipe may have stalled.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Changes the level of a log while it is in use.
 #[derive(Clone, Debug)]
@@ -42,8 +44,8 @@ impl LevelSwitch {
 /// The thread that writes the log. Keep it: dropping it [finishes](LogWriter::finish) the log.
 #[derive(Debug)]
 pub struct LogWriter {
-    queue: Option<SyncSender<Line>>,
-    thread: Option<JoinHandle<()>>,
+    queue: SyncSender<Line>,
+    thread: JoinHandle<()>,
 }
 
 enum Line {
@@ -112,7 +114,7 @@ fn start(sink: impl Write + Send + 'static, level: Level) -> io::Result<(Logger,
     let drain = JsonLines { queue: queue.clone(), dropped: dropped.clone(), level: level.clone() };
     let thread =
         std::thread::Builder::new().name("log".into()).spawn(move || write_lines(sink, &lines, &dropped))?;
-    let writer = LogWriter { queue: Some(queue), thread: Some(thread) };
+    let writer = LogWriter { queue, thread };
     Ok((Logger::root(drain, slog::o!()), level, writer))
 }
 
@@ -147,24 +149,18 @@ fn write_lines(mut sink: impl Write, lines: &Receiver<Line>, dropped: &AtomicU64
 }
 
 impl LogWriter {
-    /// Writes all waiting lines and stops. Lines logged later are lost.
-    pub fn finish(mut self) {
-        self.stop();
-    }
-
-    fn stop(&mut self) {
-        if let Some(queue) = self.queue.take() {
-            let _ = queue.send(Line::Finish);
-        }
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
+    /// Writes all waiting lines and stops, or gives up after three seconds. Lines logged later are lost.
+    pub fn finish(self) {}
 }
 
 impl Drop for LogWriter {
     fn drop(&mut self) {
-        self.stop();
+        let start = Instant::now();
+        while !self.thread.is_finished() && start.elapsed() < FINISH_TIMEOUT {
+            // Fails while the queue is full.
+            let _ = self.queue.try_send(Line::Finish);
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 }
 
@@ -219,7 +215,8 @@ fn line(record: &Record<'_>, values: &OwnedKVList) -> Vec<u8> {
     let mut text =
         format!("{{\"ts\":{},\"level\":{level},\"msg\":{}", Millis::now(), Quoted(&record.msg().to_string()));
     for (key, value) in fields.0 {
-        text.push_str(&format!(",{}:{value}", Quoted(key)));
+        // With slog's feature `dynamic-keys`, a key isn't a `&str`.
+        text.push_str(&format!(",{}:{value}", Quoted(AsRef::<str>::as_ref(&key))));
     }
     text.push_str("}\n");
     text.into_bytes()
@@ -339,5 +336,13 @@ mod tests {
         assert_eq!(lines[0]["up"], true);
         assert!(lines[0]["ts"].as_f64().unwrap() > 1.6e12);
         assert_eq!(lines[1]["level"], "WARNING");
+    }
+
+    #[test]
+    fn a_pipe_that_is_not_read_does_not_prevent_the_end() {
+        let (_reader, pipe) = io::pipe().unwrap();
+        let (logger, _, writer) = start(pipe, Level::Info).unwrap();
+        slog::info!(logger, "{}", "x".repeat(2 << 20));
+        writer.finish();
     }
 }

@@ -15,7 +15,7 @@ use crate::task::spawn;
 use raft_kv_client::this_program;
 
 /// Timeout for a server to stop. After that it is killed.
-pub(super) const STOP: Duration = Duration::from_secs(15);
+pub(super) const STOP: Duration = Duration::from_secs(20);
 /// Timeout for a line to a server. A suspended one doesn't read.
 const LINE: Duration = Duration::from_secs(1);
 

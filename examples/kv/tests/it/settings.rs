@@ -1,9 +1,12 @@
 //! Settings, tokens and variables in the forms in which people save them.
 
 use std::fs::{self, Permissions};
+use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::harness::program;
+use raft_live::launcher::Process;
+
+use crate::harness::{Cluster, program, wait_for, wait_until};
 
 /// Writes a file in another form.
 type Form = fn(&str) -> Vec<u8>;
@@ -98,4 +101,23 @@ fn nobody_needs_to_read_the_warnings() {
     let mut serve = program();
     serve.args(["serve", "--config", "node.toml", "--plain-http", "--check"]).current_dir(dir.path());
     assert_eq!(serve.stderr(writer).status().unwrap().code(), Some(0));
+}
+
+#[test]
+fn a_log_that_is_not_read_prevents_neither_a_stop_nor_a_failure() {
+    for fails in [false, true] {
+        let cluster = Cluster::new(1, &["--log-to", "stderr", "--log-level", "debug"]);
+        let (node, (_reader, mut pipe)) = (&cluster.nodes[0], std::io::pipe().unwrap());
+        let mut server =
+            Process::spawn(program().args(&node.arguments).stderr(pipe.try_clone().unwrap())).unwrap();
+        std::thread::spawn(move || while pipe.write_all(&[b'\n'; 4096]).is_ok() {});
+        wait_until("the node serves", || node.put("/kv/k", "v").is_ok_and(|it| it.status == 204));
+        if fails {
+            fs::remove_file(node.dir.join("LOCK")).unwrap();
+            wait_until("the node fails", || !node.put("/kv/k", "v").is_ok_and(|it| it.status == 204));
+        } else {
+            server.stop();
+        }
+        assert_eq!(wait_for("the exit", || server.exit_status()).code(), Some(fails.into()));
+    }
 }
