@@ -1,5 +1,5 @@
 # Three nodes, for Kubernetes 1.31 or newer. "On Kubernetes" in docs/operations.md creates its Secret,
-# and says what to do about a lost volume. Set `image` before you apply this file.
+# and bootstraps the cluster with bootstrap.yaml. Set `image` before you apply this file.
 #
 # Changing `replicas` doesn't change the members of the cluster: that page has the steps for scaling.
 
@@ -96,12 +96,8 @@ spec:
                   fieldPath: metadata.namespace
             - name: DOMAIN
               value: raft-kv-nodes.$(NAMESPACE).svc
-            # Set once the cluster runs. Pods with empty volumes then never found another cluster.
-            - name: RAFT_KV_JOIN
-              valueFrom:
-                configMapKeyRef: { name: raft-kv, key: join, optional: true }
           args:
-            - serve
+            - start
             - --id=$(ID)
             # The initial voters. Leave this as it is when you scale: all other pods join.
             - --cluster=1/raft-kv-1.$(DOMAIN):7101,2/raft-kv-2.$(DOMAIN):7101,3/raft-kv-3.$(DOMAIN):7101
@@ -149,7 +145,7 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # See "Plan a cluster" in docs/operations.md.
+        # See "Plan a cluster" in docs/operations.md. bootstrap.yaml creates the first three claims.
         resources:
           requests:
             storage: 8Gi

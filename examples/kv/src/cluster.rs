@@ -57,7 +57,8 @@ impl Servers {
         options: &ClusterOptions,
         signals: &mut Signals,
     ) -> Result<(Servers, u64, TcpListener), Exit> {
-        let (layout, page) = Layout::open(options)?;
+        let (mut layout, page) = Layout::open(options)?;
+        layout.bootstrap().await?;
         let client = Client::for_restarts(None, None).map_err(Exit::Failed)?;
         let (ended, endings) = mpsc::unbounded_channel();
         let supervisor = Arc::new(Supervisor::new(options, layout, client.clone(), ended));

@@ -17,7 +17,9 @@ use toml::de::{DeTable, DeValue};
 
 use crate::options::{Cli, talk};
 
-/// The name of the command that has these sources.
+/// The commands that have these sources.
+const NODE: [&str; 3] = ["bootstrap", "start", SERVE];
+/// The command that knows all settings, including those of earlier releases.
 const SERVE: &str = "serve";
 /// Options that are meant for one start, so they have no environment variable.
 const ONCE: [&str; 3] = ["check", "vouch", "talk"];
@@ -29,24 +31,24 @@ struct Mistake {
     what: String,
 }
 
-/// Commands that send no requests to running servers.
-const LOCAL: [&str; 8] =
-    ["cluster", SERVE, "recover", "certificates", "scenario", "torture", "lab", "completions"];
+/// Other commands that send no requests to running servers.
+const LOCAL: [&str; 7] = ["cluster", "recover", "certificates", "scenario", "torture", "lab", "completions"];
 
 /// Returns the complete definition of the command line.
 pub(crate) fn command() -> clap::Command {
-    let command = Cli::command().mut_subcommand(SERVE, |serve| {
-        serve.mut_args(|arg| {
-            let Some(long) = arg.get_long().filter(|long| !ONCE.contains(long)) else { return arg };
-            let variable = format!("RAFT_KV_{}", long.replace('-', "_").to_uppercase());
-            arg.env(OsStr::from(variable)).hide_env_values(true)
-        })
-    });
+    let add_variable = |arg: Arg| {
+        let Some(long) = arg.get_long().filter(|long| !ONCE.contains(long)) else { return arg };
+        let variable = format!("RAFT_KV_{}", long.replace('-', "_").to_uppercase());
+        arg.env(OsStr::from(variable)).hide_env_values(true)
+    };
+    let command = Cli::command();
     // These commands accept the options for requests, too, but they have no effect.
     let global = command.get_arguments().filter(|arg| arg.is_global_set());
     let hidden: Vec<Arg> = global.map(|arg| arg.clone().hide(true)).collect();
-    accept_variables(command.mut_subcommands(|command| {
-        if LOCAL.contains(&command.get_name()) { command.args(&hidden) } else { command }
+    accept_variables(command.mut_subcommands(|command| match command.get_name() {
+        name if NODE.contains(&name) => command.mut_args(add_variable).args(&hidden),
+        name if LOCAL.contains(&name) => command.args(&hidden),
+        _ => command,
     }))
 }
 
@@ -74,10 +76,12 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut args = talk::translate(args).map_err(invalid)?;
     // The required options may be in the file, so errors matter only once that was read.
     if let Ok(given) = command().ignore_errors(true).try_get_matches_from(&args)
-        && let Some(given) = given.subcommand_matches(SERVE)
+        && let Some((name, given)) = given.subcommand().filter(|(name, _)| NODE.contains(name))
         && let Some(path) = given.get_one::<std::path::PathBuf>("config")
     {
-        args.extend(read(path, given).map_err(invalid)?);
+        // A file that was written for `serve` works with `start`, which always joins.
+        let settings = read(path, given).map_err(invalid)?;
+        args.extend(settings.into_iter().filter(|arg| name != "start" || arg != "--join"));
     }
     let matches =
         command().mut_subcommands(|command| command.mut_args(unset_if_off)).try_get_matches_from(args)?;
@@ -115,7 +119,8 @@ fn read(path: &Path, given: &ArgMatches) -> Result<Vec<OsString>, String> {
         format!("{}:{line}:{column}: {what}", path.display())
     })?;
     let is_given = |id: &str| {
-        matches!(given.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
+        given.ids().any(|known| known == id)
+            && matches!(given.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
     };
     Ok(settings.into_iter().filter(|(id, _)| !is_given(id)).flat_map(|(_, args)| args).collect())
 }
@@ -243,10 +248,10 @@ tick-ms = 50
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.toml");
         std::fs::write(&path, file).unwrap();
-        let start = ["raft-kv", "serve", "--config"].map(OsString::from);
+        let start = ["raft-kv", "start", "--config"].map(OsString::from);
         let args = start.into_iter().chain([path.into()]).chain(args.iter().map(OsString::from)).collect();
         match parse(args).map_err(|error| error.to_string())? {
-            Cli { command: Command::Serve(options), .. } => Ok(*options),
+            Cli { command: Command::Start(options), .. } => Ok(*options),
             _ => Err("another command".to_owned()),
         }
     }
@@ -258,6 +263,7 @@ tick-ms = 50
         assert_eq!((options.cluster.iter().count(), options.browser_writes), (2, true));
         assert_eq!(options.allow_host, ["one", "two"]);
         assert_eq!(serve(FILE, &["--allow-host", "three"]).unwrap().allow_host, ["three"]);
+        assert_eq!(serve(&format!("{FILE}join = true"), &[]), serve(FILE, &[]));
     }
 
     #[test]

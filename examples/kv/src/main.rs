@@ -64,7 +64,9 @@ fn main() -> ExitCode {
 fn run(command: Command) -> Result<(), Exit> {
     match command {
         Command::Cluster(options) => cluster::run(&options),
-        Command::Serve(options) => server::run(&options),
+        Command::Bootstrap(options) => server::bootstrap(&options),
+        Command::Start(options) => server::run(&options, false),
+        Command::Serve { options, join } => server::run(&options, !join && options.is_listed()),
         Command::Get(options) => data::get(&options),
         Command::Put(options) => data::put(&options),
         Command::Delete(options) => data::delete(&options),

@@ -64,8 +64,19 @@ pub(crate) struct Access {
 pub(crate) enum Command {
     /// Start a cluster on this machine and stop it on Ctrl-C.
     Cluster(ClusterOptions),
-    /// Run one server.
-    Serve(Box<ServeOptions>),
+    /// Prepare a node's data directory for a new cluster. Run this once on each node in --cluster, with the
+    /// settings of `start`, and never from a boot script.
+    Bootstrap(Box<ServeOptions>),
+    /// Run one node. With an empty data directory, it waits for its cluster and catches up.
+    Start(Box<ServeOptions>),
+    /// Deprecated: like `start`, but bootstraps a cluster whenever the data directory is empty.
+    Serve {
+        #[command(flatten)]
+        options: Box<ServeOptions>,
+        /// Never bootstrap a cluster.
+        #[arg(long, conflicts_with = "vouch")]
+        join: bool,
+    },
     /// Print the value of a key.
     Get(GetOptions),
     /// Set a key.
@@ -157,7 +168,7 @@ pub(crate) struct ClusterOptions {
 /// Subcommands of `raft-kv member`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// Add a node that runs with `serve --join`, or change a member's role.
+    /// Add a node that you have started, or change a member's role.
     Add {
         #[command(flatten)]
         server: Server,

@@ -26,10 +26,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_host::disk::{Disk, DiskError};
+use raft_host::disk::DiskError;
 use raft_host::files::CertificateError;
 use raft_host::logging::json::{self as logging, LevelSwitch, LogWriter};
-use raft_host::{Host, LeaderPolicy, Options, StartError};
+use raft_host::{Host, LeaderPolicy, Settings, StartError};
 use raft_kv::machine::Replica;
 use raft_kv_client::connect::NAME;
 use slog::{Logger, error, info, o, warn};
@@ -49,7 +49,7 @@ use crate::{Exit, output};
 use credentials::{Credentials, tls_files};
 use deadline::Deadline;
 use live::Live;
-use service::{Service, Settings};
+use service::Service;
 
 /// Timeout for transferring leadership when the server stops.
 const LAST_TRANSFER: Duration = Duration::from_secs(2);
@@ -64,22 +64,44 @@ const MARKED: &str = "the file begins with a byte order mark, with which openssl
 const NO_HOST: &str = "lists of members name a loopback address for this node, which clients on other \
     machines can't use; set --advertise-etcd-addr";
 
-/// Runs a server until it is asked to stop.
+/// Runs `raft-kv bootstrap`.
+///
+/// # Errors
+/// Returns an error if `--check` would, or if this node or a running member has a cluster already.
+pub(crate) fn bootstrap(options: &ServeOptions) -> Result<(), Exit> {
+    if options.only_check {
+        return run(options, false);
+    }
+    check(options, true)?;
+    raft_kv_client::run(async {
+        node_settings(options).bootstrap().await.map_err(|error| match error {
+            StartError::Disk(DiskError::Locked { .. }) => {
+                Exit::usage(format!("{error}; a node must be stopped while you bootstrap it"))
+            }
+            error => refused(error),
+        })
+    })?;
+    let next = "The cluster begins once all of its nodes are bootstrapped and run with `raft-kv start`";
+    output::print(format!("node {} is bootstrapped. {next}\n", options.id).as_bytes())
+}
+
+/// Runs a server until it is asked to stop. Only `raft-kv serve` `bootstraps` an empty data directory.
 ///
 /// # Errors
 /// Returns an error if the server can't start with these options, or if it fails later.
-pub(crate) fn run(options: &ServeOptions) -> Result<(), Exit> {
-    check_and_serve(options).map_err(|exit| match exit {
+pub(crate) fn run(options: &ServeOptions, bootstraps: bool) -> Result<(), Exit> {
+    check_and_serve(options, bootstraps).map_err(|exit| match exit {
         Exit::Usage(why) if options.talk => Exit::Usage(talk::reword(&why)),
         exit => exit,
     })
 }
 
-fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
+/// Checks the options and their files. A start tolerates more than a check that `is_strict`.
+fn check(options: &ServeOptions, is_strict: bool) -> Result<Credentials, Exit> {
     options.validate().map_err(Exit::Usage)?;
-    check_certificate(options)?;
+    check_certificate(options, is_strict)?;
     let credentials = Credentials::load(options).map_err(Exit::Usage)?;
-    if let Some(flaw) = credentials.flaw.as_ref().filter(|flaw| options.only_check && flaw.is_certain) {
+    if let Some(flaw) = credentials.flaw.as_ref().filter(|flaw| is_strict && flaw.is_certain) {
         return Err(Exit::usage(&flaw.why));
     }
     let no_host = options.lacks_etcd_host().then_some(NO_HOST);
@@ -87,7 +109,7 @@ fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
     for warning in [credentials.unguarded.as_deref(), flaw, no_host].into_iter().flatten() {
         output::remark(format_args!("raft-kv: warning: {warning}"));
     }
-    if options.only_check {
+    if is_strict {
         for file in exposed(options) {
             output::remark(format_args!(
                 "raft-kv: warning: other users of this machine can read {}",
@@ -97,6 +119,13 @@ fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
         for file in marked(options) {
             output::remark(format_args!("raft-kv: note: {}: {MARKED}", file.display()));
         }
+    }
+    Ok(credentials)
+}
+
+fn check_and_serve(options: &ServeOptions, bootstraps: bool) -> Result<(), Exit> {
+    let credentials = check(options, options.only_check)?;
+    if options.only_check {
         return output::print(b"the options are valid\n");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -107,7 +136,7 @@ fn check_and_serve(options: &ServeOptions) -> Result<(), Exit> {
         .build()
         .map_err(|error| Exit::failed(format!("can't start: {error}")))?;
     let deadline = Deadline::new()?;
-    let result = runtime.block_on(serve(options, credentials, &deadline));
+    let result = runtime.block_on(serve(options, bootstraps, credentials, &deadline));
     deadline.end_with(result.as_ref().map_or_else(Exit::code, |()| 0));
     // Gives up connections to other nodes and those that clients still hold open.
     runtime.shutdown_timeout(Duration::from_millis(200));
@@ -121,16 +150,16 @@ fn processors() -> usize {
 /// Checks that the other nodes accept this node's certificate.
 ///
 /// An expired certificate keeps no node from starting: a cluster that goes on with fewer nodes is worse than
-/// a loud warning. `--check` is stricter.
-fn check_certificate(options: &ServeOptions) -> Result<(), Exit> {
+/// a loud warning.
+fn check_certificate(options: &ServeOptions, is_strict: bool) -> Result<(), Exit> {
     let Some(files) = tls_files(options) else { return Ok(()) };
     let mut checked = files.check(&format!("node-{}.raft", options.id));
-    if options.only_check && options.https {
+    if is_strict && options.https {
         checked = checked.and_then(|()| files.check(NAME));
     }
     let Err(error) = checked else { return Ok(()) };
     let alone = options.cluster.iter().all(|(id, _)| id == options.id.get());
-    if options.only_check || !(alone || matches!(error, CertificateError::Date(_))) {
+    if is_strict || !(alone || matches!(error, CertificateError::Date(_))) {
         return Err(Exit::usage(error));
     }
     output::remark(format_args!("raft-kv: warning: other nodes refuse this one: {error}"));
@@ -155,6 +184,7 @@ fn marked(options: &ServeOptions) -> Vec<&Path> {
 
 async fn serve(
     options: &ServeOptions,
+    bootstraps: bool,
     credentials: Credentials,
     deadline: &Arc<Deadline>,
 ) -> Result<(), Exit> {
@@ -167,8 +197,13 @@ async fn serve(
         None => None,
     };
     let raft_listener = bind(options.raft_addr, "--raft-addr").await?;
-    let mut node = node_options(options);
-    let disk = open_disk(&node)?;
+    let mut node = node_settings(options);
+    node.listener = Some(raft_listener.into_std().map_err(Exit::failed)?);
+    if bootstraps {
+        #[expect(deprecated, reason = "`serve` keeps its behaviour")]
+        node.bootstrap_if_empty().map_err(refused)?;
+    }
+    node.open_directory().map_err(refused)?;
     let (log, level, log_writer) = open_log(options)?;
     node.log = log.clone();
     info!(log, "server starting"; "http" => %options.http_addr, "advertised" => options.advertised(), "raft" => %options.raft_addr,
@@ -184,8 +219,7 @@ async fn serve(
         info!(log, "{}", MARKED; "file" => %file.display());
     }
 
-    let parts =
-        Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines };
+    let parts = Parts { node, http_listener, etcd_listener, credentials, level, hangup, lines };
     let mut needs_repair = false;
     let result = run_parts(options, parts, stop, deadline, &mut needs_repair).await;
     deadline.begin();
@@ -206,35 +240,36 @@ async fn bind(addr: SocketAddr, option: &str) -> Result<TcpListener, Exit> {
         .map_err(|error| Exit::usage(format!("can't listen on {addr} ({option}): {error}")))
 }
 
-fn node_options(options: &ServeOptions) -> Options {
-    let (tuning, members) = (&options.tuning, options.cluster.iter());
-    let node = Options::new(options.id.get(), &options.data_dir);
-    let node = if options.joins() { node.join(members) } else { node.new_cluster(members) };
-    Options {
-        tls: tls_files(options),
-        plain_text: options.plain_text,
-        cluster: options.cluster_id.clone(),
-        listen: options.raft_addr.to_string(),
-        advertise: options.raft_advertised().map(str::to_owned),
-        service_addr: options.advertised(),
-        tick: Duration::from_millis(tuning.tick_ms),
-        election_ticks: tuning.election_ticks,
-        heartbeat_ticks: tuning.heartbeat_ticks,
-        pre_vote: tuning.pre_vote,
-        snapshot_every: tuning.snapshot_every,
-        timeout: Duration::from_millis(tuning.request_timeout_ms),
-        vouch: options.vouch,
-        ..node
+fn node_settings(options: &ServeOptions) -> Settings {
+    let tuning = &options.tuning;
+    let mut node = Settings::new(options.id.get(), &options.data_dir, options.cluster.iter());
+    node.tls = tls_files(options);
+    node.plain_text = options.plain_text;
+    node.cluster = options.cluster_id.clone();
+    node.listen = options.raft_addr.to_string();
+    node.advertise = options.advertise_raft_addr.clone();
+    node.service_addr = options.advertised();
+    node.tick = Duration::from_millis(tuning.tick_ms);
+    node.election_ticks = tuning.election_ticks;
+    node.heartbeat_ticks = tuning.heartbeat_ticks;
+    node.pre_vote = tuning.pre_vote;
+    node.snapshot_every = tuning.snapshot_every;
+    node.timeout = Duration::from_millis(tuning.request_timeout_ms);
+    node.vouch = options.vouch;
+    node.upgrade_without_absent_members = options.vouch;
+    node.leader_policy = LeaderPolicy::new().priority(options.leader_priority);
+    node.verify_rate = options.verify_rate;
+    // raft-host refuses all releases that lack these commands.
+    node.assumed_command_version = raft_kv::command::leases::SINCE;
+    node.trust_command_versions = true;
+    if let Some(label) = options.restored_copy() {
+        node.restored_copy(label);
     }
+    node
 }
 
-/// Returns `None` if the data directory is damaged, which the node handles when it starts.
-fn open_disk(node: &Options) -> Result<Option<Disk>, Exit> {
-    let opened = node.open_disk();
-    if opened.as_ref().is_err_and(StartError::is_damage) {
-        return Ok(None);
-    }
-    opened.map(Some).map_err(|error| match error {
+fn refused(error: StartError) -> Exit {
+    match error {
         StartError::Options(_) => Exit::usage(error),
         StartError::Disk(
             DiskError::WrongNode { .. }
@@ -244,7 +279,7 @@ fn open_disk(node: &Options) -> Result<Option<Disk>, Exit> {
             | DiskError::UnknownFormat { .. },
         ) => Exit::usage(error),
         _ => Exit::failed(error),
-    })
+    }
 }
 
 fn open_log(options: &ServeOptions) -> Result<(Logger, LevelSwitch, LogWriter), Exit> {
@@ -260,11 +295,9 @@ fn open_log(options: &ServeOptions) -> Result<(Logger, LevelSwitch, LogWriter), 
 
 /// Everything that was opened before the node starts.
 struct Parts {
-    node: Options,
+    node: Settings,
     http_listener: TcpListener,
     etcd_listener: Option<TcpListener>,
-    raft_listener: TcpListener,
-    disk: Option<Disk>,
     credentials: Credentials,
     level: LevelSwitch,
     hangup: Signal,
@@ -279,37 +312,19 @@ async fn run_parts(
     deadline: &Deadline,
     needs_repair: &mut bool,
 ) -> Result<(), Exit> {
-    let Parts { node, http_listener, etcd_listener, raft_listener, disk, credentials, level, hangup, lines } =
-        parts;
+    let Parts { node, http_listener, etcd_listener, credentials, level, hangup, lines } = parts;
     let log = node.log.clone();
-    // etcd's clients don't repeat writes that fail during an election.
-    let builder = Host::builder(node).replace_lost_leaders(options.etcd_addr.is_some());
-    let builder = builder.leader_policy(LeaderPolicy::new().priority(options.leader_priority));
-    let builder = builder.detect_divergence(true).upgrade_without_absent_members(options.vouch);
-    // raft-host refuses all releases that lack these commands.
-    let builder =
-        builder.assume_command_version(raft_kv::command::leases::SINCE).trust_command_versions(true);
-    let mut builder = builder.self_repair(true).verify_rate(options.verify_rate).listener(raft_listener);
-    if let Some(label) = options.restored_copy() {
-        builder = builder.restored_copy(label);
-    }
-    if let Some(disk) = disk {
-        builder = builder.disk(disk);
-    }
     let (pool, listeners) = (Pool::new(log.clone()), (&http_listener, etcd_listener.as_ref()));
     let started = tokio::select! {
         biased;
-        started = waiting::start(builder, listeners, credentials.tls.clone(), pool.clone()) => started,
+        started = waiting::start(node, listeners, credentials.tls.clone(), pool.clone()) => started,
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     };
-    let node = started.map_err(|error| match error {
-        StartError::Options(_) => Exit::usage(error),
-        _ => Exit::failed(error),
-    })?;
+    let node = started.map_err(refused)?;
     spawn(obey(node.clone(), lines));
     let (drain, stopping) = watch::channel(false);
     let (sender, credentials) = watch::channel(Arc::new(credentials));
-    let settings = Settings {
+    let settings = service::Settings {
         id: options.id,
         etcd_url: options.etcd_url(),
         https: options.https,

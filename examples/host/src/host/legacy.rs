@@ -112,6 +112,19 @@ impl Options {
     }
 }
 
+impl Settings {
+    /// Opens the directory like `open_directory`, and bootstraps it if it is empty.
+    #[deprecated(note = "only for a service's released command lines: use `bootstrap`")]
+    #[doc(hidden)]
+    pub fn bootstrap_if_empty(&mut self) -> Result<(), StartError> {
+        self.protections.joins = false;
+        match open_or_bootstrap(self) {
+            Err(error) if error.is_damage() => Ok(()),
+            opened => opened.map(|disk| self.disk = Mutex::new(Some(disk))),
+        }
+    }
+}
+
 fn open_or_bootstrap(settings: &Settings) -> Result<Disk, StartError> {
     if settings.protections.joins {
         return settings.open_disk();

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use raft_host::{Settings, StartError};
 use raft_kv_client::ports::Reserved;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,8 @@ pub(super) struct Layout {
     base_port: u16,
     /// The address of this process, which serves the page.
     pub(super) page: SocketAddr,
+    /// Whether the bootstrap is unfinished, so that no node has run yet.
+    is_new: bool,
     ports: Ports,
     /// Locked while the cluster runs.
     _lock: File,
@@ -42,9 +45,6 @@ pub(super) struct NodeLayout {
     /// opened.
     #[serde(default)]
     pub(super) etcd: Option<SocketAddr>,
-    /// Whether the node must join the cluster, because it was added later or has lost its data.
-    #[serde(default)]
-    pub(super) join: bool,
 }
 
 /// The contents of `cluster.json`.
@@ -55,6 +55,8 @@ struct OnDisk {
     #[serde(default)]
     next_id: u64,
     page: Option<SocketAddr>,
+    #[serde(default)]
+    is_new: bool,
 }
 
 /// The addresses of a running cluster, each as `IP:PORT`.
@@ -123,15 +125,15 @@ impl Layout {
                 }
                 None => preferred_ports(options.base_port, id),
             };
-            let join = before.is_some_and(|node| node.join);
-            nodes.push(ports.node(id, preferred, join).map_err(failed)?);
+            nodes.push(ports.node(id, preferred).map_err(failed)?);
         }
         let page = known.as_ref().and_then(|known| known.page).map(|page| page.port());
         let page = ports.take(page.unwrap_or(options.base_port.saturating_sub(1))).map_err(failed)?;
         let listener = TcpListener::bind(page).map_err(failed)?;
+        let is_new = known.as_ref().is_none_or(|known| known.is_new);
         let cluster_id = known.map_or_else(new_name, |known| known.cluster_id);
         let base_port = options.base_port;
-        let layout = Layout { dir, cluster_id, nodes, next_id, base_port, page, ports, _lock: lock };
+        let layout = Layout { dir, cluster_id, nodes, next_id, base_port, page, is_new, ports, _lock: lock };
         layout.save().map_err(failed)?;
         Ok((layout, listener))
     }
@@ -142,6 +144,7 @@ impl Layout {
             nodes: self.nodes.clone(),
             next_id: self.next_id,
             page: Some(self.page),
+            is_new: self.is_new,
         };
         replace(&self.dir.join(FILE), &serde_json::to_vec_pretty(&on_disk)?)
     }
@@ -153,17 +156,29 @@ impl Layout {
     /// Adds a node that joins the cluster, and returns it.
     pub(super) fn add(&mut self) -> io::Result<NodeLayout> {
         let id = self.next_id;
-        let node = self.ports.node(id, preferred_ports(self.base_port, id), true)?;
+        let node = self.ports.node(id, preferred_ports(self.base_port, id))?;
         self.next_id += 1;
         self.nodes.push(node.clone());
         self.save()?;
         Ok(node)
     }
 
-    /// Notes that a node has lost its data, before that happens. It must not begin a new cluster.
-    pub(super) fn must_join(&mut self, id: u64) -> io::Result<()> {
-        self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.join = true);
-        self.save()
+    /// Bootstraps the nodes of a new cluster, once.
+    pub(super) async fn bootstrap(&mut self) -> Result<(), Exit> {
+        if !std::mem::take(&mut self.is_new) {
+            return Ok(());
+        }
+        for NodeLayout { id, .. } in &self.nodes {
+            let members = self.nodes.iter().map(|node| (node.id, node.raft.to_string()));
+            let mut node = Settings::new(*id, self.dir.join(format!("node-{id}")), members);
+            node.cluster = self.cluster_id.clone();
+            match node.bootstrap().await {
+                // An interrupted start may have bootstrapped this node.
+                Ok(()) | Err(StartError::Options(_)) => {}
+                Err(error) => return Err(Exit::failed(error)),
+            }
+        }
+        self.save().map_err(Exit::failed)
     }
 
     pub(super) fn remove(&mut self, id: u64) -> io::Result<()> {
@@ -206,9 +221,9 @@ fn preferred_ports(base: u16, id: u64) -> [u16; 3] {
 struct Ports(BTreeMap<u16, Reserved>);
 
 impl Ports {
-    fn node(&mut self, id: u64, [http, raft, etcd]: [u16; 3], join: bool) -> io::Result<NodeLayout> {
+    fn node(&mut self, id: u64, [http, raft, etcd]: [u16; 3]) -> io::Result<NodeLayout> {
         let (http, raft, etcd) = (self.take(http)?, self.take(raft)?, Some(self.take(etcd)?));
-        Ok(NodeLayout { id, http, raft, etcd, join })
+        Ok(NodeLayout { id, http, raft, etcd })
     }
 
     /// Reserves the preferred port, or another one if that is zero or in use.

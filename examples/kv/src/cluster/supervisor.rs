@@ -142,7 +142,7 @@ impl Supervisor {
     fn arguments_of(&self, layout: &Layout, node: &NodeLayout) -> Vec<String> {
         let cluster: Vec<String> =
             layout.nodes.iter().map(|node| format!("{}/{}", node.id, node.raft)).collect();
-        let mut arguments = ["serve", "--id", &node.id.to_string(), "--http-addr", &node.http.to_string()]
+        let mut arguments = ["start", "--id", &node.id.to_string(), "--http-addr", &node.http.to_string()]
             .map(str::to_owned)
             .to_vec();
         for (option, value) in [
@@ -155,7 +155,6 @@ impl Supervisor {
         }
         arguments.extend(node.etcd.iter().flat_map(|addr| ["--etcd-addr".to_owned(), addr.to_string()]));
         arguments.push("--browser-writes".to_owned());
-        arguments.extend(node.join.then(|| "--join".to_owned()));
         arguments.extend(self.options.tuning.to_args());
         arguments
     }
@@ -341,12 +340,8 @@ impl Supervisor {
             return Err(Refused::Failed("the only node can't lose its data and come back".to_owned()));
         }
         self.kill(id).await;
-        self.state().layout.must_join(id)?;
         self.delete_data(id)?;
-        self.state().servers.entry(id).and_modify(|server| {
-            server.layout.join = true;
-            server.state = NodeState::Wiped;
-        });
+        self.set_state(id, NodeState::Wiped);
         Ok(format!("killed node {id} and deleted its data"))
     }
 

@@ -1,4 +1,4 @@
-//! The options of `raft-kv serve`.
+//! The options of `raft-kv start` and `raft-kv bootstrap`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use raft_proto::NodeId;
 use super::{LogLevel, Members, Tuning, is_off, parse_host_and_port, parse_id};
 use crate::access::Grant;
 
-/// Options of `raft-kv serve`.
+/// Options of `raft-kv start` and `raft-kv bootstrap`.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub(crate) struct ServeOptions {
     /// TOML configuration file, with lines such as `tick-ms = 100` for --tick-ms. Flags and environment
@@ -57,7 +57,7 @@ pub(crate) struct ServeOptions {
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) raft_addr: SocketAddr,
     /// Address at which other nodes reach this one [default: its address in --cluster]. With it, --cluster
-    /// needn't list this node, which then joins as with --join.
+    /// needn't list this node.
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_and_port)]
     pub(crate) advertise_raft_addr: Option<String>,
     /// CA certificate for verifying other nodes. Enables mutual TLS between nodes.
@@ -73,18 +73,14 @@ pub(crate) struct ServeOptions {
     /// control the cluster.
     #[arg(long, conflicts_with = "raft_ca")]
     pub(crate) plain_text: bool,
-    /// All nodes, including this one: ID/HOST:PORT,ID/HOST:PORT,… The list of members matters only when the
-    /// data directory is created. After that, change it with `raft-kv member`.
+    /// All nodes, including this one: ID/HOST:PORT,ID/HOST:PORT,… The list of members matters only for
+    /// `bootstrap`. After that, change it with `raft-kv member`.
     #[arg(long, value_name = "ID/HOST:PORT,…")]
     pub(crate) cluster: Members,
-    /// Join a running cluster. The node has no vote until `raft-kv member add` adds it. Matters only when the
-    /// data directory is created.
-    #[arg(long)]
-    pub(crate) join: bool,
     /// Assert that this node's data directory has lost nothing. A new cluster can then start even if one of
     /// its nodes is missing. Check the other nodes first: if this one did lose data, acknowledged writes can
     /// be lost.
-    #[arg(long, conflicts_with = "join")]
+    #[arg(long)]
     pub(crate) vouch: bool,
     /// Declare that the data directory was restored from a copy. The node sets its files aside, and has no
     /// vote until it has caught up. This happens once per label, so use a new label for each restore. Without
@@ -176,9 +172,9 @@ impl ServeOptions {
         self.advertise_raft_addr.as_deref().or(self.cluster.addr(self.id))
     }
 
-    /// Returns whether an empty data directory joins a cluster instead of bootstrapping one.
-    pub(crate) fn joins(&self) -> bool {
-        self.join || self.cluster.addr(self.id).is_none()
+    /// Returns whether `--cluster` lists this node, as it must for an initial voter.
+    pub(crate) fn is_listed(&self) -> bool {
+        self.cluster.addr(self.id).is_some()
     }
 
     /// Returns the declaration of a restored copy, with its label if it has one.
@@ -225,7 +221,7 @@ impl ServeOptions {
     /// # Errors
     /// Returns a message for the user if they don't.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        if self.raft_advertised().is_none() || (self.vouch && self.joins()) {
+        if self.raft_advertised().is_none() || (self.vouch && !self.is_listed()) {
             let ids: Vec<String> = self.cluster.iter().map(|(id, _)| id.to_string()).collect();
             return Err(format!("--id {} is not among the nodes of --cluster: {}", self.id, ids.join(", ")));
         }

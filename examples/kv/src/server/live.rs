@@ -44,8 +44,8 @@ impl Live {
 
     fn reload(&mut self) -> Result<(), String> {
         let parsed = config::parse(std::env::args_os().collect()).map_err(|error| error.to_string())?;
-        let Cli { command: Command::Serve(new), .. } = parsed else {
-            return Err("the command isn't `serve` any more".to_owned());
+        let Cli { command: Command::Start(new) | Command::Serve { options: new, .. }, .. } = parsed else {
+            return Err("the command isn't `start` any more".to_owned());
         };
         new.validate()?;
         // The advertised URLs and the open connections would contradict the new setting.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
-use raft_host::{Host, HostBuilder, StartError};
+use raft_host::{Host, Settings, StartError};
 use raft_kv::machine::Replica;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, oneshot};
@@ -23,14 +23,14 @@ const WAITING: &str = "this node can't use its files, and waits for its repair; 
 
 /// Starts the node. During a repair, responds to HTTP requests with 503, and closes etcd's connections.
 pub(super) async fn start(
-    builder: HostBuilder<Replica>,
+    mut node: Settings,
     (http, etcd): (&TcpListener, Option<&TcpListener>),
     tls: Option<TlsAcceptor>,
     pool: Arc<Pool>,
 ) -> Result<Host<Replica>, StartError> {
     let waits = Arc::new(Notify::new());
     let notifier = waits.clone();
-    let builder = builder.on_repair_wait(move |_| notifier.notify_one());
+    node.on_repair_wait(move |_| notifier.notify_one());
     let (started, has_started) = oneshot::channel::<()>();
     let refuse = async {
         waits.notified().await;
@@ -47,7 +47,7 @@ pub(super) async fn start(
         pending().await
     };
     let result = tokio::select! {
-        result = builder.start(Replica::default()) => result,
+        result = node.start(Replica::default()) => result,
         never = refuse => never,
     };
     drop(started);

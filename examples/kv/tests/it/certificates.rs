@@ -125,7 +125,7 @@ impl Files {
 /// A note about a file that openssl can't read.
 const MARKED: &str = "the file begins with a byte order mark";
 
-/// Runs `serve` with the node's options, and expects it to end. Returns whether it succeeded, and its output.
+/// Runs `start` with the node's options, and expects it to end. Returns whether it succeeded, and its output.
 fn serve(node: &Node, more: &[&str]) -> (bool, String) {
     let output = program().args(&node.arguments).args(more).stdin(Stdio::null()).output().unwrap();
     let text = [output.stdout, output.stderr].concat();

@@ -147,7 +147,7 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
     signal("KILL", nodes[2].2);
     let line = command.wait_for_line("node 3 was killed by signal 9");
     assert!(line.contains("2 of 3 are left"), "{line}");
-    command.wait_for_line("raft-kv serve --id 3");
+    command.wait_for_line("raft-kv start --id 3");
     let patient = [("x-raft-timeout-ms", "30000")];
     assert_eq!(request(nodes[1].1, "PUT", "/kv/k2", &patient, b"v2").unwrap().status, 204);
 

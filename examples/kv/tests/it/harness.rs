@@ -10,7 +10,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use raft_live::launcher::{Process, serve};
+use raft_live::launcher::{Process, bootstrap, start};
 use tempfile::TempDir;
 
 use crate::proxy::Network;
@@ -178,7 +178,7 @@ pub(crate) struct Node {
 
 impl Node {
     fn new(id: u64, http: SocketAddr, raft: SocketAddr, all: &[String], root: &Path, flags: &[&str]) -> Node {
-        let (mut arguments, dir) = (serve(id, http, raft, all), root.join(format!("node-{id}")));
+        let (mut arguments, dir) = (start(id, http, raft, all), root.join(format!("node-{id}")));
         arguments.extend(["--data-dir".to_owned(), dir.display().to_string()]);
         if !flags.contains(&"--tick-ms") {
             // Idle servers spend their time on ticks, so the default timeout has few of them.
@@ -203,6 +203,16 @@ impl Node {
         self.arguments.push(name.to_string());
     }
 
+    /// Deletes the data directory, which must not be in use.
+    pub(crate) fn wipe(&self) {
+        std::fs::remove_dir_all(&self.dir).unwrap();
+    }
+
+    /// Uses the deprecated command, which bootstraps an empty directory, after the next start.
+    pub(crate) fn use_serve(&mut self) {
+        self.arguments[0] = "serve".to_owned();
+    }
+
     /// Uses another data directory after the next start.
     pub(crate) fn use_dir(&mut self, dir: &Path) {
         self.set_argument("--data-dir", &dir.display().to_string());
@@ -223,6 +233,7 @@ impl Node {
     /// Gives the server a disk of this size in memory, which holds a file of 16 MiB. Both are gone when the
     /// server ends.
     pub(crate) fn limit_disk(&mut self, mib: u32) {
+        self.use_serve();
         let disk = self.dir.parent().unwrap().display();
         let mount = format!("mount -t tmpfs -o size={mib}m none {disk}");
         self.run_before(
@@ -370,7 +381,10 @@ impl Cluster {
         let mut node = |&(id, http, raft): &(u64, SocketAddr, SocketAddr)| {
             let members: Vec<String> =
                 places.iter().map(|(to, _, addr)| format!("{to}/{}", route(id, *to, *addr))).collect();
-            Node::new(id, http, raft, &members, dir.path(), flags)
+            let node = Node::new(id, http, raft, &members, dir.path(), flags);
+            let name = flags.windows(2).find(|two| two[0] == "--cluster-id").map_or("raft-kv", |two| two[1]);
+            bootstrap(program(), id, &members, name, &node.dir).unwrap();
+            node
         };
         let nodes = places.iter().map(&mut node).collect();
         let flags = flags.iter().map(|flag| (*flag).to_string()).collect();
@@ -405,13 +419,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts another node with `--join`, without adding it to the cluster. Returns its position in `nodes`.
+    /// Starts another node, without adding it to the cluster. Returns its position in `nodes`.
     pub(crate) fn join(&mut self, id: u64) -> usize {
         let (http, raft) = (free_addr(), free_addr());
         let known = self.nodes.iter().map(|node| format!("{}/{}", node.id, node.raft));
         let members: Vec<String> = known.chain([format!("{id}/{raft}")]).collect();
-        let mut flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        flags.push("--join");
+        let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         self.nodes.push(Node::new(id, http, raft, &members, self.dir.path(), &flags));
         let place = self.nodes.len() - 1;
         self.nodes[place].start();

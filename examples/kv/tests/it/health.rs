@@ -56,8 +56,7 @@ fn every_node_names_the_way_out_after_two_of_three_disks_are_lost() {
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     expect(&cluster.nodes[0], "health", 4, "no leader is known");
     for node in &mut cluster.nodes[1..] {
-        std::fs::remove_dir_all(&node.dir).unwrap();
-        node.add_flag("--join");
+        node.wipe();
         node.start();
     }
     expect(&cluster.nodes[0], "health", 4, "too many voters have lost their data (node 2, 3)");
@@ -86,4 +85,37 @@ fn an_upgrade_is_held_until_it_is_confirmed() {
     expect(node, "status", 0, "until `raft-kv upgrade confirm`");
     expect(node, "upgrade confirm", 0, "confirmed");
     wait_until("the hold ends", || node.status().is_some_and(|status| status["upgrade_held"] == false));
+}
+
+#[test]
+fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
+    let bootstrap = |node: &Node, code, words| {
+        let output = program().arg("bootstrap").args(&node.arguments[1..]).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && text.contains(words), "{text}");
+    };
+    let mut cluster = Cluster::new(3, &[]);
+    cluster.nodes.iter().for_each(Node::wipe);
+    cluster.start_all();
+    for node in &mut cluster.nodes {
+        expect(node, "health", 4, "stop the node and bootstrap it");
+        bootstrap(node, 2, "must be stopped");
+        node.stop();
+        bootstrap(node, 0, "raft-kv start");
+        bootstrap(node, 2, "already");
+        node.start();
+    }
+    cluster.leader();
+    cluster.nodes[0].write("/kv/k", "kept");
+    expect(&cluster.nodes[0], "health --cluster", 0, "survives 1 more failure");
+    wait_until("the identity", || cluster.nodes[1].status().is_some_and(|it| it["cluster_uid"].is_string()));
+
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    node.wipe();
+    bootstrap(node, 2, "already");
+    // The first node of a cluster that has grown lists only itself.
+    node.set_argument("--cluster", &format!("1/{}", node.raft));
+    node.start();
+    expect(node, "get k", 0, "kept");
 }

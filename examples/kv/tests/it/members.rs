@@ -234,11 +234,6 @@ fn a_joined_node_that_lost_its_disk_is_restored_and_can_be_added_again() {
     wipe_and_add_again(&mut cluster, victim);
 }
 
-/// Deletes a node's data directory, which must not be in use.
-fn wipe(node: &Node) {
-    std::fs::remove_dir_all(&node.dir).unwrap();
-}
-
 /// Waits until the node has all data again.
 fn wait_restored(node: &mut Node, key: &str) {
     wait_until("the node has full standing again", || {
@@ -256,7 +251,7 @@ fn wipe_and_add_again(cluster: &mut Cluster, victim: usize) {
         .unwrap();
     cluster.wait_applied(last);
     cluster.nodes[victim].kill();
-    wipe(&cluster.nodes[victim]);
+    cluster.nodes[victim].wipe();
     cluster.nodes[victim].start();
     // `/status` shows the loss only until the leader has sent the data again.
     let lost = wait_for("the loss is logged", || {
@@ -268,7 +263,7 @@ fn wipe_and_add_again(cluster: &mut Cluster, victim: usize) {
 
     // Only the other two have the data. One of them can't be elected with the help of the wiped node.
     cluster.nodes.iter_mut().for_each(Node::kill);
-    wipe(&cluster.nodes[victim]);
+    cluster.nodes[victim].wipe();
     cluster.nodes[victim].start();
     let campaigns = |node: &Node| node.log().iter().filter(|line| line["role"] == "pre-candidate").count();
     let before = campaigns(&cluster.nodes[leader]);
@@ -283,7 +278,7 @@ fn wipe_and_add_again(cluster: &mut Cluster, victim: usize) {
     let by = if cluster.leader() == victim { other } else { cluster.leader() };
     remove(&cluster.nodes[by], id);
     cluster.nodes[victim].kill();
-    wipe(&cluster.nodes[victim]);
+    cluster.nodes[victim].wipe();
     cluster.nodes[victim].start();
     add(&cluster.nodes[by], &cluster.nodes[victim], "voter");
     wait_members(&cluster.nodes[victim], &[1, 2, 3], &[]);

@@ -1,5 +1,5 @@
-//! Runs servers with the arguments in `deploy/kubernetes.yaml`. Each pod has a loopback address in place of
-//! its host name, and a directory in place of its volume.
+//! Runs servers with the arguments in the manifests in `deploy`. Each pod has a loopback address in place
+//! of its host name, and a directory in place of its volume.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -21,8 +21,8 @@ impl StatefulSet {
         command
     }
 
-    fn start(&self, id: usize) -> Child {
-        let (_, rest) = include_str!("../../deploy/kubernetes.yaml").split_once(" args:\n").unwrap();
+    fn start(&self, manifest: &str, id: usize) -> Child {
+        let (_, rest) = manifest.split_once(" args:\n").unwrap();
         let lines = rest.lines().map(str::trim).filter(|line| !line.starts_with('#'));
         let arguments = lines.map_while(|line| line.strip_prefix("- ")).map(|argument| {
             argument
@@ -41,7 +41,7 @@ impl StatefulSet {
 
     fn scale(&mut self, replicas: usize) {
         while self.pods.len() < replicas {
-            self.pods.push(self.start(self.pods.len() + 1));
+            self.pods.push(self.start(include_str!("../../deploy/kubernetes.yaml"), self.pods.len() + 1));
         }
         for mut pod in self.pods.drain(replicas..) {
             let _ = pod.kill().and_then(|()| pod.wait());
@@ -75,6 +75,9 @@ fn the_stateful_set_scales_from_three_to_five_and_back() {
     assert!(issued.status.success(), "{issued:?}");
     fs::write(set.dir.path().join("tokens"), "admin 0123456789abcdef").unwrap();
     fs::write(set.dir.path().join("my-token"), "0123456789abcdef").unwrap();
+    for id in 1..=3 {
+        assert!(set.start(include_str!("../../deploy/bootstrap.yaml"), id).wait().unwrap().success());
+    }
     set.scale(3);
     set.exec(1, "put greeting hello --json", &["\"index\""]);
 

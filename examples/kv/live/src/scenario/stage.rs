@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::checks;
 use super::logs::{Event, LogFile, Logs, Mark};
 use super::report::{Failure, Report, phrase};
-use crate::launcher::{Process, serve};
+use crate::launcher::{Process, bootstrap, start};
 use raft_kv_client::client::{Answer, Ask, Client};
 use raft_kv_client::this_program;
 
@@ -81,12 +81,17 @@ impl Stage {
         let program = this_program().map_err(Failure::trouble)?;
         let members: Vec<String> =
             self.servers.iter().map(|server| format!("{}/{}", server.id, server.raft.addr)).collect();
+        // The first call bootstraps all of them.
+        for Server { id, dir, .. } in self.servers.iter().filter(|server| !server.dir.exists()) {
+            let done = bootstrap(Command::new(&program), *id, &members, "scenario", dir);
+            done.map_err(|exit| Failure::trouble(exit.message()))?;
+        }
         let setup = self.setup;
         let mark = self.logs.mark();
         for server in self.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
             let mut command = Command::new(&program);
             command
-                .args(serve(server.id, server.http.addr, server.raft.addr, &members))
+                .args(start(server.id, server.http.addr, server.raft.addr, &members))
                 .args(["--cluster-id", "scenario", "--log-level", "trace"])
                 .args(["--tick-ms", &setup.tick_ms.to_string()])
                 .args(["--election-ticks", &setup.election_ticks.to_string()])

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Fault, PATIENCE, etcd};
-use crate::launcher::serve;
+use crate::launcher::{bootstrap, start};
 use crate::machines::{Condition, Damage, Machines, files, ip};
 
 const HTTP: u16 = 8000;
@@ -72,6 +72,10 @@ impl Servers {
     /// # Errors
     /// Returns an error if a server can't be started.
     pub(super) async fn start(&mut self) -> Result<(), Exit> {
+        for id in 1..=self.count() {
+            let program = Command::new(this_program().map_err(Exit::failed)?);
+            bootstrap(program, id, &self.members(), "torture", &self.machines.data(id))?;
+        }
         (1..=self.count()).try_for_each(|id| self.launch(id, &[]))?;
         self.recovered().await.map(drop)
     }
@@ -103,14 +107,17 @@ impl Servers {
         self.machines.log(id)
     }
 
+    fn members(&self) -> Vec<String> {
+        (1..=self.count()).map(|id| format!("{id}/{}:{RAFT}", ip(id))).collect()
+    }
+
     fn launch(&mut self, id: u64, flags: &[&str]) -> Result<(), Exit> {
         self.starts.fetch_add(1, Ordering::SeqCst);
         let program = this_program().map_err(Exit::failed)?;
-        let members: Vec<String> = (1..=self.count()).map(|id| format!("{id}/{}:{RAFT}", ip(id))).collect();
         let credential = |name: &str| self.credentials.join(name);
         let mut command = Command::new(program);
         command
-            .args(serve(id, format!("{}:{HTTP}", ip(id)), format!("{}:{RAFT}", ip(id)), &members))
+            .args(start(id, format!("{}:{HTTP}", ip(id)), format!("{}:{RAFT}", ip(id)), &self.members()))
             .args(["--https", "--cluster-id", "torture"])
             .args([OsStr::new("--raft-ca"), credential(CA).as_os_str()])
             .args([OsStr::new("--raft-cert"), credential(&format!("node-{id}.pem")).as_os_str()])
@@ -174,14 +181,14 @@ impl Servers {
             }
             Fault::LoseDisk => {
                 self.machines.wipe(id)?;
-                self.launch(id, &["--join"])?;
+                self.launch(id, &[])?;
                 format!("node {id} lost its disk")
             }
             Fault::Replace => {
                 let other = id % self.count() + 1;
                 self.remove(id, other).await?;
                 self.machines.wipe(id)?;
-                self.launch(id, &["--join"])?;
+                self.launch(id, &[])?;
                 let body = json!({ "id": id, "role": "voter", "raft_addr": format!("{}:{RAFT}", ip(id)) });
                 self.administer(other, Method::POST, "/members", &body).await?;
                 format!("node {id} was removed, and added again without data")

@@ -45,7 +45,7 @@ impl Adding {
             } else {
                 "Nothing was changed"
             };
-            let advice = "Start the node with `raft-kv serve --join`, then repeat the command";
+            let advice = "Start the node with `raft-kv start`, then repeat the command";
             return Err(Exit::Unavailable(format!("{why}. {left}. {advice}")));
         }
         match &self.news {

@@ -115,12 +115,12 @@ pub(in crate::server) struct Service {
 }
 
 impl Service {
-    /// Creates the service. `here` must not forward, and `threads` is the number of processors.
-    pub(in crate::server) fn new(settings: Settings, here: Host<Replica>, threads: usize) -> Arc<Service> {
+    /// Creates the service. `threads` is the number of processors.
+    pub(in crate::server) fn new(settings: Settings, node: Host<Replica>, threads: usize) -> Arc<Service> {
         let peers =
             Peers { own: settings.id, credentials: settings.credentials.clone(), https: settings.https };
         Arc::new(Service {
-            node: here.clone().with_forwarding(),
+            here: node.clone().without_forwarding(),
             responses: Memory::new(settings.max_response_memory),
             events: Memory::new(settings.max_response_memory),
             readers: Arc::new(Semaphore::new(threads)),
@@ -135,7 +135,7 @@ impl Service {
             settings,
             peers,
             requests: Budget::default(),
-            here,
+            node,
         })
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_etcd::Keys;
-use raft_host::{Host, Options};
+use raft_host::Settings;
 use raft_kv::backup;
 use raft_kv::command::{ClientId, Command, Operation, Session};
 use raft_kv::machine::{Machine, Outcome};
@@ -76,9 +76,9 @@ async fn data_directories_of_each_format_can_be_opened() {
             let entry = entry.unwrap();
             fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
         }
-        let tick = Duration::from_millis(10);
-        let options = Options { cluster: "raft-kv".to_owned(), tick, ..Options::new(1, dir.path()) };
-        let node = Host::start(options.listen("127.0.0.1:0"), Machine::new()).await.unwrap();
+        let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
+        (settings.cluster, settings.tick) = ("raft-kv".to_owned(), Duration::from_millis(10));
+        let node = settings.start(Machine::new()).await.unwrap();
         node.leader_other_than(None).await;
 
         // The second write of the client is recognised, so the value isn't compared again.

@@ -9,7 +9,7 @@ use raft_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse, RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use raft_host::{Host, Options};
+use raft_host::Settings;
 use raft_kv_store::machine::Machine;
 
 use super::{Capped, MIB, fill, list, retry, write};
@@ -38,9 +38,10 @@ fn with_leases(count: i64) -> Machine {
 /// Starts the server with this state.
 fn seed(servers: &mut Capped, machine: Machine) {
     let (tick, dir) = (Duration::from_millis(10), &servers.cluster.nodes[0].dir);
-    let options = Options { cluster: "raft-kv".to_owned(), tick, snapshot_every: 1, ..Options::new(1, dir) };
+    let mut settings = Settings::new(1, dir, [(1, servers.cluster.nodes[0].raft.to_string())]);
+    (settings.cluster, settings.tick, settings.snapshot_every) = ("raft-kv".to_owned(), tick, 1);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let node = Host::start(options.listen("127.0.0.1:0"), machine).await.unwrap();
+        let node = settings.start(machine).await.unwrap();
         while node.status().await.unwrap().snapshot == 0 {
             tokio::time::sleep(tick).await;
         }

@@ -3,13 +3,15 @@
 use super::{connection_error, post};
 use crate::harness::{Cluster, Node, wait_for, wait_until};
 
-/// The operator forgot `--join`, so node 4 has begun a cluster of its own.
+/// The operator used `serve` without `--join`, so node 4 has begun a cluster of its own.
 #[test]
 fn a_node_with_the_data_of_another_cluster_is_refused() {
     let mut cluster = Cluster::start(3, &[]);
     let mut other = Cluster::new(4, &[]);
     let addr = other.nodes[3].raft;
     other.nodes[3].set_argument("--cluster", &format!("4/{addr}"));
+    other.nodes[3].wipe();
+    other.nodes[3].use_serve();
     other.nodes[3].start();
     wait_until("node 4 leads its own cluster", || {
         other.nodes[3].put("/kv/own", "v").is_ok_and(|response| response.status == 204)
@@ -35,6 +37,7 @@ fn a_node_that_runs_twice_is_refused() {
     cluster.wait_applied(last);
     cluster.nodes[original].stop();
     let mut copy = Cluster::new(3, &[]);
+    copy.nodes[original].wipe();
     std::fs::create_dir_all(&copy.nodes[original].dir).unwrap();
     for file in std::fs::read_dir(&cluster.nodes[original].dir).unwrap() {
         let file = file.unwrap();
@@ -70,7 +73,8 @@ fn a_second_machine_is_added_under_an_id_only_in_place_of_the_first() {
             &serde_json::json!({ "id": id, "raft_addr": addr, "role": "voter" }),
         )
     };
-    let mut others = Cluster::new(3, &["--join", "--election-ticks", "25"]);
+    let mut others = Cluster::new(3, &["--election-ticks", "25"]);
+    others.nodes.iter().for_each(Node::wipe);
     for place in [leader, follower] {
         let (second, first) = (&mut others.nodes[place], &cluster.nodes[place]);
         let addr = second.raft.to_string();
