@@ -47,13 +47,17 @@ impl<M: Machine> Host<M> {
         })
     }
 
-    /// Adds the reason why a peer refuses a node without a leader. To the driver, that peer is only silent.
+    /// Adds a refused connection to the reasons for having no leader. To the driver, that peer is silent.
     fn with_refusal(&self, mut health: NodeHealth) -> NodeHealth {
         let kinds = [ProblemKind::NoLeader, ProblemKind::Bootstrapping];
         if let Some(problem) = health.problems.iter_mut().find(|it| kinds.contains(&it.kind)) {
             let prefix = Refusal::ByPeer(String::new()).to_string();
             let refusal = self.node.transport.links().into_iter().find_map(|link| {
-                Some(format!("; node {} refuses it: {}", link.id, link.error?.strip_prefix(&prefix)?))
+                let error = link.error?;
+                if error == Refusal::RolledBack(NodeId::new(link.id)?).to_string() {
+                    return Some(format!("; {error}. If most nodes do, stop all nodes, and upgrade them"));
+                }
+                Some(format!("; node {} refuses it: {}", link.id, error.strip_prefix(&prefix)?))
             });
             problem.detail.extend(refusal);
         }

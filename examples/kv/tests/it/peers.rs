@@ -1,7 +1,7 @@
 //! Checks that a server rejects connections and messages that don't come from its peers.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use crate::harness::{Cluster, LONG, free_addr, program, wait_until};
@@ -200,4 +200,21 @@ fn idle_clients_do_not_keep_the_other_nodes_out() {
     });
     drop(clients);
     assert_eq!(cluster.nodes[leader].put("/kv/k", "v").unwrap().status, 204);
+}
+
+#[test]
+fn a_node_whose_peers_were_rolled_back_too_late_names_the_way_out() {
+    let mut cluster = Cluster::start(2, &[]);
+    wait_until("the version", || cluster.nodes[0].status().is_some_and(|it| it["cluster_uid"].is_string()));
+    cluster.nodes[1].kill();
+    let earlier = TcpListener::bind(cluster.nodes[1].raft).unwrap();
+    let welcome = br#"{"Accepted": {"cluster": "raft-kv", "id": 2, "directory": 1, "process": 1, "addr": "",
+        "service_addr": "", "commands": 1, "relays": true}}"#;
+    std::thread::spawn(move || {
+        for mut stream in earlier.incoming().flatten() {
+            let _ = stream.write_all(&frame(&[b"rafthost", &2_u16.to_be_bytes()[..], welcome].concat()));
+            let _ = stream.read_to_end(&mut Vec::new());
+        }
+    });
+    wait_until("the advice", || cluster.nodes[0].get("/health").unwrap().text().contains("stop all nodes"));
 }
