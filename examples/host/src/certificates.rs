@@ -25,17 +25,20 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
 };
 
-use crate::files::{TlsFiles, read_certificates, read_text};
+use crate::files::{TlsFiles, read_certificates, read_private_key};
+use issuer::Issuer;
+
+const UNSUPPORTED: &str = "the key isn't one of P-256, P-384, Ed25519 or RSA with 2,048 bits or more, or must \
+    be converted: `openssl pkey -in FILE -out NEW-FILE`";
 
 /// A CA in a directory, as `ca.pem` and `ca-key.pem`. **Keep the key secret**: it can admit nodes.
 #[derive(Debug)]
 pub struct Authority {
     dir: PathBuf,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer,
 }
 
 impl Authority {
@@ -52,11 +55,11 @@ impl Authority {
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
             params.distinguished_name.push(DnType::CommonName, name);
-            create(&files, |key| params.self_signed(key))?;
+            create(&files, |key| params.self_signed(key).map(|cert| cert.pem()))?;
         }
-        let key = KeyPair::from_pem(&read_text(&files.key)?).map_err(at(&files.key))?;
-        let chain = read_certificates(&files.cert)?;
-        let issuer = issuer::issuer(chain.first().map_or(&[], |cert| cert), key).map_err(at(&files.cert))?;
+        let key =
+            KeyPair::try_from(&read_private_key(&files.key)?).map_err(|_| at(&files.key)(UNSUPPORTED))?;
+        let issuer = Issuer::new(read_certificates(&files.cert)?, key).map_err(at(&files.cert))?;
         Ok(Authority { dir: dir.to_owned(), issuer })
     }
 
@@ -84,14 +87,14 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        create(&files, |key| params.signed_by(key, &self.issuer)).map(|()| files)
+        create(&files, |key| self.issuer.sign(&params, key)).map(|()| files)
     }
 }
 
 /// Writes a new key, and the certificate that `sign` returns for it.
-fn create(
+fn create<E: Display>(
     files: &TlsFiles,
-    sign: impl FnOnce(&KeyPair) -> Result<rcgen::Certificate, rcgen::Error>,
+    sign: impl FnOnce(&KeyPair) -> Result<String, E>,
 ) -> Result<(), String> {
     if let Some(path) = [&files.key, &files.cert].into_iter().find(|path| path.exists()) {
         return Err(at(path)("the file exists; delete the certificate and its key to issue new ones"));
@@ -102,7 +105,7 @@ fn create(
     options.write(true).create_new(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    for (path, pem) in [(&files.key, key.serialize_pem()), (&files.cert, cert.pem())] {
+    for (path, pem) in [(&files.key, key.serialize_pem()), (&files.cert, cert)] {
         options.open(path).and_then(|mut file| file.write_all(pem.as_bytes())).map_err(at(path))?;
     }
     Ok(())

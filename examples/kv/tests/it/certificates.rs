@@ -75,6 +75,23 @@ fn any_authority_signs_new_nodes() {
     }
 }
 
+#[test]
+fn the_key_chooses_its_authority_whose_name_may_repeat_attributes() {
+    let (old, dir, key) = (Files::new(), tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::OrganizationalUnitName, "one unit");
+    params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 11]), "another unit");
+    let (old, new) = (fs::read_to_string(old.path("ca")).unwrap(), params.self_signed(&key).unwrap().pem());
+    fs::write(dir.path().join("ca-key.pem"), format!("{new}{}", key.serialize_pem())).unwrap();
+    fs::write(dir.path().join("ca.pem"), &old).unwrap();
+    assert!(!program().arg("certificates").arg(dir.path()).arg("1").output().unwrap().status.success());
+    fs::write(dir.path().join("ca.pem"), old + &new).unwrap();
+    certify(dir.path());
+    assert_eq!(raft_host::TlsFiles::of_node(dir.path(), 1).check("node-1.raft"), Ok(()));
+    assert_eq!(verify(dir.path(), &[]).unwrap_or_default(), "");
+}
+
 /// The options of a server with a certificate from an authority of its own.
 struct Files {
     dir: TempDir,
