@@ -103,8 +103,8 @@ fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
         node.stop();
         bootstrap(node, 0, "raft-kv start");
         bootstrap(node, 2, "already");
-        node.start();
     }
+    cluster.start_all();
     cluster.leader();
     cluster.nodes[0].write("/kv/k", "kept");
     expect(&cluster.nodes[0], "health --cluster", 0, "survives 1 more failure");

@@ -78,6 +78,7 @@ async fn data_directories_of_each_format_can_be_opened() {
         }
         let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
         (settings.cluster, settings.tick) = ("raft-kv".to_owned(), Duration::from_millis(10));
+        settings.log = slog::Logger::root(slog::Discard, slog::o!());
         let node = settings.start(Machine::new()).await.unwrap();
         node.leader_other_than(None).await;
 
