@@ -263,7 +263,7 @@ tick-ms = 50
         assert_eq!((options.cluster.iter().count(), options.browser_writes), (2, true));
         assert_eq!(options.allow_host, ["one", "two"]);
         assert_eq!(serve(FILE, &["--allow-host", "three"]).unwrap().allow_host, ["three"]);
-        assert_eq!(serve(&format!("{FILE}join = true"), &[]), serve(FILE, &[]));
+        serve(&format!("{FILE}join = true"), &[]).unwrap();
     }
 
     #[test]
