@@ -174,7 +174,7 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
     service.check();
     // Until node 3 has caught up, its answers decide nothing.
     let start = Instant::now();
-    while !service.nodes.get_mut(&3).unwrap().ask("status").contains(r#"standing: "full""#) {
+    while !service.nodes.get_mut(&3).unwrap().ask("status").contains("standing full") {
         assert!(start.elapsed() < LIMIT, "node 3 doesn't catch up");
     }
     for id in [2, 3, 1] {
