@@ -152,8 +152,9 @@ pub(super) async fn two_of_three(play: &Play) -> Result<(), Failure> {
 
 /// Plays `election-3`.
 pub(super) async fn heartbeats(play: &Play) -> Result<(), Failure> {
-    // Long timeouts make sure that the heartbeats prevent campaigns, and not just lucky scheduling.
-    let setup = Setup { tick_ms: 30, election_ticks: 40, pre_vote: true };
+    // Long timeouts make sure that the heartbeats prevent campaigns, and not just lucky scheduling. With
+    // pre-votes, the followers would replace a crashed leader before their timeout.
+    let setup = Setup { tick_ms: 30, election_ticks: 40, pre_vote: false };
     let mut stage = play.stage("heartbeats keep followers from campaigning", setup)?;
 
     stage.report.step("Three nodes start.");

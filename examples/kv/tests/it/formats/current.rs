@@ -87,8 +87,7 @@ async fn data_directories_of_each_format_can_be_opened() {
         let (expected, new) = (Some("100".into()), Some("120".into()));
         let operation = Operation::CompareAndSet { key: "account".into(), expected, new };
         let again = Command { session: Some(session), operation }.encode().unwrap();
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-        let outcome = node.write_by(deadline, node.next_write(), again).await.unwrap().output;
+        let outcome = node.write(again).await.unwrap();
         assert_eq!(outcome, Outcome::Swapped);
 
         node.read_stale(|machine| check(machine, &kept));
