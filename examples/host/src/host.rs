@@ -23,6 +23,7 @@ mod administration;
 mod backups;
 mod calls;
 mod damage;
+mod disputes;
 mod groups;
 mod joining;
 mod operators;

@@ -32,7 +32,8 @@ struct Mistake {
 }
 
 /// Other commands that send no requests to running servers.
-const LOCAL: [&str; 7] = ["cluster", "recover", "certificates", "scenario", "torture", "lab", "completions"];
+const LOCAL: [&str; 8] =
+    ["cluster", "recover", "withdraw-copy", "certificates", "scenario", "torture", "lab", "completions"];
 
 /// Returns the complete definition of the command line.
 pub(crate) fn command() -> clap::Command {

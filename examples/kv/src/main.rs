@@ -76,6 +76,7 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::Import(options) => moving::import::run(&options),
         Command::Export(options) => moving::export::run(&options),
         Command::Recover(options) => recover::run(&options),
+        Command::WithdrawCopy { data_dir } => recover::withdraw_copy(&data_dir),
         Command::Member(command) => admin::member(&command),
         Command::Transfer(options) => admin::transfer(&options),
         Command::Upgrade { step, server } => admin::upgrade(&server, &step),

@@ -95,6 +95,12 @@ pub(crate) enum Command {
     Export(ExportOptions),
     /// Bootstrap a new cluster from the surviving nodes after the permanent loss of a majority.
     Recover(RecoverOptions),
+    /// Withdraw a mistaken --restored-copy from a stopped node. On a real copy, this can lose writes.
+    WithdrawCopy {
+        /// Data directory of the node.
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
     /// Add, remove or list members of a running cluster.
     #[command(subcommand)]
     Member(MemberCommand),

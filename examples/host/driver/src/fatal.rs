@@ -3,7 +3,7 @@
 use std::fmt;
 
 use raft_core::AckError;
-use raft_proto::Index;
+use raft_proto::{Index, NodeId};
 
 const KEEP_FILES: &str = "keep its files, which may be the last copy of some data, and start the node as one \
                           that joins, with an empty directory";
@@ -54,13 +54,19 @@ pub enum Fatal {
         /// This program's version.
         known: u32,
     },
+    /// This node has bootstrapped a cluster, although it is a member of another. It must not start again with
+    /// this data.
+    SecondCluster {
+        /// The members of the other cluster that have tried to connect.
+        claimed_by: Vec<NodeId>,
+    },
 }
 
 impl Fatal {
     /// Returns whether this node's data differs from its cluster's, and needs a
     /// [quarantine](crate::disk::Quarantine).
     pub fn is_divergence(&self) -> bool {
-        matches!(self, Fatal::Diverged { .. } | Fatal::DigestMismatch { .. })
+        matches!(self, Fatal::Diverged { .. } | Fatal::DigestMismatch { .. } | Fatal::SecondCluster { .. })
     }
 
     /// Returns a function that describes an error of the state machine during an operation.
@@ -76,6 +82,13 @@ impl fmt::Display for Fatal {
                 f,
                 "the cluster uses version {used} of the commands, and this program knows only version \
                  {known}: upgrade this node, then start it again"
+            ),
+            Fatal::SecondCluster { claimed_by } => write!(
+                f,
+                "this node has bootstrapped a second cluster: another cluster (node {}) claims it as its member, \
+                 as after a lost disk; {KEEP_FILES}. If the other cluster is obsolete, stop its nodes and delete \
+                 the file DIVERGED instead",
+                claimed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
             ),
             Fatal::Ack(error) => error.fmt(f),
             Fatal::Damaged { reason } => write!(f, "this node needs a repair: {reason}"),

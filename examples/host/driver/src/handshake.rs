@@ -1,9 +1,11 @@
 //! Decides whether a node that connects belongs to this cluster, and is who it says.
 
+mod claims;
 mod identity;
 mod known;
 mod refusal;
 
+pub use claims::Claims;
 pub use identity::Identity;
 pub use known::Known;
 pub use refusal::{Refusal, VERSION};

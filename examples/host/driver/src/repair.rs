@@ -18,6 +18,7 @@
 //! 3. Pass it ticks, and the messages of the peers that it [admits](Repair::admits). Ask them for their
 //!    [lists of groups](Repair::on_groups).
 //! 4. After its [`verdict`](Repair::verdict), [set the files aside](crate::disk::Unusable::set_aside).
+//!    If a [round](Repair::tick) ends before that, try the start again, because the fault may have passed.
 //! 5. Start the node with new state machines, as the manifest says.
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ pub(super) fn identity(
         service_addr: settings.service_addr.clone(),
         commands,
         silence_ms: 0,
+        uptime_ms: 0,
         relays: true,
         protocol: PROTOCOL,
     })

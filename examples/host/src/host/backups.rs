@@ -128,6 +128,9 @@ impl<M: Machine> Host<M> {
         let (group, (answer, answered)) = (self.group.id, oneshot::channel());
         self.confirm(consistency).await.map_err(|error| match self.group.machine.failure() {
             Some(failure) => BackupError::of(group)(failure),
+            None if consistency == Consistency::Stale => {
+                BackupError::of(group)("this node doesn't have the data yet")
+            }
             None => BackupError::of(group)(error),
         })?;
         let (pool, shared) = (self.node.pool.clone(), self.group.clone());

@@ -15,7 +15,8 @@ pub enum Consistency {
     /// The same, without asking the other nodes, as long as the leader's lease lasts. Relies on clocks that
     /// run at nearly the same rate: see [`ReadMode::Lease`](crate::ReadMode::Lease).
     Lease,
-    /// The read returns what this node has applied, which may be old.
+    /// The read returns what this node has applied, which may be old. A node that has started empty first
+    /// waits until it has caught up, and fails with `NoLeader` or `TimedOut` at the deadline.
     Stale,
 }
 
@@ -26,6 +27,7 @@ pub struct ReadOptions {
     pub(super) consistency: Consistency,
     pub(super) deadline: Option<Instant>,
     pub(super) fail_fast: bool,
+    pub(super) allow_incomplete: bool,
 }
 
 impl ReadOptions {
@@ -43,6 +45,12 @@ impl ReadOptions {
     /// Doesn't retry on a node that [is removed](crate::Host::is_removed). Default false.
     pub fn fail_fast(self, fail_fast: bool) -> ReadOptions {
         ReadOptions { fail_fast, ..self }
+    }
+
+    /// Lets a stale read see the state of a node that doesn't have the data yet. Use this for monitoring, or
+    /// after [`confirm`](crate::Host::confirm). Default false.
+    pub fn allow_incomplete(self, allow_incomplete: bool) -> ReadOptions {
+        ReadOptions { allow_incomplete, ..self }
     }
 }
 

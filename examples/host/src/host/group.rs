@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use raft_core::RoleKind;
+use raft_core::{RoleKind, Standing};
 use raft_driver::driver::{Applier, Consent, Read, View, Write};
 use raft_driver::internal::neighbours::Versions;
 use raft_driver::repair::Manifest;
@@ -25,8 +25,8 @@ pub(super) struct Group<M: Machine> {
     pub(super) vouches: bool,
     /// The last known leader, and its term.
     pub(super) led_by: Option<(NodeId, Term)>,
-    /// The view that the handles know, and whether it is that of an established leader.
-    published: (View, bool),
+    /// The view that the handles know, whether it is that of an established leader, and the standing.
+    published: (View, bool, Standing),
     /// The index of a received snapshot that the state machine hasn't installed yet.
     pub(super) installing: Option<Index>,
     /// The requests of this turn. A follower forwards only the second kind of writes.
@@ -47,7 +47,7 @@ impl<M: Machine> Group<M> {
         let (writes, reads) = Default::default();
         Group {
             id,
-            published: (driver.view(), false),
+            published: (driver.view(), false, Standing::Blank),
             driver,
             shared,
             manifest,
@@ -113,11 +113,15 @@ impl<M: Machine> Group<M> {
         if let Some(founders) = self.driver.founders().filter(|_| is_first) {
             transport.add_founders(founders);
         }
-        let new = (self.driver.view(), self.driver.raft().has_applied_in_term());
+        let raft = self.driver.raft();
+        let new = (self.driver.view(), raft.has_applied_in_term(), raft.basic_status().standing);
         if std::mem::replace(&mut self.published, new) != new || members.is_some() {
             self.shared.published.send_modify(|now| {
                 now.set_view(new.0);
                 now.is_established = new.1;
+                if new.2 == Standing::Full {
+                    now.complete_at.get_or_insert(raft.commit_index());
+                }
                 if let Some(members) = members {
                     now.members = members;
                 }

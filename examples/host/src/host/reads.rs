@@ -84,7 +84,10 @@ impl<M: Machine> Host<M> {
         let mode = match options.consistency {
             Consistency::Linearizable => ReadMode::Quorum,
             Consistency::Lease => ReadMode::Lease,
-            Consistency::Stale => return self.group.machine.check_intact(),
+            Consistency::Stale if options.allow_incomplete || self.group.has_data() => {
+                return self.group.machine.check_intact();
+            }
+            Consistency::Stale => return Box::pin(self.confirm_data(options)).await,
         };
         let deadline = options.deadline.unwrap_or_else(|| self.deadline());
         let confirmed = loop {
@@ -101,6 +104,14 @@ impl<M: Machine> Host<M> {
             }
         };
         self.group.machine.check_intact().and(confirmed)
+    }
+
+    async fn confirm_data(&self, options: ReadOptions) -> Result<(), ReadError> {
+        let _ =
+            timeout_at(options.deadline.unwrap_or_else(|| self.deadline()), self.group.await_data()).await;
+        self.group.machine.check_intact()?;
+        let error = self.view().leader.map_or(ReadError::NoLeader, |_| ReadError::TimedOut);
+        self.group.has_data().then_some(()).ok_or(error)
     }
 
     async fn confirm_shared(&self, deadline: Instant) -> Result<(), ReadError> {
@@ -120,8 +131,8 @@ impl<M: Machine> Host<M> {
         self.group.progress.borrow().applied
     }
 
-    /// Reads the state that this node has applied, which may be old. Blocks while a batch is applied, and
-    /// can't report an error of `apply`, so prefer [`read`](Host::read) with [`Consistency::Stale`].
+    /// Reads the state that this node has applied, which may be old or still empty. Blocks while a batch is
+    /// applied, and can't report an error, so prefer [`read`](Host::read) with [`Consistency::Stale`].
     ///
     /// # Panics
     /// Panics if `apply` has panicked, because the state may include a part of a command.

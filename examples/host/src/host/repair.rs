@@ -1,5 +1,6 @@
 //! Carries out the [repair](raft_driver::repair) of a node before it starts.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,52 +22,65 @@ const MIN_TICK: Duration = Duration::from_millis(50);
 /// The time after which a node logs again why it waits.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-const RESTORED: &str = "the data directory is declared a restored copy (if it is the node's current one, remove \
-    the declaration and the file RESTORED in it)";
+const RESTORED: &str = "the data directory is declared a restored copy (if it is the node's current one, stop \
+    the node, remove the setting, and withdraw the declaration, which is the file RESTORED)";
 
 /// A node that is about to start.
 pub(super) struct Preparation<'a> {
-    pub(super) settings: &'a Settings,
-    pub(super) listener: &'a TcpListener,
+    settings: &'a Settings,
+    listener: &'a TcpListener,
     /// The latest version of commands that the state machine knows.
-    pub(super) commands: u32,
+    commands: u32,
+    /// Whether this start has set the files aside, which it does at most once.
+    is_repaired: bool,
+    reported: Option<(Wait, Instant)>,
 }
 
-impl Preparation<'_> {
-    /// Returns a data directory that the node can use, after a repair if `opened` is damaged or a copy.
-    pub(super) async fn usable(&self, opened: Result<Disk, StartError>) -> Result<Disk, StartError> {
-        let marks = Marks::of(&self.settings.data_dir);
-        let is_declared = self.settings.is_restored_copy
-            && self
-                .settings
-                .copy_label
-                .as_deref()
-                .is_none_or(|label| marks.manifest().restored() != Some(label));
-        let cause = match opened {
-            opened if is_declared || marks.is_restored() => {
-                drop(opened);
-                StartError::Options(RESTORED.to_owned())
-            }
-            opened if !self.settings.repairs() => return opened,
-            Err(error) => error,
-            Ok(disk) => match (marks.damage(), disk.verify_snapshots()) {
-                (None, Ok(())) => return Ok(disk),
-                (_, Err(error)) if !error.is_damage() => return Err(StartError::Disk(error)),
-                (_, Err(error)) => StartError::Disk(error),
-                (Some(reason), _) => StartError::Machine(reason),
-            },
-        };
-        self.repair(cause, is_declared, false).await
+impl<'a> Preparation<'a> {
+    pub(super) fn new(settings: &'a Settings, listener: &'a TcpListener, commands: u32) -> Self {
+        Preparation { settings, listener, commands, is_repaired: false, reported: None }
     }
 
-    /// Waits for a healthy majority, sets the files aside, and returns the new data directory. If the old one
-    /// `is_empty`, the cluster doesn't know its identity.
-    pub(super) async fn repair(
+    /// Returns the data directory if the node can use it, or else the cause for a repair.
+    ///
+    /// # Errors
+    /// Returns an error if a repair doesn't help.
+    pub(super) fn examine(
         &self,
-        cause: StartError,
-        is_declared: bool,
-        is_empty: bool,
-    ) -> Result<Disk, StartError> {
+        opened: Result<Disk, StartError>,
+    ) -> Result<Result<Disk, StartError>, StartError> {
+        if opened.as_ref().is_err_and(|error| !error.is_damage()) {
+            return opened.map(Ok);
+        }
+        let marks = Marks::of(&self.settings.data_dir);
+        if self.declares_copy(&marks) || marks.is_restored() {
+            return Ok(Err(StartError::Options(RESTORED.to_owned())));
+        }
+        if !self.settings.repairs() {
+            return opened.map(Ok);
+        }
+        if let Some(reason) = marks.damage() {
+            return Ok(Err(StartError::Machine(reason)));
+        }
+        match opened.and_then(|disk| disk.verify_snapshots().map(|()| disk).map_err(StartError::Disk)) {
+            Err(error) if !error.is_damage() => Err(error),
+            verified => Ok(verified),
+        }
+    }
+
+    fn declares_copy(&self, marks: &Marks) -> bool {
+        let is_new = |label: &str| marks.manifest().restored() != Some(label);
+        self.settings.is_restored_copy
+            && !self.is_repaired
+            && self.settings.copy_label.as_deref().is_none_or(is_new)
+    }
+
+    /// Sets the files aside if a healthy majority responds within one round. Try the start again in either
+    /// case, because the fault may have passed. The cluster doesn't know a directory that `is_empty`.
+    pub(super) async fn try_repair(&mut self, cause: StartError, is_empty: bool) -> Result<(), StartError> {
+        if self.is_repaired {
+            return Err(cause);
+        }
         let Some(machine_files) = &self.settings.machine_files else {
             let advice =
                 "start the node with `Settings::start`, so that it can set the state machine's files aside";
@@ -74,34 +88,40 @@ impl Preparation<'_> {
         };
         let (marks, log) = (Marks::of(&self.settings.data_dir), &self.settings.log);
         let unusable = marks.lock().map_err(StartError::Disk)?;
-        error!(log, "this node can't use its files"; "reason" => %cause);
+        if self.reported.is_none() {
+            error!(log, "this node can't use its files"; "reason" => %cause);
+        }
         let mut manifest = marks.manifest();
         if !unusable.is_interrupted() {
-            if is_declared {
+            if self.declares_copy(&marks) {
                 marks.declare_restored().map_err(StartError::Disk)?;
             }
-            manifest = self.wait(cause, &marks, unusable.uid().filter(|_| !is_empty)).await?;
+            let directory = unusable.uid().filter(|_| !is_empty);
+            let Some(confirmed) = self.wait(cause, &marks, directory).await? else { return Ok(()) };
+            manifest = confirmed;
         }
         if let Some(label) = &self.settings.copy_label {
             manifest.set_restored(label);
         }
         let path = unusable.set_aside(&manifest, machine_files).map_err(StartError::Disk)?;
         warn!(log, "set the files aside"; "to" => %path.display());
-        self.settings.open_disk()
+        self.is_repaired = true;
+        Ok(())
     }
 
-    /// Returns the manifest of the repaired node once the files may be set aside. Returns the `cause` if
-    /// there is no other node to wait for.
+    /// Returns the manifest of the repaired node once the files may be set aside, or `None` after one round.
+    /// Returns the `cause` if there is no other node to wait for.
     async fn wait(
-        &self,
+        &mut self,
         cause: StartError,
         marks: &Marks,
         directory: Option<Uid>,
-    ) -> Result<Manifest, StartError> {
+    ) -> Result<Option<Manifest>, StartError> {
         let observer = Arc::new(self.observer(marks, directory)?);
-        let mut connections = Box::pin(observer.run(self.listener));
-        let mut reported: Option<(Wait, Instant)> = None;
-        self.report(&cause, Wait::Listening);
+        let mut connections = pin!(observer.run(self.listener));
+        if self.reported.is_none() {
+            self.report(&cause, Wait::Listening);
+        }
         loop {
             tokio::select! {
                 () = &mut connections => {}
@@ -109,20 +129,19 @@ impl Preparation<'_> {
             }
             let mut repair = observer.repair();
             if repair.tick() {
-                repair.set_sets_aside(marks.set_aside().count);
-                connections.set(observer.run(self.listener));
+                return Ok(None);
             }
             match repair.verdict() {
-                Ok(manifest) => return Ok(manifest),
+                Ok(manifest) => return Ok(Some(manifest)),
                 Err(Wait::Listening) => {}
                 Err(Wait::Alone) if observer.peers.is_empty() => return Err(cause),
                 Err(why)
-                    if reported.is_some_and(|(last, at)| last == why && at.elapsed() < REMINDER_INTERVAL) => {
-                }
+                    if self
+                        .reported
+                        .is_some_and(|(last, at)| last == why && at.elapsed() < REMINDER_INTERVAL) => {}
                 Err(why) => {
                     error!(self.settings.log, "the repair waits"; "reason" => %why);
                     self.report(&cause, why);
-                    reported = Some((why, Instant::now()));
                 }
             }
         }
@@ -152,7 +171,8 @@ impl Preparation<'_> {
         })
     }
 
-    fn report(&self, cause: &StartError, why: Wait) {
+    fn report(&mut self, cause: &StartError, why: Wait) {
+        self.reported = Some((why, Instant::now()));
         if let Some(report) = &self.settings.on_repair_wait {
             report.0(&format!("the repair waits: {why}. Its cause: {cause}"));
         }

@@ -213,7 +213,7 @@ impl Settings {
 
     /// Declares that the data directory was restored from a copy, and so may lack votes and acknowledged
     /// writes. The node [treats it as damaged](Settings::start), and has no say until it has caught
-    /// up. The declaration is stored, so it also holds if the node restarts before that.
+    /// up. The declaration outlasts restarts, unless you [withdraw](disk::Marks::withdraw_restored) it.
     ///
     /// Without a label, each start with this setting replaces the files. With one, only the first does, so
     /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all

@@ -7,7 +7,7 @@ use std::time::Instant;
 use raft_driver::driver::{Applier, Shared, View};
 use raft_driver::internal::{Mailbox, Progress, members};
 use raft_driver::{GroupId, Machine};
-use raft_proto::{ConfState, NodeId};
+use raft_proto::{ConfState, Index, NodeId};
 use tokio::sync::{mpsc, watch};
 
 use super::readers::Readers;
@@ -22,6 +22,8 @@ pub(super) struct Published {
     /// Whether this node leads, and has applied all entries of earlier terms.
     pub(super) is_established: bool,
     pub(super) has_ended: bool,
+    /// The commit index when this node first had full standing since its start.
+    pub(super) complete_at: Option<Index>,
     /// The time since which the view has had no leader.
     pub(super) leaderless_since: Option<Instant>,
 }
@@ -62,6 +64,7 @@ impl<M: Machine> SharedGroup<M> {
             members: ConfState::default(),
             is_established: false,
             has_ended: false,
+            complete_at: None,
             leaderless_since: view.leader.is_none().then(Instant::now),
         };
         let progress = watch::Sender::<Progress>::default();
@@ -85,6 +88,24 @@ impl<M: Machine> SharedGroup<M> {
             applier: Mutex::new(applier),
             unchecked: AtomicUsize::new(0),
             calls: Mutex::default(),
+        }
+    }
+
+    /// Returns whether the state machine has the group's data, however old. It lacks the data while the node
+    /// is empty, catches up, or replays its log.
+    pub(super) fn has_data(&self) -> bool {
+        let complete_at = self.published.borrow().complete_at;
+        complete_at.is_some_and(|index| self.progress.borrow().applied >= index)
+    }
+
+    /// Waits until the state machine [has the data](SharedGroup::has_data), or the group has ended.
+    pub(super) async fn await_data(&self) {
+        let (mut published, mut progress) = (self.published.subscribe(), self.progress.subscribe());
+        while !self.has_data() && !self.published.borrow().has_ended {
+            tokio::select! {
+                _ = published.changed() => {}
+                _ = progress.changed() => {}
+            }
         }
     }
 }

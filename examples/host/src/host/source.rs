@@ -42,7 +42,7 @@ impl<M> fmt::Debug for MachineSource<'_, M> {
 /// if they are lost, [damaged](DurableMachine::is_damage) or don't fit the log.
 ///
 /// `files` lists the files or directories of the machines of all groups, and no mount point. `open` opens the
-/// machine of the first group, or creates it if its files are missing. It is called again after a repair.
+/// machine of the first group, or creates it if its files are missing. A repair calls it again.
 /// Open the machines of other groups only after the start.
 pub fn on_disk<'a, D: DurableMachine>(
     files: impl IntoIterator<Item = PathBuf>,

@@ -18,7 +18,7 @@ use super::handle::{Host, Node};
 use super::input::Input;
 use super::settings::Settings;
 use super::verify_thread::VerifyThread;
-use super::{manifest, raft_threads, serve};
+use super::{disputes, manifest, raft_threads, serve};
 
 /// The time for which a node that stops waits for the threads of its snapshot transfers, which use the data
 /// directory.
@@ -59,6 +59,7 @@ impl<M: Machine> Host<M> {
             writes: Default::default(),
             stranger: Default::default(),
         });
+        transport.spawn(disputes::watch(node.clone()));
         transport.spawn(serve::calls(node.clone(), calls));
         let (current, marks) = (node.starter.manifest.subscribe(), node.starter.snapshots.marks());
         transport.spawn(manifest::maintain(current, marks, node.measured.clone(), settings.log.clone()));

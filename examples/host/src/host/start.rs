@@ -56,32 +56,35 @@ impl Settings {
         let MachineSource { files, mut open, is_damage } = source;
         self.machine_files = files;
         self.check_machine_files()?;
-        let opened = match self.open_disk() {
+        let mut opened = match self.open_disk() {
             Err(error) if !error.is_damage() => return Err(error),
             opened => opened,
         };
         let Port { listener, owned } = self.bind().await?;
         let settings = Arc::new(self);
-        let preparation =
-            Preparation { settings: &settings, listener: &listener, commands: M::KNOWN_COMMANDS };
-        let disk = preparation.usable(opened).await?;
-        let is_empty = disk.reader.last_index().is_zero();
+        let mut preparation = Preparation::new(&settings, &listener, M::KNOWN_COMMANDS);
         let unopened = |error: io::Error| StartError::Machine(format!("its files can't be opened: {error}"));
-        let started = match on_own_thread(&mut open)? {
-            Ok(machine) => settings.launch(disk, &listener, machine),
-            Err(error) if is_damage(&error) => {
-                drop(disk);
-                Err(unopened(error))
-            }
-            Err(error) => return Err(unopened(error)),
+        let host = loop {
+            let (cause, is_empty) = match preparation.examine(opened)? {
+                Err(cause) => (cause, false),
+                Ok(disk) => {
+                    let is_empty = disk.reader.last_index().is_zero();
+                    let started = match on_own_thread(&mut open)? {
+                        Ok(machine) => settings.launch(disk, &listener, machine),
+                        Err(error) if is_damage(&error) => Err(unopened(error)),
+                        Err(error) => return Err(unopened(error)),
+                    };
+                    match started {
+                        Err(cause @ StartError::Machine(_)) if M::IS_ON_DISK && settings.repairs() => {
+                            (cause, is_empty)
+                        }
+                        started => break started?,
+                    }
+                }
+            };
+            preparation.try_repair(cause, is_empty).await?;
+            opened = settings.open_disk();
         };
-        let host = match started {
-            Err(cause @ StartError::Machine(_)) if M::IS_ON_DISK && settings.repairs() => {
-                let disk = preparation.repair(cause, false, is_empty).await?;
-                settings.launch(disk, &listener, on_own_thread(&mut open)?.map_err(unopened)?)
-            }
-            started => started,
-        }?;
         if let Some(owned) = owned {
             host.node.transport.free_at_stop(owned);
         }

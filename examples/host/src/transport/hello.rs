@@ -45,6 +45,15 @@ pub(crate) enum Welcome {
     Refused(String),
 }
 
+/// A refused handshake that calls this node's own data into question. It recurs with each attempt to connect.
+#[derive(Clone, Debug)]
+pub(crate) enum Dispute {
+    /// This member of another cluster wants to connect to this node.
+    Claimed(Identity),
+    /// The cluster has replaced this node's data directory.
+    Retired,
+}
+
 /// The reason why a node can't be added.
 #[derive(Debug)]
 pub(crate) enum NotGreeted {
@@ -141,6 +150,7 @@ mod tests {
             service_addr,
             commands: 2,
             silence_ms: 3000,
+            uptime_ms: 0,
             relays: true,
             protocol: 0,
         }

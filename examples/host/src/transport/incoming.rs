@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::event::PeerEvent;
 use super::frame::{MAX_FRAME, invalid, put_frame, read_frame};
-use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
+use super::hello::{self, Dispute, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
 use super::lane::Lane;
 use super::outgoing::limit_silence;
 use super::packet::Packet;
@@ -135,7 +135,7 @@ async fn handshake(
         if cert.is_some_and(|cert| !tls::belongs_to(&cert, hello.from.id)) {
             return Err(Refusal::OtherCertificate(hello.from.id));
         }
-        hello.check(&transport.own, &transport.cluster.borrow()).map(|()| hello)
+        check(transport, &hello).map(|()| hello)
     });
     // Register the connection before responding. The peer may reconnect as soon as it has the response, and
     // that connection must count as the newer one.
@@ -160,6 +160,23 @@ async fn handshake(
         }
     };
     Ok((stream, hello, replaced, present))
+}
+
+fn check(transport: &Transport, hello: &Hello) -> Result<(), Refusal> {
+    let checked = hello.check(&transport.own, &transport.cluster.borrow());
+    match checked {
+        Err(Refusal::OtherData { .. }) if hello.to == transport.own.id => {
+            let _ = transport.disputes.send(Dispute::Claimed(hello.from.clone()));
+        }
+        // A process beside the member must not repair itself, because it would compete for the id.
+        Err(Refusal::OtherDirectory(id))
+            if transport.peer(id).is_some_and(|it| it.runs_twice(&hello.from)) =>
+        {
+            return Err(Refusal::RunsTwice(id));
+        }
+        _ => {}
+    }
+    checked
 }
 
 /// Registers a peer, and its connection if that is for messages.
@@ -243,6 +260,7 @@ mod tests {
             service_addr: String::new(),
             commands: 1,
             silence_ms: 60_000,
+            uptime_ms: 0,
             relays: true,
             protocol: 0,
         }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::addresses::Target;
 use super::event::PeerEvent;
 use super::frame::{put_frame, read_frame};
-use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Welcome};
+use super::hello::{self, Dispute, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
 use super::lane::WRITE;
 use super::packet::Packet;
 use super::peer::Peer;
@@ -28,12 +28,15 @@ use crate::connect::connect_from;
 const CONNECT: Duration = Duration::from_secs(1);
 /// The first and the longest pause before reconnecting. The pause doubles with each attempt.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The time after this node's start for which a peer that isn't up yet causes no warning.
+const START_GRACE: Duration = Duration::from_secs(30);
 
 /// Keeps a lane connected to the peer. Ends when the connection fails and the peer isn't a member.
 pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Purpose, log: Logger) {
     let Some(lane) = peer.lane(purpose) else { return };
     let mut wake = peer.wake.subscribe();
     let (mut attempt, mut pause, mut last_error) = (0, BACKOFF.0, String::new());
+    let mut was_up = false;
     loop {
         let target = peer.addresses().choose(attempt);
         let dialled = match &target {
@@ -43,7 +46,7 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
         match dialled {
             Ok((stream, identity)) => {
                 peer.set_error(None);
-                pause = BACKOFF.0;
+                (pause, was_up) = (BACKOFF.0, true);
                 last_error.clear();
                 peer.addresses().set_current(target);
                 info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
@@ -67,10 +70,12 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
                     return;
                 }
                 attempt = attempt.wrapping_add(1);
+                let is_refusal = error.kind() == io::ErrorKind::InvalidData;
+                let is_expected = !is_refusal && !was_up && transport.started.elapsed() < START_GRACE;
                 // Log a repeated error only once, because an unreachable peer is tried about once a second.
                 let error = error.to_string();
                 peer.set_error(Some(error.clone()));
-                if error != last_error {
+                if error != last_error && !is_expected {
                     let addr = target.map(|target| target.addr);
                     warn!(log, "can't connect to a peer"; "addr" => addr, "reason" => &error);
                     last_error = error;
@@ -140,7 +145,15 @@ pub(super) async fn dial(
         stream.write_all(&buffer).await?;
         let welcome = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let welcome = hello::decode::<Welcome>(welcome)?;
-        let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id)?;
+        let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id);
+        if identity.as_ref().is_err_and(|refusal| refusal.retires(transport.own.id)) {
+            let _ = transport.disputes.send(Dispute::Retired);
+        }
+        let identity = identity?;
+        // A clone can respond at an earlier address of the peer, so try the next one.
+        if peer.runs_twice(&identity) {
+            return Err(Refusal::RunsTwice(peer.id).into());
+        }
         peer.update_service_addr(&identity);
         Ok((stream, identity))
     };

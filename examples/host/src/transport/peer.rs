@@ -177,6 +177,11 @@ impl Peer {
         self.present.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns whether another process than this one is connected with the peer's id.
+    pub(super) fn runs_twice(&self, identity: &Identity) -> bool {
+        self.present().is_some_and(|((_, process), _)| process != identity.process)
+    }
+
     /// Counts a connection. Returns `None` if the node runs twice: with another data directory, or with a
     /// copy of this one.
     pub(super) fn admit(self: &Arc<Peer>, directory: Uid, process: Uid) -> Option<Presence> {

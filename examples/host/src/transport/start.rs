@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Shutdown;
 use std::sync::{Arc, RwLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_driver::disk::SnapshotStore;
 use raft_proto::NodeId;
@@ -11,7 +11,7 @@ use slog::{Logger, o};
 use socket2::Socket;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 
 use super::event::PeerEvent;
 use super::hello::Identity;
@@ -68,6 +68,8 @@ impl Transport {
             patience,
             peers,
             events,
+            disputes: broadcast::Sender::new(16),
+            started: Instant::now(),
             store,
             inbox: Inbox::default(),
             spare: Spare::shared(),

@@ -3,19 +3,19 @@
 use std::io;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_driver::GroupId;
 use raft_driver::disk::SnapshotStore;
 use raft_proto::NodeId;
 use slog::Logger;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::AbortHandle;
 
 use super::event::PeerEvent;
 use super::faults::{Links, Recorder};
-use super::hello::{Identity, Known};
+use super::hello::{Dispute, Identity, Known};
 use super::inbox::Inbox;
 use super::peer::{Peer, PeerLink, Peers};
 use super::round_trips::RoundTrips;
@@ -34,6 +34,8 @@ pub(crate) struct Transport {
     pub(super) patience: Duration,
     pub(super) peers: RwLock<Peers>,
     pub(super) events: mpsc::Sender<PeerEvent>,
+    pub(crate) disputes: broadcast::Sender<Dispute>,
+    pub(crate) started: Instant,
     pub(super) store: SnapshotStore,
     pub(super) inbox: Inbox,
     pub(super) spare: Arc<Spare>,
@@ -76,7 +78,8 @@ impl Transport {
 
     /// Returns the identity to send in a handshake with this node.
     pub(super) fn identity(&self, other: NodeId) -> Identity {
-        self.cluster.borrow().introduce(&self.own, other)
+        let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Identity { uptime_ms, ..self.cluster.borrow().introduce(&self.own, other) }
     }
 
     /// Completes when this node learns that the other one isn't who it said, or belongs to another cluster.

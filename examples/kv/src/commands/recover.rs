@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use raft_host::backup::{BackupError, NewCluster, Recovery};
-use raft_host::disk::{Identity, Remains};
+use raft_host::disk::{Identity, Marks, Remains};
 use raft_host::{GroupId, Index, NodeId};
 use raft_kv::command::import::far_above;
 use raft_kv::machine::Machine;
@@ -16,6 +16,17 @@ use crate::options::RecoverOptions;
 use crate::output::{print, remark, show};
 
 const GROUP: GroupId = GroupId::FIRST;
+
+/// Runs `raft-kv withdraw-copy`.
+///
+/// # Errors
+/// Returns an error if the node is running, or if there is nothing to withdraw.
+pub(crate) fn withdraw_copy(dir: &Path) -> Result<(), Exit> {
+    if Marks::of(dir).withdraw_restored().map_err(Exit::failed)? {
+        return print(b"The declaration is withdrawn. Start the node without restored-copy.\n");
+    }
+    Err(Exit::usage(format!("{} isn't declared a copy, or its repair has moved the files", dir.display())))
+}
 
 /// Runs `raft-kv recover`.
 ///

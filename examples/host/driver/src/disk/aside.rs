@@ -11,8 +11,8 @@ use super::data_dir::{self, DataDir};
 use super::error::DiskError;
 use super::files::{Files, restrict};
 use super::names::{
-    ACKNOWLEDGED, DAMAGED, IDENTITY, MANIFEST, RESERVE, RESTORED, SET_ASIDE_PREFIX, SETTING_ASIDE,
-    SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
+    ACKNOWLEDGED, DAMAGED, ESTABLISHED, IDENTITY, MANIFEST, RESERVE, RESTORED, RETIRED, SET_ASIDE_PREFIX,
+    SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
 };
 use super::quarantine::Quarantine;
 use super::{directory, system};
@@ -61,9 +61,18 @@ impl Marks {
         self.write(DAMAGED, reason.as_bytes())
     }
 
+    /// Requests a repair at every start, because the cluster has replaced this directory.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn retire(&self, reason: &str) -> Result<(), DiskError> {
+        self.write(RETIRED, reason.as_bytes())
+    }
+
     /// Returns the reason if a repair was requested.
     pub fn damage(&self) -> Option<String> {
-        fs::read(self.0.join(DAMAGED)).ok().map(|reason| String::from_utf8_lossy(&reason).into_owned())
+        let mark = [RETIRED, DAMAGED].map(|name| self.0.join(name)).into_iter().find(|path| path.exists())?;
+        Some(String::from_utf8_lossy(&fs::read(mark).unwrap_or_default()).into_owned())
     }
 
     /// Declares the directory a restored copy, until its files are set aside.
@@ -77,6 +86,32 @@ impl Marks {
     /// Returns whether the directory was declared a restored copy. No node may start from it.
     pub fn is_restored(&self) -> bool {
         self.0.join(RESTORED).exists()
+    }
+
+    /// Withdraws a mistaken declaration from the directory of a stopped node. Returns false if it has none,
+    /// or if its repair has begun to move the files. **A real copy can lose acknowledged writes afterwards.**
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the directory is in use, or if the mark can't be removed.
+    pub fn withdraw_restored(&self) -> Result<bool, DiskError> {
+        if !self.is_restored() {
+            return Ok(false);
+        }
+        let locked = Unusable(Arc::new(DataDir::lock(&self.0)?));
+        if locked.is_interrupted() { Ok(false) } else { self.remove(RESTORED).map(|()| true) }
+    }
+
+    /// Notes that the node's cluster replaces an earlier one on purpose, whose members must not stop it.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn establish(&self) -> Result<(), DiskError> {
+        self.write(ESTABLISHED, &[])
+    }
+
+    /// Returns whether [`establish`](Marks::establish) was called.
+    pub fn is_established(&self) -> bool {
+        self.0.join(ESTABLISHED).exists()
     }
 
     pub(crate) fn declare_unstarted(&self) -> Result<(), DiskError> {
@@ -94,7 +129,11 @@ impl Marks {
     /// # Errors
     /// Returns a [`DiskError`] if the mark can't be removed.
     pub fn started(&self) -> Result<(), DiskError> {
-        let path = self.0.join(UNSTARTED);
+        self.remove(UNSTARTED)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), DiskError> {
+        let path = self.0.join(name);
         let removed = fs::remove_file(&path).and_then(|()| directory::sync(&self.0));
         removed.map_err(|source| DiskError::Io { doing: "removing", path, source })
     }
@@ -197,7 +236,7 @@ impl DiskError {
 }
 
 fn is_data(name: &str) -> bool {
-    [IDENTITY, ACKNOWLEDGED, RESTORED].contains(&name)
+    [IDENTITY, ACKNOWLEDGED, RESTORED, RETIRED].contains(&name)
         || number_of(name).is_some()
         || name.starts_with(SNAPSHOT_PREFIX)
 }
@@ -260,6 +299,8 @@ mod tests {
                 fs::rename(dir.join(name), dir.join(SETTING_ASIDE).join(name)).unwrap();
             }
             assert!(open(&dir).unwrap_err().is_damage());
+            Marks::of(&dir).declare_restored().unwrap();
+            assert!(!Marks::of(&dir).withdraw_restored().unwrap());
             let unusable = Marks::of(&dir).lock().unwrap();
             assert!(unusable.is_interrupted());
             let aside = unusable.set_aside(&Manifest::default(), &[machine]).unwrap();

@@ -271,8 +271,9 @@ impl fmt::Display for DiskError {
                 f,
                 "{} has diverged from its cluster; keep it until you are sure that its last writes aren't needed, \
                  and start the node as one that joins, with an empty directory. `recover` begins a new cluster from \
-                 its data",
-                dir.display()
+                 its data. The node stopped with: {}",
+                dir.display(),
+                std::fs::read_to_string(dir.join(super::names::DIVERGED)).unwrap_or_default().trim_end()
             ),
             DiskError::WrongNode { dir, found, expected } => write!(
                 f,

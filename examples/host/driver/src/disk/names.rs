@@ -6,7 +6,10 @@ pub(super) const ACKNOWLEDGED: &str = "ACKNOWLEDGED";
 pub(super) const RESERVE: &str = "RESERVE";
 pub(super) const MANIFEST: &str = "MANIFEST";
 pub(super) const DAMAGED: &str = "DAMAGED";
+pub(super) const DIVERGED: &str = "DIVERGED";
 pub(super) const RESTORED: &str = "RESTORED";
+pub(super) const RETIRED: &str = "RETIRED";
+pub(super) const ESTABLISHED: &str = "ESTABLISHED";
 pub(super) const UNSTARTED: &str = "UNSTARTED";
 /// The directory into which a repair moves the files. It is renamed once it has all of them.
 pub(super) const SETTING_ASIDE: &str = "setting-aside";

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::data_dir::DataDir;
 use super::error::DiskError;
-
-const DIVERGED: &str = "DIVERGED";
+use super::names::DIVERGED;
 
 /// The mark of a data directory that must not take part in its cluster again. Its data can still be read.
 #[derive(Debug)]

@@ -150,6 +150,11 @@ impl LogReader {
         self.log.view().state == State::default()
     }
 
+    /// Returns whether this node is an initial voter of the group. One that joined or restored it isn't.
+    pub fn is_bootstrapped(&self) -> bool {
+        !self.log.view().state.bootstrap.voters.is_empty()
+    }
+
     /// Sets the initial configuration of a group that has never written anything.
     pub(crate) fn set_bootstrap(&self, bootstrap: ConfState) {
         self.log.view_mut().state.bootstrap = bootstrap;

@@ -12,7 +12,7 @@ use super::error::DiskError;
 use super::files::{Files, shows_damage};
 use super::identity::Identity;
 use super::inventory::Damage;
-use super::names::{IDENTITY, SET_ASIDE_PREFIX};
+use super::names::{IDENTITY, RETIRED, SET_ASIDE_PREFIX};
 use super::options::Options;
 use super::salvage::{Salvage, Salvaged};
 use super::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotStore};
@@ -109,12 +109,13 @@ impl Remains {
         self.log(group).is_some_and(|log| log.is_current)
     }
 
-    /// Returns whether the directory was set aside, declared a restored copy, or has diverged. Its node may
-    /// have acknowledged writes that it lacks.
+    /// Returns whether the directory was set aside, replaced, declared a restored copy, or has diverged. Its
+    /// node may have acknowledged writes that it lacks.
     pub fn is_outdated(&self) -> bool {
         let (path, store) = (fs::canonicalize(self.path()).unwrap_or_default(), self.store(GroupId::FIRST));
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(SET_ASIDE_PREFIX))
             || store.marks().is_restored()
+            || path.join(RETIRED).exists()
             || store.quarantine().check().is_err()
     }
 

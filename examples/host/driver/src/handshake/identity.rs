@@ -42,4 +42,7 @@ pub struct Identity {
     /// The node's [`PROTOCOL`](crate::driver::PROTOCOL). It gets no packet of a later one.
     #[serde(default)]
     pub protocol: u32,
+    /// The time in milliseconds for which the node has been running.
+    #[serde(default)]
+    pub uptime_ms: u64,
 }

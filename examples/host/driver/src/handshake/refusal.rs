@@ -46,6 +46,14 @@ pub enum Refusal {
     ByPeer(String),
 }
 
+impl Refusal {
+    /// Returns whether a peer has refused the node `own` because the cluster has replaced its data directory.
+    pub fn retires(&self, own: NodeId) -> bool {
+        let words = Refusal::OtherDirectory(own).to_string();
+        matches!(self, Refusal::ByPeer(reason) if reason.starts_with(&words))
+    }
+}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -75,11 +83,8 @@ impl fmt::Display for Refusal {
                  that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
                  with a new data directory"
             ),
-            Refusal::OtherDirectory(id) => write!(
-                f,
-                "node {id} has used another data directory since: start it with that one, or with a new one as a \
-                 node that joins"
-            ),
+            // The refused node recognises these words, which every version begins with.
+            Refusal::OtherDirectory(id) => write!(f, "node {id} has used another data directory since"),
             Refusal::RolledBack(id) => {
                 write!(f, "node {id} runs an earlier version than the cluster uses: upgrade it")
             }

@@ -40,6 +40,7 @@ pub(super) fn identity(id: NodeId, directory: Uid, commands: u32) -> Identity {
         service_addr: String::new(),
         commands,
         silence_ms: 0,
+        uptime_ms: 0,
         relays: true,
         protocol: PROTOCOL,
     }

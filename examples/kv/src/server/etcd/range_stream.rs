@@ -33,7 +33,9 @@ fn check(request: &RangeRequest) -> Result<(), Error> {
 pub(super) async fn serve(api: &Api, mut request: RangeRequest, outlet: &Outlet) -> Result<(), Error> {
     let (service, form) = (&api.service, outlet.form);
     check(&request)?;
-    if !request.serializable {
+    if request.serializable {
+        service.confirm_stale(service.deadline()).await?;
+    } else {
         service.confirm(ReadMode::Quorum, service.deadline()).await?;
     }
     let mut missing = if request.limit > 0 { request.limit } else { i64::MAX };

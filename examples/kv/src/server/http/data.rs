@@ -111,7 +111,9 @@ async fn commit_tagged(
 /// Waits until this node's state may be read with this consistency.
 pub(super) async fn confirm(api: &Api, head: &Head, consistency: Consistency) -> Result<(), Failure> {
     let mode = match consistency {
-        Consistency::Stale => return Ok(()),
+        Consistency::Stale => {
+            return api.service.confirm_stale(head.deadline).await.map_err(Failure::read_refused);
+        }
         Consistency::Linearizable => ReadMode::Quorum,
         Consistency::Lease => ReadMode::Lease,
     };

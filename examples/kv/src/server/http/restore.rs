@@ -12,6 +12,7 @@ use raft_kv::command::import::{Import, LOCK_SAFE_SINCE, MAX_LENGTH, SINCE, Step}
 use raft_kv::machine::{Answer, ImportError, Skipped};
 use serde_json::json;
 use slog::info;
+use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::api::{Api, Shared};
@@ -66,6 +67,9 @@ pub(super) async fn step(State(api): Shared, head: Head, body: Body) -> Result<R
             "overwriting could give a lock two holders: first upgrade, start or remove each member for which \
              `raft-kv status` shows an older version or none",
         ));
+    }
+    if let Step::Finish { .. } = import.step {
+        block_in_place(|| service.node.ignore_claims()).map_err(Failure::write_refused)?;
     }
     let options = WriteOptions::new().deadline(head.deadline).idempotent(true);
     let unserved = |error| Failure::of_unserved_write(error, true);

@@ -186,7 +186,9 @@ impl Service {
         deadline: Instant,
     ) -> Result<Charged<RangeResponse>, Error> {
         check::range(&request)?;
-        if !request.serializable {
+        if request.serializable {
+            self.confirm_stale(deadline).await?;
+        } else {
             self.confirm(ReadMode::Quorum, deadline).await?;
         }
         self.read(request, weight, deadline).await
@@ -202,9 +204,10 @@ impl Service {
         check::txn(&request)?;
         // Conditions alone have no such flag.
         let has_ranges = !all(&request, &|_| false);
-        if !(has_ranges
-            && all(&request, &|it| matches!(it, Request::RequestRange(range) if range.serializable)))
+        if has_ranges && all(&request, &|it| matches!(it, Request::RequestRange(range) if range.serializable))
         {
+            self.confirm_stale(deadline).await?;
+        } else {
             self.confirm(ReadMode::Quorum, deadline).await?;
         }
         self.read(request, weight, deadline).await

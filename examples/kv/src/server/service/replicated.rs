@@ -13,6 +13,8 @@ use crate::server::error::Error;
 
 /// The pause before the next attempt.
 pub(in crate::server) const AGAIN: Duration = Duration::from_millis(50);
+/// The time for which a stale read waits for a node without data, which is enough in a new cluster.
+const DATA_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Service {
     /// Waits until this node may write commands of this version. A new or restarted node learns that within
@@ -69,9 +71,22 @@ impl Service {
         confirmed.await.map_err(|error| self.explain(error == ReadError::NoLeader, Error::Read(error)))
     }
 
+    /// Checks that this node has the cluster's data, however old.
+    pub(in crate::server) async fn confirm_stale(&self, deadline: Instant) -> Result<(), Error> {
+        let options =
+            ReadOptions::new(Consistency::Stale).deadline(deadline.min(Instant::now() + DATA_TIMEOUT));
+        self.node.confirm_with(options).await.map_err(|error| match error {
+            ReadError::MachineFailed { .. } => Error::Read(error),
+            _ => Error::NoLeader("this node doesn't have the data yet; use another node".to_owned()),
+        })
+    }
+
     /// Reads the state that this node has applied, without blocking the runtime while a batch is applied.
     pub(in crate::server) async fn local<T>(&self, read: impl FnOnce(&Replica) -> T) -> Result<T, Error> {
-        self.node.read(Consistency::Stale, read).await.map_err(Error::Read)
+        self.node
+            .read_with(ReadOptions::new(Consistency::Stale).allow_incomplete(true), read)
+            .await
+            .map_err(Error::Read)
     }
 
     /// Names the node's condition if that is why a request had no effect.

@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use raft_host::Consistency::{Linearizable, Stale};
+use raft_host::backup::NewCluster;
 use raft_host::disk::Marks;
 use raft_host::health::ProblemKind;
-use raft_host::{GroupId, HostBuilder};
+use raft_host::{GroupId, HostBuilder, ReadError, ReadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -128,11 +130,11 @@ async fn two_damaged_nodes_of_three_keep_their_files_in_place() {
     (2..=3).for_each(|number| damage(&site, number, "IDENTITY", flip_last));
     let reason = "has no healthy majority";
     let (second, third) = tokio::join!(waits(builder(&site, 2), reason), waits(builder(&site, 3), reason));
-    cancel(second).await;
     assert_eq!([2, 3].map(|number| marks(&site, number).set_aside().count), [0, 0]);
-    // This undoes the damage.
+    // The fault passes while the node waits.
     damage(&site, 2, "IDENTITY", flip_last);
-    nodes.push(start(&site, 2).await);
+    nodes.push(soon(second).await.unwrap());
+    assert_eq!(marks(&site, 2).set_aside().count, 0);
     caught_up(&soon(third).await.unwrap()).await;
 }
 
@@ -293,4 +295,133 @@ async fn a_lost_machine_of_a_second_group_is_repaired() {
     drop(node);
     caught_up(&open(&start_on_disk(&site, 3).await).await.unwrap()).await;
     assert_eq!(marks(&site, 3).set_aside().count, 1);
+}
+
+#[tokio::test]
+async fn an_empty_node_refuses_stale_reads_and_backups_until_it_has_applied_the_data() {
+    let site = Site::new(3);
+    stop(run(&site).await).await;
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
+    let options = Options { election_ticks: 25, timeout: Duration::from_millis(50), ..site.options(3) };
+    let empty = crate::start(options, counter()).await.unwrap();
+    assert_eq!(empty.read(Stale, InMemory::count).await, Err(ReadError::NoLeader));
+    let refused = empty.backup(Stale, Vec::new(), |_| ()).await.unwrap_err();
+    assert!(refused.to_string().contains("doesn't have the data"), "{refused}");
+    let alone = start(&site, 1).await;
+    assert!(alone.read(Stale, InMemory::count).await.unwrap() > 10);
+    let _second = start(&site, 2).await;
+    let patient = ReadOptions::new(Stale).deadline(deadline());
+    assert!(empty.read_with(patient, InMemory::count).await.unwrap() > 10);
+}
+
+async fn refused<M: Machine>(node: &Host<M>, by: u64, reason: &str) {
+    let error = || node.links().into_iter().find(|link| link.id == by)?.error;
+    until(reason, async || error().is_some_and(|error| error.contains(reason))).await;
+}
+
+#[tokio::test]
+async fn a_replaced_directory_is_repaired_but_not_beside_its_replacement() {
+    let site = Site::new(3);
+    let mut nodes = run(&site).await;
+    stop(nodes.pop()).await;
+    let elsewhere =
+        Options { id: 3, election_ticks: 25, advertise: Some(site.addr(4).to_owned()), ..site.options(4) };
+    nodes.push(crate::start(elsewhere, counter()).await.unwrap());
+    caught_up(&nodes[2]).await;
+    // The change of its address also records its directory.
+    until("the record", async || nodes[0].add_voter(id(3), site.addr(4)).await.is_ok()).await;
+    for node in &nodes {
+        until("the entry", async || node.confirm(Linearizable).await.is_ok()).await;
+    }
+    let late = start(&site, 3).await;
+    tokio::join!(refused(&late, 1, "runs twice"), refused(&late, 2, "runs twice"));
+    assert!(!late.needs_repair());
+
+    stop(nodes.pop()).await;
+    assert!(soon(late.ended()).await.unwrap_err().contains("another data directory") && late.needs_repair());
+    stop(nodes.pop()).await;
+    cancel(waits(builder(&site, 3), "another data directory").await).await;
+    let waiting = waits(builder(&site, 3), "another data directory").await;
+    nodes.push(start(&site, 2).await);
+    caught_up(&soon(waiting).await.unwrap()).await;
+    assert_eq!(marks(&site, 3).set_aside().count, 1);
+}
+
+#[tokio::test]
+async fn a_late_volume_with_a_machine_on_disk_is_repaired() {
+    let (site, mut nodes) = (Site::new(3), Vec::new());
+    for number in 1..=3 {
+        nodes.push(start_on_disk(&site, number).await);
+    }
+    fill(&site, &nodes, GroupId::FIRST).await;
+    stop(nodes.pop()).await;
+    let files = std::mem::take(&mut *site.places[2].files.lock().unwrap());
+    fs::rename(site.data_dir(3), site.data_dir(4)).unwrap();
+    nodes.push(start_on_disk(&site, 3).await);
+    assert!(
+        nodes[2].read_with(ReadOptions::new(Stale).deadline(deadline()), Durable::count).await.unwrap() > 10
+    );
+    let alias = site.addr(3).replace(':', ":0");
+    until("the record", async || nodes[0].add_voter(id(3), alias.as_str()).await.is_ok()).await;
+    stop(nodes.pop()).await;
+
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
+    fs::rename(site.data_dir(4), site.data_dir(3)).unwrap();
+    *site.places[2].files.lock().unwrap() = files;
+    let late = start_on_disk(&site, 3).await;
+    assert!(soon(late.ended()).await.is_err() && late.needs_repair());
+    caught_up(&start_on_disk(&site, 3).await).await;
+    assert!(site.data_dir(3).join("set-aside-1/machine/db-3").exists());
+}
+
+/// Grows a cluster from node 1, and wipes that node. Returns the others.
+async fn lose_initial_voter(site: &Site, size: usize) -> Vec<Host<InMemory>> {
+    let mut nodes = vec![start(site, 1).await];
+    for number in 2..=size {
+        nodes.push(start(site, number).await);
+        until("the voter", async || nodes[0].add_voter(id(number), site.addr(number)).await.is_ok()).await;
+    }
+    fill(site, &nodes, GroupId::FIRST).await;
+    stop([nodes.remove(0)]).await;
+    fs::remove_dir_all(site.data_dir(1)).unwrap();
+    nodes
+}
+
+#[tokio::test]
+async fn a_second_cluster_stops_and_does_not_start_again() {
+    let site = Site::new(1);
+    let _other = lose_initial_voter(&site, 2).await;
+    let reason = soon(start(&site, 1).await.ended()).await.unwrap_err();
+    assert!(reason.contains("second cluster: another cluster (node 2)"), "{reason}");
+    let again = builder(&site, 1).start(counter()).await.map(drop).unwrap_err();
+    assert!(again.to_string().contains(&reason) && site.data_dir(1).join("log-1").exists(), "{again}");
+}
+
+#[tokio::test]
+async fn one_old_node_stops_no_established_cluster_and_two_stop_no_restored_one() {
+    let site = Site::new(1);
+    stop(lose_initial_voter(&site, 3).await).await;
+    for origin in ["bootstrap", "import", "writes"] {
+        if origin == "import" {
+            NewCluster::new(id(1), site.data_dir(1)).import([(GroupId::FIRST, counter())]).unwrap();
+        }
+        let (node, mut old) = (start(&site, 1).await, Vec::new());
+        if origin == "writes" {
+            node.ignore_claims().unwrap();
+        }
+        node.write("+1").await.unwrap();
+        old.push(start(&site, 2).await);
+        refused(&old[0], 1, "different clusters").await;
+        node.write("+1").await.unwrap();
+        old.push(start(&site, 3).await);
+        if origin == "bootstrap" {
+            assert!(soon(node.ended()).await.unwrap_err().contains("(node 2, 3)"));
+        } else {
+            refused(&old[1], 1, "different clusters").await;
+            node.write("+1").await.unwrap();
+            stop([node]).await;
+        }
+        stop(old).await;
+        fs::remove_dir_all(site.data_dir(1)).unwrap();
+    }
 }
