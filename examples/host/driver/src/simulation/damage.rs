@@ -61,7 +61,7 @@ fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
         let seen =
             cluster.leader(at.group).and_then(|leader| cluster.replica(leader)?.driver.raft().peer(at.id));
         let catches_up = cluster.node(at.id).health().is_some_and(|it| it.has(ProblemKind::CatchingUp));
-        if catches_up || seen.is_none_or(|peer| !peer.caught_up) || !has_recovered(cluster, at.id)? {
+        if catches_up || seen.is_none_or(|peer| !peer.caught_up) || !has_recovered(cluster, at.id, false)? {
             return Ok(false);
         }
     }
@@ -75,10 +75,11 @@ fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
 pub(super) fn has_recovered<M: Machine<Output: Debug>, V: Comparable>(
     cluster: &mut Cluster<'_, M, V>,
     id: NodeId,
+    has_ended: bool,
 ) -> Check<bool> {
     let node = cluster.node_mut(id);
     if node.is_damaged && node.fault().is_none() {
-        node.is_damaged = !node.files.is_intact().map_err(unusable)?;
+        node.is_damaged = !node.files.is_intact(has_ended).map_err(unusable)?;
     }
     Ok(!node.is_damaged)
 }

@@ -85,11 +85,13 @@ impl Files {
         self.names("log-")?.iter().try_for_each(|name| fs::remove_file(self.data().join(name)))
     }
 
-    /// Returns whether a copy of the data directory opens without any remedy.
-    pub(super) fn is_intact(&self) -> io::Result<bool> {
+    /// Returns whether a copy of the data directory opens without any remedy. That ignores snapshots that
+    /// the log doesn't refer to yet, so there must be none unless the run `has_ended`.
+    pub(super) fn is_intact(&self, has_ended: bool) -> io::Result<bool> {
         let checked = self.0.with_extension("checked");
         copy(&self.data(), &checked)?;
-        Ok(Disk::open_existing(checked).is_ok_and(|(disk, _)| disk.verify_snapshots().is_ok()))
+        let opens = Disk::open_existing(&checked).is_ok_and(|(disk, _)| disk.verify_snapshots().is_ok());
+        Ok(opens && (has_ended || self.names("snapshot-")?.iter().all(|name| checked.join(name).exists())))
     }
 
     /// Lists the data files with this prefix. `LOCK` holds only a process id, which differs between runs.

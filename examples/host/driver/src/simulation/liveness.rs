@@ -88,7 +88,7 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
             (version < M::KNOWN_COMMANDS).then(|| format!("{at} allows only commands of version {version}")),
         ];
         missing = missing.or(problems.into_iter().flatten().next());
-        if missing.is_none() && !damage::has_recovered(&mut requests.cluster, at.id)? {
+        if missing.is_none() && !damage::has_recovered(&mut requests.cluster, at.id, true)? {
             missing = Some(format!("node {} still has a damaged file", at.id));
         }
     }
