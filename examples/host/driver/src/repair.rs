@@ -63,8 +63,8 @@ pub enum Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const WAY_OUT: &str = "Keep this node's files, which may be the last copy, and start the other nodes. If \
-            their data is lost too, stop all nodes and run `recover` on their data directories, or `restore` a \
-            backup";
+            their data is lost too, stop all nodes and recover the cluster from their data directories, or \
+            restore a backup";
         match self {
             Wait::Listening => f.write_str("the node asks the others for a healthy majority"),
             Wait::NoMajority(GroupId::FIRST) | Wait::Alone => {

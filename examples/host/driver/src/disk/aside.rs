@@ -5,8 +5,6 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::io::Errno;
-
 use super::data_dir::{self, DataDir};
 use super::error::DiskError;
 use super::files::{Files, restrict};
@@ -228,7 +226,7 @@ impl DiskError {
     pub fn is_damage(&self) -> bool {
         match self {
             DiskError::Corrupt { .. } => true,
-            DiskError::Io { source, .. } => Errno::from_io_error(source) == Some(Errno::IO),
+            DiskError::Io { source, .. } => super::error::storage_fault(source).is_some(),
             DiskError::UnknownFormat { dir, .. } => data_dir::stored_uid(dir).is_some(),
             _ => false,
         }

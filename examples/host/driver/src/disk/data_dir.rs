@@ -268,8 +268,9 @@ impl DataDir {
         let temporary = self.path(&format!("{name}{TEMPORARY}"));
         let mut file = File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
         restrict(&file)?;
-        file.write_all(content)?;
-        super::system::sync_all(&file)?;
+        let written = file.write_all(content).and_then(|()| super::system::sync_all(&file));
+        // A part of the file would use up the remaining space.
+        written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
         fs::rename(&temporary, self.path(name))?;
         self.sync()?;
         Ok(file)

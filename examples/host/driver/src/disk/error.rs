@@ -211,9 +211,21 @@ pub enum WriteRefusal {
 }
 
 /// The advice for a node that can't use its data.
-const REPLACE: &str = "Keep the files, which may be the last copy. If the other nodes have a healthy majority, \
-                       this node can join them under its id with a new directory, which self-repair does for \
-                       you. Otherwise run `recover` on the directories of all nodes, or `restore` a backup";
+const REPLACE: &str = "Keep the files, which may be the last copy. If the other nodes have a healthy \
+    majority, this node repairs itself from them; if self-repair is off, let it join with an empty \
+    directory. Otherwise recover the cluster from the directories of all nodes, or restore a backup";
+
+/// Returns the advice for an error that shows a fault of the disk or its file system.
+pub(super) fn storage_fault(error: &io::Error) -> Option<&'static str> {
+    const FILE_SYSTEM: &str = "The file system is damaged: run fsck, or replace the disk";
+    match Errno::from_io_error(error)? {
+        Errno::IO => Some("The disk has a fault: replace it"),
+        Errno::BADMSG => Some(FILE_SYSTEM),
+        #[cfg(target_os = "linux")]
+        Errno::UCLEAN => Some(FILE_SYSTEM),
+        _ => None,
+    }
+}
 
 impl DiskError {
     /// Returns whether nothing was written, and the same write can be tried again.
@@ -233,10 +245,7 @@ impl fmt::Display for DiskError {
         match self {
             DiskError::Io { doing, path, source } => {
                 write!(f, "{doing} {} failed: {source}", path.display())?;
-                match Errno::from_io_error(source) {
-                    Some(Errno::IO) => write!(f, ". The disk has a fault: replace it. {REPLACE}"),
-                    _ => Ok(()),
-                }
+                storage_fault(source).map_or(Ok(()), |advice| write!(f, ". {advice}. {REPLACE}"))
             }
             DiskError::Locked { dir, holder } => {
                 write!(f, "{} is in use by another process", dir.display())?;
@@ -263,14 +272,14 @@ impl fmt::Display for DiskError {
             DiskError::Deleted { dir } => write!(
                 f,
                 "{} or its file LOCK was deleted while the node was running; leave any remaining files in \
-                 place, and start the node as one that joins, or, if the others have no majority, `recover` \
-                 from their directories or `restore` a backup",
+                 place, and start the node as one that joins, or, if the others have no majority, recover \
+                 from their directories or restore a backup",
                 dir.display()
             ),
             DiskError::Diverged { dir } => write!(
                 f,
                 "{} has diverged from its cluster; keep it until you are sure that its last writes aren't needed, \
-                 and start the node as one that joins, with an empty directory. `recover` begins a new cluster from \
+                 and start the node as one that joins, with an empty directory. A recovery begins a new cluster from \
                  its data. The node stopped with: {}",
                 dir.display(),
                 std::fs::read_to_string(dir.join(super::names::DIVERGED)).unwrap_or_default().trim_end()

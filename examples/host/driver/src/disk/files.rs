@@ -27,6 +27,8 @@ pub(super) trait LogFile: fmt::Debug + Send + Sync {
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Makes everything that was written durable.
     fn flush(&self) -> io::Result<()>;
+    /// Sets the length, durably.
+    fn truncate(&self, len: u64) -> io::Result<()>;
 }
 
 impl LogFile for File {
@@ -44,6 +46,11 @@ impl LogFile for File {
 
     fn flush(&self) -> io::Result<()> {
         super::system::sync_data(self)
+    }
+
+    fn truncate(&self, len: u64) -> io::Result<()> {
+        self.set_len(len)?;
+        super::system::sync_all(self)
     }
 }
 
@@ -78,12 +85,12 @@ pub(super) fn read_around_damage(files: &dyn Files, name: &str) -> io::Result<Ve
     Ok(content)
 }
 
-/// Asks the system to read the first `len` bytes from the disk next time, or all if `len` is zero. Its cache
-/// would hide damage.
+/// Asks the system to read a file from the disk next time, because its cache would hide damage. Given only a
+/// range, Linux would keep each large folio that crosses its end.
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
-pub(super) fn forget_cached(file: &File, len: u64) {
+pub(super) fn forget_cached(file: &File) {
     #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(file, 0, std::num::NonZeroU64::new(len), rustix::fs::Advice::DontNeed);
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
 }
 
 /// Hides a file from all but its owner.

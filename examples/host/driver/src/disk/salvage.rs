@@ -113,6 +113,8 @@ pub(super) struct Salvage {
     pub(super) number: u64,
     /// The place of the last record in the last file, if it is intact.
     tail: Option<Range<usize>>,
+    /// The content of the last file, unless its last record is known to be durable.
+    unconfirmed: Option<Bytes>,
     /// Whether no other group is hidden in unreadable writes.
     has_all_groups: bool,
     /// Entries that seem to belong to the first group.
@@ -146,6 +148,7 @@ impl Salvage {
             let records = salvage.read_file(&file, first, written.unwrap_or(0).max(first));
             ends_cleanly =
                 records.is_some_and(|records| wal::ends_cleanly(&file.content, &records, file_bytes));
+            salvage.unconfirmed = (acknowledged < Some(salvage.number)).then_some(file.content);
             salvage.segments.push(segment);
         }
         let lacks_start = |log: &Salvaged| {
@@ -175,18 +178,10 @@ impl Salvage {
         self.has_all_groups.then(|| groups.collect())?
     }
 
-    /// Makes the last record durable. After a failed flush, the system may show one that isn't.
+    /// Makes the last record durable in a new file. After a failed flush, the system may show one that isn't.
     pub(super) fn rewrite_last_record(&self, dir: &DataDir) -> Result<(), DiskError> {
-        let (Some(segment), Some(tail)) = (self.segments.last(), &self.tail) else { return Ok(()) };
-        let rewritten = Files::open(dir, &segment.name).and_then(|file| {
-            let offset = tail.start as u64;
-            // The padding may be cut off.
-            let mut record = vec![0; file.len()?.saturating_sub(offset).min(tail.len() as u64) as usize];
-            file.read(offset, &mut record)?;
-            file.write(offset, &record)?;
-            file.flush()
-        });
-        rewritten.map_err(|error| dir.unwritten(&segment.name, error))
+        let (Some(last), Some(content)) = (self.segments.last(), &self.unconfirmed) else { return Ok(()) };
+        dir.create(&last.name, content).map(drop).map_err(|error| dir.unwritten(&last.name, error))
     }
 
     fn has_one_group(&self) -> bool {

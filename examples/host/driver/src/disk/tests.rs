@@ -52,7 +52,9 @@ fn batch(range: std::ops::Range<u64>) -> WriteBatch {
 const FILE_BYTES: u64 = 3_000;
 
 fn recovered(files: &Recorded, dir: &Arc<DataDir>) -> Result<wal::Recovered, DiskError> {
-    Ok(Wal::open(Arc::new(files.clone()), Arc::clone(dir), FILE_BYTES)?.unwrap())
+    let mut log = Wal::open(files.shared(), Arc::clone(dir), FILE_BYTES)?.unwrap();
+    log.wal.renew()?;
+    Ok(log)
 }
 
 /// Returns all entries of a group.
@@ -240,7 +242,7 @@ fn a_commit_takes_one_flush() {
     let dir = data_dir(scratch.path());
     let files = Recorded::default();
     Wal::create(&files.shared(), &dir, &[first(&State::default(), &[])]).unwrap();
-    let mut log = Wal::open(Arc::new(files.clone()), dir, u64::MAX).unwrap().unwrap();
+    let mut log = recovered(&files, &dir).unwrap();
     let flushes = || files.events().iter().filter(|event| matches!(event, Event::Flush(_))).count();
     let before = flushes();
     for number in 2..30 {
@@ -261,7 +263,7 @@ fn a_write_that_is_found_after_a_failed_flush_is_made_durable() {
     files.0.lock().unwrap().flushes_fail = Some(io::ErrorKind::Other);
     log.wal.commit(2, &[first(&State::default(), &[])]).unwrap_err();
     files.0.lock().unwrap().flushes_fail = None;
-    assert_eq!(recovered(&files, &dir).unwrap().number, 2);
+    assert_eq!(Wal::open(files.shared(), Arc::clone(&dir), FILE_BYTES).unwrap().unwrap().number, 2);
     let events = files.events();
     for seed in 0..10 {
         let files = Recorded::of(after_power_failure(&events, events.len(), &mut Rng::with_seed(seed)));
@@ -339,38 +341,47 @@ fn a_write_succeeds_later_if_too_many_files_were_open() {
 
 /// Some file systems look for space only when a file is flushed. The data that they had no space for is gone.
 #[test]
-fn a_write_succeeds_later_if_the_flush_found_no_space() {
-    for reason in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-        let scratch = tempfile::tempdir().unwrap();
-        let files = Recorded::default();
+fn no_write_relies_on_a_file_that_has_failed() {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    // 1,000 bytes are enough for a new file, but not for a copy or for zeros.
+    for (flushes_fail, restarts, space) in [
+        (Some(StorageFull), false, None),
+        (Some(QuotaExceeded), false, Some(1_000)),
+        (Some(StorageFull), true, None),
+        (None, false, None),
+        (None, true, None),
+        (None, true, Some(1_000)),
+    ] {
+        let (scratch, files) = (damage::scratch(), Recorded::default());
         create(&files, scratch.path());
-        let open = |files: &Recorded| {
-            Disk::verified(data_dir(scratch.path()), Arc::new(files.clone()), &Options::default())
+        let dir = data_dir(scratch.path());
+        let open = || Disk::verified(Arc::clone(&dir), files.shared(), &Options::default());
+        let set = |flushes_fail, space| {
+            let mut recording = files.0.lock().unwrap();
+            (recording.flushes_fail, recording.space) = (flushes_fail, space);
         };
-        let all = |disk: Disk| {
-            let mut all = Vec::new();
-            disk.reader.entries(Index::new(1)..Index::new(12), u64::MAX, &mut all).unwrap();
-            all
-        };
-        let mut disk = open(&files).unwrap();
-        disk.writer.write(&[batch(1..9)], true).unwrap();
-        files.0.lock().unwrap().flushes_fail = Some(reason);
-        let full = disk.writer.write(&[batch(5..12)], true).unwrap_err();
-        assert!(matches!(full, DiskError::Full { .. }), "{full}");
-        files.0.lock().unwrap().flushes_fail = None;
-        disk.writer.write(&[batch(5..12)], true).unwrap();
-        drop(disk);
-        let events = files.events();
-        for seed in 0..10 {
-            let files = Recorded::of(after_power_failure(&events, events.len(), &mut Rng::with_seed(seed)));
-            assert_eq!(all(open(&files).unwrap()), entries(1, 1..12));
+        let mut disk = open().unwrap();
+        disk.writer.write(&[batch(1..9), WriteBatch { group: GroupId(7), ..batch(1..3) }], true).unwrap();
+        let before = files.events().len();
+        set(flushes_fail, flushes_fail.is_none().then_some(0));
+        assert!(matches!(disk.writer.write(&[batch(8..10)], true), Err(DiskError::Full { .. })));
+        if restarts {
+            // A start needs space only if it finds the failed write. It then gives up the reserve.
+            assert_eq!(matches!(open(), Err(DiskError::Full { .. })), flushes_fail.is_some());
+            files.record(Event::Create(RESERVE.to_owned(), Vec::new()));
+            disk = open().unwrap();
         }
-        // A start writes the last record again, which takes some of the reserve if there is any.
-        files.0.lock().unwrap().flushes_fail = Some(reason);
-        let full = open(&files).unwrap_err();
-        assert!(matches!(full, DiskError::Full { .. }), "{full}");
-        files.record(Event::Create(RESERVE.to_owned(), Vec::new()));
-        assert_eq!(all(open(&files).unwrap()), entries(1, 1..12));
+        set(None, space);
+        assert!((0..2).any(|_| disk.writer.write(&[batch(8..10)], true).is_ok()));
+        disk.writer.write(&[batch(10..11)], true).unwrap();
+
+        let (events, mut random) = (files.events(), Rng::with_seed(3));
+        for at in (before..=events.len()).flat_map(|at| [at; 8]) {
+            let log = recovered(&Recorded::of(after_power_failure(&events, at, &mut random)), &dir).unwrap();
+            let acknowledged = entries(1, 1..if at == events.len() { 11 } else { 9 });
+            assert!(content(&dir, &log, GroupId::FIRST).starts_with(&acknowledged), "event {at}");
+            assert_eq!(content(&dir, &log, GroupId(7)), entries(1, 1..3));
+        }
     }
 }
 

@@ -133,8 +133,7 @@ impl LogCheck {
         let len = std::mem::replace(&mut self.wanted, CHUNK).min(self.end - self.offset);
         let mut content = vec![0; usize::try_from(len).map_err(io::Error::other)?];
         if self.offset == 0 {
-            // The writer needs the last page in the cache.
-            forget_cached(&file, self.end - 1);
+            forget_cached(&file);
         }
         file.read_exact_at(&mut content, self.offset)?;
         let mut at = 0;
@@ -175,7 +174,7 @@ fn check_small_files(dir: &DataDir) {
         }
     };
     if let Ok(file) = File::open(dir.path(IDENTITY)) {
-        forget_cached(&file, 0);
+        forget_cached(&file);
     }
     check(IDENTITY, &|content| content == dir.identity_file());
     check(ACKNOWLEDGED, &LastWrite::is_intact);

@@ -5,7 +5,11 @@
 //! entries is part of a log any more.
 //!
 //! A crash can interrupt the last commit, whose record is then incomplete. It was never acknowledged, so the
-//! next commit overwrites it. An incomplete record before later ones was damaged.
+//! next commit drops it. An incomplete record before later ones was damaged.
+//!
+//! After a failed write or flush, the blocks concerned may be readable but never become durable, even if they
+//! are written again. A start can't tell whether that has happened. So records are added only to a file that
+//! this process has created, and in which nothing has failed: see [`Wal::renew`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,7 +27,8 @@ use super::files::{Files, LogFile, needs_open_files, read_around_damage};
 use super::identity::new_uid;
 use super::indexed_deque::IndexedDeque;
 use super::inventory::{Damage, Extent};
-use super::names::{LOG_PREFIX, number_of};
+use super::last_write::LastWrite;
+use super::names::{ACKNOWLEDGED, LOG_PREFIX, number_of};
 use super::record::{self, FILE_HEADER, Part, State};
 use crate::group::GroupId;
 
@@ -99,10 +104,11 @@ pub(super) struct Wal {
     segment_bytes: u64,
     /// The oldest file first. Records are added to the last one.
     segments: VecDeque<Arc<Segment>>,
+    /// The last file, if records may be added to it.
     last: Option<Box<dyn LogFile>>,
     /// Where the next record begins.
     end: u64,
-    /// The length of the last file.
+    /// The length from which the last file grows by zeros.
     len: u64,
     /// The length at which the last file is long enough.
     enough: u64,
@@ -166,8 +172,9 @@ impl Wal {
         data_dir: Arc<DataDir>,
         segment_bytes: u64,
     ) -> Wal {
+        let end = segments.last().map_or(0, |last| last.end.load(Ordering::Acquire));
         let (segments, buffer) = (segments.into(), BytesMut::new());
-        Wal { files, data_dir, segment_bytes, segments, last: None, end: 0, len: 0, enough: 0, buffer }
+        Wal { files, data_dir, segment_bytes, segments, last: None, end, len: 0, enough: 0, buffer }
     }
 
     /// Reads all files. Returns `None` if there are none.
@@ -244,14 +251,13 @@ impl Wal {
             if record::find_later(&content, bytes.end, salt, number.saturating_add(1)).is_some() {
                 return Err(damaged(bytes.end));
             }
-            // After a failed flush, the system may show a record that never reached the disk. Write it again
-            // before anyone relies on it.
-            let record = content.get(bytes.clone()).unwrap_or_default();
-            let written = file.write(bytes.start as u64, record).and_then(|()| file.flush());
-            written.map_err(|error| self.data_dir.unwritten(&name, error))?;
-            self.last = Some(file);
+            // After a failed flush, the system may show a record that never reached the disk.
+            let witness = std::fs::read(self.data_dir.path(ACKNOWLEDGED)).unwrap_or_default();
+            if bytes.start > FILE_HEADER && LastWrite::number_in(&witness) < Some(number) {
+                self.files.create(&name, &content).map_err(|error| self.data_dir.unwritten(&name, error))?;
+            }
         }
-        (self.end, self.len) = (bytes.end as u64, content.len() as u64);
+        self.end = bytes.end as u64;
         segment.set_end(self.end);
         self.segments.push_back(segment);
         Ok(number)
@@ -262,10 +268,35 @@ impl Wal {
         self.end >= self.enough
     }
 
+    /// Replaces the last file by a copy of its records, after a start or a failed commit. Returns false if
+    /// the next write must begin another file instead, which needs less space.
+    pub(super) fn renew(&mut self) -> Result<bool, DiskError> {
+        let Some(segment) = self.segments.back().filter(|_| self.last.is_none()) else { return Ok(true) };
+        let mut records = vec![0; usize::try_from(self.end).unwrap_or(usize::MAX)];
+        let name = &segment.name;
+        // A failed commit may have taken all the space that was left.
+        let read = |file: Box<dyn LogFile>| file.read(0, &mut records).and_then(|()| file.truncate(self.end));
+        if self.is_file_full() || self.files.open(name).and_then(read).is_err() {
+            return Ok(false);
+        }
+        self.last = match self.files.create(name, &records).map_err(|it| self.data_dir.unwritten(name, it)) {
+            Err(DiskError::Full { .. }) => None,
+            copy => Some(copy?),
+        };
+        Ok(self.last.is_some())
+    }
+
     /// Begins another file with the state of every group. Returns where the entries are.
     pub(super) fn begin_file(&mut self, number: u64, parts: &[Part<'_>]) -> Result<Vec<Place>, DiskError> {
         // After a failure the new file may exist, so no record with its number may go to the old one.
         self.enough = 0;
+        if let Some(old) = self.segments.back().filter(|_| self.last.is_none()) {
+            // A failed commit may have left a record with this number, and no two files may have it.
+            match self.files.open(&old.name).and_then(|file| file.truncate(self.end)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                truncated => truncated.map_err(|error| self.data_dir.unwritten(&old.name, error))?,
+            }
+        }
         let (segment, file, places, len) = begin(&self.files, &self.data_dir, number, parts)?;
         self.segments.push_back(segment);
         self.last = Some(file);
@@ -273,24 +304,24 @@ impl Wal {
         Ok(places)
     }
 
-    /// Makes the parts durable, with one flush. Returns where the entries are.
+    /// Makes the parts durable, with one flush. Returns where the entries are. Call [`Wal::renew`] first.
     pub(super) fn commit(&mut self, number: u64, parts: &[Part<'_>]) -> Result<Vec<Place>, DiskError> {
-        let (Some(segment), Some(file)) = (self.segments.back(), &self.last) else {
-            return self.begin_file(number, parts);
+        let (Some(segment), Some(file)) = (self.segments.back(), self.last.take()) else {
+            return Err(DiskError::Failed);
         };
         let mut bytes = std::mem::take(&mut self.buffer);
         let places = record::encode(segment.salt, number, parts, &mut bytes);
         let record = bytes.len() as u64;
         let end = self.end.saturating_add(record);
-        let mut len = self.len;
-        if end > len {
-            len = if record > LONG { end } else { end.next_multiple_of(growth()) };
-            bytes.resize(bytes.len() + (len - end) as usize, 0);
+        if end > self.len {
+            // If this write fails, the next attempt does without the zeros, for which there may be no space.
+            self.len = if record > LONG { end } else { end.next_multiple_of(growth()) };
+            bytes.resize(bytes.len() + (self.len - end) as usize, 0);
         }
         let written = file.write(self.end, &bytes).and_then(|()| file.flush());
         written.map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
         let places = located(segment, self.end, places);
-        (self.end, self.len) = (end, len);
+        (self.end, self.last) = (end, Some(file));
         segment.set_end(end);
         if bytes.capacity() <= BUFFER {
             bytes.clear();
@@ -323,7 +354,7 @@ impl Wal {
 
     /// Returns whether the last file is damaged, or the start has found damage and nothing was written since.
     pub(super) fn needs_new_file(&self) -> bool {
-        self.last.is_none()
+        self.enough == 0
             || self.segments.back().is_some_and(|last| self.data_dir.inventory.is_damaged(&last.name))
     }
 

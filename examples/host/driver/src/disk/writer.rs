@@ -204,7 +204,11 @@ impl LogWriter {
         self.flush_commits()
     }
 
-    fn flush_commits(&mut self) -> Result<(), DiskError> {
+    /// Like [`close`](LogWriter::close), but keeps the writer.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`write`](LogWriter::write).
+    pub fn flush_commits(&mut self) -> Result<(), DiskError> {
         if self.commits_pending.is_empty() || self.failed {
             return Ok(());
         }
@@ -259,7 +263,9 @@ impl LogWriter {
     }
 
     fn execute(&mut self, mut plans: Vec<Plan<'_>>) -> Result<(), DiskError> {
-        if self.wal.is_file_full() {
+        if !self.wal.renew().inspect_err(|error| self.failed = !error.is_temporary())? {
+            self.begin_file_with(None)?;
+        } else if self.wal.is_file_full() {
             self.begin_file()?;
         }
         for plan in &mut plans {

@@ -38,7 +38,7 @@ impl SnapshotReader {
 
     /// Reads from the disk instead of the system's cache.
     pub(in crate::disk) fn uncached(self) -> SnapshotReader {
-        forget_cached(&self.file, 0);
+        forget_cached(&self.file);
         self
     }
 

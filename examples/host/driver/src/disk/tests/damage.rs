@@ -259,3 +259,29 @@ fn a_deleted_group_frees_its_files_and_leaves_the_others_intact() {
     assert_eq!(disk.reader.open_groups(), [GroupId::FIRST, OTHER]);
     assert_complete(&disk);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_damaged_file_system_is_damage() {
+    for errno in [rustix::io::Errno::BADMSG, rustix::io::Errno::UCLEAN] {
+        let error = DiskError::Io { doing: "opening", path: "log-1".into(), source: errno.into() };
+        assert!(error.is_damage() && error.to_string().contains("fsck"), "{error}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_newest_records_are_verified_on_the_disk() {
+    let blocks_read = || {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        let bytes = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+        bytes.map_or(0, |bytes| bytes.parse::<u64>().unwrap() / 4096)
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let mut disk = Disk::open(dir.path(), &identity(), Options::default()).unwrap();
+    disk.writer.write(&[batch(1..3)], true).unwrap();
+    let before = blocks_read();
+    assert!(disk.writer.verifier().verify(u64::MAX));
+    // A file system in memory reads no blocks at all.
+    assert_ne!(blocks_read() - before, 1, "only IDENTITY was read from the disk");
+}

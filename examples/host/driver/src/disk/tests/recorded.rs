@@ -29,6 +29,8 @@ pub(super) struct Recording {
     /// The reason why flushes fail, if they do.
     pub(super) flushes_fail: Option<io::ErrorKind>,
     pub(super) is_full: bool,
+    /// The length from which a write or a new file finds no space.
+    pub(super) space: Option<usize>,
     /// Whether the process has so many open files that it can open no others.
     pub(super) needs_files: bool,
 }
@@ -40,6 +42,7 @@ pub(super) enum Event {
     Create(String, Vec<u8>),
     Remove(String),
     Write(String, usize, Vec<u8>),
+    Truncate(String, usize),
     Flush(String),
     FailedFlush(String),
 }
@@ -55,6 +58,7 @@ impl Event {
                 file.append(&mut vec![0; (offset + data.len()).saturating_sub(file.len())]);
                 file[*offset..offset + data.len()].copy_from_slice(data);
             }
+            Event::Truncate(name, len) => files.get_mut(name).unwrap().truncate(*len),
             Event::Flush(_) | Event::FailedFlush(_) => {}
         }
     }
@@ -62,7 +66,7 @@ impl Event {
     /// Returns whether the effect is on disk, given the events that followed.
     fn is_durable(&self, later: &[Event]) -> bool {
         match self {
-            Event::Write(name, ..) => {
+            Event::Write(name, ..) | Event::Truncate(name, _) => {
                 let flush = later.iter().find_map(|event| match event {
                     Event::Flush(flushed) if flushed == name => Some(true),
                     Event::FailedFlush(flushed) if flushed == name => Some(false),
@@ -89,8 +93,12 @@ impl Recorded {
     }
 
     /// Fails if the disk is full.
-    fn need_space(&self) -> io::Result<()> {
-        if self.0.lock().unwrap().is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    fn need_space(&self, bytes: usize) -> io::Result<()> {
+        let recording = self.0.lock().unwrap();
+        // A write that didn't fit has taken the rest, until its file is truncated.
+        let is_taken = matches!(recording.events.last(), Some(Event::FailedFlush(_)));
+        let is_full = recording.is_full || recording.space.is_some_and(|space| is_taken || bytes >= space);
+        if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     pub(super) fn events(&self) -> Vec<Event> {
@@ -115,7 +123,8 @@ impl Files for Recorded {
     }
 
     fn create(&self, name: &str, content: &[u8]) -> io::Result<Box<dyn LogFile>> {
-        self.need_space()?;
+        self.need_space(content.len())?;
+        self.0.lock().unwrap().flushes_fail.map_or(Ok(()), Err)?;
         let _ = self.open(name)?;
         self.record(Event::Create(name.to_owned(), content.to_vec()));
         self.open(name)
@@ -160,9 +169,16 @@ impl LogFile for RecordedFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.all.need_space()?;
+        self.all
+            .need_space(data.len())
+            .inspect_err(|_| self.all.record(Event::FailedFlush(self.name.clone())))?;
         self.all.record(Event::Write(self.name.clone(), usize::try_from(offset).unwrap(), data.to_vec()));
         Ok(())
+    }
+
+    fn truncate(&self, len: u64) -> io::Result<()> {
+        self.all.record(Event::Truncate(self.name.clone(), usize::try_from(len).unwrap()));
+        self.flush()
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -177,12 +193,16 @@ impl LogFile for RecordedFile {
 }
 
 /// Returns the files after a power failure at event `at`. Of what wasn't flushed, a random part of the
-/// sectors is present.
+/// sectors is present. Once a write or a flush has failed, no later write to that file reaches the disk.
 pub(super) fn after_power_failure(events: &[Event], at: usize, random: &mut Rng) -> Content {
     let percent = [0, 100, random.u64(..100)][random.usize(..3)];
-    let mut files = Content::new();
+    let (mut files, mut has_failed) = (Content::new(), BTreeMap::new());
     for (n, event) in events[..at].iter().enumerate() {
+        if let Event::Create(name, _) | Event::FailedFlush(name) = event {
+            has_failed.insert(name, matches!(event, Event::FailedFlush(_)));
+        }
         match event {
+            Event::Write(name, ..) if has_failed.get(name) == Some(&true) => {}
             _ if event.is_durable(&events[n..at]) => event.apply(&mut files),
             Event::Write(name, offset, data) => {
                 for (n, sector) in data.chunks(512).enumerate() {

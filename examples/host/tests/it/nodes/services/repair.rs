@@ -165,7 +165,7 @@ async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
         damage(&site, founders, "log-", remove);
         match soon(builder(&site, founders).start(counter())).await {
             Ok(node) => caught_up(&node).await,
-            Err(error) => assert!(error.to_string().contains("run `recover`"), "{error}"),
+            Err(error) => assert!(error.to_string().contains("recover the cluster"), "{error}"),
         }
         assert_eq!(marks(&site, founders).set_aside().count, founders - 1);
     }
