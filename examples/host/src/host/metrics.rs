@@ -29,8 +29,7 @@ pub(super) struct Measured {
     failed_writes: Counter,
     flushes: Histogram,
     sync_times: Arc<Mutex<SyncTimes>>,
-    /// Whether a disk write is in progress, and since when that is so.
-    writing: Arc<Mutex<(bool, Instant)>>,
+    writing: Arc<Mutex<Writing>>,
     turns: Histogram,
     applies: Histogram,
     average_sync: Arc<AverageTime>,
@@ -41,6 +40,16 @@ pub(super) struct Measured {
     /// The problems of the whole node.
     raised: Arc<Mutex<Vec<Problem>>>,
 }
+
+/// The start of the disk write in progress, and the duration of all earlier ones.
+#[derive(Debug, Default)]
+struct Writing {
+    since: Option<Instant>,
+    total: Duration,
+}
+
+/// The least time that a flush adds to the load, because even on a fast disk its entries need the processor.
+const MIN_FLUSH_LOAD: Duration = Duration::from_millis(1);
 
 type PeerGauge = Family<[(&'static str, u64); 1], Gauge<u64, AtomicU64>>;
 type PeerCounter = Family<[(&'static str, u64); 1], Counter>;
@@ -54,7 +63,7 @@ impl Measured {
             failed_writes: Counter::default(),
             flushes: durations(),
             sync_times: Arc::default(),
-            writing: Arc::new(Mutex::new((false, Instant::now()))),
+            writing: Arc::default(),
             turns: durations(),
             applies: durations(),
             average_sync: Arc::default(),
@@ -79,7 +88,7 @@ impl Measured {
     }
 
     pub(super) fn raised(&self) -> MutexGuard<'_, Vec<Problem>> {
-        self.raised.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.raised)
     }
 
     /// Records the result of a command that a client proposed.
@@ -93,35 +102,31 @@ impl Measured {
 
     /// Notes that a disk write begins. It ends when the result is dropped.
     pub(super) fn begin_write(&self) -> Unfinished {
-        set_writing(&self.writing, true);
+        lock(&self.writing).since = Some(Instant::now());
         Unfinished(self.writing.clone())
-    }
-
-    /// Returns how long a disk write has been in progress, or how long none has.
-    fn time_of(&self, writing: bool) -> Duration {
-        let (now, since) = *self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        if now == writing { since.elapsed() } else { Duration::ZERO }
     }
 
     /// Returns the age of the disk write in progress, or zero if the disk is idle.
     pub(super) fn unfinished_write(&self) -> Duration {
-        self.time_of(true)
+        lock(&self.writing).since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Returns the time since the last disk write, or zero while one is in progress.
-    pub(super) fn idle_disk(&self) -> Duration {
-        self.time_of(false)
+    /// Returns the total time for which the log has been busy.
+    pub(super) fn log_load(&self) -> Duration {
+        let writing = lock(&self.writing);
+        writing.total + writing.since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Records a finished flush of the log.
     pub(super) fn flush(&self, took: Duration) {
+        lock(&self.writing).total += MIN_FLUSH_LOAD.saturating_sub(took);
         self.average_sync.record(took);
         self.flushes.observe(took.as_secs_f64());
         self.sync_times().record(uptime(), took);
     }
 
     pub(super) fn sync_times(&self) -> MutexGuard<'_, SyncTimes> {
-        self.sync_times.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sync_times)
     }
 
     pub(super) fn apply(&self, took: Duration) {
@@ -236,16 +241,17 @@ impl Measured {
 }
 
 /// A disk write in progress.
-pub(super) struct Unfinished(Arc<Mutex<(bool, Instant)>>);
+pub(super) struct Unfinished(Arc<Mutex<Writing>>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        set_writing(&self.0, false);
+        let Writing { since, total } = &mut *lock(&self.0);
+        *total += since.take().map_or(Duration::ZERO, |since| since.elapsed());
     }
 }
 
-fn set_writing(state: &Mutex<(bool, Instant)>, writing: bool) {
-    *state.lock().unwrap_or_else(PoisonError::into_inner) = (writing, Instant::now());
+fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) fn register_health(all: &mut Registry, node: &NodeHealth, cluster: &ClusterHealth) {
@@ -309,10 +315,9 @@ mod tests {
         let write = measured.begin_write();
         let first = age();
         assert!(first > 0.0 && age() > first);
-        assert_eq!(measured.idle_disk(), Duration::ZERO);
-        let before_end = Instant::now();
+        let load = measured.log_load();
         drop(write);
         assert_eq!(age(), 0.0);
-        assert!(measured.idle_disk() <= before_end.elapsed());
+        assert!(!load.is_zero() && measured.log_load() >= load);
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct Delivery {
     pub(super) handed: LogPosition,
     /// The last entry that the applier has finished.
     pub(super) applied: Index,
+    /// The last entry that has changed the members or their roles.
+    pub(super) members_since: Index,
     /// The index of the last snapshot that this node has received as a learner.
     learned: Index,
     /// The last index and the bytes of each part of the log that isn't applied yet, and the sum of the bytes.
@@ -197,6 +199,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 return changed;
             }
             if let Ok(now) = &changed {
+                if *now != self.roster.conf_state {
+                    self.delivery.members_since = entry.index;
+                }
                 self.digests.hurry();
                 self.roster.on_change_applied(now, AddressBook::decode(&change.context), self.ticks);
                 self.machine.publish(&self.roster.book);

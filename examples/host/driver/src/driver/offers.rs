@@ -3,7 +3,7 @@
 //! The core asks its storage for a snapshot and gets none. The applier then freezes the state, and the
 //! storage offers it when the core asks again. The frozen state goes directly to that one peer.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -13,6 +13,7 @@ use raft_proto::{Entries, Index, NodeId, Snapshot, Term};
 use slog::error;
 
 use super::Driver;
+use crate::address_book::members;
 use crate::applier::{SnapshotJob, Task};
 use crate::machine::Machine;
 
@@ -20,10 +21,12 @@ use crate::machine::Machine;
 const PATIENCE: u64 = 3;
 
 /// A group's storage. For a state machine on disk, it serves offers instead of its own snapshots, which are
-/// empty.
+/// empty. For one in memory, it serves the latest snapshot for as long as the members stay the same.
 pub struct Offering<S> {
     pub(super) log: S,
     offers: Option<Box<RefCell<Offers>>>,
+    /// The index of the last entry that has changed the members or may be unreadable.
+    must_cover: Cell<Index>,
 }
 
 #[derive(Default)]
@@ -44,7 +47,11 @@ impl<S> Offering<S> {
     /// Wraps the storage. `on_disk` is the applied index of a state machine on disk.
     pub(super) fn new(log: S, on_disk: Option<Index>) -> Offering<S> {
         let offers = |earliest| Box::new(RefCell::new(Offers { earliest, ..Offers::default() }));
-        Offering { log, offers: on_disk.map(offers) }
+        Offering { log, offers: on_disk.map(offers), must_cover: Cell::default() }
+    }
+
+    fn cover(&self, index: Index) {
+        self.must_cover.set(self.must_cover.get().max(index));
     }
 
     /// Returns the wrapped storage.
@@ -76,11 +83,20 @@ impl<S: Storage> Storage for Offering<S> {
     }
 
     fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
-        self.log.entries(range, max_bytes)
+        let last = range.end.prev();
+        self.log.entries(range, max_bytes).inspect_err(|_| self.cover(last))
     }
 
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
-        let Some(offers) = &self.offers else { return self.log.snapshot(at_least, to) };
+        let Some(offers) = &self.offers else {
+            // The core asks for one after the last configuration entry, even if that only records a directory
+            // or a term. It accepts an older one, which spares the peer the wait.
+            let needed = self.must_cover.get().max(self.log.first_index()?.prev());
+            return match self.log.snapshot(needed.min(at_least), to) {
+                Ok(older) if members(&older.metadata.conf_state).any(|id| id == to) => Ok(older),
+                _ => self.log.snapshot(at_least, to),
+            };
+        };
         let mut offers = offers.borrow_mut();
         let Some(job) = offers.open.take_if(|job| job.metadata.index >= at_least) else {
             offers.is_wanted = true;
@@ -106,6 +122,7 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
     /// Returns the offers that no peer has taken. Dropping them runs the service's code, and its next
     /// `install` may wait for that, so neither the driver's thread nor the applier may do it.
     pub fn make_offers(&mut self) -> Vec<SnapshotJob> {
+        self.raft.storage().cover(self.delivery.members_since);
         let mut unused = Vec::new();
         let Some(offers) = &self.raft.storage().offers else { return unused };
         let mut offers = offers.borrow_mut();
@@ -136,5 +153,27 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
             self.snapshots.hold(None);
         }
         unused
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::MemoryStorage;
+    use raft_proto::{ConfState, SnapshotMetadata};
+
+    use super::*;
+
+    #[test]
+    fn a_member_gets_the_existing_snapshot_if_the_log_after_it_is_readable() {
+        let [member, new] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let (mut log, index) = (MemoryStorage::joining(), Index::new(5));
+        let metadata =
+            SnapshotMetadata { conf_state: ConfState::of_voters([member]), index, term: Term::new(1) };
+        log.apply_snapshot(Snapshot { metadata, data: Bytes::new() }).unwrap();
+        let storage = Offering::new(log, None);
+        let serves = |to| storage.snapshot(Index::new(9), to).is_ok();
+        assert!(serves(member) && !serves(new));
+        storage.entries(index.next()..Index::new(9), u64::MAX).unwrap_err();
+        assert!(!serves(member));
     }
 }

@@ -135,7 +135,8 @@ impl Snapshots {
 
     /// Notes the end of the snapshot in progress.
     pub(super) fn end(&mut self, made: Option<&Snapshot>, now: u64, election_ticks: u32) {
-        self.in_progress = false;
+        // If a peer needs a later one than this, the core asks again.
+        (self.in_progress, self.wanted) = (false, self.wanted && made.is_none());
         match made {
             // A later one may have been received in the meantime.
             Some(snapshot) if snapshot.metadata.index < self.latest => {}
@@ -228,7 +229,9 @@ mod tests {
         snapshots.end(Some(&snapshot(900, 1)), 107, 10);
         snapshots.on_applied(BYTES);
         assert!(snapshots.begin(index(901), 107));
+        snapshots.want();
         snapshots.end(Some(&snapshot(901, 1)), 107, 10);
+        assert!(!snapshots.begin(index(902), 107), "the peer has waited for that one");
         snapshots.want();
         assert!(!snapshots.begin(index(901), 107), "it would be the same");
         snapshots.on_damage();

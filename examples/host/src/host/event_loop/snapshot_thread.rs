@@ -1,7 +1,7 @@
 //! Writes a snapshot to a file, on a thread of its own.
 //!
 //! A snapshot contains the whole state, and clients wait for the log. So the log has most of the disk's time:
-//! the thread pauses after each part while the log is being written. The pauses have a limit, because the log
+//! the thread pauses after each part while the log is under load. The pauses have a limit, because the log
 //! can't be compacted until the snapshot is complete.
 
 use std::io::{self, Write};
@@ -21,10 +21,12 @@ const PART: Duration = Duration::from_millis(10);
 const PAUSE: u32 = 8;
 /// The longest time for all pauses.
 const MOST_PAUSES: Duration = Duration::from_secs(30);
-/// A pause ends once the log hasn't been written for this long.
-const IDLE: Duration = Duration::from_millis(30);
+/// The load is heavy if the log is busy for one part in this many of a pause.
+const HEAVY: u32 = 4;
+/// The time that the next part takes if the load was light.
+const LONG_PART: Duration = Duration::from_millis(100);
 /// The interval between two looks at the log.
-const LOOK: Duration = Duration::from_millis(10);
+const LOOK: Duration = Duration::from_millis(20);
 
 /// Writes the snapshot, and returns it or the reason for the failure. Gives up when the node `has_stopped`.
 pub(super) fn write(
@@ -35,8 +37,8 @@ pub(super) fn write(
 ) -> Result<Snapshot, String> {
     let make = || {
         let mut file = snapshots.create(job.metadata, job.book.encode())?;
-        let idle = || (!has_stopped()).then(|| measured.idle_disk());
-        (job.write)(&mut Yielding { to: &mut file, idle, took: Duration::ZERO, left: MOST_PAUSES })?;
+        let load = || (!has_stopped()).then(|| measured.log_load());
+        (job.write)(&mut Yielding { to: &mut file, load, pacer: Pacer::default() })?;
         file.finish()
     };
     let made: Result<Snapshot, SnapshotError> = catch_unwind(AssertUnwindSafe(make))
@@ -44,38 +46,53 @@ pub(super) fn write(
     made.map_err(|error| error.to_string())
 }
 
-/// A writer that pauses while others use the disk.
-struct Yielding<W, I> {
-    to: W,
-    /// Returns how long the others haven't used it, or `None` if the node has stopped.
-    idle: I,
+/// Decides when to pause. It judges the load only during pauses, because the snapshot slows down the log.
+#[derive(Default)]
+struct Pacer {
     /// The time that writing took since the last pause.
     took: Duration,
-    /// The time that is left for pauses.
-    left: Duration,
+    /// The duration of all pauses.
+    paused: Duration,
+    is_light: bool,
 }
 
-impl<W, I: Fn() -> Option<Duration>> Yielding<W, I> {
-    fn pause(&mut self) -> io::Result<()> {
-        let start = Instant::now();
-        let longest = self.left.min(self.took * PAUSE);
-        let idle = || (self.idle)().ok_or_else(|| io::Error::other("the node has stopped"));
-        while idle()? < IDLE && start.elapsed() < longest {
-            std::thread::sleep(LOOK);
+impl Pacer {
+    /// Notes a write of this duration. Returns whether a pause begins.
+    fn on_written(&mut self, took: Duration) -> bool {
+        self.took += took;
+        self.took >= if self.is_light { LONG_PART } else { PART }
+    }
+
+    /// Returns whether a pause continues that has `lasted` this long, of which the log was `busy` for a part.
+    fn continues(&mut self, lasted: Duration, busy: Duration) -> bool {
+        self.is_light = busy * HEAVY < lasted;
+        let continues = !self.is_light && lasted < self.took * PAUSE && self.paused + lasted < MOST_PAUSES;
+        if !continues {
+            (self.took, self.paused) = (Duration::ZERO, self.paused + lasted);
         }
-        self.left = self.left.saturating_sub(start.elapsed());
-        Ok(())
+        continues
     }
 }
 
-impl<W: Write, I: Fn() -> Option<Duration>> Write for Yielding<W, I> {
+/// A writer that pauses while the log is under load.
+struct Yielding<W, L> {
+    to: W,
+    /// Returns the total time for which the log has been busy, or `None` if the node has stopped.
+    load: L,
+    pacer: Pacer,
+}
+
+impl<W: Write, L: Fn() -> Option<Duration>> Write for Yielding<W, L> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let start = Instant::now();
         let written = self.to.write(bytes)?;
-        self.took += start.elapsed();
-        if self.took >= PART {
-            self.pause()?;
-            self.took = Duration::ZERO;
+        if self.pacer.on_written(start.elapsed()) {
+            let load = || (self.load)().ok_or_else(|| io::Error::other("the node has stopped"));
+            let (start, before, mut lasted) = (Instant::now(), load()?, Duration::ZERO);
+            while self.pacer.continues(lasted, load()?.saturating_sub(before)) {
+                std::thread::sleep(LOOK);
+                lasted = start.elapsed();
+            }
         }
         Ok(written)
     }
@@ -87,30 +104,27 @@ impl<W: Write, I: Fn() -> Option<Duration>> Write for Yielding<W, I> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
     use super::*;
 
-    const SECOND: Duration = Duration::from_secs(1);
-
-    /// Pauses after a part that took a second. Returns how often it looked at the disk.
-    fn looks(idle: Duration, left: Duration) -> u32 {
-        let looks = Cell::new(0);
-        let idle = || {
-            looks.set(looks.get() + 1);
-            Some(idle)
-        };
-        Yielding { to: io::sink(), idle, took: SECOND, left }.pause().unwrap();
-        looks.get()
+    /// Returns the milliseconds of all pauses in a snapshot. `percent` has the load in each of its seconds.
+    fn pauses(percent: &[u32]) -> u128 {
+        let (mut pacer, mut all) = (Pacer::default(), Duration::ZERO);
+        for percent in percent.iter().flat_map(|percent| [*percent; 1000]) {
+            let (pauses, mut lasted) = (pacer.on_written(Duration::from_millis(1)), Duration::ZERO);
+            while pauses && pacer.continues(lasted, lasted * percent / 100) {
+                lasted += LOOK;
+            }
+            all += lasted;
+        }
+        all.as_millis()
     }
 
     #[test]
-    fn a_pause_lasts_while_the_log_is_written_and_the_snapshot_has_time() {
-        assert_eq!(looks(IDLE, SECOND), 1);
-        // The log was written since the last look, or is being written.
-        assert!(looks(LOOK / 2, SECOND / 5) > 1);
-        assert!(looks(Duration::ZERO, SECOND / 5) > 1);
-        assert_eq!(looks(Duration::ZERO, Duration::ZERO), 1);
-        assert!(Yielding { to: io::sink(), idle: || None, took: SECOND, left: SECOND }.write(b"x").is_err());
+    fn a_snapshot_yields_only_to_a_heavy_load_and_for_a_limited_time() {
+        assert_eq!([0, 20, 25, 100].map(|percent| pauses(&[percent])), [200, 200, 8_000, 8_000]);
+        assert!((8_000..9_500).contains(&pauses(&[10, 100, 10])));
+        assert_eq!(pauses(&[100; 10]), MOST_PAUSES.as_millis());
+        let pacer = Pacer { took: PART, ..Pacer::default() };
+        assert!(Yielding { to: io::sink(), load: || None, pacer }.write(b"x").is_err());
     }
 }
