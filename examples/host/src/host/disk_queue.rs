@@ -2,6 +2,7 @@
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use raft_driver::Machine;
 
@@ -46,33 +47,34 @@ impl<M: Machine> DiskQueue<M> {
 
     /// Writes the queued jobs on this thread, unless another one is writing.
     pub(super) fn write_here(&self) {
-        // The disk thread reports a failure, and looks for space.
-        if !self.writer.try_lock().is_ok_and(|mut writer| write(&mut writer).is_some_and(|it| !it.is_full()))
-        {
+        // The disk thread reports a failure.
+        if !self.writer.try_lock().is_ok_and(|mut writer| attempt(&mut writer, DiskThread::write_queued)) {
             self.wake();
         }
     }
 }
 
-/// Writes the queued jobs. Returns `None` after a failure.
-fn write<M: Machine>(writer: &mut Writer<M>) -> Option<&DiskThread<M>> {
-    let thread = writer.as_mut().ok()?;
-    if let Err(reason) = caught(|| thread.write_queued()) {
+/// Writes, unless an earlier write has failed. Returns whether it has succeeded.
+fn attempt<M: Machine>(writer: &mut Writer<M>, write: fn(&mut DiskThread<M>) -> Result<(), String>) -> bool {
+    if let Ok(thread) = writer
+        && let Err(reason) = caught(|| write(thread))
+    {
         *writer = Err(reason);
     }
-    writer.as_ref().ok()
+    writer.is_ok()
 }
 
 fn run<M: Machine>(writer: &Mutex<Writer<M>>, woken: &Receiver<()>) -> Result<(), String> {
     let lock = || -> MutexGuard<'_, _> { writer.lock().unwrap_or_else(PoisonError::into_inner) };
     lock().iter_mut().for_each(DiskThread::look_for_space);
-    let mut is_open = true;
-    loop {
-        let is_full = write(&mut lock()).map(DiskThread::is_full);
-        is_open = match is_full.filter(|_| is_open) {
-            Some(true) => woken.recv_timeout(RETRY) != Err(RecvTimeoutError::Disconnected),
-            Some(false) => woken.recv().is_ok(),
-            None => return std::mem::replace(&mut *lock(), Err(ENDED.to_owned()))?.close(),
-        };
+    let (mut is_open, mut stored_at) = (true, Instant::now());
+    while attempt(&mut lock(), DiskThread::write_queued) && is_open {
+        if let Some(left) = RETRY.checked_sub(stored_at.elapsed()) {
+            is_open = woken.recv_timeout(left) != Err(RecvTimeoutError::Disconnected);
+        } else {
+            attempt(&mut lock(), DiskThread::store_commits);
+            stored_at = Instant::now();
+        }
     }
+    std::mem::replace(&mut *lock(), Err(ENDED.to_owned()))?.close()
 }

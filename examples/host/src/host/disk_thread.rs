@@ -40,7 +40,7 @@ pub(super) enum Job {
 const AT_ONCE: usize = 1024;
 const BYTES_AT_ONCE: u64 = 8 << 20;
 
-/// How often to look for space while the disk is full.
+/// How often to store the commit indexes, and to look for space while the disk is full.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
 
 pub(super) struct DiskThread<M: Machine> {
@@ -139,8 +139,17 @@ impl<M: Machine> DiskThread<M> {
         }
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.full_at.is_some()
+    /// Stores the commit indexes that no write has taken along, unless the space is needed for votes.
+    pub(super) fn store_commits(&mut self) -> Result<(), String> {
+        let _unfinished = self.measured.begin_write();
+        if self.full_at.is_none()
+            && let Err(error) = self.writer.flush_commits()
+            && !error.is_temporary()
+        {
+            error!(self.log, "disk write failed"; "reason" => %error);
+            return Err(error.to_string());
+        }
+        Ok(())
     }
 
     /// Stores the commit index, and closes the log.

@@ -44,7 +44,7 @@ pub(super) struct Queues<M: Machine> {
 }
 
 /// Everything that passes from one thread to the other.
-struct Running<M: Machine> {
+pub(super) struct Running<M: Machine> {
     /// Dropped first, so that callers who lose their answer see that the node has stopped.
     queues: Queues<M>,
     event_loop: EventLoop<M>,
@@ -77,25 +77,10 @@ pub(super) fn run<M: Machine>(
     disk: Arc<DiskQueue<M>>,
     runtime: &Arc<Runtime>,
 ) -> Result<(), String> {
-    let (pool, inbox, next_turn) = (event_loop.pool.clone(), event_loop.inbox.clone(), Instant::now());
-    let timer = {
-        let _entered = runtime.enter();
-        Box::pin(sleep_until(next_turn))
-    };
-    let (events, inputs) = Default::default();
-    let running = Running {
-        event_loop,
-        queues,
-        disk,
-        has_jobs: false,
-        has_polled: false,
-        events,
-        inputs,
-        next_turn,
-        timer,
-    };
+    let (pool, inbox) = (event_loop.pool.clone(), event_loop.inbox.clone());
+    let running = Running::new(event_loop, queues, disk, runtime);
     let (standby, (end, ended)) = (Arc::new(Standby::new()), channel());
-    let spawned = [None, Some(Box::new(running))].into_iter().try_for_each(|own| {
+    let spawned = [None, Some(running)].into_iter().try_for_each(|own| {
         let (standby, runtime, end) = (standby.clone(), runtime.clone(), end.clone());
         pool.run_aside("raft", move || drop(end.send(caught(|| serve(own, &standby, &runtime)))))
     });
@@ -108,7 +93,7 @@ pub(super) fn run<M: Machine>(
 }
 
 /// Runs the loop whenever this thread has it.
-fn serve<M: Machine>(
+pub(super) fn serve<M: Machine>(
     mut own: Option<Box<Running<M>>>,
     standby: &Standby<Box<Running<M>>>,
     runtime: &Runtime,
@@ -124,6 +109,18 @@ fn serve<M: Machine>(
 }
 
 impl<M: Machine> Running<M> {
+    pub(super) fn new(
+        event_loop: EventLoop<M>,
+        queues: Queues<M>,
+        disk: Arc<DiskQueue<M>>,
+        runtime: &Runtime,
+    ) -> Box<Self> {
+        let (_entered, next_turn) = (runtime.enter(), Instant::now());
+        let timer = Box::pin(sleep_until(next_turn));
+        let (has_jobs, has_polled, events, inputs) = Default::default();
+        Box::new(Running { event_loop, queues, disk, has_jobs, has_polled, events, inputs, next_turn, timer })
+    }
+
     fn run(&mut self, standby: &Standby<Box<Self>>, runtime: &Runtime) -> Result<Exit<M>, String> {
         let mut may_skip_poll = self.has_polled;
         loop {

@@ -1,6 +1,8 @@
 //! A leader whose disk writes are triggered by the test: what happens while one is in progress, and how many
 //! flushes it takes.
 
+mod threads;
+
 use std::io;
 use std::time::Duration;
 
