@@ -13,14 +13,17 @@
 //!
 //! - A disk, a link or a state machine is only found to be stuck while an entry waits for it.
 //! - A follower learns from its leader that it lags or isn't heard. A leader of version 0.1.0 doesn't tell.
+//! - A link between two followers is judged by its connections, and only if one end is later than 0.1.1.
 //! - The result describes one moment, and reserves nothing. Two operators can each be told that their node
 //!   can be stopped.
 
 mod cluster;
+mod links;
 mod node;
 mod problem;
 
 pub use cluster::{ClusterHealth, MemberHealth};
+pub(crate) use links::Links;
 pub use node::NodeHealth;
 pub(crate) use node::{GroupView, PeerView, found_by_leader};
 pub use problem::{Problem, ProblemKind};

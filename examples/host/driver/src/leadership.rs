@@ -49,6 +49,8 @@ enum Fitness {
     Unknown,
     Slow,
     Lagging,
+    /// The node lacks a link with this many of the members that the present leader reaches.
+    Partitioned(usize),
     Unreadable,
     Failing,
 }
@@ -75,19 +77,30 @@ fn rank(report: Option<&Report>) -> (Fitness, Reverse<i32>) {
 }
 
 /// Returns the voter that should replace a lost leader, if they differ. All of them must find the same one,
-/// so each needs a policy.
+/// so each needs a policy and the reports of the others.
 pub(crate) fn favourite(voters: &[(NodeId, Option<&Report>)]) -> Option<NodeId> {
     let (id, best) = voters.iter().min_by_key(|(id, report)| (rank(*report), *id))?;
-    let all_agree = voters.iter().all(|(_, report)| report.is_some_and(|it| it.priority.is_some()));
+    let agrees =
+        |it: &Report| it.priority.is_some() && !voters.iter().any(|(id, _)| it.disconnected.contains(id));
+    let all_agree = voters.iter().all(|(_, report)| report.is_some_and(agrees));
     (all_agree && voters.iter().any(|(_, report)| rank(*report) != rank(*best))).then_some(*id)
 }
 
-/// Another voter that responds and has its full vote.
+/// Another voter that responds, has its full vote, and reaches a majority.
 pub(crate) struct Follower<'a> {
     pub(crate) id: NodeId,
     /// The last entry that it has stored.
     pub(crate) matched: Index,
+    /// The number of members that the leader reaches, and this voter doesn't.
+    pub(crate) stranded: usize,
     pub(crate) report: Option<&'a Report>,
+}
+
+impl Follower<'_> {
+    fn fitness(&self) -> Fitness {
+        let own = fitness(self.report);
+        if self.stranded > 0 { own.max(Fitness::Partitioned(self.stranded)) } else { own }
+    }
 }
 
 /// The facts that a leader decides on.
@@ -106,7 +119,7 @@ pub(crate) struct Situation<'a> {
 
 impl Situation<'_> {
     fn has_reason(&self, reason: Reason, follower: &Follower<'_>) -> bool {
-        let (own, report, fitness) = (self.own, follower.report, fitness(follower.report));
+        let (own, report, fitness) = (self.own, follower.report, follower.fitness());
         let works = fitness < Fitness::Failing;
         match reason {
             Reason::Full => own.disk_full && works,
@@ -230,7 +243,8 @@ impl Leadership {
     /// Returns the follower that would lead best, if there is a policy and one keeps up.
     pub(crate) fn best<'a>(&self, followers: impl Iterator<Item = &'a Follower<'a>>) -> Option<NodeId> {
         let able = followers.filter(|it| self.has_policy() && self.keeps_up(it));
-        able.min_by_key(|it| (rank(it.report), Reverse(it.matched), it.id)).map(|it| it.id)
+        able.min_by_key(|it| (it.fitness(), Reverse(priority(it.report)), Reverse(it.matched), it.id))
+            .map(|it| it.id)
     }
 
     /// Writes pause during a transfer, until its target has the whole log.

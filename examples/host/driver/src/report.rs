@@ -1,5 +1,7 @@
 //! The report by which the members of a group tell each other their condition.
 
+use std::collections::BTreeSet;
+
 use raft_proto::{Index, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +60,8 @@ pub struct Report {
     /// From a leader: the problems of members that they can't see themselves. From any node: that the
     /// receiver is no member.
     pub verdicts: Vec<(NodeId, ProblemKind)>,
+    /// The other members that aren't connected to the node.
+    pub disconnected: BTreeSet<NodeId>,
 }
 
 impl Report {
@@ -67,6 +71,7 @@ impl Report {
         let flags = |it: &Report| [it.catching_up, it.disk_full, it.unreadable];
         (self.term, self.leader) != (earlier.term, earlier.leader)
             || self.verdicts != earlier.verdicts
+            || self.disconnected != earlier.disconnected
             || waits(self) != waits(earlier)
             || flags(self) != flags(earlier)
     }

@@ -29,6 +29,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (state, commit) = (&self.roster.conf_state, self.raft.commit_index());
         health.leader = self.active_leader().filter(|_| is_first);
         health.unapplied = commit.since(self.delivery.applied);
+        health.disconnected = self.disconnected();
         let mut view = GroupView {
             leads: self.raft.role() == RoleKind::Leader,
             is_healthy: health.is_healthy(),

@@ -8,6 +8,7 @@ use slog::{info, warn};
 
 use super::Driver;
 use super::reporting::Reporting;
+use crate::health::ProblemKind;
 use crate::leadership::{Follower, LeaderPolicy, Reason, Situation};
 use crate::machine::Machine;
 use crate::report::Report;
@@ -83,8 +84,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 && self.roster.conf_state.voters.contains(&peer.id)
         };
         let voters = peers.iter().filter(|it| it.id != self.raft.id() && !it.is_learner && it.caught_up);
-        let follower =
-            |it: &PeerStatus| Follower { id: it.id, matched: it.match_index, report: reports.of(it.id) };
-        voters.filter(|it| is_available(it)).map(follower).collect()
+        let (links, mut served) = (reports.links(), Vec::from_iter(peers.iter().map(|it| it.id)));
+        served.retain(|id| self.verdict_on(*id) != Some(ProblemKind::Isolated));
+        let can_win = |id| self.raft.membership().voters().is_quorum(|voter| !links.is_down(id, voter));
+        let follower = |&PeerStatus { id, match_index: matched, .. }: &PeerStatus| Follower {
+            id,
+            matched,
+            stranded: links.missing(id, &served),
+            report: reports.of(id),
+        };
+        voters.filter(|it| is_available(it) && can_win(it.id)).map(follower).collect()
     }
 }

@@ -70,6 +70,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if was_connected && [Some(id), Some(self.raft.id())].contains(&self.raft.leader()) {
             self.wake();
         }
+        if self.is_asleep() {
+            self.send_report();
+        }
+    }
+
+    /// Returns the other members that aren't connected to this node.
+    pub(super) fn disconnected(&self) -> BTreeSet<NodeId> {
+        let others = members(&self.roster.conf_state).filter(|id| *id != self.raft.id());
+        others.filter(|id| !self.peers.connected.contains(id)).collect()
     }
 
     /// Sets the version of commands that members know until they report their own.

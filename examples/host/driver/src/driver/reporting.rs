@@ -11,7 +11,7 @@ use raft_proto::{NodeId, Term};
 use super::Driver;
 use crate::address_book::members;
 use crate::group::GroupId;
-use crate::health::ProblemKind;
+use crate::health::{Links, ProblemKind};
 use crate::machine::Machine;
 use crate::relay::Relay;
 use crate::report::Report;
@@ -42,6 +42,10 @@ impl Reporting {
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Report> {
         self.received.values().map(|(report, _)| &**report)
+    }
+
+    pub(super) fn links(&self) -> Links {
+        Links::new(self.received.iter().map(|(id, (report, _))| (*id, &report.disconnected)))
     }
 
     pub(super) fn on_disconnected(&mut self, id: NodeId) {
@@ -96,6 +100,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             sync: self.disk.sync,
             machine_wait: narrow(self.machine_health.wait(now, period)),
             verdicts: self.verdicts(),
+            disconnected: self.disconnected(),
             groups: self.listing.digest(),
             has_unlisted_groups: self.listing.has_unlisted(),
             lagging: self.machine_health.is_lagging(now, period),

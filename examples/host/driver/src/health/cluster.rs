@@ -9,6 +9,7 @@ use std::fmt;
 use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::links::Links;
 use super::node::{GroupView, NodeHealth, PeerView, found_by_leader};
 use super::problem::{self, Problem, ProblemKind};
 
@@ -19,7 +20,8 @@ pub struct ClusterHealth {
     /// The members of all groups, in order of their ids. Includes those that don't respond.
     pub members: Vec<MemberHealth>,
     /// The number of further nodes that can fail, whichever they are, while each group keeps a majority of
-    /// healthy voters. A joint configuration needs both majorities. `None` if a group lacks one already.
+    /// healthy voters that all reach each other. A joint configuration needs both majorities. `None` if a
+    /// group has too few healthy voters already. It can be too low while several links are down.
     pub tolerance: Option<usize>,
     /// The lowest group with that tolerance.
     pub weakest_group: u64,
@@ -42,8 +44,8 @@ pub struct MemberHealth {
     pub lag: Option<u64>,
     /// Its problems, one of each kind, and the most fundamental one first.
     pub problems: Vec<Problem>,
-    /// The lowest group in which it votes, and whose other healthy voters are no majority. `None` if the node
-    /// can be stopped now.
+    /// The lowest group in which it votes, and that has no [healthy majority](ClusterHealth::tolerance) without
+    /// it. `None` if the node can be stopped now.
     pub needed_by: Option<u64>,
 }
 
@@ -76,15 +78,22 @@ impl ClusterHealth {
     pub fn of(nodes: &[NodeHealth]) -> ClusterHealth {
         let mut members = BTreeMap::new();
         let mut weakest = None;
+        let links = Links::new(nodes.iter().map(|node| (node.id, &node.disconnected)));
         for (group, (view, mut healthy)) in groups(nodes) {
             healthy.retain(|id| view.behind.iter().all(|(behind, _)| behind != id));
-            let found = (tolerance(view, &healthy, None), group);
+            let tolerance = |stopped| {
+                let counts =
+                    |id: &NodeId| Some(*id) != stopped && view.voters.iter().any(|it| it.contains(id));
+                spare(view, &links.mesh(healthy.iter().copied().filter(counts).collect()))
+            };
+            // The present leader needs no links between its followers.
+            let found = (spare(view, &healthy).map(|_| tolerance(None).unwrap_or(0)), group);
             weakest = Some(weakest.map_or(found, |known| found.min(known)));
             for id in view.voters.iter().flatten().chain(&view.learners) {
                 let member = members.entry(*id).or_insert_with(|| MemberHealth::of(*id, nodes));
                 let votes = !view.learners.contains(id);
                 member.votes |= votes;
-                if votes && tolerance(view, &healthy, Some(*id)).is_none() {
+                if votes && tolerance(Some(*id)).is_none() {
                     member.needed_by.get_or_insert(group);
                 }
                 if !healthy.contains(id) && member.fault().is_none() {
@@ -93,6 +102,14 @@ impl ClusterHealth {
                     let found = found_by_leader(*id, objection.map_or(ProblemKind::Lagging, |it| it.1));
                     problem::insert(&mut member.problems, Problem { group: Some(group), ..found });
                 }
+            }
+        }
+        let healthy: Vec<_> = members.values().filter(|it| it.fault().is_none()).map(|it| it.id).collect();
+        for (id, member) in members.iter_mut().filter(|(id, _)| healthy.contains(id)) {
+            if let Some(other) = healthy.iter().find(|other| links.is_down(*id, **other)) {
+                let found =
+                    Problem::new(ProblemKind::Isolated, format!("node {id} has no link with node {other}"));
+                problem::insert(&mut member.problems, Problem { is_fault: false, ..found });
             }
         }
         let (tolerance, weakest_group) = weakest.unwrap_or_default();
@@ -104,7 +121,8 @@ impl ClusterHealth {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Checks that each group in which this node votes has a majority of healthy voters without it.
+    /// Checks that each group in which this node votes keeps a majority of healthy voters that all reach each
+    /// other.
     ///
     /// # Errors
     /// Returns the reason why the node must keep running. An unknown id is an error too, because it may be a
@@ -113,7 +131,9 @@ impl ClusterHealth {
         let member =
             self.member(id).ok_or_else(|| format!("node {id} isn't a known member: check its id"))?;
         let Some(group) = member.needed_by else { return Ok(()) };
-        let faults: String = self.faulty_voters(id).map(|(_, fault)| format!("; {fault}")).collect();
+        let is_cause = |problem: &&Problem| problem.is_fault || problem.kind == ProblemKind::Isolated;
+        let causes = self.other_voters(id).filter_map(|voter| voter.problems.iter().find(is_cause));
+        let faults: String = causes.map(|cause| format!("; {cause}")).collect();
         Err(format!("{} has no healthy majority without node {id}{faults}", name(group)))
     }
 
@@ -123,7 +143,8 @@ impl ClusterHealth {
     /// A voter that only lacks a leader causes none, because replacing the leader begins an election.
     pub fn warning_for_new_voter(&self, id: NodeId, replaces: Option<NodeId>) -> Option<String> {
         let (other, fault) = self
-            .faulty_voters(id)
+            .other_voters(id)
+            .filter_map(|voter| Some((voter.id, voter.fault()?)))
             .find(|(other, fault)| Some(*other) != replaces && fault.kind != ProblemKind::NoLeader)?;
         Some(format!(
             "voter {other} isn't healthy ({fault}), but still counts towards the size of a majority. If it is \
@@ -131,9 +152,8 @@ impl ClusterHealth {
         ))
     }
 
-    fn faulty_voters(&self, except: NodeId) -> impl Iterator<Item = (NodeId, &Problem)> {
-        let voters = self.members.iter().filter(move |member| member.votes && member.id != except);
-        voters.filter_map(|member| Some((member.id, member.fault()?)))
+    fn other_voters(&self, except: NodeId) -> impl Iterator<Item = &MemberHealth> {
+        self.members.iter().filter(move |member| member.votes && member.id != except)
     }
 }
 
@@ -171,11 +191,10 @@ fn groups(nodes: &[NodeHealth]) -> BTreeMap<u64, (&GroupView, Vec<NodeId>)> {
     all
 }
 
-/// Returns the number of healthy voters beyond a majority, apart from the `stopped` one.
-fn tolerance(view: &GroupView, healthy: &[NodeId], stopped: Option<NodeId>) -> Option<usize> {
+/// Returns by how many voters these nodes exceed a majority.
+fn spare(view: &GroupView, nodes: &[NodeId]) -> Option<usize> {
     let spare = |voters: &Vec<NodeId>| {
-        let counted = voters.iter().filter(|id| healthy.contains(id) && Some(**id) != stopped);
-        counted.count().checked_sub(voters.len() / 2 + 1)
+        voters.iter().filter(|id| nodes.contains(id)).count().checked_sub(voters.len() / 2 + 1)
     };
     view.voters.iter().filter(|voters| !voters.is_empty()).map(spare).min()?
 }

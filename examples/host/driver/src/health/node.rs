@@ -1,6 +1,6 @@
 //! The health of one node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_proto::{NodeId, Term};
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,9 @@ pub struct NodeHealth {
     pub(crate) groups: Vec<(GroupView, Vec<u64>)>,
     /// The members of its groups, including itself.
     pub(crate) peers: BTreeMap<u64, PeerView>,
+    /// The other members that aren't connected to it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) disconnected: BTreeSet<NodeId>,
 }
 
 /// A node's view of a group. Of several views of the same group, the greatest is the best informed.
@@ -61,8 +64,8 @@ impl NodeHealth {
     /// Describes a node that can't report on its groups, because it isn't running or has an earlier release.
     /// Without a problem, it counts as healthy in each group whose leader doesn't object.
     pub fn new(id: NodeId, problem: Option<Problem>) -> NodeHealth {
-        let (problems, groups, peers) = (problem.into_iter().collect(), Vec::new(), BTreeMap::new());
-        NodeHealth { id, version: None, leader: None, unapplied: 0, problems, groups, peers }
+        let (problems, (groups, peers, disconnected)) = (problem.into_iter().collect(), Default::default());
+        NodeHealth { id, version: None, leader: None, unapplied: 0, problems, groups, peers, disconnected }
     }
 
     /// Returns whether the node does its part in all of its groups. It may still have warnings.
@@ -109,6 +112,7 @@ impl NodeHealth {
                 Err(at) => self.groups.insert(at, (view, groups)),
             }
         }
+        self.disconnected.extend(other.disconnected);
         for (id, peer) in other.peers {
             let known = self.peers.entry(id).or_default();
             *known = known.merge(peer);

@@ -48,7 +48,7 @@ kinds! {
     Bootstrapping = "bootstrapping",
     /// The node knows no leader, or its leader has been silent for two election timeouts.
     NoLeader = "no_leader",
-    /// The node's messages don't reach its leader.
+    /// The node's messages don't reach its leader. As a warning: it has no link with another healthy member.
     Isolated = "isolated",
     /// The node is new or has lost data, and doesn't count for a majority yet.
     CatchingUp = "catching_up",

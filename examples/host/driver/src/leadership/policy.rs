@@ -15,7 +15,10 @@ use std::time::Duration;
 /// | syncs of 40 ms or more, in five seconds with writes | syncs four times as fast | 7 s |
 /// | a lower [priority](LeaderPolicy::priority) | has none of these problems | 10 s |
 ///
-/// So leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
+/// That voter must reach a majority. In the last two cases the leader still works, so the voter must also
+/// reach every member that the leader reaches.
+///
+/// Leadership stays if all nodes are equally slow. The same order picks the successor in a transfer
 /// without a target, after the leader's removal, and when a lost leader is replaced early.
 ///
 /// # Limits

@@ -82,6 +82,7 @@ impl Model {
             let follower = |(other, report)| Follower {
                 id: NodeId::new(other as u64 + 1).unwrap(),
                 matched: Index::new(1),
+                stranded: 0,
                 report: Some(report),
             };
             let situation = Situation {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_proto::{ConfChangeKind, ConfChangeSingle};
 
 use super::*;
+use crate::health::ClusterHealth;
 
 const TICK: Duration = Duration::from_millis(100);
 const SECOND: u32 = 10;
@@ -23,21 +24,23 @@ struct Server {
     loses_entries: bool,
 }
 
-/// Three servers, of which the first leads at the start.
+/// Servers, of which the first leads at the start.
 struct Site {
     servers: Vec<Server>,
     now: u32,
     is_idle: bool,
+    /// The senders and receivers between which nothing arrives.
+    partitions: Vec<[usize; 2]>,
 }
 
 impl Site {
-    fn new(priorities: [i32; 3]) -> Site {
+    fn new<const N: usize>(priorities: [i32; N]) -> Site {
         Site::with(priorities.map(Some), PROTOCOL)
     }
 
-    fn with(priorities: [Option<i32>; 3], protocol: u32) -> Site {
+    fn with<const N: usize>(priorities: [Option<i32>; N], protocol: u32) -> Site {
         let server = |(number, priority): (u64, Option<i32>)| {
-            let disk = Disk(Rc::new(RefCell::new(MemoryStorage::new_cluster((1..=3).map(id)))));
+            let disk = Disk(Rc::new(RefCell::new(MemoryStorage::new_cluster((1..=N as u64).map(id)))));
             let config = Config { lease_reads: false, ..Config::new(id(number), number) };
             let options = DriverOptions::new(config, Uid(number));
             let (mut driver, applier) =
@@ -46,7 +49,7 @@ impl Site {
             if let Some(priority) = priority {
                 driver.set_leader_policy(LeaderPolicy::new().priority(priority), TICK);
             }
-            for other in (1..=3).filter(|other| *other != number) {
+            for other in (1..=N as u64).filter(|other| *other != number) {
                 driver.knows_protocol(id(other), protocol);
                 driver.on_connected(id(other), Uid(other));
             }
@@ -64,7 +67,8 @@ impl Site {
                 loses_entries,
             }
         };
-        let mut site = Site { servers: (1..).zip(priorities).map(server).collect(), now: 0, is_idle: false };
+        let servers = (1..).zip(priorities).map(server).collect();
+        let mut site = Site { servers, now: 0, is_idle: false, partitions: Vec::new() };
         site.driver(0).campaign().unwrap();
         site.until_led_by(0, SECOND);
         site.stays(2 * SECOND);
@@ -107,7 +111,10 @@ impl Site {
             messages
                 .retain(|it| !matches!(&it.body, Body::AppendEntries(append) if !append.entries.is_empty()));
         }
-        for (to, relay) in server.driver.relays() {
+        let arrives = |to: NodeId| !self.partitions.contains(&[at, to.get() as usize - 1]);
+        let relays: Vec<_> = server.driver.relays().into_iter().filter(|(to, _)| arrives(*to)).collect();
+        messages.retain(|it| arrives(it.to));
+        for (to, relay) in relays {
             self.driver(to.get() as usize - 1).on_relay(id(at as u64 + 1), relay);
         }
         messages.into_iter().for_each(|message| self.driver(message.to.get() as usize - 1).step(message));
@@ -115,23 +122,24 @@ impl Site {
     }
 
     fn tick(&mut self) {
+        let all = self.servers.len();
         self.now += 1;
         if let Some(leader) = self.leader().filter(|_| !self.is_idle) {
             self.driver(leader).wake();
             let _ = self.driver(leader).append(vec![Bytes::from_static(&[0; 8])]);
         }
-        for at in 0..3 {
+        for at in 0..all {
             let Server { driver, syncs, .. } = &mut self.servers[at];
             if driver.is_asleep() {
                 continue;
             }
             driver.set_sync_time(syncs.summary());
             match driver.fall_asleep() {
-                Some(sleep) => (0..3).for_each(|other| self.driver(other).sleep(id(at as u64 + 1), sleep)),
+                Some(sleep) => (0..all).for_each(|other| self.driver(other).sleep(id(at as u64 + 1), sleep)),
                 None => driver.tick(),
             }
         }
-        while (0..3).filter(|at| self.work(*at)).count() > 0 {}
+        while (0..all).filter(|at| self.work(*at)).count() > 0 {}
     }
 
     /// Runs until a server leads, and checks that no third one leads before.
@@ -150,6 +158,11 @@ impl Site {
         let before = self.driver(leader).view();
         (0..ticks).for_each(|_| self.tick());
         assert_eq!(self.driver(leader).view(), before);
+    }
+
+    fn partition(&mut self, from: usize, to: usize) {
+        self.partitions.push([from, to]);
+        self.driver(to).on_disconnected(id(from as u64 + 1));
     }
 
     fn transfer(&mut self, to: Option<NodeId>) {
@@ -329,4 +342,52 @@ fn a_full_leader_refuses_writes_for_good_only_if_no_node_can_take_over() {
         site.driver(0).disk_full(true);
         assert_eq!(site.driver(0).append(vec![Bytes::from_static(&[0; 8])]), Err(error));
     }
+}
+
+#[test]
+fn a_working_leader_stays_until_the_better_node_reaches_all_of_its_followers() {
+    for [from, to] in [[1, 2], [2, 1]] {
+        let mut site = Site::new([0, 1, 0]);
+        site.partition(from, to);
+        site.servers[0].sync_ticks = 3;
+        site.stays(30 * SECOND);
+        let health = ClusterHealth::of(&[0, 1, 2].map(|at| site.driver(at).health()));
+        assert!(health.can_stop(id(1)).unwrap_err().contains("node 2 has no link with node 3"));
+        assert_eq!((health.tolerance, health.can_stop(id(2))), (Some(0), Ok(())));
+        site.partitions.clear();
+        site.driver(to).on_connected(id(from as u64 + 1), Uid(from as u64 + 1));
+        site.until_led_by(1, 4 * SECOND);
+    }
+}
+
+#[test]
+fn a_dead_member_does_not_keep_the_preferred_node_from_leading() {
+    let mut site = Site::new([0, 1, 0]);
+    (0..2).for_each(|at| site.partition(2, at));
+    site.until_led_by(1, 11 * SECOND);
+}
+
+#[test]
+fn a_failing_leader_asks_only_a_node_that_reaches_a_majority() {
+    let mut site = Site::new([0, 1, 0, 0, 0]);
+    for at in 2..5 {
+        site.partition(1, at);
+        site.driver(at).disk_full(true);
+    }
+    site.stays(SECOND);
+    site.driver(0).disk_full(true);
+    site.stays(5 * SECOND);
+    site.driver(3).disk_full(false);
+    site.until_led_by(3, SECOND);
+}
+
+#[test]
+fn a_sleeping_leader_knows_which_successor_has_all_links() {
+    let mut site = Site { is_idle: true, ..Site::new([1, 1, 0, 0]) };
+    site.stays(5 * SECOND);
+    site.partition(1, 2);
+    site.stays(SECOND);
+    assert!(site.servers.iter().all(|server| server.driver.is_asleep()));
+    site.transfer(None);
+    site.until_led_by(3, SECOND);
 }

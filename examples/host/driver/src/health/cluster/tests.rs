@@ -110,3 +110,25 @@ fn an_election_causes_no_advice_to_remove_a_voter_and_hides_no_dead_one() {
     assert_eq!(warning(&nodes), None);
     assert!(warning(&nodes[..2]).unwrap().starts_with("voter 3 isn't healthy"));
 }
+
+#[test]
+fn with_any_links_down_the_remaining_voters_can_elect_a_leader() {
+    let pairs: Vec<u32> = (0..32).filter(|set: &u32| set.count_ones() == 2).collect();
+    for choice in 0..1 << pairs.len() {
+        let down: Vec<u32> =
+            (0..pairs.len()).filter(|at| choice >> at & 1 == 1).map(|at| pairs[at]).collect();
+        let mut nodes: Vec<_> = ids(31).into_iter().map(|id| report(id, 0, [31, 0], true)).collect();
+        for pair in &down {
+            nodes[pair.trailing_zeros() as usize].disconnected.insert(ids(*pair)[1]);
+        }
+        let cluster = ClusterHealth::of(&nodes);
+        let elects = |set: u32| set.count_ones() > 2 && down.iter().all(|pair| set & pair != *pair);
+        let survives = |failed: u32| (0..32).any(|set| elects(set & !failed));
+        let fewest = (1..32).filter(|failed| !survives(*failed)).map(u32::count_ones).min().unwrap();
+        assert!(cluster.tolerance.unwrap() < fewest as usize, "{down:?}");
+        assert!(down.len() != 1 || cluster.tolerance == Some(1), "{down:?}");
+        for bit in 0..5 {
+            assert_eq!(cluster.can_stop(id(bit + 1)).is_ok(), survives(1 << bit), "{down:?}");
+        }
+    }
+}
