@@ -5,9 +5,8 @@ use std::io::{self, Read, stdin};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_host::{
-    Consistency, GroupId, Host, Index, LeaderPolicy, NodeId, Options, StateMachine, WriteSnapshot,
-};
+use raft_host::prometheus_client::encoding::text::encode;
+use raft_host::{Consistency, GroupId, Host, Index, NodeId, Settings, StateMachine, WriteSnapshot};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Runtime;
 
@@ -27,6 +26,10 @@ impl StateMachine for Counter {
         Box::new(move |to| to.write_all(&count.to_be_bytes()))
     }
 
+    fn digest(&mut self) -> Option<WriteSnapshot> {
+        Some(self.snapshot())
+    }
+
     fn restore(from: &mut dyn Read) -> io::Result<Counter> {
         let mut count = [0; 8];
         from.read_exact(&mut count)?;
@@ -43,12 +46,11 @@ struct Counters {
 }
 
 impl Counters {
-    async fn start(options: Options, groups: u64) -> Result<Counters, Box<dyn Error>> {
+    async fn start(settings: Settings, groups: u64) -> Result<Counters, Box<dyn Error>> {
         // The cluster bootstraps each group once, so a node may pass the voters at each start.
         let (id, voters): (_, Vec<NodeId>) =
-            (options.id, options.members.keys().filter_map(|id| NodeId::new(*id)).collect());
-        let builder = Host::builder(options).manage_groups(true).self_repair(true).detect_divergence(true);
-        let first = builder.leader_policy(LeaderPolicy::new()).start(Counter::default()).await?;
+            (settings.id, settings.members.keys().filter_map(|id| NodeId::new(*id)).collect());
+        let first = settings.start(Counter::default()).await?;
         let (mut all, memory_before) = (vec![first.clone()], memory());
         // At the same time, because each waits for its turn on the node's thread.
         let start = |group| {
@@ -77,11 +79,12 @@ impl Counters {
                 Ok(serde_json::to_string(&status)?)
             }
             ["awake"] => {
-                let mut awake = 0;
-                for counter in &self.all[1..] {
-                    awake += u64::from(!counter.inspect().await.ok_or("the node is busy")?.status.asleep);
-                }
-                Ok(awake.to_string())
+                let Some(counter) = self.all.get(1) else { return Ok("0".to_owned()) };
+                let mut metrics = String::new();
+                encode(&mut metrics, &counter.metrics().await.ok_or("the node is busy")?)?;
+                let awake = metrics.lines().find_map(|line| line.strip_prefix("raft_groups_awake "));
+                // The first group never sleeps.
+                Ok((awake.ok_or("the metric is missing")?.parse::<u64>()? - 1).to_string())
             }
             ["memory"] => {
                 let Some((now, before)) = memory().zip(self.memory_before) else {
@@ -154,17 +157,17 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
         let (id, addr) = member.split_once('=').ok_or("a member is ID=ADDRESS")?;
         nodes.push((id.parse::<u64>()?, addr));
     }
-    let id = id.parse()?;
-    let own = nodes.iter().find(|node| node.0 == id).ok_or("the members lack this node")?.1;
-    let options = Options::new(id, directory).listen(own);
-    let options = if joins { options.join(nodes) } else { options.new_cluster(nodes) };
-    let mut options = Options { snapshot_every: snapshot_every.parse()?, ..options };
+    let mut settings = Settings::new(id.parse()?, directory, nodes);
+    settings.snapshot_every = snapshot_every.parse()?;
     if let Ok(tick) = std::env::var("TICK_MS") {
-        options.tick = Duration::from_millis(tick.parse().map_err(|_| "TICK_MS must be a number")?);
+        settings.tick = Duration::from_millis(tick.parse().map_err(|_| "TICK_MS must be a number")?);
     }
 
     let runtime = Runtime::new()?;
-    let counters = runtime.block_on(Counters::start(options, groups.parse()?))?;
+    if !joins && let Err(refusal) = runtime.block_on(settings.bootstrap()) {
+        eprintln!("{refusal}");
+    }
+    let counters = runtime.block_on(Counters::start(settings, groups.parse()?))?;
     println!("started");
     for line in stdin().lines() {
         match runtime.block_on(counters.answer(&line?)) {

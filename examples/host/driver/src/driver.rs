@@ -308,6 +308,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.watch_appends();
         self.complete_address_book();
         self.maintain_list();
+        self.notice_disuse();
         if self.raft.leader().is_some()
             && let Some(snapshot) = self.late_snapshot.take()
         {

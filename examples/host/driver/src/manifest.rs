@@ -60,6 +60,11 @@ impl Manifest {
         self.groups.contains_key(&group.0)
     }
 
+    /// Returns the number of those groups.
+    pub fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
     /// Returns whether the node has ever set its files aside. **Don't vouch for its storage then.**
     pub fn is_repaired(&self) -> bool {
         self.is_repaired

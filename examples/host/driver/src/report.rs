@@ -35,33 +35,48 @@ pub struct Report {
     /// The index up to which the state machine includes the log.
     pub applied: Index,
     /// Whether the node lacks its full vote, because it is new or has lost data.
+    #[serde(skip_serializing_if = "is_default")]
     pub catching_up: bool,
     /// Whether the disk is full.
+    #[serde(skip_serializing_if = "is_default")]
     pub disk_full: bool,
     /// Whether a part of the log can't be read.
+    #[serde(skip_serializing_if = "is_default")]
     pub unreadable: bool,
     /// The number of whole periods for which the disk has had a write and finished none.
+    #[serde(skip_serializing_if = "is_default")]
     pub disk_wait: u32,
     /// The duration of recent syncs.
     pub sync: SyncTime,
     /// The number of whole periods for which the state machine has had a task and finished none. The first 60
     /// don't count while it prepares a snapshot for a peer.
+    #[serde(skip_serializing_if = "is_default")]
     pub machine_wait: u32,
     /// Whether entries that were committed more than a period ago aren't applied yet.
+    #[serde(skip_serializing_if = "is_default")]
     pub lagging: bool,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
+    #[serde(skip_serializing_if = "is_default")]
     pub requested_term: Term,
     /// In the first group: a digest of the [list of groups](crate::GroupList).
+    #[serde(skip_serializing_if = "is_default")]
     pub groups: u64,
     /// In the first group: whether the node has a group whose first leader that list doesn't record.
+    #[serde(skip_serializing_if = "is_default")]
     pub has_unlisted_groups: bool,
     /// From a leader: the problems of members that they can't see themselves. From any node: that the
     /// receiver is no member.
+    #[serde(skip_serializing_if = "is_default")]
     pub verdicts: Vec<(NodeId, ProblemKind)>,
     /// The other members that aren't connected to the node.
+    #[serde(skip_serializing_if = "is_default")]
     pub disconnected: BTreeSet<NodeId>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Report {

@@ -44,7 +44,8 @@ use crate::transport::{Packet, PeerEvent, Transport};
 const STEPS: usize = 4;
 
 pub(super) struct EventLoop<M: Machine> {
-    pub(super) groups: HashMap<GroupId, Group<M>>,
+    /// Boxed, because up to half of a table's slots are empty.
+    pub(super) groups: HashMap<GroupId, Box<Group<M>>>,
     /// The groups with a running clock.
     pub(super) awake: BTreeSet<GroupId>,
     /// The groups to look at in this turn.
@@ -98,16 +99,18 @@ impl<M: Machine> EventLoop<M> {
     /// Counts the ticks that have passed at this [uptime](super::ticks::uptime). Returns whether there were any.
     pub(super) fn count_ticks(&mut self, now: Duration) -> bool {
         let passed = self.ticks.passed(now);
-        if passed == 0 {
+        let for_others = self.ticks.for_further_groups(passed, self.patience);
+        if passed == 0 && for_others == 0 {
             return false;
         }
         if passed > 1 {
             debug!(self.log, "missed some ticks"; "ticks" => passed - 1);
         }
-        self.transport.tell_all(&Packet::Alive);
         let sync_time = self.measured.sync_times().summary();
         for id in &self.awake {
-            let Some(group) = self.groups.get_mut(id) else { continue };
+            let passed = if *id == GroupId::FIRST { passed } else { for_others };
+            let group = (passed > 0).then(|| self.groups.get_mut(id)).flatten();
+            let Some(group) = group.filter(|it| !it.driver.awaits_bootstrap()) else { continue };
             group.driver.set_sync_time(sync_time);
             group.driver.set_uptime(now);
             if let Some(sleep) = group.driver.fall_asleep() {
@@ -117,9 +120,12 @@ impl<M: Machine> EventLoop<M> {
             }
             mark(group, &mut self.due);
         }
-        // After a pause, the signs of life still wait in the queue. So this counts only one tick.
-        let silent = self.neighbours.tick(self.patience);
-        self.tell_groups(silent);
+        if passed > 0 {
+            self.transport.tell_all(&Packet::Alive);
+            // After a pause, the keepalives still wait in the queue. So this counts only one tick.
+            let silent = self.neighbours.tick(self.patience);
+            self.tell_groups(silent);
+        }
         true
     }
 
@@ -139,12 +145,13 @@ impl<M: Machine> EventLoop<M> {
         inputs: &mut Vec<Input<M>>,
     ) -> Result<bool, String> {
         let formats = self.formats();
+        self.ticks.on_turn(self.awake.len(), events.len());
         events.drain(..).for_each(|event| self.handle(event));
         let mut stop = false;
         for input in inputs.drain(..) {
             match input {
                 Input::Request(id, request) => self.with(id, |group| group.take(request)),
-                Input::Start(group, answer) => drop(answer.send(self.add(*group))),
+                Input::Start(group, answer) => drop(answer.send(self.add(group))),
                 Input::Groups(answer) => {
                     drop(answer.send(self.groups.values().map(|it| it.shared.clone()).collect()))
                 }

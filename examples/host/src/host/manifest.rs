@@ -8,12 +8,14 @@ use raft_driver::repair::{MAX_SET_ASIDE, Manifest};
 use slog::{Logger, warn};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::metrics::Measured;
 
 /// The time between two looks at the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The least such time for each group, because the file lists all of them.
+const PAUSE_PER_GROUP: Duration = Duration::from_micros(50);
 
 /// Writes the manifest whenever its file differs, which also heals that file. Runs until the node stops.
 pub(super) async fn maintain(
@@ -24,6 +26,7 @@ pub(super) async fn maintain(
 ) {
     loop {
         let (current, marks) = (manifest.borrow_and_update().clone(), marks.clone());
+        let pause = PAUSE_PER_GROUP * u32::try_from(current.group_count()).unwrap_or(u32::MAX);
         let check = move || {
             let stored = if marks.manifest() == current { Ok(()) } else { marks.store(&current) };
             (stored, marks.set_aside())
@@ -33,6 +36,7 @@ pub(super) async fn maintain(
             warn!(log, "can't store the manifest"; "reason" => %error);
         }
         report(set_aside, &measured);
+        sleep(pause).await;
         if let Ok(Err(_)) = timeout(CHECK_INTERVAL, manifest.changed()).await {
             return;
         }

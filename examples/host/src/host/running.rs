@@ -71,14 +71,15 @@ impl<M: Machine> Host<M> {
         {
             return Err(StartError::Deleted(id));
         }
-        let group = self.node.starter.start(id, voters, machine);
+        // Boxed at once, because thousands of these futures may exist.
+        let group = self.node.starter.start(id, voters, machine).map(Box::new);
         let group = match group {
             Ok(group) => group,
             Err(error) => return Err(self.group_failed(id, error).await),
         };
         let host = Host { group: group.shared.clone(), ..self.clone() };
         let (answer, answered) = oneshot::channel();
-        let _ = self.node.inputs.send(Input::Start(Box::new(group), answer)).await;
+        let _ = self.node.inputs.send(Input::Start(group, answer)).await;
         answered.await.map_err(|_| stopped())?.map(|()| host)
     }
 

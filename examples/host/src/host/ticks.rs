@@ -4,18 +4,25 @@ use std::time::Duration;
 
 /// The most ticks that are counted at once.
 const AT_ONCE: u32 = 10_000;
+/// A node is behind while more groups than this are awake, and a turn has more messages than this.
+const MANY_GROUPS: usize = 1_000;
+const MANY_MESSAGES: usize = 64;
 
 /// A clock that ticks at regular intervals. Its caller says what time it is: see [`uptime`].
 #[derive(Debug)]
 pub(super) struct Ticks {
     length: Duration,
     next: Duration,
+    is_behind: bool,
+    /// The ticks that the further groups haven't counted, and how often they were postponed.
+    owed: u32,
+    postponed: u32,
 }
 
 impl Ticks {
     /// Starts a clock whose first tick is due after `length`.
     pub(super) fn new(length: Duration, now: Duration) -> Ticks {
-        Ticks { length, next: now.saturating_add(length) }
+        Ticks { length, next: now.saturating_add(length), is_behind: false, owed: 0, postponed: 0 }
     }
 
     /// Returns the time until the next tick.
@@ -32,6 +39,24 @@ impl Ticks {
         }
         self.next = self.next.max(now);
         passed
+    }
+
+    /// Notes the number of groups that are awake in a turn, and of its messages.
+    pub(super) fn on_turn(&mut self, groups: usize, messages: usize) {
+        self.is_behind = groups > MANY_GROUPS && messages > MANY_MESSAGES;
+    }
+
+    /// Takes the ticks that have [passed](Ticks::passed), and returns those that the groups without leases
+    /// count now. A node that is behind handles its messages first, for about half an election `timeout`.
+    /// Otherwise the ticks of thousands of groups would leave no time for their votes.
+    pub(super) fn for_further_groups(&mut self, passed: u32, timeout: u64) -> u32 {
+        self.owed += passed;
+        self.postponed += u32::from(passed > 0);
+        if self.is_behind && u64::from(self.postponed) < timeout / 2 && u64::from(self.owed) < timeout {
+            return 0;
+        }
+        self.postponed = 0;
+        std::mem::take(&mut self.owed)
     }
 }
 
@@ -78,6 +103,20 @@ mod tests {
         } else {
             eprintln!("SKIPPED: this needs the program unshare and time namespaces");
         }
+    }
+
+    #[test]
+    fn many_groups_postpone_a_few_ticks_for_their_messages_and_lose_none() {
+        let mut ticks = Ticks::new(Duration::from_millis(100), Duration::ZERO);
+        ticks.on_turn(10_000, 200);
+        assert_eq!(
+            [1, 0, 1, 1, 1, 1, 50, 1].map(|passed| ticks.for_further_groups(passed, 10)),
+            [0, 0, 0, 0, 0, 5, 50, 0]
+        );
+        ticks.on_turn(10_000, 3);
+        assert_eq!(ticks.for_further_groups(0, 10), 1);
+        ticks.on_turn(10, 200);
+        assert_eq!(ticks.for_further_groups(1, 10), 1);
     }
 
     #[test]

@@ -181,6 +181,10 @@ impl<T> Mailbox<T> {
         Activity { applied: reports.applied, begun, is_busy: is_claimed || !tasks.is_empty(), is_offering }
     }
 
+    pub(crate) fn shrink_to_fit(&self) {
+        self.contents().tasks.shrink_to_fit();
+    }
+
     /// Drops all present and future tasks.
     pub fn close(&self) {
         let mut contents = self.contents();

@@ -17,6 +17,11 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         self.awaits_bootstrap
     }
 
+    /// Returns whether the group still waits. It needs no ticks meanwhile.
+    pub fn awaits_bootstrap(&self) -> bool {
+        self.awaits_bootstrap
+    }
+
     /// Ends the wait. Returns whether the group now has these voters. If there are none, or if a leader has
     /// contacted the node, it joins the group instead.
     ///
@@ -33,6 +38,7 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         self.raft = start_core(self.raft.config().clone(), storage, &self.log)
             .inspect_err(|_| log.set_bootstrap(ConfState::default()))?;
         (self.roster.conf_state, self.roster.has_changed) = (voters, true);
+        self.plan_first_campaign();
         Ok(true)
     }
 }

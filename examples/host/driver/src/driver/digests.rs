@@ -61,7 +61,7 @@ impl Digests {
     }
 
     /// Returns a node's response for this index, if it has arrived.
-    fn response(&self, id: NodeId, index: Index) -> Option<Option<Digest>> {
+    pub(super) fn response(&self, id: NodeId, index: Index) -> Option<Option<Digest>> {
         self.latest.get(&id).filter(|(at, _)| *at == index).map(|(_, digest)| *digest)
     }
 }
@@ -109,6 +109,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let digests = &mut self.digests;
         let sleeps_soon = digests.requested != last && self.clock.is_quiet(now, timeout);
         if (now < digests.next && !sleeps_soon) || now < digests.rested || digests.is_running() {
+            return;
+        }
+        // A round before the leader's own first entries would have to be repeated.
+        if self.roster.book.cluster.is_none()
+            || self.raft.inspect().has_pending_conf_change()
+            || !self.raft.has_applied_in_term()
+        {
             return;
         }
         digests.pause = (digests.pause * 2).clamp(1, MAX_PAUSE);

@@ -22,6 +22,13 @@ use crate::machine::Machine;
 use crate::oneshot;
 use crate::relay::Relay;
 
+/// The number of groups without a first leader at which creating more slows down, because their elections
+/// would delay each other beyond their timeouts. It never stops, because those groups may lack a voter.
+const MAX_ELECTIONS: usize = 1_280;
+/// The least and the greatest number of groups that a node asks to create at a time.
+const MIN_BATCH: usize = 8;
+const MAX_BATCH: usize = 256;
+
 /// Says when a node needs the first group's consent to bootstrap a group that isn't in its list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -210,6 +217,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         requests.retain(|group, (wanted, consent)| {
             let Some(voters) = self.initial_voters(*group, wanted, *consent) else { return true };
             self.listing.changes.get_or_insert_default().bootstraps.push((*group, voters));
+            self.listing.sent = None;
             false
         });
         self.listing.requests = requests;
@@ -227,7 +235,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         facts.deleted.extend(self.listing.deletions.iter().map(|(group, _)| group.0));
         // Otherwise the entry that records the directory would revoke the consent.
         if self.is_directory_recorded() {
-            for (group, (voters, _)) in &self.listing.requests {
+            let batch = MAX_ELECTIONS.saturating_sub(self.groups().created.len()).clamp(MIN_BATCH, MAX_BATCH);
+            for (group, (voters, _)) in self.listing.requests.iter().take(batch) {
                 facts.created.insert(group.0, voters.iter().map(|id| (*id, true)).collect());
             }
         }

@@ -114,7 +114,12 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let (handed, commit) = (self.delivery.handed.index, self.raft.commit_index());
         self.machine_health.observe(self.mailbox.activity(), handed, commit, self.ticks);
         let report = self.own_report();
-        if self.ticks < self.reporting.due && !report.is_news(&self.reporting.sent) {
+        // The first election of a further group is about to outdate it.
+        let is_early = self.group != GroupId::FIRST
+            && (report.leader.is_none() || report.catching_up)
+            && self.ticks < self.election_ticks().into()
+            && self.reporting.sent.leader.is_none();
+        if is_early || (self.ticks < self.reporting.due && !report.is_news(&self.reporting.sent)) {
             return report;
         }
         let relay = Relay::Report(Box::new(report.clone()));

@@ -16,6 +16,8 @@ use raft_core::{PeerStatus, RoleKind, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use super::Driver;
+use crate::address_book::members;
+use crate::group::GroupId;
 use crate::machine::Machine;
 
 /// Tells the members that the leader of this term stops its clock, and has entries up to this index.
@@ -34,11 +36,14 @@ pub(super) struct Clock {
     stopped: bool,
     /// The time of the last message or request.
     busy: u64,
+    has_slept: bool,
+    /// Whether the group has done nothing but start, and has finished that.
+    is_unused: bool,
 }
 
 impl Clock {
     pub(super) fn new(can_stop: bool) -> Clock {
-        Clock { can_stop, stopped: false, busy: 0 }
+        Clock { can_stop, stopped: false, busy: 0, has_slept: false, is_unused: false }
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -47,7 +52,7 @@ impl Clock {
 
     /// Notes a message or a request, which also starts the clock again.
     pub(super) fn wake(&mut self, now: u64) {
-        (self.stopped, self.busy) = (false, now);
+        (self.stopped, self.busy, self.is_unused) = (false, now, false);
     }
 
     /// Returns whether nothing has happened for this long.
@@ -56,16 +61,17 @@ impl Clock {
     }
 
     pub(super) fn stop(&mut self) {
-        self.stopped = self.can_stop;
+        (self.stopped, self.has_slept) = (self.can_stop, true);
     }
 }
 
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Puts the group to sleep if this node leads it and nothing has happened for two election timeouts. Call
     /// this before [`tick`](Driver::tick). If it returns something, pass that to [`sleep`](Driver::sleep) of
-    /// the other members, and don't tick.
+    /// the other members, and don't tick. After its start, a further group without writes sleeps as soon as its
+    /// members have compared their digests.
     pub fn fall_asleep(&mut self) -> Option<Sleep> {
-        let pause = u64::from(self.election_ticks()).saturating_mul(2);
+        let pause = if self.clock.is_unused { 1 } else { u64::from(self.election_ticks()).saturating_mul(2) };
         if !self.clock.is_quiet(self.ticks, pause) || self.raft.role() != RoleKind::Leader {
             return None;
         }
@@ -88,6 +94,20 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Some(Sleep { term, last })
     }
 
+    /// Handles a tick, after the leader policy has seen the reports.
+    pub(super) fn notice_disuse(&mut self) {
+        let (term, last) = (self.raft.term(), self.raft.last_index());
+        let has_started = |id| {
+            let report = if id == self.raft.id() { Some(&self.reporting.sent) } else { self.report_of(id) };
+            self.digests.response(id, last).is_some()
+                && report.is_some_and(|it| it.term == term && !it.catching_up)
+        };
+        self.clock.is_unused = self.group != GroupId::FIRST
+            && !self.clock.has_slept
+            && self.roster.proposed_at == last
+            && members(&self.roster.conf_state).all(has_started);
+    }
+
     /// Handles that the leader's group has fallen asleep.
     pub fn sleep(&mut self, leader: NodeId, sleep: Sleep) {
         let is_led = self.raft.leader() == Some(leader) && self.peers.connected.contains(&leader);
@@ -104,6 +124,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         // Most groups of a process may be asleep.
         self.raft.shrink_to_fit();
         self.callers.shrink_to_fit();
+        self.mailbox.shrink_to_fit();
         self.delivery.shrink_to_fit();
     }
 

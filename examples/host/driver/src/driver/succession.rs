@@ -24,6 +24,8 @@ use crate::report::Report;
 pub(super) struct Succession {
     is_enabled: bool,
     lost: Option<LostLeader>,
+    /// The tick at which this node campaigns in a new group.
+    first_campaign: Option<u64>,
 }
 
 /// A leader that has disconnected.
@@ -44,6 +46,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// election timeout. Call this on all nodes. It needs [`Config::pre_vote`](raft_core::Config::pre_vote).
     pub fn replace_lost_leaders(&mut self) {
         self.succession.is_enabled = true;
+    }
+
+    /// Spares a new group the election timeout. The voters take turns from group to group.
+    pub(super) fn plan_first_campaign(&mut self) {
+        let voters = &self.roster.conf_state.voters;
+        let turn = (0..).zip(voters).find(|(turn, _)| *turn == self.group.0 % voters.len() as u64);
+        // The others learn of the group at their next tick, and ignore candidates until then.
+        self.succession.first_campaign =
+            turn.filter(|(_, id)| **id == self.raft.id()).map(|_| self.ticks + 2);
     }
 
     /// Handles that a node has disconnected, before the core knows.
@@ -98,6 +109,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles a tick.
     pub(super) fn replace_leader(&mut self) {
+        if self.succession.first_campaign == Some(self.ticks) && self.raft.term() == Term::ZERO {
+            // After a refusal, the election timeout applies.
+            let _ = self.raft.campaign();
+        }
         let Some(LostLeader { leader, term, at, has_ended, favourite }) = self.succession.lost else {
             if let Some(leader) = self.removed_leader() {
                 self.begin_succession(leader, true);

@@ -11,7 +11,8 @@ use crate::host::group::Group;
 
 impl<M: Machine> EventLoop<M> {
     /// Adds a group, unless it runs already or was deleted.
-    pub(in crate::host) fn add(&mut self, mut group: Group<M>) -> Result<(), StartError> {
+    pub(in crate::host) fn add(&mut self, group: impl Into<Box<Group<M>>>) -> Result<(), StartError> {
+        let mut group: Box<Group<M>> = group.into();
         let (id, request) = (group.id, group.bootstrap.take());
         if self.groups.contains_key(&id) {
             return Err(StartError::Options(format!("group {id} runs already")));
@@ -36,7 +37,9 @@ impl<M: Machine> EventLoop<M> {
 
     /// Bootstraps and deletes groups as the first one has decided.
     pub(super) fn follow_list(&mut self) -> Result<(), StartError> {
-        let Some(Group { driver: first, .. }) = self.groups.get_mut(&GroupId::FIRST) else { return Ok(()) };
+        let Some(first) = self.groups.get_mut(&GroupId::FIRST).map(|it| &mut it.driver) else {
+            return Ok(());
+        };
         let Some(GroupChanges { bootstraps, has_deletions, .. }) = first.group_changes() else {
             return Ok(());
         };

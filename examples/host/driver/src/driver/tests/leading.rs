@@ -39,6 +39,14 @@ impl Site {
     }
 
     fn with<const N: usize>(priorities: [Option<i32>; N], protocol: u32) -> Site {
+        let mut site = Site::leaderless(priorities, protocol);
+        site.driver(0).campaign().unwrap();
+        site.until_led_by(0, SECOND);
+        site.stays(2 * SECOND);
+        site
+    }
+
+    fn leaderless<const N: usize>(priorities: [Option<i32>; N], protocol: u32) -> Site {
         let server = |(number, priority): (u64, Option<i32>)| {
             let disk = Disk(Rc::new(RefCell::new(MemoryStorage::new_cluster((1..=N as u64).map(id)))));
             let config = Config { lease_reads: false, ..Config::new(id(number), number) };
@@ -68,11 +76,7 @@ impl Site {
             }
         };
         let servers = (1..).zip(priorities).map(server).collect();
-        let mut site = Site { servers, now: 0, is_idle: false, partitions: Vec::new() };
-        site.driver(0).campaign().unwrap();
-        site.until_led_by(0, SECOND);
-        site.stays(2 * SECOND);
-        site
+        Site { servers, now: 0, is_idle: false, partitions: Vec::new() }
     }
 
     fn driver(&mut self, at: usize) -> &mut Driver<List, Offering<Disk>> {
@@ -95,6 +99,9 @@ impl Site {
             has_worked = true;
         }
         has_worked |= !server.hangs && server.applier.run_next();
+        if let Some(job) = server.driver.due_digest() {
+            server.driver.digest_made(job.run(|| false));
+        }
         if server.syncing.0.is_empty() {
             server.syncing = (std::mem::take(&mut server.queued), self.now + server.sync_ticks);
         }
@@ -390,4 +397,19 @@ fn a_sleeping_leader_knows_which_successor_has_all_links() {
     assert!(site.servers.iter().all(|server| server.driver.is_asleep()));
     site.transfer(None);
     site.until_led_by(3, SECOND);
+}
+
+#[test]
+fn a_new_group_sleeps_within_a_second_unless_it_prefers_another_leader() {
+    for (priority, ticks, leader) in [(0, SECOND, 1), (1, 12 * SECOND, 2)] {
+        let mut site = Site { is_idle: true, ..Site::leaderless([0, 0, priority].map(Some), PROTOCOL) };
+        for Server { driver, .. } in &mut site.servers {
+            driver.group = GroupId(7);
+            driver.detect_divergence();
+            driver.plan_first_campaign();
+        }
+        (0..ticks).for_each(|_| site.tick());
+        assert!(site.servers.iter().all(|server| server.driver.is_asleep()));
+        assert_eq!(site.leader(), Some(leader));
+    }
 }

@@ -38,3 +38,15 @@ fn an_earlier_leader_gives_no_consent_and_deletes_nothing() {
     assert!(matches!(answered.try_recv(), Ok(Err(AdminError::Refused(_)))));
     assert!(driver.relays().iter().all(|(_, relay)| relay.protocol() == 0));
 }
+
+#[test]
+fn many_groups_are_created_in_batches() {
+    let mut cluster = Cluster::with(1, true);
+    cluster.programs = [Program::Undetecting; 3];
+    let driver = cluster.nodes[0].driver.as_mut().unwrap();
+    (1..=1_290).for_each(|group| driver.request_bootstrap(GroupId(group), vec![id(1)], Consent::Required));
+    let listed = |cluster: &Cluster| cluster.nodes[0].driver.as_ref().unwrap().groups().iter().count();
+    for count in [256, 1_280, 1_288, 1_290] {
+        cluster.until(|cluster| listed(cluster) == count);
+    }
+}
