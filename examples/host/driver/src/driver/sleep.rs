@@ -68,8 +68,8 @@ impl Clock {
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Puts the group to sleep if this node leads it and nothing has happened for two election timeouts. Call
     /// this before [`tick`](Driver::tick). If it returns something, pass that to [`sleep`](Driver::sleep) of
-    /// the other members, and don't tick. After its start, a further group without writes sleeps as soon as its
-    /// members have compared their digests.
+    /// the other members, and don't tick. After its start, a further group without writes sleeps as soon as
+    /// its members have compared their digests.
     pub fn fall_asleep(&mut self) -> Option<Sleep> {
         let pause = if self.clock.is_unused { 1 } else { u64::from(self.election_ticks()).saturating_mul(2) };
         if !self.clock.is_quiet(self.ticks, pause) || self.raft.role() != RoleKind::Leader {

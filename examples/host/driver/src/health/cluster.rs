@@ -44,8 +44,8 @@ pub struct MemberHealth {
     pub lag: Option<u64>,
     /// Its problems, one of each kind, and the most fundamental one first.
     pub problems: Vec<Problem>,
-    /// The lowest group in which it votes, and that has no [healthy majority](ClusterHealth::tolerance) without
-    /// it. `None` if the node can be stopped now.
+    /// The lowest group in which it votes, and that has no [healthy majority](ClusterHealth::tolerance)
+    /// without it. `None` if the node can be stopped now.
     pub needed_by: Option<u64>,
 }
 
