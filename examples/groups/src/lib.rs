@@ -101,11 +101,29 @@ impl Cluster {
         let (program, dir) = (program.into(), dir.to_path_buf());
         let mut cluster =
             Cluster { program, dir, groups, snapshot_every, tick_ms, addrs, nodes: BTreeMap::new() };
-        (1..=3).try_for_each(|id| cluster.spawn(id, &[]))?;
+        (1..=3).try_for_each(|id| cluster.bootstrap_and_start(id))?;
         for node in cluster.nodes.values_mut() {
             node.answer()?;
         }
         Ok(cluster)
+    }
+
+    fn command(&self, name: &str, id: u64) -> Command {
+        let mut command = Command::new(&self.program);
+        command
+            .arg(name)
+            .args([id, self.groups, self.snapshot_every].map(|number| number.to_string()))
+            .arg(self.dir.join(id.to_string()))
+            .args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")))
+            .envs(self.tick_ms.map(|tick| ("TICK_MS", tick.to_string())));
+        command
+    }
+
+    fn bootstrap_and_start(&mut self, id: u64) -> io::Result<()> {
+        if !self.command("bootstrap", id).status()?.success() {
+            return Err(io::Error::other(format!("can't bootstrap node {id}")));
+        }
+        self.start_node(id)
     }
 
     /// Starts a node again. Its first answer says that all of its groups have started. If it has lost its
@@ -114,20 +132,7 @@ impl Cluster {
     /// # Errors
     /// Returns an error if the program can't be started.
     pub fn start_node(&mut self, id: u64) -> io::Result<()> {
-        self.spawn(id, &["--join"])
-    }
-
-    fn spawn(&mut self, id: u64, options: &[&str]) -> io::Result<()> {
-        let mut process = Command::new(&self.program)
-            .arg("node")
-            .args(options)
-            .args([id, self.groups, self.snapshot_every].map(|number| number.to_string()))
-            .arg(self.dir.join(id.to_string()))
-            .args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")))
-            .envs(self.tick_ms.map(|tick| ("TICK_MS", tick.to_string())))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
+        let mut process = self.command("start", id).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let answers = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         self.nodes.insert(id, Node { process, answers: BufReader::new(answers) });
         Ok(())

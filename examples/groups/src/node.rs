@@ -141,15 +141,12 @@ fn memory() -> Option<u64> {
     Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
 }
 
-/// Runs a node until its standard input ends. The variable `TICK_MS` sets the length of its ticks.
-///
-/// **Pass `--join` at every start except the first one of a new cluster**, or nodes that have lost their
-/// disks could bootstrap a second cluster.
-pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
-    let joins = arguments.first().is_some_and(|first| first == "--join");
-    let [id, groups, snapshot_every, directory, members @ ..] = &arguments[usize::from(joins)..] else {
+/// Runs the command `bootstrap`, or a node until its standard input ends. The variable `TICK_MS` sets the
+/// length of its ticks.
+pub(crate) fn run(command: &str, arguments: &[String]) -> Result<(), Box<dyn Error>> {
+    let [id, groups, snapshot_every, directory, members @ ..] = arguments else {
         return Err(
-            "usage: raft-example-groups node [--join] ID GROUPS ENTRIES DIRECTORY ID=ADDRESS...".into()
+            "usage: raft-example-groups bootstrap|start ID GROUPS ENTRIES DIRECTORY ID=ADDRESS...".into()
         );
     };
     let mut nodes = Vec::new();
@@ -164,8 +161,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     }
 
     let runtime = Runtime::new()?;
-    if !joins && let Err(refusal) = runtime.block_on(settings.bootstrap()) {
-        eprintln!("{refusal}");
+    if command == "bootstrap" {
+        return Ok(runtime.block_on(settings.bootstrap())?);
     }
     let counters = runtime.block_on(Counters::start(settings, groups.parse()?))?;
     println!("started");

@@ -170,7 +170,7 @@ pub use settings::Remedy;
 /// Simulates a cluster of your state machine, with the requests and faults that follow from `seed`. See the
 /// [module](self) for an example.
 ///
-/// - `open` returns a node's machine, as you pass it to `Host::start`. It is called at
+/// - `open` returns a node's machine, as you pass it to `Host::group`. It is called at
 ///   each start, with the node's own directory, which is temporary and empty at first.
 /// - `command` returns a random command. Those that the machine's `check` refuses are skipped.
 /// - `view` returns a copy or a digest of everything in the state that must be equal on all nodes.

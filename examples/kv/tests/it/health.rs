@@ -60,7 +60,7 @@ fn every_node_names_the_way_out_after_two_of_three_disks_are_lost() {
         node.start();
     }
     expect(&cluster.nodes[0], "health", 4, "too many voters have lost their data (node 2, 3)");
-    cluster.nodes.iter().for_each(|node| drop(expect(node, "health", 4, "`recover`")));
+    cluster.nodes.iter().for_each(|node| drop(expect(node, "health", 4, "recover a new cluster")));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use crate::machine::Bookmark;
 
 const REMEDY: &str = "If you have the right files, put them back. Otherwise keep the data directory and the \
                       state machine's files, which may be the last copy. If the other nodes have a healthy \
-                      majority, move both aside, and start the node as one that joins. If they don't, begin a \
-                      new cluster: `recover` it from the nodes' files, `restore` a backup, or `import` the \
+                      majority, move both aside, and start the node again. If they don't, begin a \
+                      new cluster: recover it from the nodes' files, restore a backup, or import the \
                       state machine";
 
 /// The facts about a group's log.

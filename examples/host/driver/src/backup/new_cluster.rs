@@ -76,7 +76,7 @@ impl<'a> NewCluster<'a> {
         NewCluster { allows_missing_groups: allow, ..self }
     }
 
-    /// Sets whether the node's first start is refused if `Settings::members` has a lower id. If you restore on
+    /// Sets whether the first start is refused if `Settings::members` has a lower id. If you restore on
     /// every node by mistake, only one of them then starts, instead of one cluster each. Default: true.
     pub fn check_first_start(self, check: bool) -> Self {
         NewCluster { checks_first_start: check, ..self }

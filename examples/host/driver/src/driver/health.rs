@@ -11,7 +11,7 @@ use crate::health::{GroupView, NodeHealth, PeerView, Problem, ProblemKind, found
 use crate::machine::Machine;
 
 /// The way out after the loss of a majority.
-const RECOVER: &str = "keep all data directories, and use `recover` on the nodes that still have data";
+const RECOVER: &str = "keep all data directories, and recover a new cluster from those that have data";
 
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns the [health](crate::health) of this node in this group. Sends nothing, and doesn't wake the

@@ -59,7 +59,7 @@ impl From<DiskError> for NotStarted {
 }
 
 impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
-    /// Starts a node if it is down, as `Host::start` does.
+    /// Starts a node if it is down, as `Settings::start` does.
     pub(in crate::simulation) fn start(&mut self, id: NodeId) -> Check {
         if !matches!(self.node(id).state, State::Down) {
             return Ok(());
