@@ -38,7 +38,7 @@ fn set_files(site: &Site, files: Files) -> Files {
 async fn refusal(site: &Site) -> String {
     let error = site.start::<Durable>(1).await.unwrap_err();
     assert!(matches!(error, StartError::Machine(_)), "{error}");
-    assert!(error.to_string().contains("start the node as one that joins"), "{error}");
+    assert!(error.to_string().contains("start the node again"), "{error}");
     error.to_string()
 }
 
