@@ -48,6 +48,11 @@ impl Identity {
         if other.protocol == 0 && (known.book.stamps || (1..known.book.commands).contains(&other.commands)) {
             return Err(Refusal::RolledBack(other.id));
         }
+        // The log doesn't have the initial voters, so the nodes would count different majorities forever.
+        let (own, theirs) = (known.initial_voters(), &other.initial_voters);
+        if !own.is_empty() && !theirs.is_empty() && own != *theirs {
+            return Err(Refusal::OtherVoters(self.id, other.id));
+        }
         // The founders of two clusters can have the same ids, so the other node's own check isn't enough.
         if other.founding && known.cluster.is_some() && !known.has_member(other) {
             return Err(Refusal::OwnHistory { founder: other.id, other: self.id });

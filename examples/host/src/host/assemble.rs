@@ -64,6 +64,7 @@ pub(super) fn identity(
         commands,
         silence_ms: 0,
         uptime_ms: 0,
+        initial_voters: Vec::new(),
         relays: true,
         protocol: PROTOCOL,
     })

@@ -25,6 +25,9 @@ impl Settings {
     pub async fn bootstrap(&self) -> Result<(), StartError> {
         let (voters, tls) = (self.initial_voters()?, self.load_tls()?);
         let refused = |why: String| Err(StartError::Options(format!("can't bootstrap a cluster: {why}")));
+        if self.is_restored_copy {
+            return refused("a new directory is no restored copy: remove that setting".to_owned());
+        }
         let mut disk = self.open_disk()?;
         if !disk.writer.is_unused() {
             return refused(format!(

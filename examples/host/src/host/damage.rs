@@ -23,7 +23,9 @@ impl<M: Machine> Host<M> {
     pub async fn supervise(self) {
         let Err(reason) = self.ended().await else { return };
         last_words(format!("the node failed: {reason}")).await;
-        if self.needs_repair() {
+        // A volume was mounted late, or wiped. Without peers, a new start would only hide the loss.
+        let is_displaced = self.node.starter.reader.is_displaced() && !self.links().is_empty();
+        if self.needs_repair() || is_displaced {
             last_words(format!("can't restart for a repair: {}", restart_process())).await;
         }
         std::process::exit(1);

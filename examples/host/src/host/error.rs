@@ -9,7 +9,6 @@ use raft_driver::driver::OpenError;
 use raft_driver::internal::describe_panic;
 
 /// The reason why a node can't start.
-#[derive(Debug)]
 #[non_exhaustive]
 pub enum StartError {
     /// A setting is invalid.
@@ -53,6 +52,13 @@ impl fmt::Display for StartError {
             StartError::Deleted(id) => write!(f, "group {id} was deleted: use another id for a new group"),
             StartError::Thread(error) => write!(f, "can't start a thread: {error}"),
         }
+    }
+}
+
+/// Shows the message with its advice, because `main` prints its error in this form.
+impl fmt::Debug for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

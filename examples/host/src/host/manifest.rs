@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_driver::disk::{Marks, SetAside};
+use raft_driver::disk::{LogReader, Marks, SetAside};
 use raft_driver::health::ProblemKind;
 use raft_driver::repair::{MAX_SET_ASIDE, Manifest};
 use slog::{Logger, warn};
@@ -21,14 +21,16 @@ const PAUSE_PER_GROUP: Duration = Duration::from_micros(50);
 pub(super) async fn maintain(
     mut manifest: watch::Receiver<Manifest>,
     marks: Marks,
+    reader: LogReader,
     measured: Measured,
     log: Logger,
 ) {
     loop {
-        let (current, marks) = (manifest.borrow_and_update().clone(), marks.clone());
+        let (current, marks, reader) = (manifest.borrow_and_update().clone(), marks.clone(), reader.clone());
         let pause = PAUSE_PER_GROUP * u32::try_from(current.group_count()).unwrap_or(u32::MAX);
         let check = move || {
-            let stored = if marks.manifest() == current { Ok(()) } else { marks.store(&current) };
+            let stays = marks.manifest() == current || reader.is_displaced();
+            let stored = if stays { Ok(()) } else { marks.store(&current) };
             (stored, marks.set_aside())
         };
         let Ok((stored, set_aside)) = spawn_blocking(check).await else { return };

@@ -23,7 +23,7 @@ const MIN_TICK: Duration = Duration::from_millis(50);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 const RESTORED: &str = "the data directory is declared a restored copy (if it is the node's current one, stop \
-    the node, remove the setting, and withdraw the declaration, which is the file RESTORED)";
+    the node, remove the setting, and withdraw the declaration by deleting the file RESTORED)";
 
 /// A node that is about to start.
 pub(super) struct Preparation<'a> {

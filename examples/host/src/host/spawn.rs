@@ -62,7 +62,8 @@ impl<M: Machine> Host<M> {
         transport.spawn(disputes::watch(node.clone()));
         transport.spawn(serve::calls(node.clone(), calls));
         let (current, marks) = (node.starter.manifest.subscribe(), node.starter.snapshots.marks());
-        transport.spawn(manifest::maintain(current, marks, node.measured.clone(), settings.log.clone()));
+        let (reader, measured) = (node.starter.reader.clone(), node.measured.clone());
+        transport.spawn(manifest::maintain(current, marks, reader.clone(), measured, settings.log.clone()));
         let stop_guard = settings.stop_on_drop.then(|| {
             let ((guard, dropped), inputs) = (oneshot::channel(), node.inputs.clone());
             transport.spawn(async move {
@@ -94,7 +95,6 @@ impl<M: Machine> Host<M> {
             })
         };
         let disk = thread("disk").spawn(run).map_err(StartError::Thread)?;
-        let reader = node.starter.reader.clone();
         let run = move || {
             let runtime = Arc::new(runtime);
             let result = raft_threads::run(event_loop, queues, disk_queue, &runtime);

@@ -151,6 +151,7 @@ mod tests {
             commands: 2,
             silence_ms: 3000,
             uptime_ms: 0,
+            initial_voters: Vec::new(),
             relays: true,
             protocol: 0,
         }

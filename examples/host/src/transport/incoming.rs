@@ -261,6 +261,7 @@ mod tests {
             commands: 1,
             silence_ms: 60_000,
             uptime_ms: 0,
+            initial_voters: Vec::new(),
             relays: true,
             protocol: 0,
         }

@@ -22,6 +22,9 @@ const GROUP: GroupId = GroupId::FIRST;
 /// # Errors
 /// Returns an error if the node is running, or if there is nothing to withdraw.
 pub(crate) fn withdraw_copy(dir: &Path) -> Result<(), Exit> {
+    if !dir.is_dir() {
+        return Err(Exit::usage(format!("{} is not a directory", dir.display())));
+    }
     if Marks::of(dir).withdraw_restored().map_err(Exit::failed)? {
         return print(b"The declaration is withdrawn. Start the node without restored-copy.\n");
     }

@@ -178,7 +178,8 @@ impl DataDir {
         self.uid
     }
 
-    /// Checks that the directory still exists. Writes to a deleted one would succeed, but be lost.
+    /// Checks that the directory still exists. Writes to a deleted one would succeed, but be lost. If a
+    /// volume was mounted over it, they would replace that volume's files.
     pub(super) fn check_exists(&self) -> Result<(), DiskError> {
         let failed = |error| self.failed("examining", LOCK, error);
         let own = self.lock_id.map_or_else(|| self.lock.metadata().map(file_id), Ok).map_err(failed)?;
@@ -205,7 +206,7 @@ impl DataDir {
     }
 
     pub(super) fn failed(&self, doing: &'static str, name: &str, source: io::Error) -> DiskError {
-        DiskError::Io { doing, path: self.path(name), source }
+        source.downcast().unwrap_or_else(|source| DiskError::Io { doing, path: self.path(name), source })
     }
 
     /// Describes an error while writing a file. If the reason is a limit, the whole write can be tried again.
@@ -265,6 +266,7 @@ impl DataDir {
     }
 
     fn create_whole(&self, name: &str, content: &[u8]) -> io::Result<File> {
+        self.check_exists().map_err(io::Error::other)?;
         let temporary = self.path(&format!("{name}{TEMPORARY}"));
         let mut file = File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
         restrict(&file)?;
@@ -298,6 +300,7 @@ impl Files for DataDir {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        self.check_exists().map_err(io::Error::other)?;
         fs::remove_file(self.path(name))
     }
 }

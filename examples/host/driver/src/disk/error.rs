@@ -272,14 +272,14 @@ impl fmt::Display for DiskError {
             DiskError::Deleted { dir } => write!(
                 f,
                 "{} or its file LOCK was deleted while the node was running; leave any remaining files in \
-                 place, and start the node as one that joins, or, if the others have no majority, recover \
+                 place, and start the node again without bootstrapping, or, if the others have no majority, recover \
                  from their directories or restore a backup",
                 dir.display()
             ),
             DiskError::Diverged { dir } => write!(
                 f,
                 "{} has diverged from its cluster; keep it until you are sure that its last writes aren't needed, \
-                 and start the node as one that joins, with an empty directory. A recovery begins a new cluster from \
+                 and start the node with an empty directory, without bootstrapping. A recovery begins a new cluster from \
                  its data. The node stopped with: {}",
                 dir.display(),
                 std::fs::read_to_string(dir.join(super::names::DIVERGED)).unwrap_or_default().trim_end()

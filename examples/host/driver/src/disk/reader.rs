@@ -160,6 +160,11 @@ impl LogReader {
         self.log.view_mut().state.bootstrap = bootstrap;
     }
 
+    /// Returns whether the data directory was deleted since it was opened, or another has taken its place.
+    pub fn is_displaced(&self) -> bool {
+        matches!(self.logs.data_dir.check_exists(), Err(super::error::DiskError::Deleted { .. }))
+    }
+
     /// Frees the data directory although handles to it remain. They must not write afterwards.
     #[doc(hidden)]
     pub fn unlock_directory(&self) {

@@ -272,6 +272,7 @@ impl Wal {
     /// the next write must begin another file instead, which needs less space.
     pub(super) fn renew(&mut self) -> Result<bool, DiskError> {
         let Some(segment) = self.segments.back().filter(|_| self.last.is_none()) else { return Ok(true) };
+        self.data_dir.check_exists()?;
         let mut records = vec![0; usize::try_from(self.end).unwrap_or(usize::MAX)];
         let name = &segment.name;
         // A failed commit may have taken all the space that was left.
@@ -291,6 +292,7 @@ impl Wal {
         // After a failure the new file may exist, so no record with its number may go to the old one.
         self.enough = 0;
         if let Some(old) = self.segments.back().filter(|_| self.last.is_none()) {
+            self.data_dir.check_exists()?;
             // A failed commit may have left a record with this number, and no two files may have it.
             match self.files.open(&old.name).and_then(|file| file.truncate(self.end)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -35,8 +35,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return None;
         }
         if members(&self.roster.conf_state).next().is_none() {
-            let why = "this node is empty, and waits for a cluster that has it as a member. If there has never \
-                been one, stop the node and bootstrap it";
+            let why = "this node is empty, and waits for a cluster that has it as a member: add it if it is new. If \
+                there has never been a cluster, stop the node and bootstrap it";
             return Some(why.to_owned());
         }
         let me = self.raft.id();

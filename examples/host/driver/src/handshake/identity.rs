@@ -45,4 +45,7 @@ pub struct Identity {
     /// The time in milliseconds for which the node has been running.
     #[serde(default)]
     pub uptime_ms: u64,
+    /// The voters with which the node was bootstrapped, as long as it has no entries.
+    #[serde(default)]
+    pub initial_voters: Vec<NodeId>,
 }

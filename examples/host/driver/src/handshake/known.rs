@@ -7,7 +7,7 @@
 //!
 //! | this node | accepts |
 //! |---|---|
-//! | has no entries, or joins a cluster | every node |
+//! | has no entries, or joins a cluster | every node, unless both have no entries and were bootstrapped with different voters |
 //! | has entries and no identity: it is *founding* | its founders, and nodes that have its data directory on record |
 //! | has an identity | nodes with the same identity or none; a founding node only if it is a voter or on record |
 //!
@@ -53,6 +53,12 @@ impl Known {
         self.cluster.is_none() && !self.founders.is_empty()
     }
 
+    /// Returns the voters of a cluster that hasn't begun, as far as this node knows, or else none.
+    pub(super) fn initial_voters(&self) -> Vec<NodeId> {
+        let is_new = self.cluster.is_none() && self.founders.is_empty();
+        self.voters.iter().copied().filter(|_| is_new).collect()
+    }
+
     pub(super) fn has_founder(&self, id: NodeId) -> bool {
         self.founders.contains(&id)
     }
@@ -68,6 +74,7 @@ impl Known {
         Identity {
             cluster_uid: self.cluster,
             founding: self.is_founding(),
+            initial_voters: self.initial_voters(),
             your_directory: self.book.directory(other),
             ..own.clone()
         }

@@ -30,6 +30,8 @@ pub enum Refusal {
     OtherData { own: (NodeId, Uid), other: (NodeId, Uid) },
     /// One node has entries of a cluster without an identity, and nothing shows that it is the other's.
     OwnHistory { founder: NodeId, other: NodeId },
+    /// These nodes of a new cluster have different initial voters.
+    OtherVoters(NodeId, NodeId),
     /// The other node has a data directory that was replaced.
     OtherDirectory(NodeId),
     /// Another process with this id is connected, or has connected since.
@@ -82,6 +84,11 @@ impl fmt::Display for Refusal {
                 "the nodes belong to different clusters, as far as they know: node {founder} has data of a new cluster \
                  that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
                  with a new data directory"
+            ),
+            Refusal::OtherVoters(own, other) => write!(
+                f,
+                "nodes {own} and {other} were bootstrapped with different members; delete the data directory of \
+                 the one that is wrong, and bootstrap it again"
             ),
             // The refused node recognises these words, which every version begins with.
             Refusal::OtherDirectory(id) => write!(f, "node {id} has used another data directory since"),

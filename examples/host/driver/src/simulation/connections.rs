@@ -41,6 +41,7 @@ pub(super) fn identity(id: NodeId, directory: Uid, commands: u32) -> Identity {
         commands,
         silence_ms: 0,
         uptime_ms: 0,
+        initial_voters: Vec::new(),
         relays: true,
         protocol: PROTOCOL,
     }

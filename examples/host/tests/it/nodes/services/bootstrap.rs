@@ -71,6 +71,36 @@ async fn forgotten_voters_are_bootstrapped_later_but_one_with_a_lost_disk_is_not
 }
 
 #[tokio::test]
+async fn nodes_with_different_initial_voters_refuse_each_other() {
+    let site = Site::new(3);
+    let mut all = [1, 2, 3].map(|number| settings(&site, number));
+    all[0].members.remove(&3);
+    for settings in all {
+        settings.bootstrap().await.unwrap();
+    }
+    let nodes = start_all(&site).await;
+    for node in &nodes {
+        until("the refusal", async || format!("{:?}", node.links()).contains("different members")).await;
+        assert_eq!(node.view().leader, None);
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_is_mounted_under_a_running_node_stays_untouched() {
+    let (site, volume) = (Site::new(2), Site::new(1));
+    settings(&volume, 1).bootstrap().await.unwrap();
+    let log = std::fs::read(volume.data_dir(1).join("log-1")).unwrap();
+    let node = settings(&site, 1).start(Count(0)).await.unwrap();
+    std::fs::rename(site.data_dir(1), site.data_dir(3)).unwrap();
+    std::fs::rename(volume.data_dir(1), site.data_dir(1)).unwrap();
+    // Its campaign makes the first node write.
+    settings(&site, 2).bootstrap().await.unwrap();
+    let _candidate = settings(&site, 2).start(Count(0)).await.unwrap();
+    assert!(soon(node.ended()).await.unwrap_err().contains("was deleted"));
+    assert!(std::fs::read(site.data_dir(1).join("log-1")).unwrap() == log);
+}
+
+#[tokio::test]
 #[allow(deprecated)]
 async fn a_released_start_takes_an_unused_directory_for_absent() {
     let dir = tempfile::tempdir().unwrap();
