@@ -170,7 +170,7 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
     service.check();
     service.kill(3);
     std::fs::remove_dir_all(service.data_dir(3)).unwrap();
-    service.start_node(3, &["--join"]);
+    service.start_node(3, &["start"]);
     service.check();
     // Until node 3 has caught up, its answers decide nothing.
     let start = Instant::now();

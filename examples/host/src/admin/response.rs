@@ -63,6 +63,9 @@ impl fmt::Display for Inspection {
         write!(f, "commit {commit}, applied {applied}; voters {:?}; ", conf_state.voters)?;
         let held = if self.is_upgrade_held { " (held)" } else { "" };
         write!(f, "command version {}{held}", self.command_version)?;
+        if let (None, Some(why)) = (self.status.leader, &self.status.why_not_leader) {
+            write!(f, "; {why}")?;
+        }
         let mut missing = self.links.iter().filter(|link| link.member && !link.connected);
         missing.try_for_each(|link| write!(f, "; no connection to node {}", link.id))
     }

@@ -307,6 +307,12 @@ async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
 async fn the_next_leader_continues_the_snapshot_transfer_of_one_that_failed() {
     let mut cluster = Cluster::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE * 3 / 4)).await;
+    // The next leader's connection replaces this one, with whatever is still in its buffers.
+    let has_most = |file: std::fs::DirEntry| {
+        file.file_name().to_string_lossy().starts_with("snapshot-")
+            && file.metadata().is_ok_and(|file| file.len() > SIZE * 9 / 16)
+    };
+    wait(async || cluster.dir.path().join("3").read_dir().unwrap().flatten().any(has_most)).await;
     let at = cluster.leader().await;
     cluster.nodes.remove(at).stop().await.unwrap();
     cluster.proxies[2].fault.send_replace(Fault::None);
