@@ -54,7 +54,7 @@ impl<M: Machine> Host<M> {
     }
 }
 
-/// Prints a line, but doesn't let a pipe that nobody reads prevent the exit.
+/// Prints a line, but doesn't let a stalled pipe prevent the exit.
 async fn last_words(line: String) {
     let _ = timeout(Duration::from_secs(1), spawn_blocking(move || writeln!(io::stderr(), "{line}"))).await;
 }

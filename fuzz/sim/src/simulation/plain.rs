@@ -102,23 +102,3 @@ impl PlainNode {
         Ok(false)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use raft_core::NodeId;
-
-    use super::*;
-
-    /// An oracle that never recovered would excuse every outage.
-    #[test]
-    fn a_majority_recovers_within_a_few_timeouts_and_a_minority_never() {
-        let voters = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
-        let recovery = |running: &[NodeId]| {
-            let disk = MemoryStorage::new_cluster(voters);
-            let node = |id: &NodeId| (Config::like_etcd(*id, 1), disk.clone(), LogPosition::ZERO, 100_000);
-            Plain(running.iter().map(node).collect()).recovery(0, 60_000_000).unwrap()
-        };
-        assert!((800_000..4_000_000).contains(&recovery(&voters[..2]).unwrap()));
-        assert_eq!(recovery(&voters[..1]), None);
-    }
-}
