@@ -185,3 +185,20 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
     service.increment(1);
     service.check();
 }
+
+#[test]
+fn a_node_that_loses_its_volume_while_it_runs_restarts_by_itself() {
+    let mut service = Service::start(3);
+    service.increment(10);
+    // A request during the restart would get no response.
+    let node = service.nodes.remove(&3).unwrap();
+    std::fs::rename(service.data_dir(3), service.dir.path().join("volume")).unwrap();
+    let start = Instant::now();
+    while !service.data_dir(3).exists() {
+        assert!(start.elapsed() < LIMIT, "node 3 doesn't restart");
+        service.increment(1);
+    }
+    service.nodes.insert(3, node);
+    service.increment(1);
+    service.check();
+}

@@ -24,8 +24,10 @@ impl<M: Machine> Host<M> {
         let Err(reason) = self.ended().await else { return };
         last_words(format!("the node failed: {reason}")).await;
         // A volume was mounted late, or wiped. Without peers, a new start would only hide the loss.
-        let is_displaced = self.node.starter.reader.is_displaced() && !self.links().is_empty();
-        if self.needs_repair() || is_displaced {
+        let starter = &self.node.starter;
+        let has_peers = !starter.settings.peers().is_empty()
+            || self.node.first.published.borrow().members.voters.len() > 1;
+        if self.needs_repair() || (has_peers && starter.reader.is_displaced()) {
             last_words(format!("can't restart for a repair: {}", restart_process())).await;
         }
         std::process::exit(1);
