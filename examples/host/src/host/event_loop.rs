@@ -164,7 +164,11 @@ impl<M: Machine> EventLoop<M> {
                 Input::Applied(id) => self.with(id, |_| ()),
                 Input::Failed(reason) => return Err(reason),
                 Input::SnapshotMade(id, made) => self.snapshot_made(id, made),
-                Input::Health(answer) => drop(self.health().map(|health| answer.send(health))),
+                Input::Health(answer) => {
+                    if let Some(health) = self.health() {
+                        let _ = answer.send(health);
+                    }
+                }
                 Input::Stop => stop = true,
             }
         }
