@@ -1,42 +1,75 @@
-//! Copies the counter's source, with each mistake of `mistakes.txt` behind a switch. So one build has all.
+//! Copies the source of each loop, with the mistakes of its list behind a switch. So one build has all.
 
 use std::path::Path;
 use std::{env, fs};
 
-const FILES: [&str; 5] = ["src/counter", "src/files", "src/log", "src/server", "tests/simulated/glue"];
+/// Each loop's name, which is also that of its list, then its directory and its files. The last file has the
+/// type `Simulated`.
+const LOOPS: &[(&str, &str, &[&str])] = &[
+    (
+        "counter",
+        "../../examples/counter",
+        &["src/counter", "src/files", "src/frames", "src/log", "src/server", GLUE],
+    ),
+    ("async_writer", "../../examples/async-writer", &["src/log", "src/server", GLUE]),
+    ("pipeline", "src", &["pipeline"]),
+];
+
+const GLUE: &str = "tests/simulated/glue";
 
 fn read(path: &str) -> String {
     println!("cargo::rerun-if-changed={path}");
     fs::read_to_string(path).unwrap()
 }
 
-fn main() {
-    let module = |path: &str| {
-        let text = read(&format!("../../examples/counter/{path}.rs"));
-        format!("#[allow(unused, clippy::all)]\nmod {} {{\n{text}}}\n", path.rsplit('/').next().unwrap())
-    };
-    let source = FILES.map(module).concat();
-    let mut source =
-        source.replace("raft_example_counter::", "crate::").replace("#[cfg(test)]\nmod tests;", "");
-    let (list, mut mistakes) = (read("mistakes.txt"), Vec::new());
-    for block in list.split("\n\n").filter(|block| !block.starts_with('#')) {
+fn module(path: &str) -> &str {
+    path.rsplit('/').next().unwrap()
+}
+
+/// Plants the mistakes of a list, numbered from `first`, and returns their names.
+fn plant(source: &mut String, list: &str, first: usize) -> Vec<String> {
+    let (text, mut mistakes) = (read(list), Vec::new());
+    for (block, number) in text.split("\n\n").filter(|block| !block.starts_with('#')).zip(first..) {
         let [name, right, wrong] = block.lines().map(str::trim).collect::<Vec<_>>()[..] else {
-            panic!("a mistake in mistakes.txt must have three lines:\n{block}");
+            panic!("a mistake in {list} must have three lines:\n{block}");
         };
         assert!(
             source.matches(right).count() == 1,
-            "the counter must contain `{right}` once: update {name} in mistakes.txt"
+            "the loop must contain `{right}` once: update {name} in {list}"
         );
         // The wrong code is inserted last, so that no later mistake matches it.
-        let number = mistakes.len();
-        source = source
+        *source = source
             .replace(right, &format!("(if crate::is_planted({number}) {{ @{number}@ }} else {{ {right} }})"));
-        mistakes.push((name, wrong));
+        mistakes.push((name, number, wrong));
     }
-    for (number, (_, wrong)) in mistakes.iter().enumerate() {
-        source = source.replace(&format!("@{number}@"), wrong);
+    for (_, number, wrong) in &mistakes {
+        *source = source.replace(&format!("@{number}@"), wrong);
     }
-    let names: Vec<&str> = mistakes.iter().map(|(name, _)| *name).collect();
-    source += &format!("/// The names of all mistakes.\npub const MISTAKES: &[&str] = &{names:?};\n");
-    fs::write(Path::new(&env::var("OUT_DIR").unwrap()).join("counter.rs"), source).unwrap();
+    mistakes.iter().map(|(name, ..)| name.to_string()).collect()
+}
+
+fn main() {
+    let (mut all, mut names, mut kits) = (String::new(), Vec::new(), String::new());
+    for (name, directory, files) in LOOPS {
+        let copy = |path: &&str| {
+            format!("pub mod {} {{\n{}}}\n", module(path), read(&format!("{directory}/{path}.rs")))
+        };
+        let mut source = files
+            .iter()
+            .map(copy)
+            .collect::<String>()
+            .replace("crate::", &format!("crate::{name}::"))
+            .replace("raft_example_", "crate::")
+            .replace("#[cfg(test)]\nmod tests;", "");
+        let planted = plant(&mut source, &format!("{name}.txt"), names.len());
+        for mistake in planted.into_iter().chain([format!("harmless/{name}")]) {
+            assert!(!names.contains(&mistake), "two mistakes have the name {mistake}");
+            names.push(mistake);
+            kits += &format!("kit::<{name}::{}::Simulated>(),", module(files[files.len() - 1]));
+        }
+        all += &format!("#[allow(unused, clippy::all)]\nmod {name} {{\n{source}}}\n");
+    }
+    all += &format!("/// The names of all mistakes.\npub const MISTAKES: &[&str] = &{names:?};\n");
+    all += &format!("const KITS: &[Kit] = &[{kits}];\n");
+    fs::write(Path::new(&env::var("OUT_DIR").unwrap()).join("loops.rs"), all).unwrap();
 }

@@ -5,6 +5,7 @@ mod steps;
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
+use core::mem::take;
 
 use raft_proto::{Entries, HardState, Index, Message, NodeId, Snapshot};
 
@@ -122,6 +123,29 @@ impl Ready {
             || self.hard_state.is_some()
             || !self.persisted_messages.is_empty()
             || self.has_self_acks
+    }
+
+    /// Takes out the write as one owned value, for a thread that writes in the background. Returns `None` if
+    /// nothing [needs an acknowledgement](Ready::needs_acknowledgement).
+    ///
+    /// The write is a `Ready` with only `number`, `snapshot`, `entries`, `hard_state`, `must_sync` and
+    /// `persisted_messages`, so [`steps`](Ready::steps) and [`MemoryStorage::persist`] accept it. Once it is
+    /// durable, send its messages and call [`on_persisted`](crate::RawNode::on_persisted). This `Ready` keeps
+    /// the snapshot too, for your state machine.
+    pub fn take_write(&mut self) -> Option<Ready> {
+        self.needs_acknowledgement().then(|| Ready {
+            number: self.number,
+            snapshot: self.snapshot.clone(),
+            entries: take(&mut self.entries),
+            hard_state: self.hard_state.take(),
+            must_sync: take(&mut self.must_sync),
+            persisted_messages: take(&mut self.persisted_messages),
+            has_self_acks: take(&mut self.has_self_acks),
+            earlier_state: self.earlier_state,
+            commits_change: self.commits_change,
+            rewrites_entries: self.rewrites_entries,
+            ..Ready::default()
+        })
     }
 
     /// Empties the `Ready` and keeps its buffers.

@@ -22,7 +22,6 @@
 //!   on_persisted(10) ◀── persisted_messages of 8, 9, 10 ┘
 //! ```
 
-mod file;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -36,13 +35,11 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use raft_core::{
-    Bytes, ConfState, Config, Index, LogPosition, MemoryStorage, Message, NodeId, Pending, RawNode, RoleKind,
-    Snapshot, Storage,
-};
+use raft_core::{Bytes, ConfState, Config, Index, MemoryStorage, Message, NodeId, Ready, RoleKind};
+use raft_example_async_writer::log::LogFile;
+use raft_example_async_writer::server::{Output, Server};
 
-use file::LogFile;
-use writer::{Job, Report, Syncs};
+use writer::{QUEUE, Report, Syncs};
 
 const COMMANDS: u32 = 2_000;
 
@@ -51,9 +48,6 @@ const WINDOW: usize = 64;
 
 /// The interval between ticks.
 const TICK: Duration = Duration::from_millis(10);
-
-/// The capacity of a writer's queue, in `Ready`s. When it is full, the loop waits for the writer.
-const QUEUE: usize = 1_024;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let given = std::env::args_os().nth(1).map(PathBuf::from);
@@ -76,57 +70,52 @@ type Outcome = (NodeId, Vec<Bytes>, Syncs);
 /// commands.
 fn run(directory: &Path, commands: u32) -> Result<Vec<Outcome>, Box<dyn Error>> {
     let (reporter, reports) = mpsc::channel();
-    let mut servers = Vec::new();
+    let mut hosts = Vec::new();
     for disk in open_disks(directory)? {
-        servers.push(Server::start(disk, reporter.clone())?);
+        hosts.push(Host::start(disk, reporter.clone())?);
     }
     drop(reporter);
     let mut client = Client::with(commands);
     let mut network: Vec<Message> = Vec::new();
     let mut next_tick = Instant::now();
 
-    while servers.iter().any(|server| server.node.applied_index() < client.last || !client.is_done()) {
-        // 1. Inputs: time, messages, and at most one command. The loop runs many times during one sync, so
-        //    many small `Ready`s queue up for the next sync.
+    while hosts.iter().any(|host| host.server.node.applied_index() < client.last || !client.is_done()) {
+        // Inputs: time, messages, and at most one command. The loop runs many times during one sync, so
+        // many small `Ready`s queue up for the next sync.
         let now = Instant::now();
         if now >= next_tick {
             next_tick = now + TICK;
-            for server in &mut servers {
-                server.node.tick();
+            for host in &mut hosts {
+                host.server.node.tick();
             }
         }
         let mut idle = network.is_empty();
         for message in std::mem::take(&mut network) {
-            if let Some(server) = servers.iter_mut().find(|server| server.node.id() == message.to) {
-                match server.node.step(message) {
-                    Err(error) if error.is_fatal() => return Err(error.into()),
-                    Err(error) => eprintln!("node {} rejected a message: {error}", server.node.id()),
-                    Ok(()) => {}
-                }
+            if let Some(host) = hosts.iter_mut().find(|host| host.server.node.id() == message.to) {
+                host.server.step(message)?;
             }
         }
-        let leaders = servers.iter_mut().filter(|server| server.node.role() == RoleKind::Leader);
-        if let Some(leader) = leaders.max_by_key(|server| server.node.term()) {
-            idle &= !client.propose(leader);
+        let leaders = hosts.iter_mut().filter(|host| host.server.node.role() == RoleKind::Leader);
+        if let Some(leader) = leaders.max_by_key(|host| host.server.node.term()) {
+            idle &= !client.propose(&mut leader.server);
         }
-        for server in &mut servers {
-            server.work(&mut network, &mut client)?;
+        for host in &mut hosts {
+            host.work(Vec::new(), &mut network, &mut client)?;
         }
-        // 5 and 7. Send the messages of durable `Ready`s and acknowledge them. If there was no other input,
+        // Send the messages of durable `Ready`s and acknowledge them. If there was no other input,
         // wait for this one until the next tick.
         let timeout = if idle { next_tick.saturating_duration_since(Instant::now()) } else { Duration::ZERO };
-        if let Some(report) = next_report(&reports, timeout)? {
-            for server in servers.iter_mut().filter(|server| server.node.id() == report.node) {
-                network.extend(report.messages.iter().cloned());
-                server.node.on_persisted(report.number)?;
-            }
+        if let Some((id, written)) = next_report(&reports, timeout)?
+            && let Some(host) = hosts.iter_mut().find(|host| host.server.node.id() == id)
+        {
+            host.work(written, &mut network, &mut client)?;
         }
     }
-    servers.into_iter().map(Server::stop).collect()
+    hosts.into_iter().map(Host::stop).collect()
 }
 
 /// A node's id, its file, and the contents of that file.
-type Disk = (NodeId, LogFile, MemoryStorage);
+type Disk = (NodeId, LogFile<PathBuf>, MemoryStorage);
 
 /// Opens the files of all nodes, and bootstraps the cluster if all are new. Otherwise a node with a new file
 /// has lost its disk, and joins without members.
@@ -139,9 +128,8 @@ fn open_disks(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
     for id in &voters.voters {
         // A log without a record of its members belongs to an initial voter.
         let mut storage = MemoryStorage::with_conf_state(voters.clone());
-        let path = directory.join(format!("node-{id}.log"));
-        let file =
-            LogFile::open(&path, &mut storage).map_err(|error| format!("{}: {error}", path.display()))?;
+        let file = LogFile::open(directory.to_owned(), format!("node-{id}.log"), &mut storage)
+            .map_err(|error| format!("{}: {error}", directory.display()))?;
         disks.push((*id, file, storage));
     }
     let members = match disks.iter().filter(|(_, file, _)| file.is_new).count() {
@@ -154,8 +142,7 @@ fn open_disks(directory: &Path) -> Result<Vec<Disk>, Box<dyn Error>> {
         _ => ConfState::default(),
     };
     for (_, file, storage) in disks.iter_mut().filter(|(_, file, _)| file.is_new) {
-        file.initialize(&members)?;
-        storage.set_conf_state(members.clone());
+        file.initialize(members.clone(), storage)?;
     }
     Ok(disks)
 }
@@ -173,104 +160,61 @@ fn next_report(reports: &Receiver<io::Result<Report>>, timeout: Duration) -> io:
     }
 }
 
-/// A node, its writer, and its state machine: a list of commands.
-struct Server {
-    node: RawNode<MemoryStorage>,
-    jobs: SyncSender<Job>,
+/// A server with its writer.
+struct Host {
+    server: Server<Bytes>,
+    writes: SyncSender<Ready>,
     writer: JoinHandle<Syncs>,
-    applied: Vec<Bytes>,
-    /// The position of the last applied entry.
-    position: LogPosition,
-    /// The commands that were proposed here, and whose outcome isn't known yet.
-    pending: Pending<Bytes>,
+    /// The last role that was printed.
+    role: RoleKind,
 }
 
-impl Server {
-    fn start(
-        (id, file, storage): Disk,
-        reports: Sender<io::Result<Report>>,
-    ) -> Result<Server, Box<dyn Error>> {
-        let (applied, position) = storage.snapshot(Index::ZERO, id).as_ref().map(restore).unwrap_or_default();
-        let seed = RandomState::new().hash_one(id);
-        let config = Config { async_writes: true, applied: position.index, ..Config::new(id, seed) };
-        let node = RawNode::builder(config).verify_storage(true).start(storage)?;
-        let (jobs, queue) = mpsc::sync_channel(QUEUE);
+impl Host {
+    fn start((id, file, storage): Disk, reports: Sender<io::Result<Report>>) -> Result<Host, Box<dyn Error>> {
+        let server = Server::start(Config::new(id, RandomState::new().hash_one(id)), storage)?;
+        let (writes, queue) = mpsc::sync_channel(QUEUE);
         let name = format!("writer {id}");
         let writer =
             thread::Builder::new().name(name).spawn(move || writer::run(id, file, &queue, &reports))?;
-        Ok(Server { node, jobs, writer, applied, position, pending: Pending::new() })
+        Ok(Host { role: server.node.role(), server, writes, writer })
     }
 
-    fn work(&mut self, network: &mut Vec<Message>, client: &mut Client) -> Result<(), Box<dyn Error>> {
-        // 2. Outputs: take one `Ready` after another until there are none left.
-        while self.node.has_ready() {
-            let mut ready = self.node.ready();
-            if let Some(now) = ready.soft_state {
-                println!("node {}: {} in term {}", self.node.id(), now.role, self.node.term());
-            }
-            // 3. Send the messages that needn't wait for the disk.
-            network.append(&mut ready.messages);
-            self.pending.on_ready(&ready);
-            if let Some(snapshot) = &ready.snapshot {
-                (self.applied, self.position) = restore(snapshot);
-            }
-            // 6 and 7. Apply the committed entries and acknowledge them. With `async_writes` they are already
-            // durable on this node, so there is nothing to wait for.
-            for entry in &ready.committed_entries {
-                if let Some(command) = entry.data() {
-                    self.applied.push(command.clone());
-                }
-                self.position = entry.position();
-                if self.pending.on_entry(self.position).is_some() {
-                    client.in_flight -= 1;
-                    client.last = client.last.max(entry.index);
-                }
-                self.node.on_applied(entry.index)?;
-            }
-            // The node reads its log from memory, which may be ahead of the disk.
-            self.node.storage_mut().persist(&ready)?;
-            if ready.snapshot_needed.is_some() {
-                // It is only for a peer. The log stays complete, so the snapshot needn't be durable.
-                let (members, lines) = (self.node.inspect().conf_state(), self.applied.join(&b'\n'));
-                self.node.storage_mut().set_snapshot(Snapshot::new(self.position, members, lines));
-            }
-            // 4 and 5. Pass the rest to the writer, in order.
-            if ready.needs_acknowledgement() {
-                let job = Job {
-                    number: ready.number,
-                    snapshot: ready.snapshot,
-                    entries: ready.entries,
-                    hard_state: ready.hard_state,
-                    must_sync: ready.must_sync,
-                    messages: ready.persisted_messages,
-                };
-                self.jobs.send(job)?;
+    fn work(
+        &mut self,
+        written: Vec<Ready>,
+        network: &mut Vec<Message>,
+        client: &mut Client,
+    ) -> Result<(), Box<dyn Error>> {
+        let mut output = Output::default();
+        self.server.on_written(written, &mut output)?;
+        self.server.work(&mut output)?;
+        network.extend(output.messages);
+        for write in output.writes {
+            self.writes.send(write)?;
+        }
+        for (command, result) in output.results {
+            client.in_flight -= 1;
+            match result {
+                Ok(index) => client.last = client.last.max(index),
+                Err(failure) if failure.can_retry() => client.to_propose.push_back(command),
+                Err(failure) => return Err(failure.into()),
             }
         }
-        while let Some((command, failure)) = self.pending.next_failed_write() {
-            if !failure.can_retry() {
-                return Err(failure.into());
-            }
-            client.in_flight -= 1;
-            client.to_propose.push_back(command);
+        let node = &self.server.node;
+        if std::mem::replace(&mut self.role, node.role()) != node.role() {
+            println!("node {}: {} in term {}", node.id(), node.role(), node.term());
         }
         Ok(())
     }
 
     /// Waits until the writer has written everything, and returns the outcome.
     fn stop(self) -> Result<Outcome, Box<dyn Error>> {
-        drop(self.jobs);
+        drop(self.writes);
         match self.writer.join() {
-            Ok(syncs) => Ok((self.node.id(), self.applied, syncs)),
+            Ok(syncs) => Ok((self.server.node.id(), self.server.applied, syncs)),
             Err(panic) => std::panic::resume_unwind(panic),
         }
     }
-}
-
-/// Returns the commands and the position of a snapshot. Each command is one line of text.
-fn restore(snapshot: &Snapshot) -> (Vec<Bytes>, LogPosition) {
-    let lines = snapshot.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    (lines.map(Bytes::copy_from_slice).collect(), snapshot.position())
 }
 
 /// A client that replicates each of its commands exactly once.
@@ -293,12 +237,12 @@ impl Client {
     }
 
     /// Proposes the next command if there is one and the window isn't full. Returns whether it proposed one.
-    fn propose(&mut self, leader: &mut Server) -> bool {
+    fn propose(&mut self, leader: &mut Server<Bytes>) -> bool {
         if self.in_flight >= WINDOW {
             return false;
         }
         let Some(command) = self.to_propose.pop_front() else { return false };
-        leader.pending.propose(&mut leader.node, command.clone(), command);
+        leader.propose(command.clone(), command);
         self.in_flight += 1;
         true
     }

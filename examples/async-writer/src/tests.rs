@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use raft_core::{Entry, HardState, Term};
+use raft_core::{Entry, HardState, RawNode, Storage, Term};
 
 use super::*;
 
@@ -8,22 +8,27 @@ fn node(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
+fn open(directory: &Path, storage: &mut MemoryStorage) -> LogFile<PathBuf> {
+    LogFile::open(directory.to_owned(), "log".to_owned(), storage).unwrap()
+}
+
+/// Reads a copy, because opening a log replaces its file.
 fn read(path: &Path) -> MemoryStorage {
     let mut storage = MemoryStorage::new_cluster((1..=3).map(node));
-    file::replay(&std::fs::read(path).unwrap(), &mut storage).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::copy(path, directory.path().join("log")).unwrap();
+    open(directory.path(), &mut storage);
     storage
 }
 
-fn job(number: u64, index: u64) -> Job {
+fn job(number: u64, index: u64) -> Ready {
     let (term, index) = (Term::new(1), Index::new(index));
-    Job {
-        number,
-        snapshot: None,
-        entries: vec![Entry::normal(term, index, format!("command {index}").into())].into(),
-        hard_state: Some(HardState { term, vote: Some(node(2)), commit: index.prev(), catching_up: false }),
-        must_sync: true,
-        messages: Vec::new(),
-    }
+    let mut write = Ready::default();
+    (write.number, write.must_sync) = (number, true);
+    write.entries = vec![Entry::normal(term, index, format!("command {index}").into())].into();
+    write.hard_state =
+        Some(HardState { term, vote: Some(node(2)), commit: index.prev(), catching_up: false });
+    write
 }
 
 /// All servers apply every command once and in the same order, and a second run continues from the files.
@@ -59,7 +64,7 @@ fn a_damaged_file_is_refused_and_its_node_rejoins_without_bootstrapping() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[50] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    assert!(run(directory.path(), 20).unwrap_err().to_string().contains("node-2.log: the log is damaged"));
+    assert!(run(directory.path(), 20).unwrap_err().to_string().contains("node-2.log is damaged"));
 
     std::fs::remove_file(&path).unwrap();
     drop(open_disks(directory.path()).unwrap());
@@ -75,17 +80,17 @@ fn a_damaged_file_is_refused_and_its_node_rejoins_without_bootstrapping() {
 fn one_sync_covers_all_queued_jobs() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("log");
-    let file = LogFile::open(&path, &mut MemoryStorage::default()).unwrap();
+    let file = open(directory.path(), &mut MemoryStorage::default());
     let (jobs, queue) = mpsc::sync_channel(QUEUE);
     let (reporter, reports) = mpsc::channel();
     for number in 1..=5 {
         jobs.send(job(number, number)).unwrap();
     }
     let writer = thread::spawn(move || writer::run(node(1), file, &queue, &reporter));
-    assert_eq!(reports.recv().unwrap().unwrap().number, 5);
+    assert_eq!(reports.recv().unwrap().unwrap().1.last().unwrap().number, 5);
     assert_eq!(read(&path).last_index().unwrap(), Index::new(5));
     jobs.send(job(6, 6)).unwrap();
-    assert_eq!(reports.recv().unwrap().unwrap().number, 6);
+    assert_eq!(reports.recv().unwrap().unwrap().1.last().unwrap().number, 6);
     assert_eq!(read(&path).last_index().unwrap(), Index::new(6));
     drop(jobs);
     assert_eq!(writer.join().unwrap().0, [5, 1]);
@@ -96,12 +101,10 @@ fn one_sync_covers_all_queued_jobs() {
 fn a_torn_tail_is_cut_off() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("log");
-    let mut file = LogFile::open(&path, &mut MemoryStorage::default()).unwrap();
+    let mut file = open(directory.path(), &mut MemoryStorage::default());
     let mut ends = vec![0];
     for number in 1..=3 {
-        let Job { entries, hard_state, .. } = job(number, number);
-        file.add(None, &entries, hard_state).unwrap();
-        file.write(false).unwrap();
+        file.write(&[job(number, number)]).unwrap();
         ends.push(std::fs::metadata(&path).unwrap().len());
     }
     let bytes = std::fs::read(&path).unwrap();
@@ -113,7 +116,7 @@ fn a_torn_tail_is_cut_off() {
         for torn in [&bytes[..length], &torn] {
             std::fs::write(&path, torn).unwrap();
             let mut storage = MemoryStorage::new_cluster([node(2)]);
-            drop(LogFile::open(&path, &mut storage).unwrap());
+            drop(open(directory.path(), &mut storage));
             assert_eq!(storage.last_index().unwrap(), Index::new(whole as u64), "cut at {length}");
             assert_eq!(std::fs::metadata(&path).unwrap().len(), ends[whole]);
             RawNode::new(Config::new(node(2), 0), storage).unwrap();

@@ -2,62 +2,40 @@
 
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender};
 
-use raft_core::{EntryBatches, HardState, Message, NodeId, Snapshot};
+use raft_core::{NodeId, Ready};
+use raft_example_async_writer::log::LogFile;
 
-use crate::QUEUE;
-use crate::file::LogFile;
+/// The capacity of a writer's queue, in `Ready`s. When it is full, the loop waits for the writer.
+pub(crate) const QUEUE: usize = 1_024;
 
-/// The part of a `Ready` that waits for the disk.
-pub(crate) struct Job {
-    pub(crate) number: u64,
-    pub(crate) snapshot: Option<Snapshot>,
-    pub(crate) entries: EntryBatches,
-    pub(crate) hard_state: Option<HardState>,
-    pub(crate) must_sync: bool,
-    pub(crate) messages: Vec<Message>,
-}
-
-/// Reports that all `Ready`s up to `number` are durable and that their `messages` may be sent.
-pub(crate) struct Report {
-    pub(crate) node: NodeId,
-    pub(crate) number: u64,
-    pub(crate) messages: Vec<Message>,
-}
+/// A node's writes that have become durable.
+pub(crate) type Report = (NodeId, Vec<Ready>);
 
 /// The number of `Ready`s that each sync covered.
 #[derive(Debug, Default)]
 pub(crate) struct Syncs(pub(crate) Vec<usize>);
 
-/// Writes jobs until the queue is closed or a write fails.
+/// Writes until the queue is closed or a write fails.
 pub(crate) fn run(
     node: NodeId,
-    mut file: LogFile,
-    queue: &Receiver<Job>,
+    mut file: LogFile<PathBuf>,
+    queue: &Receiver<Ready>,
     reports: &Sender<io::Result<Report>>,
 ) -> Syncs {
     let mut syncs = Syncs::default();
     while let Ok(first) = queue.recv() {
-        let mut report = Report { node, number: 0, messages: Vec::new() };
-        let mut must_sync = false;
-        let mut count = 0;
-        let mut written = Ok(());
-        // This sync covers all jobs that queued up during the last one.
-        for job in std::iter::once(first).chain(queue.try_iter().take(QUEUE)) {
-            written = written.and_then(|()| file.add(job.snapshot.as_ref(), &job.entries, job.hard_state));
-            report.number = job.number;
-            report.messages.extend(job.messages);
-            must_sync |= job.must_sync;
-            count += 1;
-        }
-        written = written.and_then(|()| file.write(must_sync));
-        if must_sync {
-            syncs.0.push(count);
+        // This sync covers all writes that queued up during the last one.
+        let batch: Vec<Ready> = std::iter::once(first).chain(queue.try_iter().take(QUEUE)).collect();
+        let written = file.write(&batch);
+        if matches!(written, Ok(true)) {
+            syncs.0.push(batch.len());
         }
         // Don't retry a failed write or sync: the contents of the disk are unknown after it.
         let failed = written.is_err();
-        let is_received = reports.send(written.map(|()| report)).is_ok();
+        let is_received = reports.send(written.map(|_| (node, batch))).is_ok();
         if failed || !is_received {
             break;
         }

@@ -42,6 +42,7 @@ impl Files for PathBuf {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        File::open(self)?.sync_all()
+        // Windows can't open a directory as a file.
+        if cfg!(windows) { Ok(()) } else { File::open(self)?.sync_all() }
     }
 }

@@ -4,5 +4,6 @@
 
 pub mod counter;
 pub mod files;
+pub mod frames;
 pub mod log;
 pub mod server;

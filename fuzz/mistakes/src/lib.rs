@@ -1,34 +1,52 @@
-//! The counter example with the mistakes of `mistakes.txt`. Each function panics if it gets another name.
+//! Event loops with planted mistakes. Each loop has a list, such as `counter.txt`.
+//!
+//! A mistake there has three lines: `DUTY/NAME`, an expression that occurs once in the loop, and the expression
+//! that replaces it. If one expression contains another, the longer one comes first. A change with `harmless` in
+//! place of a duty must raise no alarm, and `harmless/LOOP` changes nothing.
+//!
+//! Each function panics if it gets another name.
+
+// The original, so that rustfmt and clippy see it.
+#[allow(dead_code)]
+#[path = "pipeline.rs"]
+mod original;
 
 use std::cell::Cell;
 
-use raft_sim::program::{Finding, Plan, Summary};
+use raft_sim::program::{self, EventLoop, Finding, Plan, Summary};
 
-use glue::Simulated;
-
-include!(concat!(env!("OUT_DIR"), "/counter.rs"));
+include!(concat!(env!("OUT_DIR"), "/loops.rs"));
 
 thread_local! {
     static PLANTED: Cell<usize> = const { Cell::new(0) };
 }
 
-fn plant(name: &str) {
+/// The kit's functions for one loop.
+struct Kit {
+    run: fn(&Plan) -> Result<Summary, Box<Finding>>,
+    fuzz: fn(&[u8]),
+}
+
+const fn kit<L: EventLoop>() -> Kit {
+    Kit { run: Plan::run::<L>, fuzz: program::fuzz::<L> }
+}
+
+fn plant(name: &str) -> &'static Kit {
     let number = MISTAKES.iter().position(|it| *it == name);
     PLANTED.set(number.unwrap_or_else(|| panic!("there is no mistake {name:?}: choose one of {MISTAKES:?}")));
+    &KITS[PLANTED.get()]
 }
 
 fn is_planted(number: usize) -> bool {
     PLANTED.get() == number
 }
 
-/// Runs a plan on the counter with this mistake.
+/// Runs a plan on the loop with this mistake.
 pub fn run(mistake: &str, plan: &Plan) -> Result<Summary, Box<Finding>> {
-    plant(mistake);
-    plan.run::<Simulated>()
+    (plant(mistake).run)(plan)
 }
 
-/// Runs a fuzzer's input on the counter with this mistake, and panics with the shrunk finding.
+/// Runs a fuzzer's input on the loop with this mistake, and panics with the shrunk finding.
 pub fn fuzz(mistake: &str, data: &[u8]) {
-    plant(mistake);
-    raft_sim::program::fuzz::<Simulated>(data);
+    (plant(mistake).fuzz)(data);
 }

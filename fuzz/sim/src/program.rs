@@ -1,6 +1,6 @@
 //! Simulates clusters of whole programs: a node's event loop, with the core and everything around it.
 //!
-//! # A blocking loop
+//! # Testing your loop
 //!
 //! Implement [`EventLoop`] for your server. The kit lends it files and a network ([`Io`]), runs a [`Plan`] of
 //! requests and faults, and names each [`Duty`] that the loop neglects. `raft_core::guide::fuzzing`
@@ -95,32 +95,23 @@
 //! });
 //! ```
 //!
-//! # A loop that writes in the background
+//! # Scripting a cluster
 //!
-//! ```text
-//!   ticks, messages, finished disk writes ──► Program ──► messages to send, data to store, applied commands
-//! ```
-//!
-//! Implement [`Program`] for your node. A [`Cluster`] then runs several of them on a simulated network with
-//! simulated disks and clocks. Tests decide what happens, as in `fuzz/sim/testsuite/tests/it/course`, and the
-//! cluster checks that all nodes apply the same commands in the same order.
-//!
-//! If you also implement [`Service`], [`run`] sends requests to the nodes, makes random faults, and checks
-//! the answers. [`run_bytes`] lets a fuzzer choose the requests and the faults.
-//! `fuzz/sim/testsuite/tests/it/program.rs` has a small event loop to copy.
+//! [`Cluster`] is the simulated network and clock below that kit. A test that scripts each fault itself, such
+//! as one with several groups, can run any [`Program`] on it. That checks no duties.
 
-mod blocking;
 mod cluster;
 mod from_bytes;
 mod hardware;
+mod kit;
 mod service;
 
-#[cfg(feature = "proptest")]
-pub use blocking::plans;
-pub use blocking::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Summary, fuzz, replay};
 pub use cluster::{Cluster, Traffic};
 pub use from_bytes::run_bytes;
 pub use hardware::{Event, Flight, Hardware};
+#[cfg(feature = "proptest")]
+pub use kit::plans;
+pub use kit::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Store, Summary, fuzz, replay};
 pub use service::{Service, run};
 
 use bytes::Bytes;

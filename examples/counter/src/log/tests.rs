@@ -36,7 +36,9 @@ impl StorageUnderTest for Disk {
     }
 
     fn sync(&mut self) -> Result<(), Self::Error> {
-        Ok(())
+        let mut ready = Ready::default();
+        ready.must_sync = true;
+        self.write(&ready)
     }
 
     /// Kills the process: the operating system keeps what was written.
@@ -48,10 +50,11 @@ impl StorageUnderTest for Disk {
 
     /// Cuts the file anywhere within the last write.
     fn crash_while_writing(&mut self, ready: &Ready) -> Result<(), Self::Error> {
-        let before = self.log.file.metadata()?.len();
+        let file = self.directory.path().to_owned().open("log")?;
+        let before = file.metadata()?.len();
         self.write(ready)?;
-        let written = self.log.file.metadata()?.len() - before;
-        self.log.file.set_len(before + ready.number * 7919 % (written + 1))?;
+        let written = file.metadata()?.len() - before;
+        file.set_len(before + ready.number * 7919 % (written + 1))?;
         self.crash()
     }
 

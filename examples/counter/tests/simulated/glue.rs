@@ -2,7 +2,7 @@
 
 use std::{error::Error, io};
 
-use raft_core::{Bytes, MemoryStorage, Message, RawNode};
+use raft_core::{Bytes, MemoryStorage, Message, RawNode, SnapshotMetadata};
 use raft_example_counter::server::{Network, Reply, Server, Settings};
 use raft_example_counter::{counter::Counter, files::Files};
 use raft_sim::parts::Command;
@@ -25,8 +25,7 @@ impl Network for Lent {
     fn send(&self, message: Message) { self.0.send(message) }
     fn reply(&self, request: u64, reply: Reply) {
         self.0.reply(request, match reply {
-            Reply::Written(_) => program::Reply::Written,
-            Reply::Read(count) => program::Reply::Value(count.to_string()),
+            Reply::Written(count) | Reply::Read(count) => program::Reply::Value(count.to_string()),
             Reply::NotLeader(_) => program::Reply::Failed,
             Reply::Unknown => program::Reply::Unknown,
         });
@@ -43,7 +42,12 @@ impl EventLoop for Simulated {
     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
         // A short log, so that each run has snapshots.
         let settings = Settings { id: io.id(), seed: io.seed(), voters: io.initial_voters(), log_length: 8 };
-        Server::start(settings, Lent(io.clone()), Lent(io.clone()), || io.is_new_cluster()).map(Simulated)
+        let mut server = Server::start(settings, Lent(io.clone()), Lent(io.clone()), || io.is_new_cluster())?;
+        server.node.reconfigure(|config| {
+            config.max_message_bytes = io.limit(config.max_message_bytes);
+            config.max_committed_bytes = io.limit(config.max_committed_bytes);
+        })?;
+        Ok(Simulated(server))
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
         match input {
@@ -59,7 +63,12 @@ impl EventLoop for Simulated {
     fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work() }
     fn node(&self) -> &RawNode<MemoryStorage> { &self.0.node }
     fn state(&self) -> Counter { self.0.counter.clone() }
-    fn command(write: Command) -> Bytes { format!("+1 {} {}", write.client, write.sequence).into() }
+    fn command(write: Command) -> Bytes { Self::padded(write, 0) }
+    fn padded(write: Command, bytes: usize) -> Bytes {
+        format!("+1 {} {}{}", write.client, "0".repeat(bytes), write.sequence).into()
+    }
     fn apply(counter: &mut Counter, command: &Bytes) { counter.apply(command) }
     fn query(counter: &Counter) -> String { counter.count.to_string() }
+    fn result(_: &Counter, after: &Counter, _: &Bytes) -> Option<String> { Some(Self::query(after)) }
+    fn empty_snapshot(_: &SnapshotMetadata) -> Option<Bytes> { Some(Counter::default().encode().into()) }
 }

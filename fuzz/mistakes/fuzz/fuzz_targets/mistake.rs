@@ -1,6 +1,6 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    let name = std::env::var("MISTAKE").expect("set MISTAKE to a name in mistakes.txt, such as sync/log");
+    let name = std::env::var("MISTAKE").expect("set MISTAKE to a name in one of the lists, such as sync/log");
     raft_mistakes::fuzz(&name, data);
 });

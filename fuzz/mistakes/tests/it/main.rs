@@ -1,4 +1,4 @@
 //! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
 
-mod counter;
+mod planted;
 mod separate_files;

@@ -11,6 +11,9 @@ use raft_sim::program::{Duty, EventLoop, Input, Io, Plan, Reply};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
+/// The last byte of a record. A record is shorter than a sector, so zeros replace its start or its end.
+const END: u8 = 0xff;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Mistake {
     None,
@@ -28,7 +31,7 @@ thread_local! {
     static MISTAKE: Cell<Mistake> = const { Cell::new(Mistake::None) };
 }
 
-/// Its files have no checksums, whatever `CHECKSUMS` claims.
+/// It detects torn records but no damage, whatever `CHECKSUMS` claims.
 struct Server<const CHECKSUMS: bool = false> {
     io: Io,
     node: RawNode<MemoryStorage>,
@@ -46,7 +49,7 @@ fn encoded(encode: impl FnOnce(&mut BytesMut)) -> BytesMut {
 
 fn records<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<u8> {
     let bodies = entries.into_iter().map(|entry| encoded(|buffer| wire::encode_entry(entry, buffer)));
-    bodies.flat_map(|body| [&[u8::try_from(body.len()).unwrap()], &body[..]].concat()).collect()
+    bodies.flat_map(|body| [&[u8::try_from(body.len()).unwrap()], &body[..], &[END]].concat()).collect()
 }
 
 impl<const CHECKSUMS: bool> Server<CHECKSUMS> {
@@ -130,14 +133,19 @@ impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
             }
         }
         let name = format!("log-{}", applied.index);
-        let (log, mut rest) = (io.open(&name)?, Bytes::from(io.read(&name)?));
-        let length = rest.len();
-        while let Some(size) = rest.first().map(|size| usize::from(*size)).filter(|size| *size < rest.len()) {
-            storage.append(&[wire::decode_entry(rest.split_to(size + 1).slice(1..))?].into())?;
+        let mut rest = Bytes::from(io.read(&name).unwrap_or_default());
+        while let Some(size) = rest
+            .first()
+            .map(|size| usize::from(*size))
+            .filter(|size| *size > 0 && rest.get(size + 1) == Some(&END))
+        {
+            storage.append(&[wire::decode_entry(rest.split_to(size + 2).slice(1..=size))?].into())?;
         }
-        log.set_len((length - rest.len()) as u64)?;
-        if MISTAKE.get() != Mistake::NoSyncAtStart || storage.hard_state().term.is_zero() {
-            log.sync_all()?;
+        if MISTAKE.get() != Mistake::NoSyncAtStart || storage.hard_state().term.is_zero() || !rest.is_empty()
+        {
+            io.write("new", &records(storage.all_entries()))?;
+            io.sync("new")?;
+            io.rename("new", &name)?;
             io.sync_directory()?;
         }
         let node =

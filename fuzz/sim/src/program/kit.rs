@@ -1,35 +1,54 @@
-//! Runs a blocking event loop on lent files and a lent network, and checks its duties.
+//! Runs an event loop on lent files and a lent network, and checks its duties.
 //!
-//! A *turn* is some inputs and the call of [`EventLoop::work`] after them. Nothing interrupts it: `io` only
-//! records its effects. Afterwards, `turn` starts copies of the loop from what a crash leaves at each
-//! moment. A real crash makes the later effects void (`process`).
+//! A *turn* is some inputs, the call of [`EventLoop::work`] after them, and the steps that `threads` lets the
+//! background take. Nothing interrupts it: `recorder` only notes its effects. Afterwards, `monitor` checks the
+//! running node, and `turn` starts copies of the loop from what a crash leaves at each moment. A real crash
+//! makes the later effects void (`process`).
+//!
+//! A node is *idle* when its threads have no work, as a blocking loop is after each turn. Then everything must
+//! be durable and applied. Until then, only what the loop has acknowledged or sent must be.
 
 mod clients;
+mod contents;
+mod contract;
 mod duty;
 mod event_loop;
+mod file;
 mod files;
 mod finding;
 mod guard;
+mod high_start;
 mod history;
 mod io;
+mod monitor;
+mod pages;
 mod plan;
 mod process;
+mod recorder;
 mod restart;
 mod run;
+mod store;
+mod threads;
 mod turn;
 mod view;
 
 pub use clients::Summary;
 pub use duty::Duty;
 pub use event_loop::{EventLoop, Input};
+pub use file::File;
 pub use finding::Finding;
-pub use io::{File, Io, Reply};
+pub use io::Io;
 pub use plan::Plan;
 #[cfg(feature = "proptest")]
 pub use plan::plans;
+pub use recorder::Reply;
+pub use store::Store;
 
 /// The most runs that shrinking takes.
 const SHRINK_RUNS: usize = 400;
+
+/// The number of steps in those runs after which shrinking ends early.
+const SHRINK_STEPS: usize = 6_000;
 
 /// Tests a loop with a fuzzer's input. Call it from a fuzz target.
 ///
@@ -70,15 +89,17 @@ impl Finding {
     #[must_use]
     pub fn shrink<L: EventLoop>(mut self) -> Finding {
         let (mut size, mut at, mut has_shrunk) = (self.plan.steps.len(), 0, false);
+        let mut steps = 0;
         for _ in 0..SHRINK_RUNS {
             if at >= self.plan.steps.len() {
                 (size, at, has_shrunk) = ((size / 2).max(usize::from(has_shrunk)), 0, false);
             }
-            if size == 0 || self.plan.steps.is_empty() {
+            if size == 0 || steps > SHRINK_STEPS || self.plan.steps.is_empty() {
                 break;
             }
             let mut shorter = self.plan.clone();
             shorter.steps.drain(at..(at + size).min(self.plan.steps.len()));
+            steps += shorter.steps.len();
             match shorter.run::<L>() {
                 Err(finding) if finding.duty() == self.duty() => (self, has_shrunk) = (*finding, true),
                 _ => at += size,

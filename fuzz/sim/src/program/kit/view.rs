@@ -4,6 +4,9 @@ use raft_core::{HardState, Index, LogPosition, RawNode, Standing, Storage, Term}
 
 use super::duty::{Duty, Verdict, require};
 
+/// More entries than a run appends. It keeps a wrong first index from exhausting the memory.
+const MAX_TERMS: usize = 100_000;
+
 /// The hard state and the shape of the log.
 #[derive(Clone, Debug)]
 pub(super) struct View {
@@ -13,8 +16,12 @@ pub(super) struct View {
     /// The last index that is compacted.
     pub(super) compacted: Index,
     pub(super) last: LogPosition,
-    /// The terms from `compacted` to `last`.
-    pub(super) terms: Vec<Term>,
+    /// The last index that the loop has acknowledged as durable.
+    pub(super) durable: Index,
+    /// Whether the loop has taken each `Ready`, and acknowledged its write.
+    pub(super) is_acknowledged: bool,
+    /// The terms that the node can read, from `last` backwards.
+    terms: Vec<Term>,
 }
 
 fn compacted<S: Storage>(node: &RawNode<S>) -> Index {
@@ -24,15 +31,17 @@ fn compacted<S: Storage>(node: &RawNode<S>) -> Index {
 impl View {
     pub(super) fn of<S: Storage>(node: &RawNode<S>) -> View {
         let (inspect, compacted) = (node.inspect(), compacted(node));
-        let last = inspect.last_position();
-        let term = |index| inspect.term_at(Index::new(index)).unwrap_or_default();
+        let (last, status) = (inspect.last_position(), inspect.basic_status());
+        let indexes = (compacted.get()..=last.index.get()).rev().take(MAX_TERMS);
         View {
             hard_state: inspect.hard_state(),
-            is_full: inspect.basic_status().standing == Standing::Full,
+            is_full: status.standing == Standing::Full,
             applied: node.applied_index(),
             compacted,
             last,
-            terms: (compacted.get()..=last.index.get()).map(term).collect(),
+            durable: status.durable,
+            is_acknowledged: status.writes_in_flight == 0 && !node.has_ready(),
+            terms: indexes.map_while(|index| inspect.term_at(Index::new(index))).collect(),
         }
     }
 
@@ -45,7 +54,7 @@ impl View {
     }
 
     pub(super) fn position(&self, index: Index) -> Option<LogPosition> {
-        let term = self.terms.get(usize::try_from(index.get().checked_sub(self.compacted.get())?).ok()?)?;
+        let term = self.terms.get(usize::try_from(self.last.index.get().checked_sub(index.get())?).ok()?)?;
         Some(LogPosition::new(*term, index))
     }
 
@@ -54,9 +63,9 @@ impl View {
         position.index < self.compacted || self.position(position.index) == Some(position)
     }
 
-    /// Returns the last entry that is known to be in a later log, too.
+    /// Returns the last durable entry that is known to be in a later log, too.
     pub(super) fn kept_in(&self, later: &View) -> LogPosition {
-        let positions = (0..=self.last.index.get()).rev().map_while(|index| self.position(Index::new(index)));
+        let positions = (0..=self.durable.get()).rev().map_while(|index| self.position(Index::new(index)));
         let mut kept = positions
             .filter(|it| it.index <= self.hard_state.commit || later.position(it.index) == Some(*it));
         kept.next().unwrap_or_default()
@@ -103,9 +112,8 @@ impl View {
     }
 
     /// Checks that this node, restarted in the middle of a turn, keeps the promises from before the turn.
-    pub(super) fn is_between(&self, before: &View, after: &View) -> Verdict {
+    pub(super) fn is_between(&self, before: &View, after: &View, kept: LogPosition) -> Verdict {
         self.remembers(before.hard_state)?;
-        let kept = before.kept_in(after);
         require!(self.holds(kept) || self.hard_state.catching_up, None, "has lost the entry {kept}");
         require!(
             !self.is_full || before.is_full || after.is_full,

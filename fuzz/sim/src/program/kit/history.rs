@@ -7,7 +7,7 @@ use raft_core::{ConfState, Entry, Index, LogPosition, RawNode, Storage, Term};
 
 use super::duty::{Duty, Verdict, require};
 use super::event_loop::EventLoop;
-use super::guard::guarded;
+use super::guard::caught;
 use super::io::initial_voters;
 use crate::members::Members;
 
@@ -24,10 +24,14 @@ pub(super) struct Point<S> {
 pub(super) struct History<L: EventLoop> {
     /// Each entry that was sent, with the position before it.
     sent: BTreeMap<LogPosition, (LogPosition, Entry)>,
-    /// One point for each index from zero.
+    /// The index at which the cluster began.
+    first: Index,
+    /// One point for each index from `first`.
     points: Vec<Point<L::State>>,
     /// The first index of each committed command.
     pub(super) commands: BTreeMap<Bytes, Index>,
+    /// The result of a command each time that it was committed.
+    pub(super) results: BTreeMap<Bytes, Vec<String>>,
     /// Commands that are committed again and take effect again, with that index.
     pub(super) doubled: Vec<(Bytes, Index)>,
 }
@@ -36,16 +40,23 @@ impl<L: EventLoop> History<L> {
     pub(super) fn new() -> History<L> {
         let members = Members::of_state(&ConfState::of_voters(initial_voters()));
         let first = Point { term: Term::ZERO, state: L::State::default(), members, change: Index::ZERO };
-        History { sent: BTreeMap::new(), points: vec![first], commands: BTreeMap::new(), doubled: Vec::new() }
+        History {
+            sent: BTreeMap::new(),
+            first: Index::ZERO,
+            points: vec![first],
+            results: BTreeMap::new(),
+            commands: BTreeMap::new(),
+            doubled: Vec::new(),
+        }
     }
 
     pub(super) fn committed(&self) -> Index {
-        Index::new(self.points.len() as u64 - 1)
+        Index::new(self.first.get() + self.points.len() as u64 - 1)
     }
 
     /// Returns the points from a committed index on.
     pub(super) fn since(&self, index: Index) -> &[Point<L::State>] {
-        &self.points[index.min(self.committed()).get() as usize..]
+        &self.points[index.clamp(self.first, self.committed()).since(self.first) as usize..]
     }
 
     pub(super) fn at(&self, index: Index) -> &Point<L::State> {
@@ -58,8 +69,8 @@ impl<L: EventLoop> History<L> {
 
     /// Notes that a new cluster begins with a snapshot at this position.
     pub(super) fn begin_at(&mut self, position: LogPosition) {
-        while self.committed() < position.index {
-            self.points.push(Point { term: position.term, ..self.newest().clone() });
+        if self.committed().is_zero() {
+            (self.first, self.points[0].term) = (position.index, position.term);
         }
     }
 
@@ -88,23 +99,38 @@ impl<L: EventLoop> History<L> {
         if let Some(change) = entry.payload.as_conf_change() {
             (point.members, point.change) =
                 (point.members.after(&change).unwrap_or(point.members), entry.index);
-        } else if let Some(command) = entry.data() {
-            guarded(|| {
-                L::apply(&mut point.state, command);
-                Ok(())
+        } else if let Some(data) = entry.data().filter(|data| !data.is_empty()) {
+            caught(|| {
+                L::unwrap(data).into_iter().try_for_each(|it| self.apply(&mut point.state, it, entry.index))
             })?;
-            let first = *self.commands.entry(command.clone()).or_insert(entry.index);
-            if first != entry.index && L::query(&point.state) != L::query(&self.newest().state) {
-                self.doubled.push((command.clone(), entry.index));
-            }
         }
         self.points.push(point);
         Ok(())
     }
 
+    fn apply(&mut self, state: &mut L::State, command: Bytes, index: Index) -> Verdict {
+        let (before, mut twin) = (state.clone(), state.clone());
+        L::apply(state, &command);
+        L::apply(&mut twin, &command);
+        require!(
+            *state == twin,
+            Duty::ApplyDeterministically,
+            "commits {command:?}, which leads from one state to both {state:?} and {twin:?}"
+        );
+        if let Some(result) = L::result(&before, state, &command) {
+            self.results.entry(command.clone()).or_default().push(result);
+        }
+        if self.commands.contains_key(&command) && L::query(state) != L::query(&before) {
+            self.doubled.push((command.clone(), index));
+        }
+        self.commands.entry(command).or_insert(index);
+        Ok(())
+    }
+
     pub(super) fn check_committed(&self, position: LogPosition) -> Verdict {
         require!(
-            position.index <= self.committed() && self.at(position.index).term == position.term,
+            position.index < self.first
+                || (position.index <= self.committed() && self.at(position.index).term == position.term),
             None,
             "takes the entry {position} for committed, which the cluster hasn't committed"
         );

@@ -7,12 +7,15 @@ use raft_core::{NodeId, RawNode, Storage};
 
 use super::duty::{Duty, Neglect};
 use super::event_loop::Input;
-use super::io::Effect;
 use super::plan::Plan;
+use super::recorder::Effect;
 use crate::members::Members;
 
 /// The number of events that a report shows.
 const EVENTS: usize = 30;
+
+/// The number of characters that a report shows from each end of long evidence.
+const EXCERPT: usize = 1000;
 
 /// The events of a run that matter to a reader: requests, faults, elections and snapshots.
 #[derive(Clone, Default)]
@@ -44,6 +47,10 @@ pub(super) fn describe(input: &Input) -> String {
     match input {
         Input::Tick => "a tick".to_owned(),
         Input::Message(message) => message.to_string(),
+        Input::File(message, contents) => format!("{message}, with a file of {} bytes", contents.len()),
+        Input::Write(number, command) if command.len() > 100 => {
+            format!("request {number}, a write of {} bytes", command.len())
+        }
         Input::Write(number, command) => format!("request {number}, the write {command:?}"),
         Input::Read(number) => format!("request {number}, a read"),
         Input::Change(change) => {
@@ -92,7 +99,11 @@ impl fmt::Display for Finding {
             Some(duty) => writeln!(f, "neglected duty `{duty}`: {}", duty.rule())?,
             None => writeln!(f, "the loop fails, for a reason that isn't on the checklist of duties")?,
         }
-        writeln!(f, "\n{}.", self.neglect.what)?;
+        let mut evidence: Vec<char> = self.neglect.what.chars().collect();
+        if evidence.len() > 2 * EXCERPT {
+            evidence.splice(EXCERPT..evidence.len() - EXCERPT, " … ".chars());
+        }
+        writeln!(f, "\n{}.", String::from_iter(evidence))?;
         let Journal { events, turn, tick, .. } = &self.journal;
         if !events.is_empty() {
             writeln!(f, "\nThe last events, by tick:")?;

@@ -9,7 +9,7 @@ use super::duty::{Duty, Verdict, require};
 use super::event_loop::{EventLoop, Input};
 use super::guard::guarded;
 use super::history::History;
-use super::io::Reply;
+use super::recorder::Reply;
 use crate::parts::Command;
 
 /// The events of a run that found nothing. Check it once, because a loop that refuses all reads passes too.
@@ -46,8 +46,10 @@ struct Attempts {
 
 #[derive(Default)]
 pub(super) struct Clients {
-    /// The sequence number and the bytes of each client's last command.
-    last: Vec<(u32, Bytes)>,
+    /// The commands of each client, in order.
+    commands: Vec<Vec<Bytes>>,
+    /// The number of further bytes in the next command.
+    pub(super) padding: usize,
     attempts: BTreeMap<Bytes, Attempts>,
     waiting: BTreeMap<u64, (NodeId, Request)>,
     requests: u64,
@@ -58,23 +60,30 @@ impl Clients {
     /// Begins a new write, of a client that knows the outcome of its last one. `None` if all clients wait.
     pub(super) fn write<L: EventLoop>(&mut self, node: NodeId) -> Verdict<Option<Input>> {
         let is_decided = |attempts: &Attempts| attempts.is_written || attempts.possible == 0;
-        let at = self.last.iter().take_while(|(_, command)| !is_decided(&self.attempts[command])).count();
+        let at = self.last_commands().take_while(|command| !is_decided(&self.attempts[*command])).count();
         let Ok(client) = u8::try_from(at) else { return Ok(None) };
-        self.last.resize(self.last.len().max(at + 1), Default::default());
-        let sequence = self.last[at].0 + 1;
-        let command = L::command(Command { client, sequence });
+        self.commands.resize(self.commands.len().max(at + 1), Vec::new());
+        let command = Command { client, sequence: self.commands[at].len() as u32 + 1 };
+        let command = match std::mem::take(&mut self.padding) {
+            0 => L::command(command),
+            bytes => L::padded(command, bytes),
+        };
         require!(
             !self.attempts.contains_key(&command),
             None,
             "`EventLoop::command` returns {command:?} twice: include the client and the sequence number"
         );
-        self.last[at] = (sequence, command.clone());
+        self.commands[at].push(command.clone());
         Ok(Some(self.attempt(node, command)))
+    }
+
+    fn last_commands(&self) -> impl DoubleEndedIterator<Item = &Bytes> {
+        self.commands.iter().filter_map(|commands| commands.last())
     }
 
     /// Repeats a client's last command, as after a lost reply.
     pub(super) fn repeat(&mut self, node: NodeId) -> Option<Input> {
-        let commands = self.last.iter().rev().map(|(_, command)| command);
+        let commands = self.last_commands().rev();
         let possible = commands.filter(|command| self.attempts[*command].possible > 0);
         let command = possible.min_by_key(|command| self.attempts[*command].possible)?.clone();
         Some(self.attempt(node, command))
@@ -110,8 +119,17 @@ impl Clients {
                 require!(
                     history.commands.contains_key(&command),
                     Duty::MatchWrites,
-                    "reports request {number} as done, but no committed entry consists of {command:?}"
+                    "reports request {number} as done, but no committed entry consists of {command:?}. If \
+                     you wrap commands, implement `EventLoop::unwrap`"
                 );
+                if let (Reply::Value(value), Some(results)) = (reply, history.results.get(&command)) {
+                    require!(
+                        results.contains(value),
+                        Duty::ReturnResults,
+                        "replies {value:?} to request {number}, but the result of {command:?} is {:?}",
+                        results[0]
+                    );
+                }
                 self.attempts.entry(command).or_default().is_written = true;
                 self.summary.writes += 1;
             }
@@ -135,7 +153,8 @@ impl Clients {
 
     /// Checks that no command has had more effect than its client expects.
     pub(super) fn check_effects<L: EventLoop>(&self, history: &History<L>) -> Verdict {
-        for (command, index) in &history.doubled {
+        // raft-rs forwards proposals, and relies on a transport that duplicates none.
+        for (command, index) in history.doubled.iter().filter(|_| L::SESSIONS || !L::VOUCHES) {
             require!(
                 !self.attempts.contains_key(command),
                 Duty::RecogniseRepeats,
@@ -158,14 +177,14 @@ impl Clients {
     /// Checks that a repeat has no effect even if it arrives after its client's next command.
     fn check_late_repeats<L: EventLoop>(&self, history: &History<L>) -> Verdict {
         let newest = &history.newest().state;
-        for (client, (last, _)) in (0..=u8::MAX).zip(&self.last) {
-            let commands = (1..=*last).rev().map(|sequence| L::command(Command { client, sequence }));
-            let Some(command) = commands.filter(|it| history.commands.contains_key(it)).nth(1) else {
+        for commands in &self.commands {
+            let Some(command) = commands.iter().rev().filter(|it| history.commands.contains_key(*it)).nth(1)
+            else {
                 continue;
             };
             let value = guarded(|| {
                 let mut state = newest.clone();
-                L::apply(&mut state, &command);
+                L::apply(&mut state, command);
                 Ok(L::query(&state))
             })?;
             require!(

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use raft_core::Index;
+
 macro_rules! duties {
     ($($variant:ident $name:literal $rule:literal)*) => {
         /// A duty of an event loop. It displays as its name in the checklist, `raft_core::guide::duties`.
@@ -12,7 +14,7 @@ macro_rules! duties {
         }
 
         impl Duty {
-            /// All duties, in the order of the checklist.
+            /// All duties.
             pub const ALL: &[Duty] = &[$(Duty::$variant),*];
 
             /// Returns what the loop must do.
@@ -40,15 +42,16 @@ duties! {
         "Name the initial voters only in a new cluster. Start any other empty disk without members, and \
          don't vouch for it."
     RestoreAtStart "restore-at-start"
-        "Start with the whole state of the stored snapshot, and set `Config::applied` to its index."
+        "Start with the whole stored state, and set `Config::applied` to the index of exactly that state."
     StoreMembers "store-members"
         "Store the initial voters, and with each snapshot the members at its index. Start with them."
     DropTornWrite "drop-torn-write"
-        "At a start, remove an incomplete write from the end of the log."
+        "At a start, remove the incomplete writes from the end of the log. Any part of them may be zeros."
     RefuseDamage "refuse-damage"
         "Don't start from a damaged file, except for the log's last write. Treat the disk as lost."
     SyncAtStart "sync-at-start"
-        "At a start, sync the files and their directory, because a killed process may not have done so."
+        "At a start, copy the log to a new file, and sync that and the directory. A killed process or a \
+         failed sync leaves data that is readable but not durable."
     StoreHardState "store-hard-state"
         "Store all of `hard_state`: `term`, `vote`, `commit` and `catching_up`."
     StoreEntries "store-entries"
@@ -60,16 +63,16 @@ duties! {
     WriteInOrder "write-in-order"
         "Write a `Ready` atomically, or its `steps()` in order, each hard state and snapshot atomically."
     Sync "sync"
-        "Sync each write that has `must_sync`. Sync a file before you rename it, and the directory after \
-         you create or rename a file."
+        "Sync each write or batch that has a `must_sync`. Sync a file before you rename it, and the \
+         directory after you create or rename a file."
     PersistBeforeSend "persist-before-send"
         "Send `persisted_messages` only when their `Ready` is durable."
     StopOnWriteError "stop-on-write-error"
-        "Stop the node if a write or a sync fails. Don't repeat the sync."
+        "Stop the node if a write or a sync fails. Don't repeat the sync, but finish a short write."
     Drive "drive"
         "Call `tick` and `step`, take each `Ready`, and send its `messages` and `persisted_messages`."
     Advance "advance"
-        "Acknowledge each `Ready` with `advance`, and stop if that fails."
+        "Acknowledge each `Ready` with `advance`, or `on_persisted` and `on_applied`, and stop if that fails."
     StopOnFatalError "stop-on-fatal-error"
         "Stop the node if an error of `step` is fatal, and continue after any other."
     RestoreSnapshot "restore-snapshot"
@@ -81,8 +84,8 @@ duties! {
     ProvideSnapshot "provide-snapshot"
         "Take a snapshot for the `Storage` to return when `snapshot_needed` is set."
     CompactSafely "compact-safely"
-        "Remove only entries that a durable snapshot covers, and keep the hard state and the later entries \
-         throughout."
+        "Remove only entries that a durable snapshot or state covers, and keep the hard state and the later \
+         entries throughout."
     MatchWrites "match-writes"
         "Report a write as done only when an entry with its index and term is committed, and as failed only \
          if it never can be."
@@ -94,6 +97,22 @@ duties! {
         "Serve a read only when `read_index` has confirmed it and its index is applied."
     AnswerReads "answer-reads"
         "Reply to each read or repeat it, also if it is among the `dropped_reads`."
+    ReturnResults "return-results"
+        "Give each client the result of its own command."
+    CreateAtomically "create-atomically"
+        "Let a node start again after a crash or an error during its first start."
+    StorageContract "storage-contract"
+        "Let each method of the `Storage` return what was written, as the trait describes."
+    KeepWriteOrder "keep-write-order"
+        "Write all queued `Ready`s in their order. A batch has the last `hard_state` among them."
+    AcknowledgeDurable "acknowledge-durable"
+        "Call `on_persisted` only when that `Ready` and all before it are durable."
+    ApplyAfterWrite "apply-after-write"
+        "Store a state only when its entries are durable in the log. In the background, set `async_writes`."
+    ApplyAtomically "apply-atomically"
+        "Store a state, its applied index and its members in one atomic write, and start from that index."
+    ApplyDeterministically "apply-deterministically"
+        "Let the effect of a command depend only on the command and the state."
 }
 
 /// The evidence against a loop.
@@ -102,11 +121,38 @@ pub(super) struct Neglect {
     /// `None` if the evidence alone points to no duty.
     pub(super) duty: Option<Duty>,
     pub(super) what: String,
+    pub(super) cause: Cause,
+}
+
+/// The origin of evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// A check of the kit.
+    Check,
+    /// A panic of the loop, or an error of an unknown type.
+    Loop,
+    /// The core refuses a log that ends before its commit index, or a lost hard state.
+    LostData,
+    /// The state has this index, but the log lacks its entry.
+    StateAhead(Index),
+    /// The core refuses a state that is older than the start of the log.
+    StateBehind,
+    /// Any other error of the core.
+    Core,
 }
 
 pub(super) type Verdict<T = ()> = Result<T, Neglect>;
 
 impl Neglect {
+    pub(super) fn new(duty: impl Into<Option<Duty>>, what: String) -> Neglect {
+        Neglect { duty: duty.into(), what, cause: Cause::Check }
+    }
+
+    /// Adds a sentence after the evidence.
+    pub(super) fn note(self, sentence: impl fmt::Display) -> Neglect {
+        Neglect { what: format!("{}. {sentence}", self.what), ..self }
+    }
+
     /// Names a duty, whichever was named before.
     pub(super) fn blame(self, duty: Duty) -> Neglect {
         Neglect { duty: Some(duty), ..self }
@@ -123,7 +169,7 @@ macro_rules! require {
     ($condition:expr, $duty:expr, $($evidence:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err(super::duty::Neglect { duty: $duty.into(), what: format!($($evidence)+) });
+            return Err(super::duty::Neglect::new($duty, format!($($evidence)+)));
         }
     };
 }

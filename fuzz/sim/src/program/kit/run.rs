@@ -10,10 +10,13 @@ use super::duty::{Duty, Neglect, Verdict, require};
 use super::event_loop::{EventLoop, Input};
 use super::files::Files;
 use super::finding::{Finding, Journal, describe, status};
+use super::high_start;
 use super::history::History;
 use super::io::initial_voters;
+use super::monitor::Shared;
 use super::plan::{Action, NODES, Plan, Step};
-use super::process::{Fault, Machine, Process, Shared};
+use super::process::{Fault, Machine, Process};
+use super::recorder::DiskFault;
 use super::restart::Identity;
 use crate::members::{Members, Set};
 use crate::network::NetworkConditions;
@@ -28,7 +31,7 @@ const BATCH: usize = 6;
 
 impl From<Box<Violation>> for Neglect {
     fn from(violation: Box<Violation>) -> Neglect {
-        Neglect { duty: None, what: violation.what }
+        Neglect::new(None, violation.what)
     }
 }
 
@@ -43,9 +46,28 @@ struct Run<L: EventLoop> {
     used: Set,
 }
 
+/// Runs a plan. If late threads or a high start may only seem to be the cause of a failure, tries it without.
 pub(super) fn run<L: EventLoop>(plan: &Plan) -> Result<Summary, Box<Finding>> {
-    let shared =
-        Shared { history: History::<L>::new(), clients: Clients::default(), journal: Journal::default() };
+    attempt::<L>(plan).map_err(|finding| {
+        let mut simpler = plan.clone();
+        simpler.steps.retain(|step| match step {
+            Step::Lag | Step::On(Action::Stall, _) => finding.duty() != Some(Duty::KeepWriteOrder),
+            Step::Begin(_) => !finding.statuses.is_empty(),
+            _ => true,
+        });
+        if simpler == *plan { finding } else { attempt::<L>(&simpler).err().unwrap_or(finding) }
+    })
+}
+
+fn attempt<L: EventLoop>(plan: &Plan) -> Result<Summary, Box<Finding>> {
+    let shared = Shared {
+        history: History::<L>::new(),
+        clients: Clients::default(),
+        journal: Journal::default(),
+        transfers: Vec::new(),
+        threads_lag: false,
+        first_start: Ok(()),
+    };
     let shared = Rc::new(RefCell::new(shared));
     let finding = |neglect, steps: usize, statuses| {
         let mut journal = std::mem::take(&mut shared.borrow_mut().journal);
@@ -54,7 +76,9 @@ pub(super) fn run<L: EventLoop>(plan: &Plan) -> Result<Summary, Box<Finding>> {
         let plan = Plan { seed: plan.seed, steps: plan.steps[..steps].to_vec() };
         Box::new(Finding { neglect, plan, journal, statuses, type_name: std::any::type_name::<L>() })
     };
-    let mut run = Run::new(plan.seed, &shared).map_err(|neglect| finding(neglect, 0, Vec::new()))?;
+    let settings = plan.steps.iter().take_while(|it| matches!(it, Step::Begin(_) | Step::Limit(_))).count();
+    let mut run = Run::new(plan.seed, &plan.steps[..settings], &shared)
+        .map_err(|neglect| finding(neglect, settings, Vec::new()))?;
     for (done, step) in plan.steps.iter().enumerate() {
         run.perform(*step).map_err(|neglect| finding(neglect, done + 1, run.statuses()))?;
     }
@@ -62,12 +86,24 @@ pub(super) fn run<L: EventLoop>(plan: &Plan) -> Result<Summary, Box<Finding>> {
 }
 
 impl<L: EventLoop> Run<L> {
-    fn new(seed: u64, shared: &Rc<RefCell<Shared<L>>>) -> Verdict<Run<L>> {
+    fn new(seed: u64, settings: &[Step], shared: &Rc<RefCell<Shared<L>>>) -> Verdict<Run<L>> {
         let used: Set = initial_voters().iter().collect();
+        let limit =
+            settings.iter().find_map(|it| if let Step::Limit(bytes) = it { Some(*bytes) } else { None });
+        let limit = limit.map_or(u64::MAX, u64::from);
         let machines = (0..if L::SNAPSHOTS { NODES } else { used.len() as usize }).map(|at| {
-            let identity = Identity { id: id(at), is_initial: used.contains(id(at)) };
+            let identity = Identity { id: id(at), is_initial: used.contains(id(at)), limit };
             Rc::new(RefCell::new(Machine { identity, files: Files::default(), shared: Rc::clone(shared) }))
         });
+        let machines: Vec<_> = machines.collect();
+        if let Some(Step::Begin(index)) = settings.iter().find(|it| matches!(it, Step::Begin(_)))
+            && L::DURABLE
+            && L::SNAPSHOTS
+        {
+            machines[..used.len() as usize]
+                .iter()
+                .try_for_each(|machine| high_start::prepare(machine, *index))?;
+        }
         let cluster = Cluster::<Process<L>>::new(seed, machines)?;
         let unit =
             cluster.program(0).map_or(1, |it| it.node().inspect().config().election_ticks.div_ceil(10));
@@ -105,7 +141,8 @@ impl<L: EventLoop> Run<L> {
     /// Returns whether all members run, have full standing and have applied the last membership change.
     fn is_stable(&self) -> bool {
         let (members, change) = (self.members(), self.shared.borrow().history.newest().change);
-        let is_ready = |it: &Process<L>| it.view.is_full && it.view.applied >= change.max(Index::new(1));
+        let is_ready =
+            |it: &Process<L>| it.monitor.view.is_full && it.monitor.view.applied >= change.max(Index::new(1));
         !members.is_joint() && members.all().iter().all(|id| self.running(place(id)).is_some_and(is_ready))
     }
 
@@ -116,6 +153,15 @@ impl<L: EventLoop> Run<L> {
                     self.act(action, at)?;
                 }
             }
+            Step::Begin(_) | Step::Limit(_) => {}
+            Step::Settle => {
+                self.shared.borrow_mut().threads_lag = false;
+                self.perform(Step::Heal)?;
+                self.settle()?;
+            }
+            Step::Lag => self.shared.borrow_mut().threads_lag = true,
+            Step::Pad(bytes) => self.shared.borrow_mut().clients.padding = bytes as usize,
+            Step::Flood(count) => self.flood(count)?,
             Step::Wait(time) => (0..time).try_for_each(|_| self.wait())?,
             Step::Elect => {
                 for _ in 0..50 {
@@ -155,8 +201,18 @@ impl<L: EventLoop> Run<L> {
             }
             Action::Tear if L::DURABLE => self.inject(at, Fault::Tear)?,
             Action::Kill if L::DURABLE => self.inject(at, Fault::Kill)?,
-            Action::FailSync if L::DURABLE => self.inject(at, Fault::FailSync)?,
-            Action::Wipe if L::SNAPSHOTS && self.is_stable() && committed >= self.proposed => {
+            Action::FailSync if L::DURABLE => self.inject(at, Fault::Disk(DiskFault::Sync))?,
+            Action::FailDirectorySync if L::DURABLE => {
+                self.inject(at, Fault::Disk(DiskFault::DirectorySync))?
+            }
+            Action::FailWrite if L::DURABLE => self.inject(at, Fault::Disk(DiskFault::Write))?,
+            Action::Fill if L::DURABLE => self.inject(at, Fault::Disk(DiskFault::Full))?,
+            Action::Shorten if L::DURABLE => self.inject(at, Fault::Disk(DiskFault::Short))?,
+            Action::Stall if L::THREADS > 0 => {
+                self.note(format!("a thread of node {node} stalls"));
+                self.inject(at, Fault::Stall)?;
+            }
+            Action::Wipe if L::SNAPSHOTS && !L::VOUCHES && self.is_stable() && committed >= self.proposed => {
                 self.wipe(at)?
             }
             Action::Isolate => {
@@ -184,8 +240,18 @@ impl<L: EventLoop> Run<L> {
         Ok(())
     }
 
+    fn flood(&mut self, count: u8) -> Verdict {
+        let Some(at) = self.leader() else { return Ok(()) };
+        let writes =
+            (0..count).filter_map(|_| self.shared.borrow_mut().clients.write::<L>(id(at)).transpose());
+        let writes: Vec<Input> = writes.collect::<Verdict<_>>()?;
+        self.note(format!("node {} gets {} writes", id(at), writes.len()));
+        self.cluster.call(at, |process| writes.into_iter().for_each(|write| process.push(write)))?;
+        Ok(())
+    }
+
     fn inject(&mut self, at: usize, fault: Fault) -> Verdict {
-        self.cluster.call(at, |process| process.fault = Some(fault))?;
+        self.cluster.call(at, |process| process.inject(fault))?;
         Ok(())
     }
 
@@ -249,8 +315,7 @@ impl<L: EventLoop> Run<L> {
 
     /// Repairs the cluster, and demands progress: first without new requests, which could hide a stuck one.
     fn finish(&mut self) -> Verdict<Summary> {
-        self.perform(Step::Heal)?;
-        self.settle()?;
+        self.perform(Step::Settle)?;
         self.perform(Step::On(Action::Write, None))?;
         self.perform(Step::On(Action::Read, None))?;
         self.settle()?;
@@ -260,7 +325,8 @@ impl<L: EventLoop> Run<L> {
             let verdict = self.cluster.call(place(id), Process::finish)?.transpose();
             verdict.map_err(|neglect| neglect.when(format!("Node {id}")))?;
         }
-        let Shared { history, clients, .. } = &*shared.borrow();
+        let Shared { history, clients, first_start, .. } = &*shared.borrow();
+        first_start.clone()?;
         let changes = history.since(Index::ZERO).windows(2).filter(|two| two[0].members != two[1].members);
         Ok(Summary { changes: changes.count() as u64, ..clients.summary })
     }
@@ -278,9 +344,12 @@ impl<L: EventLoop> Run<L> {
 
     fn check_settled(&self) -> Verdict {
         let Some(leader) = self.leader().and_then(|at| self.running(at)) else {
-            return Err(Neglect { duty: Some(Duty::Drive), what: "no node leads".to_owned() });
+            let waits = |it: &Process<L>| it.node().inspect().basic_status().writes_in_flight > 0;
+            let is_unacknowledged = (0..NODES).filter_map(|at| self.running(at)).any(waits);
+            require!(!is_unacknowledged, Duty::Advance, "no node leads, and a `Ready` isn't acknowledged");
+            return Err(Neglect::new(Duty::Drive, "no node leads".to_owned()));
         };
-        let (members, last) = (self.members(), leader.view.last.index);
+        let (members, last) = (self.members(), leader.monitor.view.last.index);
         for id in members.all().iter() {
             let Some(why) = leader.node().inspect().why_paused(id) else { continue };
             let duty = match why {
@@ -288,17 +357,15 @@ impl<L: EventLoop> Run<L> {
                     reason: Inconsistency::SnapshotConfState | Inconsistency::SnapshotOfOtherMembers,
                 } => Duty::StoreMembers,
                 WhyPaused::SnapshotNeeded { .. } | WhyPaused::SnapshotRefused { .. } => Duty::ProvideSnapshot,
-                WhyPaused::EntriesUnreadable { .. } => Duty::StoreEntries,
+                WhyPaused::EntriesUnreadable { .. } => Duty::StorageContract,
                 _ => continue,
             };
-            return Err(Neglect {
-                duty: Some(duty),
-                what: format!("the leader sends nothing to node {id}: {why}"),
-            });
+            return Err(Neglect::new(duty, format!("the leader sends nothing to node {id}: {why}")));
         }
         for id in members.all().iter() {
-            let has_caught_up =
-                self.running(place(id)).is_some_and(|it| it.view.is_full && it.view.applied == last);
+            let has_caught_up = self.running(place(id)).is_some_and(|it| {
+                it.monitor.is_idle() && it.monitor.view.is_full && it.monitor.view.applied == last
+            });
             require!(has_caught_up, Duty::Drive, "node {id} hasn't caught up with the leader");
         }
         self.shared.borrow().clients.check_answered(|id| members.contains(id))

@@ -1,4 +1,4 @@
-//! The mistakes in the counter.
+//! The mistakes of the lists.
 
 use std::panic::catch_unwind;
 
@@ -9,7 +9,7 @@ use raft_sim::program::{Duty, Plan, plans};
 #[test]
 fn each_mistake_is_found_and_named() {
     let mut wrong = Vec::new();
-    for mistake in MISTAKES {
+    for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
         match (0..200).find_map(|seed| run(mistake, &Plan::from_seed(seed)).err()) {
             Some(finding) if finding.duty().is_some_and(|duty| mistake.starts_with(&format!("{duty}/"))) => {}
             Some(finding) => wrong.push(format!("{mistake} is reported as {finding}")),
@@ -20,10 +20,19 @@ fn each_mistake_is_found_and_named() {
 }
 
 #[test]
+fn harmless_changes_raise_no_alarm() {
+    for change in MISTAKES.iter().filter(|it| it.starts_with("harmless/")) {
+        let runs = (10..16)
+            .map(|seed| run(change, &Plan::from_seed(seed)).unwrap_or_else(|it| panic!("{change}: {it}")));
+        assert!(runs.map(|it| it.writes.min(it.snapshots).min(it.crashes)).sum::<u64>() > 0, "{change}");
+    }
+}
+
+#[test]
 fn each_duty_has_a_mistake_and_a_row_in_the_checklist() {
     let checklist = include_str!("../../../../raft-core/guide/duties.md");
     for duty in Duty::ALL {
-        assert!(MISTAKES.iter().any(|it| it.starts_with(&format!("{duty}/"))), "mistakes.txt lacks {duty}");
+        assert!(MISTAKES.iter().any(|it| it.starts_with(&format!("{duty}/"))), "no list has {duty}");
         let row = format!("| `{duty}` | {} |", duty.rule());
         assert!(checklist.contains(&row), "duties.md lacks {row}");
     }

@@ -1,0 +1,109 @@
+//! The event loop. It never waits for the disk.
+
+use std::error::Error;
+
+use raft_core::{
+    AckError, Bytes, Config, Entry, Index, LogPosition, MemoryStorage, Message, Pending, RawNode, Ready,
+    Snapshot, StartError, StepError, Storage, WriteFailure,
+};
+
+/// The things that the loop leaves to its caller. `C` identifies the request of a client.
+#[derive(Default)]
+pub struct Output<C> {
+    /// Messages to send at once.
+    pub messages: Vec<Message>,
+    /// Writes to pass to the writer, in order.
+    pub writes: Vec<Ready>,
+    /// Finished requests, with the indexes of their commands.
+    pub results: Vec<(C, Result<Index, WriteFailure>)>,
+}
+
+/// A node and its state machine. Stop it after an error of any method.
+pub struct Server<C> {
+    /// The Raft state machine.
+    pub node: RawNode<MemoryStorage>,
+    /// The replicated state: a list of commands, each one line of text.
+    pub applied: Vec<Bytes>,
+    /// The position of the last applied entry.
+    position: LogPosition,
+    pending: Pending<C>,
+}
+
+impl<C> Server<C> {
+    /// Starts from the contents of the node's file.
+    pub fn start(config: Config, storage: MemoryStorage) -> Result<Server<C>, StartError> {
+        let (applied, position) =
+            storage.snapshot(Index::ZERO, config.id).as_ref().map(restore).unwrap_or_default();
+        let config = Config { async_writes: true, applied: position.index, ..config };
+        Ok(Server {
+            node: RawNode::builder(config).verify_storage(true).start(storage)?,
+            applied,
+            position,
+            pending: Pending::new(),
+        })
+    }
+
+    /// Handles a peer's message.
+    pub fn step(&mut self, message: Message) -> Result<(), StepError> {
+        self.node.step(message).or_else(|error| if error.is_fatal() { Err(error) } else { Ok(()) })
+    }
+
+    /// Starts a write.
+    pub fn propose(&mut self, command: Bytes, client: C) {
+        self.pending.propose(&mut self.node, command, client);
+    }
+
+    /// Takes back writes that the writer has made durable.
+    pub fn on_written(&mut self, batch: Vec<Ready>, output: &mut Output<C>) -> Result<(), AckError> {
+        for write in batch {
+            output.messages.extend(write.persisted_messages);
+            self.node.on_persisted(write.number)?;
+        }
+        Ok(())
+    }
+
+    /// Does everything that the inputs have caused.
+    pub fn work(&mut self, output: &mut Output<C>) -> Result<(), Box<dyn Error>> {
+        while self.node.has_ready() {
+            let mut ready = self.node.ready();
+            output.messages.append(&mut ready.messages);
+            // The node reads its log from memory, which may be ahead of the disk.
+            self.node.storage_mut().persist(&ready)?;
+            output.writes.extend(ready.take_write());
+            self.pending.on_ready(&ready);
+            if let Some(snapshot) = &ready.snapshot {
+                (self.applied, self.position) = restore(snapshot);
+            }
+            // With `async_writes`, these entries are durable on this node already.
+            for entry in &ready.committed_entries {
+                self.apply(entry, output)?;
+            }
+            if ready.snapshot_needed.is_some() {
+                // It is only for a peer. The log stays complete, so the snapshot needn't be durable.
+                let (members, lines) = (self.node.inspect().conf_state(), self.applied.join(&b'\n'));
+                self.node.storage_mut().set_snapshot(Snapshot::new(self.position, members, lines));
+            }
+        }
+        while let Some((client, failure)) = self.pending.next_failed_write() {
+            output.results.push((client, Err(failure)));
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, entry: &Entry, output: &mut Output<C>) -> Result<(), AckError> {
+        self.applied.extend(entry.data().cloned());
+        if let Some(change) = entry.payload.as_conf_change() {
+            // All nodes ignore an invalid change.
+            let _ = self.node.apply_conf_change(&change);
+        }
+        self.position = entry.position();
+        output.results.extend(self.pending.on_entry(self.position).map(|client| (client, Ok(entry.index))));
+        self.node.on_applied(entry.index)
+    }
+}
+
+/// Returns the commands and the position of a snapshot.
+fn restore(snapshot: &Snapshot) -> (Vec<Bytes>, LogPosition) {
+    let lines = snapshot.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    (lines.map(|line| snapshot.data.slice_ref(line)).collect(), snapshot.position())
+}

@@ -1,0 +1,15 @@
+//! Runs the server and its writer in simulated clusters, which check their duties.
+
+mod glue;
+
+use glue::Simulated;
+use raft_sim::program::Plan;
+
+#[test]
+fn the_server_keeps_its_duties() {
+    let run = |seed| {
+        Plan::from_seed(seed).run::<Simulated>().unwrap_or_else(|it| panic!("{}", it.shrink::<Simulated>()))
+    };
+    let runs: Vec<_> = (0..6).map(run).collect();
+    assert!(runs.iter().any(|it| ![it.writes, it.changes, it.snapshots, it.crashes].contains(&0)));
+}

@@ -1,0 +1,306 @@
+//! Follows one process from turn to turn, and decides what to check.
+
+use std::any::type_name;
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use raft_core::{Body, HardState, Index, LogPosition, MemoryStorage, Message, RawNode, Storage};
+
+use super::clients::Clients;
+use super::contents::Loss;
+use super::contract;
+use super::duty::{Cause, Duty, Neglect, Verdict, require};
+use super::event_loop::{EventLoop, Input};
+use super::files::Files;
+use super::finding::Journal;
+use super::history::History;
+use super::recorder::Effect;
+use super::restart::Identity;
+use super::turn::{Turn, files_after};
+use super::view::View;
+use crate::members::Members;
+use crate::simulation::random::AnyIndex;
+
+/// Crashes are tried in every unusual turn, and in one of this many others.
+const SAMPLED_TURNS: u32 = 8;
+
+/// The number of moments of a long turn at which crashes are tried, on average.
+const SAMPLED_MOMENTS: usize = 4;
+
+/// The observers of a run, and what else its nodes share.
+pub(super) struct Shared<L: EventLoop> {
+    pub(super) history: History<L>,
+    pub(super) clients: Clients,
+    pub(super) journal: Journal,
+    /// The messages that were sent with a file, and its contents.
+    pub(super) transfers: Vec<(Message, Bytes)>,
+    pub(super) threads_lag: bool,
+    /// The verdict on crashes during first starts, which is reported last.
+    pub(super) first_start: Verdict,
+}
+
+/// The events of a turn.
+pub(super) struct Record {
+    pub(super) files_before: Files,
+    pub(super) inputs: Vec<Input>,
+    pub(super) effects: Vec<Effect>,
+    pub(super) is_idle: bool,
+    /// Whether the loop has stopped after an error of the disk.
+    pub(super) has_stopped: bool,
+    /// The number of effects after which the process ends, if it does, and what is lost.
+    pub(super) end: Option<(usize, Loss)>,
+}
+
+impl Record {
+    /// Returns the number of effects after each operation on the disk.
+    pub(super) fn writes(&self) -> Vec<usize> {
+        (1..=self.effects.len()).filter(|at| matches!(self.effects[at - 1], Effect::Disk(..))).collect()
+    }
+}
+
+pub(super) struct Monitor {
+    identity: Identity,
+    /// The node when it was last idle.
+    pub(super) view: View,
+    /// The node after the last turn, unless it was idle then.
+    busy: Option<View>,
+    snapshot: Option<Index>,
+    stored: RefCell<Option<(u64, View)>>,
+    /// The files that the previous process left unsynced, and that still are.
+    inherited: Vec<String>,
+    pub(super) is_starting: bool,
+    rng: Rng,
+}
+
+impl Monitor {
+    pub(super) fn new(identity: Identity, view: View, files: &Files, rng: Rng) -> Monitor {
+        let (stored, inherited) = (RefCell::default(), files.unsynced());
+        Monitor { identity, view, busy: None, snapshot: None, stored, inherited, is_starting: true, rng }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.busy.is_none()
+    }
+
+    pub(super) fn check<L: EventLoop>(
+        &mut self,
+        program: &L,
+        record: &Record,
+        shared: &mut Shared<L>,
+    ) -> Verdict {
+        // A loop that works only in `handle` hasn't had its chance at the start.
+        let may_wait = record.inputs.is_empty() || !record.is_idle;
+        require!(!program.node().has_ready() || may_wait, Duty::Drive, "doesn't take its `Ready`");
+        let is_same = self.is_idle() && record.writes().is_empty() && self.view.shows(program.node());
+        if !is_same || self.is_starting || record.end.is_some() {
+            self.check_changes(program, record, shared)?;
+        }
+        self.is_starting = false;
+        Ok(())
+    }
+
+    /// Looks for the reason why a loop has failed, in the node that it has left.
+    pub(super) fn explain<L: EventLoop>(
+        &self,
+        program: &L,
+        record: &Record,
+        history: &mut History<L>,
+        neglect: Neglect,
+    ) -> Neglect {
+        let (node, commit) = (program.node(), program.node().commit_index());
+        if let Err(wrong) = contract::check_last_term(node) {
+            return wrong;
+        }
+        let is_stranger =
+            |it: &Input| matches!(it, Input::Message(it) if !node.membership().members().contains(&it.from));
+        let lacks_data = matches!(neglect.duty, Some(Duty::StoreEntries | Duty::StoreHardState));
+        let duty = if lacks_data && L::THREADS > 0 && record.writes().is_empty() && self.is_idle() {
+            Duty::AcknowledgeDurable
+        } else if lacks_data
+            && record.inputs.iter().filter_map(snapshot_index).any(|it| it > self.view.applied)
+        {
+            Duty::StoreSnapshot
+        } else if lacks_data && !View::of(node).holds(self.view.last) {
+            Duty::TruncateConflicts
+        } else if lacks_data && !self.is_idle() {
+            Duty::KeepWriteOrder
+        } else if neglect.cause != Cause::Loop || node.membership().is_empty() {
+            return neglect;
+        } else if record.effects.is_empty() && record.inputs.iter().any(is_stranger) {
+            Duty::StopOnFatalError
+        } else if learn_commit(node, history).is_ok()
+            && history.at(commit).members != Members::of(node.membership())
+        {
+            Duty::ApplyConfChange
+        } else {
+            return neglect;
+        };
+        neglect.blame(duty)
+    }
+
+    /// Checks a turn that may have changed the node or its files.
+    fn check_changes<L: EventLoop>(
+        &mut self,
+        program: &L,
+        record: &Record,
+        shared: &mut Shared<L>,
+    ) -> Verdict {
+        let (id, node, after) = (self.identity.id, program.node(), View::of(program.node()));
+        let (learned, previous) =
+            (learn_commit(node, &mut shared.history), self.busy.as_ref().unwrap_or(&self.view));
+        let is_new = |index: &Index| previous.applied < *index && *index <= after.hard_state.commit;
+        if let Some(index) = record.inputs.iter().filter_map(snapshot_index).find(is_new) {
+            self.snapshot = Some(index);
+            shared.clients.summary.snapshots += 1;
+            shared.journal.note(format!("node {id} receives a snapshot at index {index}"));
+        } else if after.compacted > previous.compacted {
+            shared.journal.note(format!("node {id} compacts its log up to index {}", after.compacted));
+        }
+        self.inherited
+            .retain(|name| files_after(&record.effects, &record.files_before).unsynced().contains(name));
+        let turn = Turn {
+            identity: self.identity,
+            history: &shared.history,
+            before: &self.view,
+            after: &after,
+            kept: previous.kept_in(&after),
+            files_before: &record.files_before,
+            effects: &record.effects,
+            stored: &self.stored,
+            is_idle: record.is_idle,
+            snapshot: self.snapshot,
+            has_queued: self.busy.is_some(),
+            is_in_database: &|| is_in_database(node),
+            has_inherited_changes: !self.inherited.is_empty(),
+        };
+        learned.map_err(|it| Neglect { duty: it.duty.or(Some(turn.log_duty())), ..it })?;
+        let is_thorough = self.is_starting || turn.is_unusual() || self.rng.u32(0..SAMPLED_TURNS) == 0;
+        if record.is_idle {
+            check_memory(program, &turn, is_thorough)?;
+        }
+        if L::DURABLE {
+            check_promises(&turn, record)?;
+            let writes = if is_thorough { record.writes() } else { Vec::new() };
+            for moment in writes.iter().copied() {
+                let loss =
+                    if self.rng.u32(0..3) == 0 { Loss::Nothing } else { Loss::random(self.rng.u64(..)) };
+                // Until a start has synced the files, a crash may lose what the node has found in them.
+                let is_exposed = self.is_starting && !record.files_before.unsynced().is_empty();
+                if is_exposed || self.rng.index(0..writes.len()) >= SAMPLED_MOMENTS {
+                    continue;
+                } else if self.is_starting && record.files_before.is_empty() {
+                    // A torn log may fail in the same way, so let the run show that first.
+                    shared.first_start =
+                        shared.first_start.clone().and_then(|()| turn.check_first_crash(moment, loss));
+                } else {
+                    turn.check_crash(moment, loss)?;
+                }
+            }
+            record.end.map_or(Ok(()), |(moment, loss)| turn.check_crash(moment, loss))?;
+            if self.is_starting {
+                self.identity.check_failing_start(&record.files_before, turn.history, &mut self.rng)?;
+            }
+        }
+        if record.is_idle {
+            (self.view, self.busy, self.snapshot) = (after, None, None);
+        } else {
+            self.busy = Some(after);
+        }
+        Ok(())
+    }
+}
+
+/// Checks a turn's replies to clients, and the snapshots that it has sent.
+pub(super) fn check_output<L: EventLoop>(record: &Record, shared: &mut Shared<L>) -> Verdict {
+    for effect in &record.effects {
+        match effect {
+            Effect::Reply(number, reply) => shared.clients.on_reply(*number, reply, &shared.history)?,
+            Effect::Send(Message { body: Body::InstallSnapshot(install), .. }) => {
+                let (history, metadata) = (&shared.history, &install.snapshot.metadata);
+                let members = Members::of_state(&metadata.conf_state);
+                let verdict = history.check_committed(install.snapshot.position());
+                verdict
+                    .map_err(|neglect| neglect.blame(Duty::ProvideSnapshot))
+                    .and_then(|()| history.check_members(members, metadata.index, Duty::StoreMembers))
+                    .map_err(|neglect| neglect.when("sends a snapshot that"))?;
+            }
+            Effect::Send(_) | Effect::Disk(..) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Checks what the loop has told its peers and its node.
+fn check_promises<L: EventLoop>(turn: &Turn<'_, L>, record: &Record) -> Verdict {
+    let messages = turn.check_messages();
+    match (record.has_stopped, record.is_idle) {
+        (true, _) => messages,
+        // Data that is missing even at the end wasn't merely late.
+        (false, true) => turn.check_end().and(messages),
+        (false, false) => messages.and_then(|()| turn.check_end()),
+    }
+}
+
+fn learn_commit<L: EventLoop>(node: &RawNode<L::Storage>, history: &mut History<L>) -> Verdict {
+    let (commit, term) = (node.commit_index(), node.inspect().term_at(node.commit_index()));
+    term.map_or(Ok(()), |term| history.on_committed(LogPosition::new(term, commit)))
+}
+
+/// Returns whether the hard state is in a storage that is meant to be durable by itself.
+fn is_in_database<S: Storage>(node: &RawNode<S>) -> bool {
+    let HardState { term, vote, .. } = node.inspect().hard_state();
+    type_name::<S>() != type_name::<MemoryStorage>()
+        && node
+            .storage()
+            .initial_state()
+            .is_ok_and(|it| (it.hard_state.term, it.hard_state.vote) == (term, vote))
+}
+
+/// Checks an idle node, its storage and its state machine.
+fn check_memory<L: EventLoop>(program: &L, turn: &Turn<'_, L>, is_thorough: bool) -> Verdict {
+    let (node, history) = (program.node(), turn.history);
+    let status = node.inspect().basic_status();
+    let (applied, commit, last) = (status.applied, status.commit, status.last);
+    contract::check_end(node)?;
+    let stored = node.storage().last_index().unwrap_or(last);
+    require!(
+        stored == last,
+        turn.log_duty(),
+        "has a `Storage` that ends at index {stored} instead of {last}"
+    );
+    contract::check_start(node.storage(), history)?;
+    if is_thorough {
+        contract::check_entries(node.storage())?;
+    }
+    if status.snapshot_wanted.is_none() && !node.has_ready() {
+        let has_seen_all = applied == commit || program.state() == history.at(commit).state;
+        if has_seen_all && !commit.is_zero() && !node.membership().is_empty() {
+            history.check_members(Members::of(node.membership()), commit, Duty::ApplyConfChange)?;
+        }
+        require!(
+            applied == commit,
+            Duty::Advance,
+            "hasn't acknowledged the committed entries after index {applied}"
+        );
+    }
+    require!(
+        status.writes_in_flight == 0,
+        Duty::Advance,
+        "hasn't acknowledged a `Ready` that it has taken. If it writes in the background, implement \
+             `EventLoop::background`"
+    );
+    require!(
+        turn.after.compacted <= applied,
+        Duty::CompactSafely,
+        "has removed entries after its applied index {applied}"
+    );
+    let duty = if turn.snapshot.is_some() { Duty::RestoreSnapshot } else { Duty::ApplyCommitted };
+    history.check_state(program, duty)
+}
+
+fn snapshot_index(input: &Input) -> Option<Index> {
+    let (Input::Message(message) | Input::File(message, _)) = input else { return None };
+    let Body::InstallSnapshot(install) = &message.body else { return None };
+    Some(install.snapshot.metadata.index)
+}

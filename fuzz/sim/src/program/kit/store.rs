@@ -1,0 +1,112 @@
+//! A key-value store in one file, to which each batch appends its pairs.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::files::Inode;
+use super::recorder::{DiskFault, SharedRecorder};
+
+/// The length that stands for the value of a deleted key.
+const DELETED: u32 = u32::MAX;
+
+/// An ordered key-value store, which stands in for RocksDB, LMDB or sled behind a trait of your own. Open it
+/// with [`Io::store`](super::Io::store). Clones refer to the same store.
+///
+/// A crash keeps the synced batches, and the later ones up to any one. Opening a store syncs it. Two stores
+/// lose their batches independently, so use one store with key prefixes for the tables of one database.
+#[derive(Clone, Debug)]
+pub struct Store {
+    recorder: SharedRecorder,
+    name: Arc<str>,
+    inode: Inode,
+}
+
+impl Store {
+    pub(super) fn open(shared: &SharedRecorder, name: &str) -> io::Result<Store> {
+        let mut recorder = shared.lock();
+        let inode = recorder.find(name).unwrap_or_else(|_| recorder.files.create(name, true));
+        if !recorder.stores.contains_key(&inode) {
+            let (file, mut pairs) = (recorder.files.file(inode), BTreeMap::new());
+            if !file.is_store || replay(file.cache.read(0..file.cache.len()).into(), &mut pairs).is_none() {
+                return Err(io::Error::other(format!("the file {name:?} isn't a store: use another name")));
+            }
+            recorder.sync(inode)?;
+            recorder.stores.insert(inode, (pairs, 0));
+        }
+        Ok(Store { recorder: shared.clone(), name: name.into(), inode })
+    }
+
+    /// Returns the value of a key.
+    pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.recorder.lock().stores[&self.inode].0.get(key).map(|value| value.to_vec())
+    }
+
+    /// Returns the keys in a range with their values, in the order of their bytes.
+    pub fn range(&self, keys: impl RangeBounds<Vec<u8>>) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let recorder = self.recorder.lock();
+        let pairs =
+            recorder.stores[&self.inode].0.range::<Vec<u8>, _>((keys.start_bound(), Bound::Unbounded));
+        pairs
+            .take_while(|(key, _)| keys.contains(*key))
+            .map(|(key, value)| (key.clone(), value.to_vec()))
+            .collect()
+    }
+
+    /// Sets the keys in order and atomically. `None` deletes a key. With `sync`, this batch and all before it
+    /// are then durable, so an empty batch flushes the store.
+    ///
+    /// # Errors
+    /// Sometimes returns an error. The batch may then be written or not.
+    pub fn write(
+        &self,
+        batch: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
+        sync: bool,
+    ) -> io::Result<()> {
+        let mut log = Vec::new();
+        batch.into_iter().for_each(|(key, value)| encode(&key, value.as_deref(), &mut log));
+        let recorder = &mut *self.recorder.lock();
+        if !log.is_empty() {
+            recorder.admit(&[DiskFault::Write, DiskFault::Full], &self.name)?;
+            let file = recorder.files.file(self.inode);
+            let (pairs, rewritten) = recorder.stores.entry(self.inode).or_default();
+            if file.is_durable() && file.cache.len() > 2 * *rewritten {
+                let mut all = Vec::new();
+                pairs.iter().for_each(|(key, value)| encode(key, Some(value), &mut all));
+                file.set_len(0);
+                file.write(0, &all);
+                file.sync();
+                *rewritten = all.len();
+            }
+            file.write(file.cache.len(), &log);
+            replay(log.into(), pairs);
+            recorder.record("writes a batch to", &self.name);
+        }
+        if sync { recorder.sync(self.inode) } else { Ok(()) }
+    }
+}
+
+fn encode(key: &[u8], value: Option<&[u8]>, log: &mut Vec<u8>) {
+    for part in [Some(key), value] {
+        log.put_u32(part.map_or(DELETED, |bytes| bytes.len() as u32));
+        log.put_slice(part.unwrap_or_default());
+    }
+}
+
+/// Applies a log to the pairs. Returns `None` if it is invalid.
+fn replay(mut log: Bytes, pairs: &mut BTreeMap<Vec<u8>, Bytes>) -> Option<()> {
+    let part = |log: &mut Bytes| match log.try_get_u32().ok()? {
+        DELETED => Some(None),
+        length => (length as usize <= log.len()).then(|| Some(log.split_to(length as usize))),
+    };
+    while !log.is_empty() {
+        match (part(&mut log)??, part(&mut log)?) {
+            (key, Some(value)) => pairs.insert(key.to_vec(), value),
+            (key, None) => pairs.remove(&key[..]),
+        };
+    }
+    Some(())
+}
