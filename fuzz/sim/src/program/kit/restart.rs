@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 
 use fastrand::Rng;
-use raft_core::{AppendEntries, Body, HeartbeatReply, Index, LogPosition, Message, NodeId};
+use raft_core::{AppendEntries, Body, HeartbeatReply, Index, LogPosition, Message, NodeId, Storage};
 
 use super::contents::Loss;
 use super::contract;
