@@ -12,6 +12,11 @@ const LOOPS: &[(&str, &str, &[&str])] = &[
         &["src/counter", "src/files", "src/frames", "src/log", "src/server", GLUE],
     ),
     ("async_writer", "../../examples/async-writer", &["src/log", "src/server", GLUE]),
+    (
+        "database",
+        "../../examples/database",
+        &["src/database", "src/machine", "src/server", "src/tables", GLUE],
+    ),
     ("pipeline", "src", &["pipeline"]),
 ];
 

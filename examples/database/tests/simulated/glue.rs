@@ -1,0 +1,89 @@
+//! Connects the server to the test kit, whose `Store` stands in for the database. The fuzz targets include
+//! this file too.
+
+use std::{error::Error, ops::Range};
+
+use raft_core::{Bytes, ConfState, Config, Message, RawNode, SnapshotMetadata};
+use raft_example_database::database::{Batch, Database, Result};
+use raft_example_database::machine::{self, COUNT, Rows};
+use raft_example_database::server::{Network, Reply, Server, open_envelope};
+use raft_example_database::tables::Tables;
+use raft_sim::parts::Command;
+use raft_sim::program::{self, EventLoop, Input, Io, Store};
+
+/// A database on the kit's files.
+pub(crate) trait Open: Database + Sized {
+    const CHECKSUMS: bool = true;
+    fn open(io: &Io) -> Result<Self>;
+}
+
+#[derive(Debug)]
+pub(crate) struct Lent<T>(pub(crate) T);
+
+#[rustfmt::skip]
+impl Open for Lent<Store> {
+    fn open(io: &Io) -> Result<Self> { Ok(Lent(io.store("raft")?)) }
+}
+
+#[rustfmt::skip]
+impl Database for Lent<Store> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> { Ok(self.0.get(key)) }
+    fn scan(&self, keys: Range<Vec<u8>>) -> Result<impl Iterator<Item = Result<(Vec<u8>, Vec<u8>)>>> {
+        Ok(self.0.range(keys).into_iter().map(Ok))
+    }
+    fn write(&mut self, batch: Batch, sync: bool) -> Result<()> { Ok(self.0.write(batch, sync)?) }
+}
+
+#[rustfmt::skip]
+impl Network for Lent<Io> {
+    fn send(&self, message: Message) { self.0.send(message) }
+    fn reply(&self, request: u64, reply: Reply) {
+        self.0.reply(request, match reply {
+            Reply::Count(count) => program::Reply::Value(count.to_string()),
+            Reply::Failed => program::Reply::Failed,
+            Reply::Unknown => program::Reply::Unknown,
+        });
+    }
+}
+
+pub(crate) struct Simulated<D: Open = Lent<Store>>(Server<D, Lent<Io>>);
+
+#[rustfmt::skip]
+impl<D: Open> EventLoop for Simulated<D> {
+    type Storage = Tables<D>;
+    type State = Rows;
+    const CHECKSUMS: bool = D::CHECKSUMS;
+
+    fn start(io: Io) -> Result<Self, Box<dyn Error>> {
+        let mut config = Config::new(io.id(), io.seed());
+        config.max_message_bytes = io.limit(config.max_message_bytes);
+        config.max_committed_bytes = io.limit(config.max_committed_bytes);
+        let members = ConfState::of_voters(if io.is_new_cluster() { io.initial_voters() } else { vec![] });
+        // A short log, so that each run has snapshots.
+        let server = D::open(&io).and_then(|database| Server::start(config, members, 3, database, Lent(io)));
+        server.map(Simulated).map_err(|error| error as _)
+    }
+    fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
+        match input {
+            Input::Tick => self.0.node.tick(),
+            Input::Message(message) => return self.0.step(message).map_err(|error| error as _),
+            Input::Write(request, command) => self.0.write(request, &command),
+            Input::Read(request) => self.0.read(request),
+            Input::Change(change) => _ = self.0.node.propose_conf_change(change),
+            _ => {}
+        }
+        Ok(())
+    }
+    fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work().map_err(|error| error as _) }
+    fn node(&self) -> &RawNode<Tables<D>> { &self.0.node }
+    fn state(&self) -> Rows { self.0.node.storage().rows().unwrap() }
+    fn command(write: Command) -> Bytes { machine::command(write.client.into(), write.sequence.into()) }
+    fn padded(write: Command, bytes: usize) -> Bytes {
+        [Self::command(write).to_vec(), vec![b'.'; bytes]].concat().into()
+    }
+    fn unwrap(data: &Bytes) -> Vec<Bytes> { Vec::from_iter(open_envelope(data)) }
+    fn apply(rows: &mut Rows, command: &Bytes) { machine::apply(command, rows, |_| Ok(0)).unwrap(); }
+    fn result(_: &Rows, after: &Rows, _: &Bytes) -> Option<String> { Some(Self::query(after)) }
+    fn query(rows: &Rows) -> String { rows.get(&COUNT).unwrap_or(&0).to_string() }
+    fn empty_snapshot(_: &SnapshotMetadata) -> Option<Bytes> { Some(Bytes::new()) }
+}

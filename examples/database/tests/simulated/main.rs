@@ -1,0 +1,35 @@
+//! Runs the server in simulated clusters, which check its duties.
+
+mod glue;
+mod late_commit;
+#[cfg(feature = "redb")]
+mod redb_glue;
+mod storage;
+
+use raft_sim::program::{EventLoop, Plan, Summary};
+
+use glue::Simulated;
+
+fn run<L: EventLoop>(plan: Plan) -> Summary {
+    plan.run::<L>().unwrap_or_else(|finding| panic!("{}", finding.shrink::<L>()))
+}
+
+#[test]
+fn the_server_keeps_its_duties() {
+    let runs: Vec<_> = (0..10).map(Plan::from_seed).map(run::<Simulated>).collect();
+    // A server that refuses everything would pass too.
+    assert!(
+        runs.iter()
+            .any(|it| ![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0))
+    );
+}
+
+/// The plan is short, because redb is slow without optimisation.
+#[cfg(feature = "redb")]
+#[test]
+fn redb_survives_a_failed_sync_and_a_crash() {
+    let plan =
+        "seed 1, elect, wait 2, fail-sync leader, write leader, wait 1, elect, tear 2, write leader, wait 2";
+    let summary = run::<Simulated<redb::Database>>(plan.parse().unwrap());
+    assert!(summary.crashes >= 2 && summary.writes > 0, "{summary:?}");
+}
