@@ -26,6 +26,7 @@
 //! [`advance`]: crate::RawNode::advance
 //! [`apply_conf_change`]: crate::RawNode::apply_conf_change
 //! [`async_writes`]: crate::Config::async_writes
+//! [`take_write`]: Ready::take_write
 //! [`examples/async-writer`]: crate::guide#files-in-the-repository
 //! [`has_ready`]: crate::RawNode::has_ready
 //! [`is_fatal`]: crate::StepError::is_fatal

@@ -107,11 +107,13 @@ mod kit;
 mod service;
 
 pub use cluster::{Cluster, Traffic};
+#[allow(deprecated)]
 pub use from_bytes::run_bytes;
 pub use hardware::{Event, Flight, Hardware};
 #[cfg(feature = "proptest")]
 pub use kit::plans;
 pub use kit::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Store, Summary, fuzz, replay};
+#[allow(deprecated)]
 pub use service::{Service, run};
 
 use bytes::Bytes;

@@ -1,7 +1,6 @@
 //! [`Pending`]: crate::Pending
 //! [`compaction_index`]: crate::Inspect::compaction_index
-//! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`fuzz/mistakes/mistakes.txt`]: crate::guide#files-in-the-repository
+//! [`fuzz/mistakes`]: crate::guide#files-in-the-repository
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [fuzzer]: super::fuzzing
 //! [glossary]: super::glossary

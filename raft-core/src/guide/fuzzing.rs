@@ -1,7 +1,9 @@
-//! [`examples/counter/tests/simulated/glue.rs`]: crate::guide#files-in-the-repository
+//! [`examples/async-writer`]: crate::guide#files-in-the-repository
 //! [`examples/counter`]: crate::guide#files-in-the-repository
+//! [`examples/database`]: crate::guide#files-in-the-repository
 //! [`fuzz/mistakes/tests/it/separate_files.rs`]: crate::guide#files-in-the-repository
 //! [duty]: super::duties
-//! [testing]: super::testing#test-your-loop
+//! [from raft-rs]: super::from_raft_rs
+//! [storage]: super::storage#the-ready-made-storage
 //!
 #![doc = include_str!("../../guide/fuzzing.md")]

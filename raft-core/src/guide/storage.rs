@@ -13,6 +13,7 @@
 //! [`catching_up`]: crate::HardState::catching_up
 //! [`compaction_index`]: crate::Inspect::compaction_index
 //! [`examples/counter`]: crate::guide#files-in-the-repository
+//! [`examples/database`]: crate::guide#files-in-the-repository
 //! [`must_sync`]: crate::Ready::must_sync
 //! [`persist`]: crate::MemoryStorage::persist
 //! [`raft_core::proto::wire`]: crate#features

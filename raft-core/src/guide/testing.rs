@@ -1,10 +1,9 @@
 //! [`campaign`]: crate::RawNode::campaign
 //! [`examples/counter/src/log/tests.rs`]: crate::guide#files-in-the-repository
 //! [`examples/counter/tests/kill.rs`]: crate::guide#files-in-the-repository
+//! [`examples/database`]: crate::guide#files-in-the-repository
 //! [`examples/host/tests/it/simulated`]: crate::guide#files-in-the-repository
 //! [`fuzz/sim/testsuite/tests/it/ledger.rs`]: crate::guide#files-in-the-repository
-//! [`fuzz/sim/testsuite/tests/it/program.rs`]: crate::guide#files-in-the-repository
-//! [a complete example]: super::storage#a-complete-storage-and-its-test
 //! [fuzzing]: super::fuzzing
 //! [raft-host]: crate::guide#files-in-the-repository
 //! [your first service]: super::first_service

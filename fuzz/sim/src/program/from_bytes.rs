@@ -21,6 +21,8 @@ const MIN_BYTES: usize = 500;
 /// # Errors
 /// Returns the first violation: a wrong answer, a program that fails, nodes that apply different commands, or
 /// a repaired cluster that doesn't answer for a minute. The same bytes always fail in the same way.
+#[deprecated(note = "implement `EventLoop`, and call `fuzz`")]
+#[doc(hidden)]
 pub fn run_bytes<P: Service, M: StateMachine>(
     data: &[u8],
     disks: impl Fn() -> Vec<P::Disk>,

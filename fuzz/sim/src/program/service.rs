@@ -16,6 +16,7 @@ use crate::simulation::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// A program that answers clients.
+#[doc(hidden)]
 pub trait Service: Program {
     /// Handles a client's request, which has this number.
     fn request(&mut self, number: u64, command: Bytes);
@@ -38,6 +39,8 @@ const PATIENCE: u64 = 60_000_000;
 /// # Errors
 /// Returns the first violation: a wrong answer, a program that fails, nodes that apply different commands, or
 /// a repaired cluster that doesn't answer for a minute.
+#[deprecated(note = "implement `EventLoop`, and call `Plan::run`")]
+#[doc(hidden)]
 pub fn run<P: Service, M: StateMachine>(
     seed: u64,
     seconds: u64,

@@ -157,8 +157,12 @@ impl Monitor {
         } else if after.compacted > previous.compacted {
             shared.journal.note(format!("node {id} compacts its log up to index {}", after.compacted));
         }
-        self.inherited
-            .retain(|name| files_after(&record.effects, &record.files_before).unsynced().contains(name));
+        self.inherited.retain(|name| {
+            record
+                .writes()
+                .into_iter()
+                .all(|at| files_after(&record.effects[..at], &record.files_before).unsynced().contains(name))
+        });
         let turn = Turn {
             identity: self.identity,
             history: &shared.history,

@@ -44,6 +44,8 @@ struct Run<L: EventLoop> {
     proposed: Index,
     /// The nodes that have ever been members.
     used: Set,
+    /// Whether there have been only writes so far, so that the first leader stays.
+    is_calm: bool,
 }
 
 /// Runs a plan. If late threads or a high start may only seem to be the cause of a failure, tries it without.
@@ -107,7 +109,14 @@ impl<L: EventLoop> Run<L> {
         let cluster = Cluster::<Process<L>>::new(seed, machines)?;
         let unit =
             cluster.program(0).map_or(1, |it| it.node().inspect().config().election_ticks.div_ceil(10));
-        Ok(Run { cluster, shared: Rc::clone(shared), unit: unit.into(), proposed: Index::ZERO, used })
+        Ok(Run {
+            cluster,
+            shared: Rc::clone(shared),
+            unit: unit.into(),
+            proposed: Index::ZERO,
+            used,
+            is_calm: true,
+        })
     }
 
     fn statuses(&self) -> Vec<String> {
@@ -147,6 +156,8 @@ impl<L: EventLoop> Run<L> {
     }
 
     fn perform(&mut self, step: Step) -> Verdict {
+        let is_fault = matches!(step, Step::Lose(_) | Step::Lag);
+        self.is_calm &= !is_fault && !matches!(step, Step::On(action, _) if action != Action::Write);
         match step {
             Step::On(action, node) => {
                 if let Some(at) = node.or_else(|| self.leader()).filter(|at| self.running(*at).is_some()) {
@@ -156,8 +167,17 @@ impl<L: EventLoop> Run<L> {
             Step::Begin(_) | Step::Limit(_) => {}
             Step::Settle => {
                 self.shared.borrow_mut().threads_lag = false;
+                let last = self.leader().and_then(|at| self.running(at)).map(|it| it.monitor.view.last);
                 self.perform(Step::Heal)?;
                 self.settle()?;
+                if let Some(last) = last.filter(|_| self.is_calm) {
+                    let is_committed = self.shared.borrow().history.check_committed(last).is_ok();
+                    require!(
+                        is_committed,
+                        Duty::Drive,
+                        "The entry {last} never reaches a quorum, although nothing has failed"
+                    );
+                }
             }
             Step::Lag => self.shared.borrow_mut().threads_lag = true,
             Step::Pad(bytes) => self.shared.borrow_mut().clients.padding = bytes as usize,

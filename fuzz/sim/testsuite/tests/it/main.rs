@@ -2,10 +2,12 @@
 
 mod clauses;
 mod course;
+mod crashes;
 mod explore;
 mod histories;
 mod inputs;
 mod ledger;
+#[allow(deprecated)]
 mod program;
 mod seeds;
 mod state_machine;
@@ -18,5 +20,11 @@ mod oracle {
     pub mod proof;
 }
 
-// That module names these through `crate`.
+/// The private module that `crashes` needs.
+#[path = "../../../src/simulation"]
+mod simulation {
+    pub mod random;
+}
+
+// The module `proof` names these through `crate`.
 use raft_sim::{invariant, members, violation};
