@@ -11,7 +11,10 @@ fn each_mistake_is_found_and_named() {
     let mut wrong = Vec::new();
     for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
         match (0..200).find_map(|seed| run(mistake, &Plan::from_seed(seed)).err()) {
-            Some(finding) if finding.duty().is_some_and(|duty| mistake.starts_with(&format!("{duty}/"))) => {}
+            Some(finding)
+                if finding
+                    .duty()
+                    .is_some_and(|duty| mistake.split(['+', '/']).any(|part| part == duty.to_string())) => {}
             Some(finding) => wrong.push(format!("{mistake} is reported as {finding}")),
             None => wrong.push(format!("{mistake} isn't found")),
         }
@@ -32,7 +35,10 @@ fn harmless_changes_raise_no_alarm() {
 fn each_duty_has_a_mistake_and_a_row_in_the_checklist() {
     let checklist = include_str!("../../../../raft-core/guide/duties.md");
     for duty in Duty::ALL {
-        assert!(MISTAKES.iter().any(|it| it.starts_with(&format!("{duty}/"))), "no list has {duty}");
+        assert!(
+            MISTAKES.iter().any(|it| it.split(['+', '/']).any(|part| part == duty.to_string())),
+            "no list has {duty}"
+        );
         let row = format!("| `{duty}` | {} |", duty.rule());
         assert!(checklist.contains(&row), "duties.md lacks {row}");
     }

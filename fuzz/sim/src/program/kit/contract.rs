@@ -1,6 +1,8 @@
 //! Checks that the answers of a `Storage` agree with each other. It gets only questions that the core may ask.
 
-use raft_core::{Entry, Index, LogPosition, RawNode, Storage, StorageError};
+use std::ops::Range;
+
+use raft_core::{Entries, Entry, Index, LogPosition, RawNode, Storage, StorageError};
 
 use super::duty::{Duty, Neglect, Verdict, require};
 use super::event_loop::EventLoop;
@@ -74,25 +76,35 @@ fn check_term(storage: &impl Storage, entry: &Entry) -> Verdict {
     Ok(())
 }
 
-/// Checks `entries` for the whole log, for an inner part, and at a limit.
+/// Checks `entries` for the whole log, for an inner part, and at two limits.
 pub(super) fn check_entries(storage: &impl Storage) -> Verdict {
     let (Ok(first), Ok(last)) = (storage.first_index(), storage.last_index()) else { return Ok(()) };
-    let questions = [(first, last.next(), u64::MAX), (first.next(), last, u64::MAX), (first, last.next(), 1)];
     ask(|| {
-        questions
-            .into_iter()
-            .filter(|(start, end, _)| start < end)
-            .try_for_each(|it| check_range(storage, it))
+        let end = last.next();
+        let sizes: Vec<u64> =
+            check_range(storage, first..end, u64::MAX)?.iter().map(Entry::encoded_len).collect();
+        // A large entry exceeds this limit, while the next one would fit.
+        let large = (1..sizes.len()).rfind(|at| sizes[*at] < sizes[at - 1]).unwrap_or(0);
+        check_range(storage, first..end, sizes[..large].iter().sum::<u64>().max(2) - 1)?;
+        check_range(storage, first..end, 1)?;
+        check_range(storage, first.next()..last, u64::MAX).map(drop)
     })
 }
 
-fn check_range(storage: &impl Storage, (start, end, max_bytes): (Index, Index, u64)) -> Verdict {
+fn check_range(
+    storage: &impl Storage,
+    Range { start, end }: Range<Index>,
+    max_bytes: u64,
+) -> Verdict<Entries> {
+    if start >= end {
+        return Ok(Entries::default());
+    }
     let wrong = |answer: String| {
         Err(Neglect::new(None, format!("returns {answer} for `entries({start}..{end}, {max_bytes})`")))
     };
     let entries = match storage.entries(start..end, max_bytes) {
         Ok(entries) => entries,
-        Err(StorageError::Fetching) => return Ok(()),
+        Err(StorageError::Fetching) => return Ok(Entries::default()),
         Err(error) => return wrong(format!("{error:?}")),
     };
     let indexes: Vec<u64> = entries.iter().map(|entry| entry.index.get()).collect();
@@ -105,5 +117,6 @@ fn check_range(storage: &impl Storage, (start, end, max_bytes): (Index, Index, u
     if bytes as u64 > max_bytes {
         return wrong(format!("more than {bytes} bytes"));
     }
-    entries.first().into_iter().chain(entries.last()).try_for_each(|entry| check_term(storage, entry))
+    entries.first().into_iter().chain(entries.last()).try_for_each(|entry| check_term(storage, entry))?;
+    Ok(entries)
 }
