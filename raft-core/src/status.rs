@@ -45,8 +45,8 @@ pub struct BasicStatus {
     /// The current election timeout, in ticks: the node starts an election when `election_elapsed` reaches
     /// it.
     pub election_timeout: u32,
-    /// The number of writes that aren't acknowledged yet. Writes that only store a new commit index aren't
-    /// counted.
+    /// The number of writes that aren't acknowledged yet. Writes that only store a commit index or a vote may
+    /// be left out.
     pub writes_in_flight: usize,
     /// Encoded bytes of the entries that the core keeps in memory: those that aren't durable yet, and durable
     /// ones that aren't delivered to apply yet. [`max_inflight_bytes`](crate::Config::max_inflight_bytes)

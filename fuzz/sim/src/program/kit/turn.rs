@@ -149,7 +149,9 @@ impl<L: EventLoop> Turn<'_, L> {
         }
         let entry = self.after.position(self.after.durable).unwrap_or_default();
         require!(view.holds(entry), None, "lacks the entry {entry}");
-        if self.after.is_acknowledged { view.remembers(self.after.hard_state) } else { Ok(()) }
+        // The node doesn't count a write with only a vote. `check_messages` covers those.
+        let term = HardState { vote: None, ..self.after.hard_state };
+        if self.after.is_acknowledged { view.remembers(term) } else { Ok(()) }
     }
 
     /// Checks that everything that was acknowledged is durable at the end.
