@@ -44,8 +44,7 @@ pub mod membership;
 pub mod network;
 pub mod no_std;
 pub mod reads;
-// The examples of these two chapters need raft-sim, so that crate's documentation tests run them.
-#[cfg(not(doctest))]
 pub mod storage;
+// The example of this chapter needs raft-sim, so that crate's documentation tests run it.
 #[cfg(not(doctest))]
 pub mod testing;

@@ -6,6 +6,8 @@
 //! checks liveness: the cluster must make progress with only a bare majority healthy, and again with all
 //! nodes healthy.
 //!
+//! To test or fuzz your own event loop, start with [`program`].
+//!
 //! # Test your own state machine and storage
 //!
 //! [`run_with`] runs nodes with your own state machine, your own storage, or both. Implement
@@ -117,11 +119,9 @@ pub mod violation;
 
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};
 
-/// The chapters of raft-core's guide whose examples need this crate.
+/// The chapter of raft-core's guide whose example needs this crate.
 #[cfg(doctest)]
 mod guide {
-    #[doc = include_str!("../../../raft-core/guide/storage.md")]
-    mod storage {}
     #[doc = include_str!("../../../raft-core/guide/testing.md")]
     mod testing {}
 }

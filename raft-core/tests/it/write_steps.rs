@@ -42,8 +42,11 @@ fn restarts(node: &mut RawNode<MemoryStorage>) -> Vec<RawNode<MemoryStorage>> {
 }
 
 fn steps_as_text(node: &mut RawNode<MemoryStorage>) -> Vec<String> {
-    let ready = node.ready();
-    let steps = ready.steps().iter().map(|step| step.to_string().replace("Ready 0: ", "")).collect();
+    let text =
+        |ready: &Ready| ready.steps().iter().map(|step| step.to_string().replace("Ready 0: ", "")).collect();
+    let (write, ready) = (node.clone().ready().take_write().unwrap_or_default(), node.ready());
+    let steps: Vec<String> = text(&ready);
+    assert_eq!(text(&write), steps, "a write keeps its steps when it is taken out");
     finish(node, ready);
     steps
 }

@@ -9,6 +9,9 @@ use super::event_loop::EventLoop;
 use super::guard::caught;
 use super::history::History;
 
+/// The number of bytes of each entry that a storage needn't count, because its encoding differs.
+const SLACK: usize = 64;
+
 /// Runs a check, and blames the storage for its failure or a panic.
 fn ask(check: impl FnOnce() -> Verdict) -> Verdict {
     caught(check).map_err(|it| it.blame(Duty::StorageContract).when("has a `Storage` that"))
@@ -111,9 +114,9 @@ fn check_range(
     if indexes.is_empty() || !(start.get()..end.get()).take(indexes.len()).eq(indexes.iter().copied()) {
         return wrong(format!("the indexes {indexes:?}"));
     }
-    // A storage may count bytes in its own way, and include the entry that crosses the limit.
+    // A storage may include the entry that crosses the limit.
     let inner = entries.iter().take(entries.len() - 1).skip(1);
-    let bytes: usize = inner.filter_map(|entry| Some(entry.data()?.len())).sum();
+    let bytes: usize = inner.filter_map(|entry| Some(entry.data()?.len().saturating_sub(SLACK))).sum();
     if bytes as u64 > max_bytes {
         return wrong(format!("more than {bytes} bytes"));
     }

@@ -30,6 +30,16 @@ pub(super) fn caught<T>(check: impl FnOnce() -> Verdict<T>) -> Verdict<T> {
     })
 }
 
+/// Drops a loop as a panic does. Databases then skip their clean shutdown, which costs as much as their start.
+pub(super) fn discard<L>(program: L) {
+    if cfg!(panic = "unwind") {
+        let _ = panic::catch_unwind(AssertUnwindSafe(move || {
+            let _program = program;
+            panic::resume_unwind(Box::new(()))
+        }));
+    }
+}
+
 /// Hides this thread's panics from the installed hook, because that of libFuzzer aborts the process.
 fn install_hook() {
     static HOOK: Once = Once::new();

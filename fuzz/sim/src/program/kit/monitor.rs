@@ -131,6 +131,7 @@ impl Monitor {
             Duty::StopOnFatalError
         } else if learn_commit(node, history).is_ok()
             && history.at(commit).members != Members::of(node.membership())
+            && history.at(commit).state == program.state()
         {
             Duty::ApplyConfChange
         } else {

@@ -10,7 +10,7 @@ use super::contract;
 use super::duty::{Cause, Duty, Neglect, Verdict, require};
 use super::event_loop::{EventLoop, Input};
 use super::files::Files;
-use super::guard::{caught, guarded};
+use super::guard::{caught, discard, guarded};
 use super::history::History;
 use super::io::Io;
 use super::recorder::{DiskFault, SharedRecorder};
@@ -51,7 +51,8 @@ impl Identity {
 
     /// Starts a copy and examines it.
     pub(super) fn restart<L: EventLoop>(self, files: Files, history: &History<L>) -> Verdict<View> {
-        caught(|| self.examine(&copy(self.io(0, files))?, history))
+        let program = copy(self.io(0, files))?;
+        caught(|| self.examine(&program, history).inspect(|_| discard(program)))
     }
 
     /// Starts a copy after an unfinished first start. The operator may have to repeat the bootstrap.
@@ -87,7 +88,14 @@ impl Identity {
     /// Checks that a node that has just started agrees with the history.
     pub(super) fn examine<L: EventLoop>(self, program: &L, history: &History<L>) -> Verdict<View> {
         let (node, view) = (program.node(), View::of(program.node()));
-        history.check_log(node, view.position(view.compacted).unwrap_or_default())?;
+        history.check_log(node, view.position(view.compacted).unwrap_or_default()).map_err(|it| {
+            let advice = "It has no members: begin the log with a snapshot, or join with the initial voters";
+            if L::VOUCHES && node.membership().is_empty() {
+                it.blame(Duty::StoreMembers).note(advice)
+            } else {
+                it
+            }
+        })?;
         history.check_committed(view.position(view.hard_state.commit).unwrap_or_default()).map_err(|it| {
             let is_ahead = node.storage().initial_state().is_ok_and(|it| it.hard_state.commit < view.applied)
                 && view.applied > view.compacted;

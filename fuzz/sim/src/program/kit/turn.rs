@@ -275,6 +275,9 @@ impl<L: EventLoop> Turn<'_, L> {
             (Cause::StateAhead(index), _) if self.snapshot != Some(index) => Duty::ApplyAfterWrite,
             _ if self.snapshot.is_some() => Duty::WriteInOrder,
             (Cause::StateBehind, _) => Duty::CompactSafely,
+            (_, Some(Duty::StoreMembers)) if L::VOUCHES && self.before.applied.is_zero() => {
+                Duty::StoreMembers
+            }
             (_, Some(Duty::RestoreAtStart)) => Duty::ApplyAtomically,
             _ if self.has_compacted() && (0..moment).any(was_complete) => Duty::CompactSafely,
             (_, Some(Duty::StoreMembers)) if self.after.applied > self.before.applied => {
