@@ -1,10 +1,9 @@
 //! The settings of a node.
 
-use std::hash::{BuildHasher, RandomState};
-
 use raft_core::{Index, NodeId};
 
 use crate::errors::{Error, Result};
+use crate::random;
 use crate::util::NO_LIMIT;
 
 /// The number of election timeouts after which a leader sends a snapshot again if its end wasn't reported.
@@ -140,7 +139,7 @@ impl Config {
             // Programs transfer the leadership after they have applied their own removal.
             step_down_on_removal: false,
             skip_commit_broadcast: self.skip_bcast_commit,
-            ..raft_core::Config::new(id, random())
+            ..raft_core::Config::new(id, random::seed(self.id))
         };
         config.validate().map_err(|error| invalid(&error.to_string().replace("_ticks", "_tick")))?;
         if self.min_election_tick() < self.election_tick {
@@ -158,7 +157,12 @@ impl Config {
     pub(crate) fn own_timeouts(&self) -> Option<Timeouts> {
         let (min, max) = (self.min_election_tick(), self.max_election_tick());
         let is_usual = min == self.election_tick && max == min.saturating_mul(2);
-        (!is_usual).then(|| Timeouts { min: saturated(min), count: saturated(max - min), current: 0 })
+        (!is_usual).then(|| Timeouts {
+            min: saturated(min),
+            count: saturated(max - min),
+            current: 0,
+            random: random::seed(self.id),
+        })
     }
 }
 
@@ -168,20 +172,18 @@ pub(crate) struct Timeouts {
     min: u32,
     count: u32,
     current: u32,
+    random: u64,
 }
 
 impl Timeouts {
     /// Returns the timeout that replaces the core's: a new one whenever the core has drawn one.
     pub(crate) fn instead_of(&mut self, drawn: u32) -> u32 {
         if drawn != self.current {
-            self.current = self.min.saturating_add((random() % u64::from(self.count)) as u32);
+            self.random = random::mix(self.random);
+            self.current = self.min.saturating_add((self.random % u64::from(self.count)) as u32);
         }
         self.current
     }
-}
-
-fn random() -> u64 {
-    RandomState::new().hash_one(())
 }
 
 pub(crate) fn saturated(number: usize) -> u32 {

@@ -9,7 +9,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug)]
 pub enum Error {
     /// An IO error of the program. With the kind `InvalidData`, the node has refused a message or its stored
-    /// data: the inner error says why.
+    /// data: the [inner error](io::Error::get_ref) says why. If the core has refused, that is a
+    /// [`raft_core::StepError`], [`raft_core::StartError`] or [`raft_core::StorageError`].
     Io(io::Error),
     /// The storage failed.
     Store(StorageError),

@@ -3,6 +3,7 @@
 use raft::StateRole;
 use raft::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
 use raft::eraftpb::MessageType::{MsgHeartbeat, MsgRequestPreVote, MsgRequestVote, MsgSnapshot};
+use raft::native::with_seed;
 use raft::prelude::*;
 use raft::storage::MemStorage;
 
@@ -103,6 +104,50 @@ fn entries_are_delivered_from_the_first_index_on() {
         node.campaign().unwrap();
         assert_eq!(node.raft.state, StateRole::Leader);
         assert!(work(&mut node, true).1.iter().map(|entry| entry.index).eq(4_998..=5_001));
+    }
+}
+
+#[test]
+fn an_applied_index_beyond_the_stored_commit_index_stops_only_the_original() {
+    let entries = [1, 2].map(|index| Entry { term: 1, index, ..Entry::default() });
+    let storage = log_of(&[1, 2, 3], &[], 1);
+    storage.wl().append(&entries).unwrap();
+    let node = start(Config { applied: 2, ..Config::new(1) }, &storage);
+    assert_eq!(node.raft.raft_log.committed, 2);
+
+    let original_starts = |applied| {
+        let copy = original::storage::MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
+        copy.wl().append(&entries).unwrap();
+        copy.wl().set_hardstate(storage.rl().hard_state().clone());
+        let (config, logger) = (original::Config { applied, ..original::Config::new(1) }, &node.raft.logger);
+        std::panic::catch_unwind(|| original::RawNode::new(&config, copy, logger).unwrap()).is_ok()
+    };
+    assert_eq!([1, 2].map(original_starts), [true, false]);
+}
+
+#[test]
+fn a_refused_start_has_the_error_of_the_core() {
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let result = RawNode::new(&Config::new(1), log_of(&[1], &[], 1), &logger);
+    let Err(raft::Error::Io(error)) = result else { panic!("the commit index is outside the log") };
+    assert!(error.get_ref().unwrap().is::<raft_core::StartError>());
+}
+
+#[test]
+fn a_seed_decides_the_election_timeouts_only_within_its_call() {
+    for max_election_tick in [0, 70] {
+        let terms = || {
+            let mut node = start(Config { max_election_tick, ..Config::new(1) }, &log_of(&[1, 2], &[], 0));
+            let tick = |_| {
+                node.tick();
+                work(&mut node, true);
+                node.raft.term
+            };
+            (0..1000).map(tick).collect::<Vec<_>>()
+        };
+        assert_eq!(with_seed(1, terms), with_seed(1, terms));
+        assert_ne!(with_seed(1, terms), with_seed(2, terms));
+        assert_ne!(terms(), terms());
     }
 }
 
