@@ -16,6 +16,7 @@ mod calls;
 mod cluster;
 mod corpus;
 mod dice;
+mod disk;
 mod host;
 mod lying;
 #[path = "../../../raft-proto/tests/prost/mod.rs"]
@@ -27,6 +28,7 @@ mod wire;
 pub use calls::any_calls;
 pub use cluster::cluster;
 pub use corpus::{corpus, vary};
+pub use disk::disk;
 pub use host::host_machine;
 pub use lying::lying_storage;
 pub use step::step_any;
@@ -36,11 +38,12 @@ pub use wire::wire_decode;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
-pub const TARGETS: [Target; 6] = [
+pub const TARGETS: [Target; 7] = [
     ("wire_decode", wire_decode),
     ("step_any", step_any),
     ("lying_storage", lying_storage),
     ("any_calls", any_calls),
     ("cluster", cluster),
     ("host_machine", host_machine),
+    ("disk", disk),
 ];

@@ -29,8 +29,12 @@ fn no_variation_of_the_corpus_breaks_a_guarantee() {
     for (name, target) in TARGETS {
         let inputs: Vec<Vec<u8>> = corpus(name).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
         let mut rng = Rng::with_seed(7);
-        // Each of its inputs runs until the cluster has recovered, which takes much longer.
-        let count = if name == "host_machine" { 30 } else { 300 };
+        // Each input of these two runs until the cluster has recovered, which takes much longer.
+        let count = match name {
+            "disk" => 2,
+            "host_machine" => 30,
+            _ => 300,
+        };
         for number in 1..=count {
             let bytes = vary(&mut rng, &inputs);
             assert!(catch_unwind(|| target(&bytes)).is_ok(), "{name}, input {number}: the panic is above");

@@ -1,5 +1,7 @@
 //! A node's data directory: a write-ahead log with the entries and the hard state, and snapshots.
 //!
+//! For your own loop around a `RawNode`, start with [`DiskStorage`].
+//!
 //! ```text
 //! IDENTITY        the node and cluster that own the directory; written last when it is created
 //! LOCK            locked by the process that uses the directory; holds its pid
@@ -24,6 +26,7 @@
 
 mod aside;
 mod batch;
+mod blocking;
 mod data_dir;
 pub(crate) mod directory;
 mod error;
@@ -49,6 +52,7 @@ pub(crate) mod system;
 #[cfg(test)]
 mod tests;
 mod verifier;
+mod volume;
 mod wal;
 mod writer;
 
@@ -74,6 +78,7 @@ use wal::{Place, Recovered, Wal};
 
 pub use aside::{Marks, SetAside, Unusable};
 pub use batch::WriteBatch;
+pub use blocking::DiskStorage;
 pub use data_dir::FORMAT;
 pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
 pub use identity::Identity;
@@ -111,13 +116,20 @@ impl Disk {
     /// Returns a [`DiskError`] if the directory belongs to another node, is in use, has another format or is
     /// corrupt. The messages say what to do.
     pub fn open(dir: impl AsRef<Path>, identity: &Identity, options: Options) -> Result<Disk, DiskError> {
-        let (data_dir, age) = DataDir::open(dir.as_ref(), identity)?;
+        Disk::start(DataDir::open(dir.as_ref(), identity)?, identity, &options)
+    }
+
+    fn start(
+        (data_dir, age): (DataDir, Age),
+        identity: &Identity,
+        options: &Options,
+    ) -> Result<Disk, DiskError> {
         let data_dir = Arc::new(data_dir);
         let files: Arc<dyn Files> = Arc::clone(&data_dir) as Arc<dyn Files>;
         if age == Age::New {
-            make(&data_dir, &files, identity, &options)?;
+            make(&data_dir, &files, identity, options)?;
         }
-        Disk::verified(data_dir, files, &options)
+        Disk::verified(data_dir, files, options)
     }
 
     /// Reads the latest snapshot of each group, to find damage before a state machine is restored.
@@ -195,7 +207,7 @@ impl Disk {
     }
 
     fn verify(data_dir: Arc<DataDir>, files: Arc<dyn Files>, options: &Options) -> Result<Disk, DiskError> {
-        if !data_dir.path(ACKNOWLEDGED).exists() {
+        if !data_dir.volume.has(ACKNOWLEDGED) {
             return Err(data_dir.corrupt(Corruption::Missing(ACKNOWLEDGED)));
         }
         let recovered = Wal::open(files, Arc::clone(&data_dir), options.log_file_bytes)?;
@@ -242,7 +254,7 @@ fn make(
     refuse_orphans(data_dir, files)?;
     // A manifest shows that the cluster has begun already.
     let bootstrap =
-        if data_dir.path(MANIFEST).exists() { ConfState::default() } else { options.bootstrap.clone() };
+        if data_dir.volume.has(MANIFEST) { ConfState::default() } else { options.bootstrap.clone() };
     let state = State { bootstrap, ..State::default() };
     Wal::create(files, data_dir, &[Part { group: GroupId::FIRST, state: &state, batches: &[] }])?;
     data_dir.write_whole(ACKNOWLEDGED, &LastWrite::content(1))?;
@@ -269,7 +281,7 @@ fn refuse_orphans(data_dir: &Arc<DataDir>, files: &Arc<dyn Files>) -> Result<(),
 /// Checks that the log has every acknowledged write.
 fn check_last_write(data_dir: &DataDir, found: u64) -> Result<LastWrite, DiskError> {
     let failed = |error| data_dir.failed("reading", ACKNOWLEDGED, error);
-    let mut last_write = LastWrite::open(&data_dir.path(ACKNOWLEDGED)).map_err(failed)?;
+    let mut last_write = LastWrite::open(&data_dir.volume).map_err(failed)?;
     let acknowledged = last_write.number().map_err(failed)?;
     let acknowledged = acknowledged.ok_or_else(|| data_dir.corrupt(Corruption::Witness))?;
     if acknowledged > found {

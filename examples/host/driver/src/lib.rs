@@ -3,7 +3,7 @@
 //!
 //! | to … | use |
 //! |---|---|
-//! | store the log and the snapshots of a bare `RawNode` | [`disk`] |
+//! | store the log and the snapshots of a bare `RawNode` | [`disk::DiskStorage`] |
 //! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
 //! | bootstrap a cluster from a backup, from survivors or from a database | [`backup`] |
 //! | check the health of a node or a cluster | [`health`] |
@@ -18,7 +18,7 @@
 //! | feature | default | effect |
 //! |---|---|---|
 //! | `tokio` | no | uses tokio's channel for [`driver::oneshot`]; raft-host enables it |
-//! | `simulation` | no | adds the module `simulation`, which tests your state machine; for dev-dependencies |
+//! | `simulation` | no | adds the module `simulation` and `DiskStorage::simulated`; for dev-dependencies |
 
 mod address_book;
 mod applier;

@@ -11,11 +11,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::{Corruption, DiskError};
 use super::files::{Files, LogFile, needs_open_files, read_around_damage, restrict, shows_damage};
-use super::identity::{Identity, new_uid};
+use super::identity::Identity;
 use super::inventory::{Damage, Inventory};
 use super::names::{
     ACKNOWLEDGED, IDENTITY, LOCK, MANIFEST, RESERVE, SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, number_of,
 };
+use super::volume::{self, Volume, names};
 use super::{directory, reserve};
 use crate::address_book::Uid;
 use crate::manifest::Manifest;
@@ -29,7 +30,9 @@ pub(super) struct DataDir {
     dir: PathBuf,
     /// Tells the directory from all others, copies excepted.
     uid: Uid,
-    lock: File,
+    pub(super) volume: Volume,
+    /// `None` on a simulated volume.
+    lock: Option<File>,
     /// The device and the inode of `lock`, which each write compares.
     lock_id: Option<(u64, u64)>,
     /// `None` if no node uses the directory. Its log files are then opened only for reading.
@@ -51,10 +54,15 @@ fn file_id(metadata: fs::Metadata) -> (u64, u64) {
 
 impl DataDir {
     fn new(dir: &Path, lock: File, owner: Option<Identity>) -> DataDir {
-        let lock_id = lock.metadata().map(file_id).ok();
+        DataDir::on(Volume::Real(dir.to_path_buf()), dir, Some(lock), owner)
+    }
+
+    fn on(volume: Volume, dir: &Path, lock: Option<File>, owner: Option<Identity>) -> DataDir {
+        let lock_id = lock.as_ref().and_then(|lock| lock.metadata().map(file_id).ok());
         DataDir {
             dir: dir.to_path_buf(),
-            uid: new_uid(),
+            uid: Uid(volume.random(IDENTITY)),
+            volume,
             lock,
             lock_id,
             owner,
@@ -78,18 +86,28 @@ impl DataDir {
         }
         refuse_foreign_files(dir)?;
         refuse_links(dir)?;
-        let mut data_dir = DataDir::new(dir, lock(dir)?, Some(identity.clone()));
-        if data_dir.path(SETTING_ASIDE).exists() {
-            return Err(data_dir.corrupt(Corruption::InterruptedRepair));
+        DataDir::new(dir, lock(dir)?, Some(identity.clone())).with_age(identity)
+    }
+
+    /// Opens the directory of the test kit. Its path is only for messages, so repairs, the verifier and the
+    /// reserve must not use it.
+    #[cfg(feature = "simulation")]
+    pub(super) fn simulated(
+        io: raft_sim::program::Io,
+        identity: &Identity,
+    ) -> Result<(DataDir, Age), DiskError> {
+        DataDir::on(Volume::Simulated(io), Path::new("<simulated>"), None, Some(identity.clone()))
+            .with_age(identity)
+    }
+
+    /// Checks the owner, and adopts the identity of an existing directory.
+    fn with_age(mut self, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
+        if self.volume.has(SETTING_ASIDE) {
+            return Err(self.corrupt(Corruption::InterruptedRepair));
         }
-        let age = match data_dir.identify(identity)? {
-            Some(uid) => {
-                data_dir.uid = uid;
-                Age::Existing
-            }
-            None => Age::New,
-        };
-        Ok((data_dir, age))
+        let Some(uid) = self.identify(identity)? else { return Ok((self, Age::New)) };
+        self.uid = uid;
+        Ok((self, Age::Existing))
     }
 
     /// Locks a directory without reading it.
@@ -133,8 +151,8 @@ impl DataDir {
         // Files that were set aside have no lock of their own.
         let lock = Some(dir.join(LOCK)).filter(|lock| lock.exists()).unwrap_or_else(|| path.clone());
         let failed = |source| DiskError::Io { doing: "locking", path: lock.clone(), source };
-        let mut data_dir = DataDir::new(dir, File::open(&lock).map_err(failed)?, None);
-        match data_dir.lock.try_lock_shared() {
+        let file = File::open(&lock).map_err(failed)?;
+        match file.try_lock_shared() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let holder = fs::read_to_string(&lock).ok().and_then(|pid| pid.trim().parse().ok());
@@ -142,6 +160,7 @@ impl DataDir {
             }
             Err(TryLockError::Error(source)) => return Err(failed(source)),
         }
+        let mut data_dir = DataDir::new(dir, file, None);
         let text = read_around_damage(&data_dir, IDENTITY);
         match parse(&text.map_err(|error| data_dir.failed("reading", IDENTITY, error))?) {
             Some(Parsed::Known { node, cluster, uid }) => {
@@ -171,7 +190,7 @@ impl DataDir {
     }
 
     pub(super) fn unlock(&self) {
-        let _ = self.lock.unlock();
+        let _ = self.lock.as_ref().map(File::unlock);
     }
 
     pub(super) fn uid(&self) -> Uid {
@@ -181,8 +200,9 @@ impl DataDir {
     /// Checks that the directory still exists. Writes to a deleted one would succeed, but be lost. If a
     /// volume was mounted over it, they would replace that volume's files.
     pub(super) fn check_exists(&self) -> Result<(), DiskError> {
+        let Some(lock) = &self.lock else { return Ok(()) };
         let failed = |error| self.failed("examining", LOCK, error);
-        let own = self.lock_id.map_or_else(|| self.lock.metadata().map(file_id), Ok).map_err(failed)?;
+        let own = self.lock_id.map_or_else(|| lock.metadata().map(file_id), Ok).map_err(failed)?;
         match fs::metadata(self.path(LOCK)).map(file_id) {
             Ok(found) if found == own => Ok(()),
             Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
@@ -223,12 +243,12 @@ impl DataDir {
 
     /// Makes the names of the files durable.
     pub(super) fn sync(&self) -> io::Result<()> {
-        directory::sync(&self.dir)
+        self.volume.sync()
     }
 
     /// Checks the owner. Returns the directory's own identity, or `None` if it is new.
     fn identify(&self, expected: &Identity) -> Result<Option<Uid>, DiskError> {
-        let text = match fs::read(self.path(IDENTITY)) {
+        let text = match self.volume.read(IDENTITY) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(self.failed("reading", IDENTITY, error)),
@@ -265,15 +285,14 @@ impl DataDir {
         reserve::fill(&self.path(RESERVE), &self.path(&format!("{RESERVE}{TEMPORARY}")), bytes)
     }
 
-    fn create_whole(&self, name: &str, content: &[u8]) -> io::Result<File> {
+    fn create_whole(&self, name: &str, content: &[u8]) -> io::Result<volume::File> {
         self.check_exists().map_err(io::Error::other)?;
-        let temporary = self.path(&format!("{name}{TEMPORARY}"));
-        let mut file = File::options().read(true).write(true).create(true).truncate(true).open(&temporary)?;
-        restrict(&file)?;
-        let written = file.write_all(content).and_then(|()| super::system::sync_all(&file));
+        let temporary = format!("{name}{TEMPORARY}");
+        let mut file = self.volume.create(&temporary)?;
+        let written = file.write_all(content).and_then(|()| file.sync_all());
         // A part of the file would use up the remaining space.
-        written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-        fs::rename(&temporary, self.path(name))?;
+        written.inspect_err(|_| drop(self.volume.remove(&temporary)))?;
+        self.volume.rename(&temporary, name)?;
         self.sync()?;
         Ok(file)
     }
@@ -288,11 +307,11 @@ impl Drop for DataDir {
 
 impl Files for DataDir {
     fn names(&self) -> io::Result<Vec<String>> {
-        names(&self.dir)
+        self.volume.names()
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn LogFile>> {
-        Ok(Box::new(File::options().read(true).write(self.owner.is_some()).open(self.path(name))?))
+        Ok(Box::new(self.volume.open(name, self.owner.is_some())?))
     }
 
     fn create(&self, name: &str, content: &[u8]) -> io::Result<Box<dyn LogFile>> {
@@ -301,7 +320,7 @@ impl Files for DataDir {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.check_exists().map_err(io::Error::other)?;
-        fs::remove_file(self.path(name))
+        self.volume.remove(name)
     }
 }
 
@@ -360,15 +379,6 @@ fn refuse_foreign_files(dir: &Path) -> Result<(), DiskError> {
         Some(stranger) => Err(DiskError::NotADataDir { dir: dir.to_path_buf(), stranger }),
         None => Ok(()),
     }
-}
-
-fn names(dir: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        names.push(entry?.file_name().to_string_lossy().into_owned());
-    }
-    names.sort();
-    Ok(names)
 }
 
 /// The first words of `IDENTITY`. They are part of the format, so they can't change.
@@ -451,7 +461,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity { node: NodeId::new(1).unwrap(), cluster: "one".to_owned() };
         let (first, _) = DataDir::open(dir.path(), &identity).unwrap();
-        let _inherited = first.lock.try_clone().unwrap();
+        let _inherited = first.lock.as_ref().unwrap().try_clone().unwrap();
         drop(first);
         DataDir::open(dir.path(), &identity).unwrap();
     }

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 
 /// The files of a directory. Tests replace them to simulate power failures.
 pub(super) trait Files: fmt::Debug + Send + Sync {
@@ -29,29 +28,6 @@ pub(super) trait LogFile: fmt::Debug + Send + Sync {
     fn flush(&self) -> io::Result<()>;
     /// Sets the length, durably.
     fn truncate(&self, len: u64) -> io::Result<()>;
-}
-
-impl LogFile for File {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.read_exact_at(out, offset)
-    }
-
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        super::system::write_at(self, offset, bytes)
-    }
-
-    fn flush(&self) -> io::Result<()> {
-        super::system::sync_data(self)
-    }
-
-    fn truncate(&self, len: u64) -> io::Result<()> {
-        self.set_len(len)?;
-        super::system::sync_all(self)
-    }
 }
 
 /// Returns whether the process or the system has too many open files.

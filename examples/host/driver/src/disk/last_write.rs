@@ -8,12 +8,13 @@
 //! nothing, since the operating system has the number. After a power failure the number may be a few seconds
 //! old. Damage to the very last write may then look like an interrupted write, which is the remaining gap.
 
-use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
+
+use super::files::LogFile;
+use super::names::ACKNOWLEDGED;
+use super::volume::{File, Volume};
 
 /// The size of a slot. The two records are written in turn, each in its own page, so that one is always
 /// intact.
@@ -37,8 +38,8 @@ impl LastWrite {
         content
     }
 
-    pub(super) fn open(path: &Path) -> io::Result<LastWrite> {
-        Ok(LastWrite { file: OpenOptions::new().read(true).write(true).open(path)? })
+    pub(super) fn open(volume: &Volume) -> io::Result<LastWrite> {
+        Ok(LastWrite { file: volume.open(ACKNOWLEDGED, true)? })
     }
 
     /// Returns the number, if at least one record is intact.
@@ -46,7 +47,7 @@ impl LastWrite {
         let mut highest = None;
         for slot in [0, SLOT] {
             let mut bytes = [0; RECORD];
-            match self.file.read_exact_at(&mut bytes, slot) {
+            match self.file.read(slot, &mut bytes) {
                 Ok(()) => highest = highest.max(parse(&bytes)),
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => return Err(error),
@@ -66,11 +67,11 @@ impl LastWrite {
     }
 
     pub(super) fn set(&mut self, number: u64) -> io::Result<()> {
-        super::system::write_at(&self.file, (number % 2) * SLOT, &record(number))
+        self.file.write((number % 2) * SLOT, &record(number))
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
-        super::system::sync_data(&self.file)
+        self.file.sync_data()
     }
 }
 

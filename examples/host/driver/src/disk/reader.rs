@@ -278,6 +278,10 @@ impl LogReader {
         self.log.view().state.snapshot.clone()
     }
 
+    pub(super) fn snapshot_index(&self) -> Index {
+        self.log.view().state.snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.metadata.index)
+    }
+
     /// Returns the latest snapshot of each group that has one.
     pub(super) fn latest_snapshots(&self) -> impl Iterator<Item = (GroupId, Snapshot)> {
         self.logs

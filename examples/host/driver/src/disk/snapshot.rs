@@ -13,7 +13,7 @@ mod transfer;
 mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use raft_proto::{Snapshot, SnapshotMetadata};
 
 use super::aside::Marks;
 use super::data_dir::DataDir;
-use super::directory::close_elsewhere;
 use super::error::{Corruption, DiskError};
-use super::files::{Files, needs_open_files, shows_damage};
+use super::files::{Files, LogFile, needs_open_files, shows_damage};
 use super::inventory::Damage;
 use super::names::{SNAPSHOT_PREFIX, TEMPORARY};
 use super::quarantine::Quarantine;
+use super::volume::File;
 use crate::group::GroupId;
 use catalog::Catalog;
 use descriptor::is_snapshot;
@@ -130,6 +130,12 @@ impl SnapshotStore {
         }
     }
 
+    /// Describes an error while writing a snapshot.
+    pub(super) fn unwritten(&self, error: SnapshotError) -> DiskError {
+        let error = if let SnapshotError::Io(error) = error { error } else { io::Error::other(error) };
+        self.data_dir.unwritten(&format!("{SNAPSHOT_PREFIX}*"), error)
+    }
+
     /// Counts a failed read as [damage](super::LogReader::damage), unless a later snapshot has replaced the
     /// file.
     pub fn note_failure(&self, file: &SnapshotDescriptor, error: &SnapshotError) {
@@ -145,11 +151,12 @@ impl SnapshotStore {
     }
 
     fn file(&self, descriptor: &SnapshotDescriptor) -> Result<File, SnapshotError> {
-        let file = File::open(self.path(descriptor)).map_err(|error| match error.kind() {
+        let name = descriptor.name(self.group);
+        let file = self.data_dir.volume.open(&name, false).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => SnapshotError::Gone,
             _ => SnapshotError::Io(error),
         })?;
-        if file.metadata()?.len() != descriptor.size {
+        if file.len()? != descriptor.size {
             return Err(SnapshotError::Damaged("its length is wrong"));
         }
         Ok(file)
@@ -157,8 +164,8 @@ impl SnapshotStore {
 
     fn unfinished(&self) -> Result<Unfinished, SnapshotError> {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
-        let path = self.data_dir.path(&format!("{SNAPSHOT_PREFIX}{number}{TEMPORARY}"));
-        Ok(Unfinished::create(path, self.group, Arc::clone(&self.data_dir), Arc::clone(&self.complete))?)
+        let name = format!("{SNAPSHOT_PREFIX}{number}{TEMPORARY}");
+        Ok(Unfinished::create(name, self.group, Arc::clone(&self.data_dir), Arc::clone(&self.complete))?)
     }
 
     /// Removes the files up to this snapshot's index, except for its own. Later ones may have been received
@@ -197,12 +204,12 @@ impl SnapshotStore {
 
     /// Removes a file. A failure only costs space until the next start.
     fn remove(&self, name: &str) {
-        let path = self.data_dir.path(name);
-        let file = File::open(&path);
-        let _ = fs::remove_file(path);
+        let volume = &self.data_dir.volume;
+        let file = volume.open(name, false);
+        let _ = volume.remove(name);
         self.data_dir.inventory.clear(name);
         if let Ok(file) = file {
-            close_elsewhere(file);
+            volume.close(file);
         }
     }
 }

@@ -440,9 +440,10 @@ fn a_damaged_entry_is_detected_when_it_is_read() {
 fn a_torn_record_of_the_last_write_loses_at_most_one_number() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(ACKNOWLEDGED);
+    let volume = volume::Volume::Real(dir.path().to_path_buf());
     std::fs::write(&path, LastWrite::content(40)).unwrap();
     for number in 41..45 {
-        let mut last_write = LastWrite::open(&path).unwrap();
+        let mut last_write = LastWrite::open(&volume).unwrap();
         last_write.set(number).unwrap();
         assert_eq!(last_write.number().unwrap(), Some(number));
         let whole = std::fs::read(&path).unwrap();
@@ -455,7 +456,7 @@ fn a_torn_record_of_the_last_write_loses_at_most_one_number() {
         std::fs::write(&path, &whole).unwrap();
     }
     std::fs::write(&path, []).unwrap();
-    assert_eq!(LastWrite::open(&path).unwrap().number().unwrap(), None);
+    assert_eq!(LastWrite::open(&volume).unwrap().number().unwrap(), None);
 }
 
 #[test]

@@ -21,10 +21,8 @@ use bytes::{Bytes, BytesMut};
 use raft_proto::{Entry, Index};
 
 use super::data_dir::DataDir;
-use super::directory::close_elsewhere;
 use super::error::{Corruption, DiskError};
 use super::files::{Files, LogFile, needs_open_files, read_around_damage};
-use super::identity::new_uid;
 use super::indexed_deque::IndexedDeque;
 use super::inventory::{Damage, Extent};
 use super::last_write::LastWrite;
@@ -35,6 +33,8 @@ use crate::group::GroupId;
 /// Files grow by zeros, up to the next multiple of this many bytes. A flush within them is faster, because it
 /// needn't store a new length or place.
 const GROWTH: u64 = 256 << 10;
+/// A simulation has thousands of short files, and no syncs to speed up.
+const SIMULATED_GROWTH: u64 = 2 << 10;
 /// Zeros don't follow longer records than this, because writing them would take longer than it saves.
 const LONG: u64 = GROWTH / 2;
 /// The largest buffer to keep for the next commit. New memory costs more than the rest of a commit of long
@@ -252,7 +252,7 @@ impl Wal {
                 return Err(damaged(bytes.end));
             }
             // After a failed flush, the system may show a record that never reached the disk.
-            let witness = std::fs::read(self.data_dir.path(ACKNOWLEDGED)).unwrap_or_default();
+            let witness = self.data_dir.volume.read(ACKNOWLEDGED).unwrap_or_default();
             if bytes.start > FILE_HEADER && LastWrite::number_in(&witness) < Some(number) {
                 self.files.create(&name, &content).map_err(|error| self.data_dir.unwritten(&name, error))?;
             }
@@ -316,8 +316,9 @@ impl Wal {
         let record = bytes.len() as u64;
         let end = self.end.saturating_add(record);
         if end > self.len {
+            let growth = if self.data_dir.volume.is_real() { growth() } else { SIMULATED_GROWTH };
             // If this write fails, the next attempt does without the zeros, for which there may be no space.
-            self.len = if record > LONG { end } else { end.next_multiple_of(growth()) };
+            self.len = if record > LONG { end } else { end.next_multiple_of(growth) };
             bytes.resize(bytes.len() + (self.len - end) as usize, 0);
         }
         let written = file.write(self.end, &bytes).and_then(|()| file.flush());
@@ -383,7 +384,7 @@ impl Wal {
             self.segments.pop_front();
         }
         if !removed.is_empty() {
-            close_elsewhere(removed);
+            self.data_dir.volume.close(removed);
         }
     }
 }
@@ -420,7 +421,8 @@ fn begin(
     number: u64,
     parts: &[Part<'_>],
 ) -> Result<Begun, DiskError> {
-    let (name, salt) = (format!("{LOG_PREFIX}{number}"), new_uid().0);
+    let name = format!("{LOG_PREFIX}{number}");
+    let salt = data_dir.volume.random(&name);
     let mut bytes = BytesMut::new();
     record::encode_file_header(salt, &mut bytes);
     let places = record::encode(salt, number, parts, &mut bytes);
@@ -431,11 +433,11 @@ fn begin(
     Ok((segment, file, places, bytes.len() as u64))
 }
 
-/// Returns the step in which files grow. A simulation has thousands of short ones, and no syncs to speed up.
+/// Returns the step in which files grow.
 fn growth() -> u64 {
     #[cfg(feature = "simulation")]
     if super::system::simulated::is_active() {
-        return 2 << 10;
+        return SIMULATED_GROWTH;
     }
     GROWTH
 }

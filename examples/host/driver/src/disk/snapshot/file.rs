@@ -11,7 +11,6 @@
 //! in the wrong order. The descriptor has the digest of the whole file.
 
 use std::fmt;
-use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -21,6 +20,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
 use super::unfinished::Unfinished;
+use crate::disk::volume::File;
 
 const MAGIC: &[u8; 8] = b"RKVSNAP\0";
 const VERSION: u32 = 1;
@@ -56,7 +56,7 @@ impl SnapshotWriter {
         metadata: SnapshotMetadata,
         attachment: Bytes,
     ) -> Result<SnapshotWriter, SnapshotError> {
-        let file = BufWriter::new(unfinished.file.try_clone()?);
+        let file = BufWriter::new(unfinished.second_handle()?);
         let chunk = Vec::with_capacity(CHUNK);
         let hasher = Xxh3::new();
         let mut writer =

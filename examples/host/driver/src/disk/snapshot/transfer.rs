@@ -1,7 +1,6 @@
 //! Transfer of snapshot files between nodes.
 
 use std::fmt;
-use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
 use super::file::SnapshotState;
 use super::unfinished::Unfinished;
-use crate::disk::files::forget_cached;
+use crate::disk::volume::File;
 
 /// Reads a file in pieces, to send it.
 pub struct SnapshotReader {
@@ -38,7 +37,7 @@ impl SnapshotReader {
 
     /// Reads from the disk instead of the system's cache.
     pub(in crate::disk) fn uncached(self) -> SnapshotReader {
-        forget_cached(&self.file);
+        self.file.forget_cached();
         self
     }
 
@@ -144,7 +143,7 @@ impl SnapshotReceiver {
         }
         self.unfinished.file.seek(SeekFrom::Start(0))?;
         // Also check the format, before anything relies on a file that isn't a snapshot.
-        SnapshotState::new(self.unfinished.file.try_clone()?, self.descriptor)?.verify()?;
+        SnapshotState::new(self.unfinished.second_handle()?, self.descriptor)?.verify()?;
         self.unfinished.finish(&self.descriptor)?;
         Ok(self.descriptor)
     }

@@ -1,15 +1,12 @@
 //! The temporary file of a snapshot that is being written or received.
 
-use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::catalog::Catalog;
 use super::descriptor::SnapshotDescriptor;
 use crate::disk::data_dir::DataDir;
-use crate::disk::files::restrict;
-use crate::disk::system;
+use crate::disk::volume::File;
 use crate::group::GroupId;
 
 /// The number of bytes of an unfinished file after which it is flushed.
@@ -19,7 +16,7 @@ const FLUSHED_AT_ONCE: u64 = 8 << 20;
 #[derive(Debug)]
 pub(super) struct Unfinished {
     pub(super) file: File,
-    path: PathBuf,
+    name: String,
     group: GroupId,
     data_dir: Arc<DataDir>,
     complete: Arc<Catalog>,
@@ -29,16 +26,24 @@ pub(super) struct Unfinished {
 }
 
 impl Unfinished {
-    /// Creates an empty file at this path, for a snapshot of this group.
+    /// Creates an empty file with this name, for a snapshot of this group.
     pub(super) fn create(
-        path: PathBuf,
+        name: String,
         group: GroupId,
         data_dir: Arc<DataDir>,
         complete: Arc<Catalog>,
     ) -> io::Result<Unfinished> {
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
-        restrict(&file)?;
-        Ok(Unfinished { file, path, group, data_dir, complete, unflushed: 0, finished: false })
+        let file = data_dir.volume.create(&name)?;
+        Ok(Unfinished { file, name, group, data_dir, complete, unflushed: 0, finished: false })
+    }
+
+    /// Returns another handle to the file, whose position must be at the beginning.
+    pub(super) fn second_handle(&self) -> io::Result<File> {
+        match &self.file {
+            File::Real(file) => file.try_clone().map(File::Real),
+            #[cfg(feature = "simulation")]
+            File::Simulated(_) => self.data_dir.volume.open(&self.name, true),
+        }
     }
 
     /// Notes that the file has grown, and flushes it now and then. Otherwise the system would write
@@ -49,13 +54,13 @@ impl Unfinished {
             return Ok(());
         }
         self.unflushed = 0;
-        system::sync_data(&self.file)
+        self.file.sync_data()
     }
 
     /// Flushes the file, then renames it durably.
     pub(super) fn finish(mut self, descriptor: &SnapshotDescriptor) -> io::Result<()> {
-        system::sync_all(&self.file)?;
-        fs::rename(&self.path, self.data_dir.path(&descriptor.name(self.group)))?;
+        self.file.sync_all()?;
+        self.data_dir.volume.rename(&self.name, &descriptor.name(self.group))?;
         self.finished = true;
         self.data_dir.inventory.clear(&descriptor.name(self.group));
         let mut complete = self.complete.lock();
@@ -72,7 +77,7 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         if !self.finished {
             // If this fails, the next start removes the file.
-            let _ = fs::remove_file(&self.path);
+            let _ = self.data_dir.volume.remove(&self.name);
         }
     }
 }

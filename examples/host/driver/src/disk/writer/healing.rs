@@ -64,7 +64,7 @@ impl LogWriter {
                 IDENTITY => dir.create(name, &dir.identity_file()).map(drop),
                 ACKNOWLEDGED => dir
                     .create(name, &LastWrite::content(self.number))
-                    .and_then(|_| LastWrite::open(&dir.path(name)))
+                    .and_then(|_| LastWrite::open(&dir.volume))
                     .map(|file| self.last_write = file),
                 _ => {
                     if let Some((group, file)) = SnapshotDescriptor::named(name, 0) {

@@ -1,0 +1,103 @@
+//! A replicated journal on a bare `RawNode` and `DiskStorage`. `server.rs` has the event loop.
+//!
+//! ```console
+//! cargo run -p raft-driver --example journal -- data --bootstrap one two
+//! cargo run -p raft-driver --example journal -- data three
+//! ```
+//!
+//! Each run starts four nodes in subdirectories of `data`, appends the words and prints the journal. Three
+//! nodes bootstrap the cluster, and the fourth joins. A queue stands in for the network and the clock.
+
+#[cfg(all(test, feature = "simulation"))]
+mod glue;
+mod server;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
+
+use raft_core::{ConfChangeV2, ConfState, Config, NodeId};
+use raft_driver::disk::{DiskStorage, Identity, Options};
+
+use server::{Input, Output, Result, Server};
+
+/// Low enough to see snapshot files. A real service takes a snapshot after thousands of entries.
+const SNAPSHOT_EVERY: u64 = 4;
+const MAX_TICKS: usize = 1_000;
+
+fn main() -> Result<()> {
+    let (flags, args): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|arg| arg == "--bootstrap");
+    let (dir, words) = args.split_first().ok_or("usage: journal DIRECTORY [--bootstrap] [WORD]...")?;
+    print!("{}", Cluster::start(Path::new(dir), !flags.is_empty())?.append(words)?);
+    Ok(())
+}
+
+struct Cluster(BTreeMap<NodeId, Server>);
+
+impl Cluster {
+    fn start(dir: &Path, is_new_cluster: bool) -> Result<Cluster> {
+        if !is_new_cluster && !dir.exists() {
+            return Err(format!("{} doesn't exist: create a cluster with --bootstrap", dir.display()).into());
+        }
+        let (voters, learner) = ((1..=3).filter_map(NodeId::new), NodeId::try_from(4)?);
+        let mut cluster = Cluster(BTreeMap::new());
+        for id in voters.clone().chain([learner]) {
+            let mut options = Options::default();
+            if is_new_cluster && id != learner {
+                options.bootstrap = ConfState::of_voters(voters.clone());
+            }
+            let identity = Identity { node: id, cluster: "journal".to_owned() };
+            let disk = DiskStorage::open(dir.join(id.to_string()), &identity, options)?;
+            let config = Config::new(id, RandomState::new().hash_one(id));
+            cluster.0.insert(id, Server::start(config, disk, SNAPSHOT_EVERY)?);
+        }
+        let leader = cluster.leader()?;
+        if !cluster.0[&leader].node.membership().contains(learner) {
+            cluster.deliver(leader, Input::Change(ConfChangeV2::add_learner(learner)))?;
+        }
+        Ok(cluster)
+    }
+
+    /// Appends a line for each word, and reads the journal.
+    fn append(&mut self, words: &[String]) -> Result<String> {
+        let leader = self.leader()?;
+        for (request, word) in (1..).zip(words) {
+            self.deliver(leader, Input::Write(request, format!("{word}\n").into()))?;
+        }
+        Ok(String::from_utf8(self.deliver(leader, Input::Read(0))?)?)
+    }
+
+    /// Ticks until there is a leader, and all members have applied its log.
+    fn leader(&mut self) -> Result<NodeId> {
+        let ids: Vec<NodeId> = self.0.keys().copied().collect();
+        for id in ids.iter().cycle().take(MAX_TICKS) {
+            self.deliver(*id, Input::Tick)?;
+            let node = &self.0[id].node;
+            let is_current = |peer| self.0[&peer].node.applied_index() == node.inspect().last_index();
+            if node.leader() == Some(*id) && node.membership().members().into_iter().all(is_current) {
+                return Ok(*id);
+            }
+        }
+        Err("there is no leader: start a new cluster in a new directory, with --bootstrap".into())
+    }
+
+    /// Delivers an input and all messages that it causes. Returns the result if it is a read.
+    fn deliver(&mut self, to: NodeId, input: Input) -> Result<Vec<u8>> {
+        let (mut queue, mut result) = (VecDeque::from([(to, input)]), Ok(Vec::new()));
+        while let Some((to, input)) = queue.pop_front() {
+            let server = self.0.get_mut(&to).ok_or("a message is for an unknown node")?;
+            server.handle(input)?;
+            server.work(|output| match output {
+                Output::Message(message) => queue.push_back((message.to, Input::Message(message))),
+                Output::Written(request) => eprintln!("word {request} is committed"),
+                Output::Read(_request, journal) => result = Ok(journal),
+                Output::Failed(request) | Output::Unknown(request) => {
+                    result = Err(format!("request {request} wasn't confirmed").into());
+                }
+            })?;
+        }
+        result
+    }
+}

@@ -1,0 +1,11 @@
+//! The example `journal` of raft-driver in the test kit.
+
+#[path = "../../../examples/host/driver/examples/journal/glue.rs"]
+mod glue;
+#[path = "../../../examples/host/driver/examples/journal/server.rs"]
+mod server;
+
+/// Checks that a loop on raft-driver's storage keeps its duties, whatever the disk does.
+pub fn disk(data: &[u8]) {
+    raft_sim::program::fuzz::<glue::Simulated>(data);
+}
