@@ -1,3 +1,4 @@
+//! [The example `journal`]: crate::guide#files-in-the-repository
 //! [`ConfState`]: crate::ConfState
 //! [`Config::applied`]: crate::Config::applied
 //! [`InitialState`]: crate::InitialState

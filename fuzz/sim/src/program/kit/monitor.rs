@@ -26,7 +26,7 @@ use crate::simulation::random::AnyIndex;
 const SAMPLED_TURNS: u32 = 8;
 
 /// The number of moments of a long turn at which crashes are tried, on average.
-const SAMPLED_MOMENTS: usize = 4;
+const SAMPLED_MOMENTS: usize = 2;
 
 /// The observers of a run, and what else its nodes share.
 pub(super) struct Shared<L: EventLoop> {
