@@ -12,6 +12,7 @@ mod clients;
 mod contents;
 mod contract;
 mod duty;
+mod episodes;
 mod event_loop;
 mod file;
 mod files;
@@ -34,13 +35,13 @@ mod view;
 
 pub use clients::Summary;
 pub use duty::Duty;
+#[cfg(feature = "proptest")]
+pub use episodes::plans;
 pub use event_loop::{EventLoop, Input};
 pub use file::File;
 pub use finding::Finding;
 pub use io::Io;
 pub use plan::Plan;
-#[cfg(feature = "proptest")]
-pub use plan::plans;
 pub use recorder::Reply;
 pub use store::Store;
 
@@ -48,7 +49,7 @@ pub use store::Store;
 const SHRINK_RUNS: usize = 400;
 
 /// The number of steps in those runs after which shrinking ends early.
-const SHRINK_STEPS: usize = 6_000;
+const SHRINK_STEPS: usize = 4_000;
 
 /// Tests a loop with a fuzzer's input. Call it from a fuzz target.
 ///
@@ -85,7 +86,7 @@ impl Plan {
 }
 
 impl Finding {
-    /// Leaves out steps of the plan as long as the loop neglects the same duty. Takes at most 400 runs.
+    /// Leaves out steps of the plan as long as the loop neglects the same duty. Tries at most 400 plans.
     #[must_use]
     pub fn shrink<L: EventLoop>(mut self) -> Finding {
         let (mut size, mut at, mut has_shrunk) = (self.plan.steps.len(), 0, false);

@@ -1,9 +1,10 @@
 //! One file: what the page cache shows, what is synced, and the states in between that a crash may leave.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fastrand::Rng;
 
 use super::pages::{Pages, Trie};
@@ -32,6 +33,9 @@ impl Loss {
     }
 }
 
+/// The keys and values of a store.
+pub(super) type Pairs = Arc<BTreeMap<Bytes, Bytes>>;
+
 /// An unsynced change.
 #[derive(Clone, Debug, Default)]
 struct Change {
@@ -57,6 +61,8 @@ pub(super) struct Contents {
     pub(super) is_partial: bool,
     /// Whether this is the log of a store, whose writes are atomic and survive in order.
     pub(super) is_store: bool,
+    /// A durable length of a store's log, and the pairs that the log has up to there.
+    pub(super) checkpoint: (usize, Pairs),
     pub(super) is_renamed: bool,
     /// The number of earlier files of its name that were replaced by renaming.
     predecessors: usize,

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use raft_core::Index;
-
 macro_rules! duties {
     ($($variant:ident $name:literal $rule:literal)*) => {
         /// A duty of an event loop. It displays as its name in the checklist, `raft_core::guide::duties`.
@@ -68,7 +66,8 @@ duties! {
     PersistBeforeSend "persist-before-send"
         "Send `persisted_messages` only when their `Ready` is durable."
     StopOnWriteError "stop-on-write-error"
-        "Stop the node if a write or a sync fails. Don't repeat the sync, but finish a short write."
+        "Stop the thread and the node if a write or a sync fails. Don't repeat the sync, but finish a \
+         short write."
     Drive "drive"
         "Call `tick` and `step`, take each `Ready`, and send its `messages` and `persisted_messages`."
     Advance "advance"
@@ -76,13 +75,14 @@ duties! {
     StopOnFatalError "stop-on-fatal-error"
         "Stop the node if an error of `step` is fatal, and continue after any other."
     RestoreSnapshot "restore-snapshot"
-        "Restore the whole state from a received `snapshot`, before you apply any later entry."
+        "Restore the whole state from a received `snapshot`, after any queued entry and before any later one."
     ApplyCommitted "apply-committed"
         "Apply each of the `committed_entries` once, in order, and no other entry."
     ApplyConfChange "apply-conf-change"
         "Pass each committed membership change to `apply_conf_change`."
     ProvideSnapshot "provide-snapshot"
-        "Take a snapshot for the `Storage` to return when `snapshot_needed` is set."
+        "Take a snapshot for the `Storage` to return when `snapshot_needed` is set, with exactly the state \
+         at its index."
     CompactSafely "compact-safely"
         "Remove only entries that a durable snapshot or state covers, and keep the hard state and the later \
          entries throughout."
@@ -104,11 +104,12 @@ duties! {
     StorageContract "storage-contract"
         "Let each method of the `Storage` return what was written, as the trait describes."
     KeepWriteOrder "keep-write-order"
-        "Write all queued `Ready`s in their order. A batch has the last `hard_state` among them."
+        "Write all queued `Ready`s in their order. A batch must leave what its writes would, one by one."
     AcknowledgeDurable "acknowledge-durable"
         "Call `on_persisted` only when that `Ready` and all before it are durable."
     ApplyAfterWrite "apply-after-write"
-        "Store a state only when its entries are durable in the log. In the background, set `async_writes`."
+        "Store a state only when its entries or its snapshot are durable in the log. In the background, \
+         set `async_writes`."
     ApplyAtomically "apply-atomically"
         "Store a state, its applied index and its members in one atomic write, and start from that index."
     ApplyDeterministically "apply-deterministically"
@@ -133,8 +134,8 @@ pub(super) enum Cause {
     Loop,
     /// The core refuses a log that ends before its commit index, or a lost hard state.
     LostData,
-    /// The state has this index, but the log lacks its entry.
-    StateAhead(Index),
+    /// The log lacks the last entry of the state.
+    StateAhead,
     /// The core refuses a state that is older than the start of the log.
     StateBehind,
     /// Any other error of the core.
@@ -146,6 +147,11 @@ pub(super) type Verdict<T = ()> = Result<T, Neglect>;
 impl Neglect {
     pub(super) fn new(duty: impl Into<Option<Duty>>, what: String) -> Neglect {
         Neglect { duty: duty.into(), what, cause: Cause::Check }
+    }
+
+    /// Returns whether the evidence is of missing entries or a missing hard state.
+    pub(super) fn is_unstored(&self) -> bool {
+        matches!(self.duty, Some(Duty::StoreEntries | Duty::StoreHardState))
     }
 
     /// Adds a sentence after the evidence.

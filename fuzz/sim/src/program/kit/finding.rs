@@ -87,7 +87,7 @@ impl Finding {
         self.neglect.duty
     }
 
-    /// Returns the plan, up to the step that failed.
+    /// Returns the plan, up to the step that failed. It may lack faults that the failure doesn't need.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }

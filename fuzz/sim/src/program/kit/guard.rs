@@ -67,7 +67,7 @@ fn recognise(error: &(dyn Error + 'static)) -> Option<(Option<Duty>, Cause)> {
             StartError::TermBelowLog { .. } => (Some(Duty::StoreHardState), Cause::LostData),
             StartError::CommitOutsideLog { .. } => (None, Cause::LostData),
             StartError::AppliedOutsideLog { applied, last, .. } if applied > last => {
-                (None, Cause::StateAhead(*applied))
+                (None, Cause::StateAhead)
             }
             StartError::AppliedOutsideLog { applied, .. } => {
                 (applied.is_zero().then_some(Duty::RestoreAtStart), Cause::StateBehind)

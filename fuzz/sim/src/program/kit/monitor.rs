@@ -65,7 +65,8 @@ pub(super) struct Monitor {
     pub(super) view: View,
     /// The node after the last turn, unless it was idle then.
     busy: Option<View>,
-    snapshot: Option<Index>,
+    has_received_snapshot: bool,
+    has_truncated: bool,
     stored: RefCell<Option<(u64, View)>>,
     /// The files that the previous process left unsynced, and that still are.
     inherited: Vec<String>,
@@ -76,7 +77,17 @@ pub(super) struct Monitor {
 impl Monitor {
     pub(super) fn new(identity: Identity, view: View, files: &Files, rng: Rng) -> Monitor {
         let (stored, inherited) = (RefCell::default(), files.unsynced());
-        Monitor { identity, view, busy: None, snapshot: None, stored, inherited, is_starting: true, rng }
+        Monitor {
+            identity,
+            view,
+            busy: None,
+            has_received_snapshot: false,
+            has_truncated: false,
+            stored,
+            inherited,
+            is_starting: true,
+            rng,
+        }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -114,10 +125,8 @@ impl Monitor {
         }
         let is_stranger =
             |it: &Input| matches!(it, Input::Message(it) if !node.membership().members().contains(&it.from));
-        let lacks_data = matches!(neglect.duty, Some(Duty::StoreEntries | Duty::StoreHardState));
-        let duty = if lacks_data && L::THREADS > 0 && record.writes().is_empty() && self.is_idle() {
-            Duty::AcknowledgeDurable
-        } else if lacks_data
+        let lacks_data = neglect.is_unstored();
+        let duty = if lacks_data
             && record.inputs.iter().filter_map(snapshot_index).any(|it| it > self.view.applied)
         {
             Duty::StoreSnapshot
@@ -152,7 +161,7 @@ impl Monitor {
             (learn_commit(node, &mut shared.history), self.busy.as_ref().unwrap_or(&self.view));
         let is_new = |index: &Index| previous.applied < *index && *index <= after.hard_state.commit;
         if let Some(index) = record.inputs.iter().filter_map(snapshot_index).find(is_new) {
-            self.snapshot = Some(index);
+            self.has_received_snapshot = true;
             shared.clients.summary.snapshots += 1;
             shared.journal.note(format!("node {id} receives a snapshot at index {index}"));
         } else if after.compacted > previous.compacted {
@@ -164,6 +173,7 @@ impl Monitor {
                 .into_iter()
                 .all(|at| files_after(&record.effects[..at], &record.files_before).unsynced().contains(name))
         });
+        self.has_truncated |= !after.holds(previous.last);
         let turn = Turn {
             identity: self.identity,
             history: &shared.history,
@@ -174,7 +184,8 @@ impl Monitor {
             effects: &record.effects,
             stored: &self.stored,
             is_idle: record.is_idle,
-            snapshot: self.snapshot,
+            has_received_snapshot: self.has_received_snapshot,
+            has_truncated: self.has_truncated,
             has_queued: self.busy.is_some(),
             is_in_database: &|| is_in_database(node),
             has_inherited_changes: !self.inherited.is_empty(),
@@ -208,7 +219,8 @@ impl Monitor {
             }
         }
         if record.is_idle {
-            (self.view, self.busy, self.snapshot) = (after, None, None);
+            (self.view, self.busy, self.has_received_snapshot, self.has_truncated) =
+                (after, None, false, false);
         } else {
             self.busy = Some(after);
         }
@@ -267,7 +279,8 @@ fn check_memory<L: EventLoop>(program: &L, turn: &Turn<'_, L>, is_thorough: bool
     let (node, history) = (program.node(), turn.history);
     let status = node.inspect().basic_status();
     let (applied, commit, last) = (status.applied, status.commit, status.last);
-    contract::check_end(node)?;
+    contract::check_end(node)
+        .map_err(|it| if turn.has_queued { it.blame(Duty::KeepWriteOrder) } else { it })?;
     let stored = node.storage().last_index().unwrap_or(last);
     require!(
         stored == last,
@@ -292,15 +305,21 @@ fn check_memory<L: EventLoop>(program: &L, turn: &Turn<'_, L>, is_thorough: bool
     require!(
         status.writes_in_flight == 0,
         Duty::Advance,
-        "hasn't acknowledged a `Ready` that it has taken. If it writes in the background, implement \
-             `EventLoop::background`"
+        "hasn't acknowledged a `Ready` that it has taken{}",
+        if L::THREADS == 0 { ". If it writes in the background, set `EventLoop::THREADS`" } else { "" }
     );
     require!(
         turn.after.compacted <= applied,
         Duty::CompactSafely,
         "has removed entries after its applied index {applied}"
     );
-    let duty = if turn.snapshot.is_some() { Duty::RestoreSnapshot } else { Duty::ApplyCommitted };
+    let duty = if !turn.has_received_snapshot {
+        Duty::ApplyCommitted
+    } else if history.since(applied.next()).iter().any(|later| later.state == program.state()) {
+        Duty::ProvideSnapshot
+    } else {
+        Duty::RestoreSnapshot
+    };
     history.check_state(program, duty)
 }
 

@@ -42,7 +42,7 @@ pub(super) enum Fault {
     Kill,
     /// The disk misbehaves soon.
     Disk(DiskFault),
-    /// A background thread stops for a while.
+    /// A background thread stops.
     Stall,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Process<L: EventLoop> {
     rng: Rng,
     inputs: Vec<Input>,
     pub(super) monitor: Monitor,
-    scheduler: Scheduler,
+    pub(super) scheduler: Scheduler,
     /// The way in which the process will end.
     fault: Option<Fault>,
     /// The number of inputs that queue up before a turn, as in a busy process.
@@ -83,7 +83,7 @@ impl<L: EventLoop> Process<L> {
         let mut rng = Rng::with_seed(seed);
         Ok(Process {
             monitor: Monitor::new(*identity, identity.examine(&program, history)?, files, rng.fork()),
-            scheduler: Scheduler::new(rng.fork()),
+            scheduler: Scheduler::new(L::THREADS, rng.fork()),
             program,
             io,
             machine: Rc::clone(machine),
@@ -110,7 +110,7 @@ impl<L: EventLoop> Process<L> {
             Fault::Disk(fault) => {
                 self.io.recorder().fault = Some((fault, self.rng.u32(0..8).saturating_sub(3)))
             }
-            Fault::Stall => self.scheduler.stall::<L>(),
+            Fault::Stall => self.scheduler.stall(),
             Fault::Crash | Fault::Tear | Fault::Kill => self.fault = Some(fault),
         }
     }
@@ -158,6 +158,9 @@ impl<L: EventLoop> Process<L> {
         }
         let verdict = caught(|| match result {
             Ok(_) => self.check(&mut record, shared),
+            Err(neglect) if neglect.is_unstored() && self.has_queued_write() => {
+                Err(neglect.blame(Duty::AcknowledgeDurable))
+            }
             Err(neglect) => Err(self.monitor.explain(&self.program, &record, &mut shared.history, neglect)),
         });
         let Record { inputs, mut effects, end, .. } = record;
@@ -204,7 +207,8 @@ impl<L: EventLoop> Process<L> {
 
     /// Checks a turn. If that fails on a busy node, lets its threads finish, which may show a deeper cause.
     fn check(&mut self, record: &mut Record, shared: &mut Shared<L>) -> Verdict {
-        let verdict = self.monitor.check(&self.program, record, shared);
+        let verdict =
+            self.monitor.check(&self.program, record, shared).and_then(|()| check_output(record, shared));
         if verdict.is_err() && !record.is_idle && !record.has_stopped {
             self.heal();
             if guarded(|| drain(&mut self.program)).is_ok() {
@@ -215,16 +219,25 @@ impl<L: EventLoop> Process<L> {
                 record.effects.truncate(count);
             }
         }
-        verdict?;
-        check_output(record, shared)
+        verdict
+    }
+
+    /// Lets the threads of a failed loop run on, and returns whether they sync anything.
+    fn has_queued_write(&mut self) -> bool {
+        let syncs = self.io.recorder().files.syncs;
+        let mut steps = (0..L::THREADS).cycle().take(10 * L::THREADS);
+        let _ = guarded(|| steps.try_for_each(|thread| self.program.background(thread).map(drop)));
+        self.io.recorder().files.syncs > syncs
     }
 
     /// Names the duty if the loop has ignored a fault of the disk.
     fn blame_disk(&self, neglect: Neglect, has_stopped: bool) -> Neglect {
         let recorder = self.io.recorder();
+        let has_promised =
+            matches!(neglect.duty, Some(Duty::PersistBeforeSend | Duty::Sync | Duty::SyncAtStart));
         if !recorder.unwritten.is_empty() {
             neglect.blame(Duty::StopOnWriteError).when("doesn't finish a short write, and")
-        } else if recorder.has_failed && (!has_stopped || neglect.duty != Some(Duty::DropTornWrite)) {
+        } else if recorder.has_failed && (!has_stopped || recorder.has_continued || has_promised) {
             neglect.blame(Duty::StopOnWriteError).when("continues after an error of the disk, and")
         } else {
             neglect

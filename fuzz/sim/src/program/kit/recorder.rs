@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::Message;
 
-use super::contents::tear;
+use super::contents::{Pairs, tear};
 use super::files::{Files, Inode};
 
 /// The reply to a client's request.
@@ -73,11 +73,13 @@ pub(super) struct Recorder {
     /// The fault, and the number of operations of its kind that succeed first.
     pub(super) fault: Option<(DiskFault, u32)>,
     pub(super) has_failed: bool,
+    /// Whether the disk was changed after a failure.
+    pub(super) has_continued: bool,
     /// The rest of each short write that the loop hasn't continued.
     pub(super) unwritten: Vec<Vec<u8>>,
     pub(super) open: Vec<(Inode, Weak<str>)>,
-    /// The pairs of each open store, and the length of its log when that was last rewritten.
-    pub(super) stores: BTreeMap<Inode, (BTreeMap<Vec<u8>, Bytes>, usize)>,
+    /// The pairs of each open store.
+    pub(super) stores: BTreeMap<Inode, Pairs>,
     rng: Rng,
 }
 
@@ -94,6 +96,7 @@ impl SharedRecorder {
             transfers: Vec::new(),
             fault: None,
             has_failed: false,
+            has_continued: false,
             unwritten: Vec::new(),
             open: Vec::new(),
             stores: BTreeMap::new(),
@@ -108,6 +111,7 @@ impl SharedRecorder {
 
 impl Recorder {
     pub(super) fn record(&mut self, operation: &'static str, name: &str) {
+        self.has_continued = self.has_failed;
         if !self.is_copy {
             self.effects.push(Effect::Disk(operation, name.into(), self.files.clone()));
         }
@@ -135,8 +139,8 @@ impl Recorder {
     }
 
     fn fail<T>(&mut self, operation: &'static str, name: &str) -> io::Result<T> {
-        self.has_failed = true;
         self.record(operation, name);
+        self.has_failed = true;
         Err(match self.fault.take_if(|(fault, _)| *fault != DiskFault::Full) {
             Some(_) => io::Error::other("the simulated disk has failed"),
             None => io::Error::new(ErrorKind::StorageFull, "the simulated disk is full"),

@@ -69,7 +69,8 @@ impl Identity {
         rng: &mut Rng,
     ) -> Verdict {
         let io = self.io(rng.u64(..), files.clone());
-        let fault = [DiskFault::Sync, DiskFault::DirectorySync, DiskFault::Write][rng.u32(0..3) as usize];
+        let fault = [DiskFault::Sync, DiskFault::DirectorySync, DiskFault::Write, DiskFault::Full]
+            [rng.u32(0..4) as usize];
         io.recorder().fault = Some((fault, rng.u32(0..6).saturating_sub(2)));
         let Ok(mut program) = copy::<L>(io.clone()) else { return Ok(()) };
         if !io.recorder().has_failed || guarded(|| drain(&mut program)).is_err() {
@@ -99,7 +100,7 @@ impl Identity {
         history.check_committed(view.position(view.hard_state.commit).unwrap_or_default()).map_err(|it| {
             let is_ahead = node.storage().initial_state().is_ok_and(|it| it.hard_state.commit < view.applied)
                 && view.applied > view.compacted;
-            if is_ahead { Neglect { cause: Cause::StateAhead(view.applied), ..it } } else { it }
+            if is_ahead { Neglect { cause: Cause::StateAhead, ..it } } else { it }
         })?;
         history.check_state(program, Duty::RestoreAtStart)?;
         let members = Members::of(node.membership());

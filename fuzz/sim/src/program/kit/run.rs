@@ -48,12 +48,14 @@ struct Run<L: EventLoop> {
     is_calm: bool,
 }
 
-/// Runs a plan. If late threads or a high start may only seem to be the cause of a failure, tries it without.
+/// Runs a plan. After a failure, also tries it without the faults that can disguise a plainer mistake.
 pub(super) fn run<L: EventLoop>(plan: &Plan) -> Result<Summary, Box<Finding>> {
+    use Action::{FailDirectorySync, FailSync, FailWrite, Fill, Kill, Shorten, Stall, Tear};
+
     attempt::<L>(plan).map_err(|finding| {
         let mut simpler = plan.clone();
         simpler.steps.retain(|step| match step {
-            Step::Lag | Step::On(Action::Stall, _) => finding.duty() != Some(Duty::KeepWriteOrder),
+Step::Lag | Step::On(Stall | Tear | Kill | FailSync | FailDirectorySync | FailWrite | Fill | Shorten, _) => false,
             Step::Begin(_) => !finding.statuses.is_empty(),
             _ => true,
         });
@@ -168,6 +170,7 @@ impl<L: EventLoop> Run<L> {
             Step::Settle => {
                 self.shared.borrow_mut().threads_lag = false;
                 let last = self.leader().and_then(|at| self.running(at)).map(|it| it.monitor.view.last);
+                self.perform(Step::Resume)?;
                 self.perform(Step::Heal)?;
                 self.settle()?;
                 if let Some(last) = last.filter(|_| self.is_calm) {
@@ -177,6 +180,11 @@ impl<L: EventLoop> Run<L> {
                         Duty::Drive,
                         "The entry {last} never reaches a quorum, although nothing has failed"
                     );
+                }
+            }
+            Step::Resume => {
+                for at in 0..self.cluster.size() {
+                    self.cluster.call(at, |process| process.scheduler.resume())?;
                 }
             }
             Step::Lag => self.shared.borrow_mut().threads_lag = true,
@@ -265,7 +273,7 @@ impl<L: EventLoop> Run<L> {
         let writes =
             (0..count).filter_map(|_| self.shared.borrow_mut().clients.write::<L>(id(at)).transpose());
         let writes: Vec<Input> = writes.collect::<Verdict<_>>()?;
-        self.note(format!("node {} gets {} writes", id(at), writes.len()));
+        self.note(format!("node {} gets writes, {} at once", id(at), writes.len()));
         self.cluster.call(at, |process| writes.into_iter().for_each(|write| process.push(write)))?;
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! A key-value store in one file, to which each batch appends its pairs.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::contents::Pairs;
 use super::files::Inode;
 use super::recorder::{DiskFault, SharedRecorder};
 
@@ -30,29 +30,32 @@ impl Store {
         let mut recorder = shared.lock();
         let inode = recorder.find(name).unwrap_or_else(|_| recorder.files.create(name, true));
         if !recorder.stores.contains_key(&inode) {
-            let (file, mut pairs) = (recorder.files.file(inode), BTreeMap::new());
-            if !file.is_store || replay(file.cache.read(0..file.cache.len()).into(), &mut pairs).is_none() {
+            let file = recorder.files.file(inode);
+            let (start, mut pairs) = file.checkpoint.clone();
+            if !file.is_store || replay(file.cache.read(start..file.cache.len()).into(), &mut pairs).is_none()
+            {
                 return Err(io::Error::other(format!("the file {name:?} isn't a store: use another name")));
             }
             recorder.sync(inode)?;
-            recorder.stores.insert(inode, (pairs, 0));
+            recorder.stores.insert(inode, pairs);
         }
         Ok(Store { recorder: shared.clone(), name: name.into(), inode })
     }
 
     /// Returns the value of a key.
     pub fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.recorder.lock().stores[&self.inode].0.get(key).map(|value| value.to_vec())
+        self.recorder.lock().stores[&self.inode].get(key).map(|value| value.to_vec())
     }
 
     /// Returns the keys in a range with their values, in the order of their bytes.
     pub fn range(&self, keys: impl RangeBounds<Vec<u8>>) -> Vec<(Vec<u8>, Vec<u8>)> {
         let recorder = self.recorder.lock();
-        let pairs =
-            recorder.stores[&self.inode].0.range::<Vec<u8>, _>((keys.start_bound(), Bound::Unbounded));
+        let (start, end) = (keys.start_bound().map(Vec::as_slice), keys.end_bound().map(Vec::as_slice));
+        let pairs = recorder.stores[&self.inode].range::<[u8], _>((start, Bound::Unbounded));
+        let is_within = |key: &[u8]| RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), key);
         pairs
-            .take_while(|(key, _)| keys.contains(*key))
-            .map(|(key, value)| (key.clone(), value.to_vec()))
+            .take_while(|(key, _)| is_within(key))
+            .map(|(key, value)| (key.to_vec(), value.to_vec()))
             .collect()
     }
 
@@ -72,14 +75,10 @@ impl Store {
         if !log.is_empty() {
             recorder.admit(&[DiskFault::Write, DiskFault::Full], &self.name)?;
             let file = recorder.files.file(self.inode);
-            let (pairs, rewritten) = recorder.stores.entry(self.inode).or_default();
-            if file.is_durable() && file.cache.len() > 2 * *rewritten {
-                let mut all = Vec::new();
-                pairs.iter().for_each(|(key, value)| encode(key, Some(value), &mut all));
-                file.set_len(0);
-                file.write(0, &all);
-                file.sync();
-                *rewritten = all.len();
+            let pairs = recorder.stores.entry(self.inode).or_default();
+            // A checkpoint costs a copy of the pairs, which the bytes since the last one pay for.
+            if file.is_durable() && file.cache.len() > file.checkpoint.0 + 4 * pairs.len() {
+                file.checkpoint = (file.cache.len(), Arc::clone(pairs));
             }
             file.write(file.cache.len(), &log);
             replay(log.into(), pairs);
@@ -97,15 +96,15 @@ fn encode(key: &[u8], value: Option<&[u8]>, log: &mut Vec<u8>) {
 }
 
 /// Applies a log to the pairs. Returns `None` if it is invalid.
-fn replay(mut log: Bytes, pairs: &mut BTreeMap<Vec<u8>, Bytes>) -> Option<()> {
+fn replay(mut log: Bytes, pairs: &mut Pairs) -> Option<()> {
     let part = |log: &mut Bytes| match log.try_get_u32().ok()? {
         DELETED => Some(None),
         length => (length as usize <= log.len()).then(|| Some(log.split_to(length as usize))),
     };
     while !log.is_empty() {
         match (part(&mut log)??, part(&mut log)?) {
-            (key, Some(value)) => pairs.insert(key.to_vec(), value),
-            (key, None) => pairs.remove(&key[..]),
+            (key, Some(value)) => Arc::make_mut(pairs).insert(key, value),
+            (key, None) => Arc::make_mut(pairs).remove(&key[..]),
         };
     }
     Some(())

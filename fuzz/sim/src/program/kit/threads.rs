@@ -10,22 +10,36 @@ use crate::simulation::random::AnyIndex;
 /// The number of calls of `work` in which a loop must have become idle.
 const MAX_WORK: usize = 10_000;
 
-/// The most turns for which a thread stalls.
-const MAX_STALL: u32 = 60;
+/// The number of turns after a stall in which the threads take only a few steps each.
+const SLOW_TURNS: u32 = 12;
+
+/// The delay of a stalled thread.
+const STALLED: u32 = u32::MAX;
 
 pub(super) struct Scheduler {
     rng: Rng,
-    /// A thread, and the number of turns until it runs again.
-    stalled: Option<(usize, u32)>,
+    /// The number of turns until each thread runs again.
+    delays: Vec<u32>,
+    slow_turns: u32,
 }
 
 impl Scheduler {
-    pub(super) fn new(rng: Rng) -> Scheduler {
-        Scheduler { rng, stalled: None }
+    pub(super) fn new(threads: usize, rng: Rng) -> Scheduler {
+        Scheduler { rng, delays: vec![0; threads], slow_turns: 0 }
     }
 
-    pub(super) fn stall<L: EventLoop>(&mut self) {
-        self.stalled = Some((self.rng.index(0..L::THREADS), self.rng.u32(1..=MAX_STALL)));
+    /// Stops one or two threads.
+    pub(super) fn stall(&mut self) {
+        let (first, second) = (self.rng.index(0..self.delays.len()), self.rng.index(0..self.delays.len()));
+        (self.delays[first], self.delays[second]) = (STALLED, STALLED);
+    }
+
+    /// Lets stalled threads work off their queues, beginning in any order.
+    pub(super) fn resume(&mut self) {
+        if self.delays.contains(&STALLED) {
+            self.delays.fill_with(|| self.rng.u32(0..SLOW_TURNS / 2));
+            self.slow_turns = SLOW_TURNS;
+        }
     }
 
     /// Runs a turn. Returns whether the loop is known to be idle.
@@ -36,8 +50,11 @@ impl Scheduler {
         lags: bool,
     ) -> Result<bool, Box<dyn Error>> {
         inputs.iter().try_for_each(|input| program.handle(input.clone()))?;
-        self.stalled = self.stalled.and_then(|(thread, turns)| Some((thread, turns.checked_sub(1)?)));
-        if self.stalled.is_none() && (L::THREADS == 0 || !lags || self.rng.u32(0..3) == 0) {
+        for turns in self.delays.iter_mut().chain([&mut self.slow_turns]).filter(|it| **it != STALLED) {
+            *turns = turns.saturating_sub(1);
+        }
+        let is_slow = self.slow_turns > 0 || self.delays.contains(&STALLED);
+        if !is_slow && (L::THREADS == 0 || !lags || self.rng.u32(0..3) == 0) {
             return drain(program).map(|()| true);
         }
         program.work()?;
@@ -46,8 +63,10 @@ impl Scheduler {
             let thread = self.rng.index(0..=L::THREADS);
             if thread == L::THREADS {
                 program.work()?;
-            } else if self.stalled.is_none_or(|(stalled, _)| stalled != thread) {
-                program.background(thread)?;
+            } else if self.delays[thread] == 0 {
+                for _ in 0..self.rng.u32(0..5).max(1) {
+                    program.background(thread)?;
+                }
             }
         }
         Ok(false)

@@ -31,8 +31,8 @@ pub(super) struct Turn<'a, L: EventLoop> {
     /// The last restart from synced files, and their number of syncs.
     pub(super) stored: &'a RefCell<Option<(u64, View)>>,
     pub(super) is_idle: bool,
-    /// The index of the last snapshot that the node has received since it was idle.
-    pub(super) snapshot: Option<Index>,
+    pub(super) has_received_snapshot: bool,
+    pub(super) has_truncated: bool,
     /// Whether writes have waited for the background since the node was last idle.
     pub(super) has_queued: bool,
     /// Returns whether the `Storage` is the loop's own, and has the node's hard state.
@@ -53,11 +53,12 @@ impl<L: EventLoop> Turn<'_, L> {
         let Turn { before, after, .. } = self;
         HardState { commit: after.hard_state.commit, ..before.hard_state } != after.hard_state
             || before.compacted != after.compacted
-            || !after.holds(before.last)
+            || self.has_truncated
+            || self.history.at(after.hard_state.commit).change > before.applied
     }
 
     fn has_compacted(&self) -> bool {
-        self.after.compacted > self.before.compacted && self.snapshot.is_none()
+        self.after.compacted > self.before.compacted && !self.has_received_snapshot
     }
 
     fn files(&self, moment: usize) -> &Files {
@@ -79,9 +80,9 @@ impl<L: EventLoop> Turn<'_, L> {
 
     /// Returns the duty to blame for a log that differs from the node's.
     pub(super) fn log_duty(&self) -> Duty {
-        if self.snapshot.is_some() {
+        if self.has_received_snapshot {
             Duty::StoreSnapshot
-        } else if !self.after.holds(self.before.last) {
+        } else if self.has_truncated {
             Duty::TruncateConflicts
         } else if self.has_compacted() || self.after.last == self.before.last {
             Duty::CompactSafely
@@ -94,7 +95,9 @@ impl<L: EventLoop> Turn<'_, L> {
     fn unwritten(&self, moment: usize, neglect: Neglect) -> Neglect {
         let files = self.files(moment);
         let duty = match neglect.duty {
-            Some(Duty::RestoreAtStart) if neglect.cause == Cause::StateBehind && self.snapshot.is_some() => {
+            Some(Duty::RestoreAtStart)
+                if neglect.cause == Cause::StateBehind && self.has_received_snapshot =>
+            {
                 Duty::StoreSnapshot
             }
             Some(duty @ (Duty::RestoreAtStart | Duty::BootstrapOnce | Duty::StorageContract)) => duty,
@@ -124,18 +127,17 @@ impl<L: EventLoop> Turn<'_, L> {
             return neglect.blame(Duty::SyncAtStart).note(advice);
         }
         let is_replacing = files.has_unsynced_names() || files.has_renamed_unsynced_file();
+        let is_mixed = match neglect.duty {
+            Some(Duty::RestoreAtStart) => !files.has_renamed_unsynced_file(),
+            Some(Duty::StoreMembers) => !is_replacing && !self.before.applied.is_zero(),
+            _ => false,
+        };
         let duty = match neglect.cause {
             _ if self.has_inherited_changes => Duty::SyncAtStart,
-            Cause::StateBehind if self.has_compacted() && !is_replacing => Duty::CompactSafely,
-            Cause::StateAhead(index) if !is_replacing && self.snapshot == Some(index) => Duty::WriteInOrder,
-            Cause::StateAhead(_) if !is_replacing => Duty::ApplyAfterWrite,
-            Cause::Check
-                if neglect.duty == Some(Duty::RestoreAtStart)
-                    && self.snapshot.is_none()
-                    && !files.has_renamed_unsynced_file() =>
-            {
-                Duty::ApplyAtomically
-            }
+            Cause::StateBehind if !self.has_received_snapshot && !is_replacing => Duty::CompactSafely,
+
+            Cause::StateAhead if !is_replacing => Duty::ApplyAfterWrite,
+            Cause::Check | Cause::Core if is_mixed && !self.has_received_snapshot => Duty::ApplyAtomically,
             _ => Duty::Sync,
         };
         neglect.blame(duty)
@@ -224,6 +226,11 @@ impl<L: EventLoop> Turn<'_, L> {
         if self.is_idle {
             self.check_written()?;
         }
+        // A crash can expose the files of an earlier moment, for which a missing sync isn't to blame.
+        if !matches!(loss, Loss::Nothing) {
+            let mut earlier = (1..moment).filter(|at| matches!(self.effects[at - 1], Effect::Disk(..)));
+            earlier.try_for_each(|at| self.check_crash(at, Loss::Nothing))?;
+        }
         let mut milder = [Loss::Nothing, Loss::All]
             .into_iter()
             .chain((0..8).map(Loss::Some))
@@ -272,17 +279,19 @@ impl<L: EventLoop> Turn<'_, L> {
             {
                 Duty::DropTornWrite
             }
-            (Cause::StateAhead(index), _) if self.snapshot != Some(index) => Duty::ApplyAfterWrite,
-            _ if self.snapshot.is_some() => Duty::WriteInOrder,
+            (Cause::StateAhead, _) if L::THREADS > 0 || !self.has_received_snapshot => Duty::ApplyAfterWrite,
+            _ if self.has_received_snapshot => Duty::WriteInOrder,
             (Cause::StateBehind, _) => Duty::CompactSafely,
             (_, Some(Duty::StoreMembers)) if L::VOUCHES && self.before.applied.is_zero() => {
                 Duty::StoreMembers
             }
             (_, Some(Duty::RestoreAtStart)) => Duty::ApplyAtomically,
+            (_, Some(Duty::StoreMembers)) if self.has_queued => Duty::ApplyAtomically,
             _ if self.has_compacted() && (0..moment).any(was_complete) => Duty::CompactSafely,
             (_, Some(Duty::StoreMembers)) if self.after.applied > self.before.applied => {
                 Duty::ApplyAtomically
             }
+            _ if self.has_queued => Duty::KeepWriteOrder,
             _ => Duty::WriteInOrder,
         };
         neglect.blame(duty)
