@@ -1,9 +1,9 @@
 //! Event loops with planted mistakes. Each loop has a list, such as `counter.txt`.
 //!
-//! A mistake there has three lines: `DUTY/NAME`, an expression that occurs once in the loop, and the expression
-//! that replaces it. If one expression contains another, the longer one comes first. A change with `harmless` in
-//! place of a duty must raise no alarm, and `harmless/LOOP` changes nothing. A mistake that neglects two
-//! duties has both, with `+` between them.
+//! A mistake there has three lines: `DUTY/NAME`, an expression that occurs once in the loop, and the
+//! expression that replaces it. If one expression contains another, the longer one comes first. A change with
+//! `harmless` in place of a duty must raise no alarm, and `harmless/LOOP` changes nothing. A mistake that
+//! neglects two duties has both, with `+` between them.
 //!
 //! Each function panics if it gets another name.
 

@@ -1,5 +1,5 @@
-//! A loop in the shape of large databases. One thread writes the log into a store. Another one applies entries
-//! into a second store, which it never syncs, and takes snapshots. Those travel as files.
+//! A loop in the shape of large databases. One thread writes the log into a store. Another one applies
+//! entries into a second store, which it never syncs, and takes snapshots. Those travel as files.
 
 use std::collections::VecDeque;
 use std::error::Error;

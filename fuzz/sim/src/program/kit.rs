@@ -1,12 +1,12 @@
 //! Runs an event loop on lent files and a lent network, and checks its duties.
 //!
 //! A *turn* is some inputs, the call of [`EventLoop::work`] after them, and the steps that `threads` lets the
-//! background take. Nothing interrupts it: `recorder` only notes its effects. Afterwards, `monitor` checks the
-//! running node, and `turn` starts copies of the loop from what a crash leaves at each moment. A real crash
-//! makes the later effects void (`process`).
+//! background take. Nothing interrupts it: `recorder` only notes its effects. Afterwards, `monitor` checks
+//! the running node, and `turn` starts copies of the loop from what a crash leaves at each moment. A real
+//! crash makes the later effects void (`process`).
 //!
-//! A node is *idle* when its threads have no work, as a blocking loop is after each turn. Then everything must
-//! be durable and applied. Until then, only what the loop has acknowledged or sent must be.
+//! A node is *idle* when its threads have no work, as a blocking loop is after each turn. Then everything
+//! must be durable and applied. Until then, only what the loop has acknowledged or sent must be.
 
 mod clients;
 mod contents;

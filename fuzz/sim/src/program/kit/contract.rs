@@ -1,4 +1,5 @@
-//! Checks that the answers of a `Storage` agree with each other. It gets only questions that the core may ask.
+//! Checks that the answers of a `Storage` agree with each other. It gets only questions that the core may
+//! ask.
 
 use std::ops::Range;
 

@@ -32,8 +32,8 @@ pub trait EventLoop: Sized {
     const SNAPSHOTS: bool = true;
     /// Whether the state machine recognises repeated commands. If false, clients repeat none.
     const SESSIONS: bool = true;
-    /// Whether the loop vouches for its storage at each start, as plain Raft and raft-rs do. If true, no disk is
-    /// wiped, the commit index needn't be stored, and the loop may ignore all errors of `step`.
+    /// Whether the loop vouches for its storage at each start, as plain Raft and raft-rs do. If true, no disk
+    /// is wiped, the commit index needn't be stored, and the loop may ignore all errors of `step`.
     const VOUCHES: bool = false;
     /// The number of threads that run in the [background](EventLoop::background).
     const THREADS: usize = 0;
@@ -61,8 +61,8 @@ pub trait EventLoop: Sized {
     fn work(&mut self) -> Result<(), Box<dyn Error>>;
 
     /// Runs one step of the background thread with this number, from 0, and returns false if the thread has
-    /// nothing to do. Let a writer take a batch in one step and write it in the next, so that later writes queue
-    /// up in between.
+    /// nothing to do. Let a writer take a batch in one step and write it in the next, so that later writes
+    /// queue up in between.
     ///
     /// The kit delays these calls while other inputs arrive. When all threads return false after a call of
     /// [`work`](EventLoop::work), each `Ready` must be durable, applied and acknowledged.
@@ -90,14 +90,14 @@ pub trait EventLoop: Sized {
     /// Returns the [value](super::Reply::Value) with which the loop replies to a read in this state.
     fn query(state: &Self::State) -> String;
 
-    /// Returns the result that a client gets for a command that leads from one state to the other. If you reply
-    /// to writes with a [value](super::Reply::Value), the kit compares the two. By default it doesn't.
+    /// Returns the result that a client gets for a command that leads from one state to the other. If you
+    /// reply to writes with a [value](super::Reply::Value), the kit compares the two. By default it doesn't.
     fn result(_before: &Self::State, _after: &Self::State, _command: &Bytes) -> Option<String> {
         None
     }
 
-    /// Returns the commands in the data of an entry, for [`apply`](EventLoop::apply). Implement it if the loop
-    /// proposes commands in an envelope, or several in one entry.
+    /// Returns the commands in the data of an entry, for [`apply`](EventLoop::apply). Implement it if the
+    /// loop proposes commands in an envelope, or several in one entry.
     fn unwrap(data: &Bytes) -> Vec<Bytes> {
         vec![data.clone()]
     }

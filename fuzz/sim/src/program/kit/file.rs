@@ -39,7 +39,8 @@ impl File {
         self.recorder.lock().files.data(self.inode).len() as u64
     }
 
-    /// Truncates the file to `length` bytes, or extends it with zeros, atomically. The position doesn't change.
+    /// Truncates the file to `length` bytes, or extends it with zeros, atomically. The position doesn't
+    /// change.
     ///
     /// # Errors
     /// Sometimes returns an error, and changes nothing.
@@ -91,8 +92,8 @@ impl File {
     }
 
     /// Forgets the data that a failed sync has left only in the page cache, like `posix_fadvise` with
-    /// `POSIX_FADV_DONTNEED`. For a file that is too large to copy at a start, sync it and call this before you
-    /// read it.
+    /// `POSIX_FADV_DONTNEED`. For a file that is too large to copy at a start, sync it and call this before
+    /// you read it.
     pub fn drop_cache(&self) {
         let mut recorder = self.recorder.lock();
         recorder.files.file(self.inode).drop_cache();

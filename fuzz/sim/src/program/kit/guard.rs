@@ -30,7 +30,8 @@ pub(super) fn caught<T>(check: impl FnOnce() -> Verdict<T>) -> Verdict<T> {
     })
 }
 
-/// Drops a loop as a panic does. Databases then skip their clean shutdown, which costs as much as their start.
+/// Drops a loop as a panic does. Databases then skip their clean shutdown, which costs as much as their
+/// start.
 pub(super) fn discard<L>(program: L) {
     if cfg!(panic = "unwind") {
         let _ = panic::catch_unwind(AssertUnwindSafe(move || {

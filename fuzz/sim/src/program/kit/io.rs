@@ -21,8 +21,9 @@ pub(super) fn initial_voters() -> Vec<NodeId> {
 ///
 /// The directory is flat, and a name may be any string. After a crash:
 ///
-/// - A file has its synced contents. Its length, and each sector of 512 bytes, has the later changes up to any
-///   one. So writes survive in any order, and an append may hold zeros. An append may also end at any byte.
+/// - A file has its synced contents. Its length, and each sector of 512 bytes, has the later changes up to
+///   any one. So writes survive in any order, and an append may hold zeros. An append may also end at any
+///   byte.
 /// - The directory has its [synced](Io::sync_directory) names, and each name has its later changes up to any
 ///   one. Syncing a file doesn't make its name durable, and renaming it doesn't sync its contents.
 ///

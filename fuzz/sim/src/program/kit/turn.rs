@@ -122,8 +122,8 @@ impl<L: EventLoop> Turn<'_, L> {
         let files = self.files(moment);
         let neglect = neglect.note(format!("Not durable: {}", files.unsynced().join(", ")));
         if files.any(Contents::is_stale) {
-            let advice = "Data whose sync has failed stays readable, but no later sync writes it. If you can't \
-                          copy the file, see `File::drop_cache`";
+            let advice = "Data whose sync has failed stays readable, but no later sync writes it. If you \
+                          can't copy the file, see `File::drop_cache`";
             return neglect.blame(Duty::SyncAtStart).note(advice);
         }
         let is_replacing = files.has_unsynced_names() || files.has_renamed_unsynced_file();
@@ -219,7 +219,8 @@ impl<L: EventLoop> Turn<'_, L> {
         Ok(())
     }
 
-    /// Checks that the node survives a crash after this number of effects. Reports the mildest that it doesn't.
+    /// Checks that the node survives a crash after this number of effects. Reports the mildest that it
+    /// doesn't.
     pub(super) fn check_crash(&self, moment: usize, loss: Loss) -> Verdict {
         let survives = |loss| self.restart(moment, loss)?.is_between(self.before, self.after, self.kept);
         let Err(neglect) = survives(loss) else { return Ok(()) };
