@@ -110,7 +110,7 @@ impl<L: EventLoop> Turn<'_, L> {
             }
             Some(Duty::StoreMembers) => Duty::StoreMembers,
             _ if files.any(Contents::has_torn_append) => Duty::DropTornWrite,
-            // The last compaction has removed a file, which shows only now that the directory is synced.
+            // The last compaction has removed a file, which the synced directory has hidden so far.
             None if neglect.cause == Cause::LostData
                 && self.files_before.has_unsynced_names()
                 && self.log_duty() == Duty::StoreEntries =>
