@@ -65,6 +65,13 @@ pub(crate) fn on_request<S: Storage>(
         if common.term().is_zero() {
             return common.count_dropped();
         }
+        // The requests of this node don't reach a rival that it doesn't know as a voter, so the two could
+        // split the votes of term after term. The one with the longer log gets the next.
+        let is_rival = ballot == Ballot::Vote && common.vote() == Some(common.id()) && leader.is_none();
+        if is_rival && !common.membership.is_voter(from) && request.last > common.log.last() {
+            common.defer_campaign();
+            common.clock.use_longest_timeout();
+        }
         let commit = common.last_committed();
         return common.send(from, reply(ballot, VoteReply::Refused { commit }));
     }

@@ -2,7 +2,7 @@
 
 use raft_core::{ConfChangeProposal, ConfChangeV2, Config, MemoryStorage, Standing, WhyNotLeader};
 
-use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
 use crate::helpers::*;
 
 /// Node 1 leads, and has made the empty node 4 a voter, whose snapshots don't arrive yet.
@@ -171,4 +171,19 @@ fn a_leader_whose_state_machine_hangs_can_transfer_its_leadership() {
     cluster.propose(3, "second").unwrap();
     cluster.settle();
     assert_eq!(cluster.applied(3), ["first", "second"]);
+}
+
+/// Node 2 has the longer log and needs node 1, whose outdated membership has the dead node 3 instead.
+#[test]
+fn an_outdated_candidate_leaves_the_next_term_to_a_rival_that_it_does_not_know() {
+    let disks = [(1, disk_with(&[1, 3], &[1], 1)), (2, disk_with(&[1, 2], &[1, 1], 1))];
+    let mut cluster = Cluster::from_disks(disks, figure_2);
+    for (n, timeout) in [(1, 10), (2, 18)] {
+        cluster.node_mut(n).campaign().unwrap();
+        cluster.node_mut(n).set_election_timeout(timeout);
+        cluster.pump(n);
+    }
+    cluster.settle();
+    cluster.rounds(18);
+    assert_eq!((cluster.leader(), cluster.term(2)), (Some(2), 3));
 }
