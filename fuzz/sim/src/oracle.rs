@@ -313,6 +313,7 @@ impl Oracle {
         if let Some(before) = self.before_step.take() {
             self.elections.after_step(cx, raw, summary, before)?;
         }
+        self.flow.on_stepped(cx.at, result.is_ok());
         self.elections.on_stepped(cx, raw, summary, result.is_ok() && !self.is_roll_call);
         let (before, now) = (self.seen[cx.at].hard.commit, raw.commit_index());
         if summary.kind == Kind::Append && now > before.max(self.append) {

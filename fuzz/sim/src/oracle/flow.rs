@@ -20,6 +20,8 @@ struct Sender {
     unanswered: Vec<u32>,
     /// The ticks since the peer last replied in this term.
     silent: Vec<u32>,
+    /// The peer whose reply the node is handling.
+    replying: Option<usize>,
     /// The match index.
     matched: Vec<Index>,
     /// Whether the leader's count of uncommitted bytes must be exact, because it had no unapplied data when
@@ -46,6 +48,7 @@ impl Flow {
             unanswered: vec![0; nodes],
             matched: vec![Index::ZERO; nodes],
             silent: vec![u32::MAX; nodes],
+            replying: None,
             exact: false,
             transferring: 0,
             sent: 0,
@@ -76,7 +79,13 @@ impl Flow {
             Body::HeartbeatReply(reply) => reply.context.len() <= 16,
             body => matches!(body, Body::AppendEntriesReply(_)),
         };
-        if is_reply && message.term == term {
+        sender.replying = (is_reply && message.term == term).then_some(from);
+    }
+
+    /// Counts the reply that has arrived, unless `step` has refused it, which changes nothing in the node.
+    pub(super) fn on_stepped(&mut self, at: usize, is_accepted: bool) {
+        let sender = &mut self.0[at];
+        if let Some(from) = sender.replying.take().filter(|_| is_accepted) {
             sender.silent[from] = 0;
         }
     }
