@@ -1,4 +1,4 @@
-//! Tests of the batches that are handed out to apply (SEMANTICS 7.4).
+//! Tests of the batches that are handed out to apply.
 
 use std::vec;
 use std::vec::Vec;

@@ -99,7 +99,7 @@ fn truncating_later_entries_leaves_a_write_valid() {
 
 #[test]
 fn a_write_of_an_earlier_term_does_not_count() {
-    // SEMANTICS 7.3. The write of the new term's hard state covers everything unstable.
+    // The write of the new term's hard state covers everything unstable.
     let mut writer = Writer::new();
     writer.append(position(1, 4), &[1]);
     let (first, _) = writer.hand_out(1);
