@@ -3,15 +3,17 @@
 use std::fs::{self, File};
 use std::process::Command;
 use std::sync::Arc;
-use std::thread::{sleep, spawn};
+use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Instant;
 
 use raft_driver::health::ProblemKind;
 use raft_proto::SnapshotMetadata;
+use tokio::sync::mpsc;
 
 use super::*;
 use crate::host::disk_queue::DiskQueue;
 use crate::host::disk_thread::Job;
+use crate::host::pool::Pool;
 use crate::host::raft_threads::{Running, serve};
 use crate::host::standby::Standby;
 
@@ -42,20 +44,23 @@ fn an_idle_node_stores_its_commit_index() {
     assert_eq!(log.last_write(), flushes + 1, "nothing was left to store");
 }
 
-#[test]
-fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails() {
-    for fails in [false, true] {
-        let mut leader = Leader::elected();
-        // The deletion of a group opens its snapshot, which blocks if that is a pipe.
-        let (dir, other) = (leader._dir.path().to_owned(), GroupId(7));
-        let file = leader.event_loop.snapshots.group(other).create(SnapshotMetadata::default(), Bytes::new());
-        file.unwrap().finish().unwrap();
-        let mut paths = fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path());
-        let pipe = paths.find(|path| path.to_string_lossy().contains("/snapshot-7")).unwrap();
-        fs::remove_file(&pipe).unwrap();
-        assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        leader.event_loop.jobs.send(vec![Job::Delete(vec![other])]).unwrap();
-        let mut answer = leader.propose(1).remove(0);
+/// A leader whose first thread has left the event loop for a write, while the second one stands by.
+struct Takeover {
+    inbox: mpsc::Sender<Input<Nothing>>,
+    pool: Arc<Pool<Nothing>>,
+    /// Returns whether it has lost the loop.
+    first: JoinHandle<bool>,
+    second: JoinHandle<Result<(), String>>,
+    disk: JoinHandle<Result<(), String>>,
+    _runtime: Runtime,
+    _dir: TempDir,
+}
+
+impl Takeover {
+    /// Commits a command on the followers, and begins the leader's own write, which must not finish.
+    fn begin(mut leader: Leader, command: Bytes) -> (Takeover, Answer) {
+        let (answer, answered) = oneshot::channel();
+        leader.turn(vec![write(Write { number: 1, command, answer })]);
         let last = leader.driver().raft().last_index().get();
         leader.acknowledge(2, last);
         leader.acknowledge(3, last);
@@ -71,24 +76,103 @@ fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails
         // The disk thread must not get to the queue first.
         until(|| !measured.unfinished_write().is_zero());
         let (second, disk) = (spawn(move || serve(None, &standby, &runtime)), spawn(run_disk));
-        until(|| {
-            let (ask, health) = oneshot::channel();
-            assert!(inbox.blocking_send(Input::Health(ask)).is_ok());
-            health.blocking_recv().unwrap().has(ProblemKind::DiskStalled)
-        });
+        (
+            Takeover { inbox, pool, first, second, disk, _runtime: leader._runtime, _dir: leader._dir },
+            answered,
+        )
+    }
+
+    /// Asks the event loop, and so returns only if a thread runs it.
+    fn has(&self, problem: ProblemKind) -> bool {
+        let (ask, mut answer) = oneshot::channel();
+        assert!(self.inbox.blocking_send(Input::Health(ask)).is_ok());
+        until(|| !answer.is_empty());
+        answer.try_recv().unwrap().has(problem)
+    }
+
+    /// Returns the results of the event loop and of the disk thread.
+    fn stop(self) -> [Result<(), String>; 2] {
+        let _ = self.inbox.blocking_send(Input::Stop);
+        until(|| self.disk.is_finished());
+        assert!(self.first.join().unwrap(), "the loop stays with the second thread");
+        self.pool.stop();
+        [self.second, self.disk].map(|thread| thread.join().unwrap())
+    }
+}
+
+#[test]
+fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails() {
+    for fails in [false, true] {
+        let leader = Leader::elected();
+        // The deletion of a group opens its snapshot, which blocks if that is a pipe.
+        let (dir, other) = (leader._dir.path().to_owned(), GroupId(7));
+        let file = leader.event_loop.snapshots.group(other).create(SnapshotMetadata::default(), Bytes::new());
+        file.unwrap().finish().unwrap();
+        let mut paths = fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path());
+        let pipe = paths.find(|path| path.to_string_lossy().contains("/snapshot-7")).unwrap();
+        fs::remove_file(&pipe).unwrap();
+        assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+        leader.event_loop.jobs.send(vec![Job::Delete(vec![other])]).unwrap();
+        let (node, mut answer) = Takeover::begin(leader, "small".into());
+        until(|| node.has(ProblemKind::DiskStalled));
         assert!(answer.try_recv().is_err(), "the entry isn't durable");
 
         if fails {
             fs::remove_file(dir.join("LOCK")).unwrap();
         }
         File::options().write(true).open(pipe).unwrap();
-        assert!(first.join().unwrap(), "the loop stays with the second thread");
-        until(|| if fails { disk.is_finished() } else { matches!(answer.try_recv(), Ok(Ok(_))) });
-        let _ = inbox.blocking_send(Input::Stop);
+        until(|| if fails { node.disk.is_finished() } else { matches!(answer.try_recv(), Ok(Ok(_))) });
+        let [event_loop, disk] = node.stop();
         // The loop may have noticed the failure already.
-        assert!(second.join().unwrap().is_ok() || fails);
-        pool.stop();
-        assert_eq!(disk.join().unwrap().is_err(), fails);
+        assert!(event_loop.is_ok() || fails);
+        assert_eq!(disk.is_err(), fails);
         assert!(!matches!(answer.try_recv(), Ok(Ok(_))), "a failed write is never acknowledged");
+    }
+}
+
+/// The size of the small disk. Half of it is for the node's reserve.
+const SMALL_DISK: usize = 32 << 20;
+
+/// Runs a test again, in a process whose temporary directory is a small disk of its own.
+fn rerun_on_small_disk(test: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let after_mount = |command: &str| {
+        let script = format!(r#"mount -t tmpfs -o size={SMALL_DISK} none "$TMPDIR" && {command}"#);
+        let mut shell = Command::new("unshare");
+        shell.args(["--map-root-user", "--mount", "sh", "-c", &script]);
+        shell.arg(std::env::current_exe().unwrap()).env("TMPDIR", dir.path()).output()
+    };
+    if !after_mount("true").is_ok_and(|output| output.status.success()) {
+        return eprintln!("SKIPPED: mounting a small disk needs Linux's user namespaces");
+    }
+    let output = after_mount(&format!(r#"TEST_SMALL_DISK=1 "$0" {test}"#)).unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+}
+
+#[test]
+fn the_standby_thread_takes_over_while_the_disk_is_full_and_then_recovers_or_stops() {
+    if std::env::var_os("TEST_SMALL_DISK").is_none() {
+        return rerun_on_small_disk("takes_over_while_the_disk_is_full");
+    }
+    for gets_space in [true, false] {
+        // It has no reserve, as if earlier writes had used that up.
+        let leader = Leader::elected();
+        let filler = leader._dir.path().join("filler");
+        assert_eq!(fs::write(&filler, vec![1; SMALL_DISK]).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        // A small command would fit into the zeros at the end of the log file.
+        let (node, mut answer) = Takeover::begin(leader, vec![1; 2 << 20].into());
+        until(|| node.has(ProblemKind::DiskFull));
+        assert!(answer.try_recv().is_err() && !node.first.is_finished(), "the write waits for space");
+
+        if gets_space {
+            fs::remove_file(filler).unwrap();
+            until(|| matches!(answer.try_recv(), Ok(Ok(_))));
+            until(|| !node.has(ProblemKind::DiskFull));
+            assert_eq!(node.stop(), [Ok(()), Ok(())]);
+        } else {
+            let ended = node.stop();
+            assert!(matches!(&ended, [Ok(()), Err(why)] if why.contains("the disk is full")), "{ended:?}");
+            assert!(!matches!(answer.try_recv(), Ok(Ok(_))), "the entry was never durable");
+        }
     }
 }
