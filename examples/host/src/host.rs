@@ -77,11 +77,10 @@ pub use calls::Calls;
 pub use catch_up::CatchUp;
 pub use damage::restart_process;
 pub use error::StartError;
-pub(crate) use error::not_opened;
 pub use events::{Event, Events};
 pub use handle::Host;
 #[allow(deprecated)]
-pub use legacy::{HostBuilder, Options};
+pub use legacy::{Book, HostBuilder, Options, Survivor};
 pub use request::Call;
 pub use settings::Settings;
 pub use source::{MachineSource, on_disk};

@@ -73,7 +73,7 @@
 //! | prefer a leader, or give up leadership before a stop | [`Settings::leader_policy`], [`Host::step_down`] |
 //! | subscribe to changes of role and membership | [`Host::events`] |
 //! | test or fuzz your state machine under crashes | `simulation::simulate` |
-//! | add, replace or remove a node | [`Host::add_voter`], [`Host::set_member`], [`Host::remove`] |
+//! | add, replace or remove a node | [`Host::add_voter`], [`Host::set_member_with`], [`Host::remove`] |
 //! | use TLS between nodes | [`Settings::tls`], `certificates::Authority` |
 //! | expose admin requests through your own protocol | [`admin`], [`Host::administer`] |
 //! | choose where log lines go | [`Settings::log`], [`logging`] |
@@ -130,7 +130,6 @@ mod connect;
 pub mod files;
 mod host;
 pub mod logging;
-mod recovery;
 mod transport;
 
 #[doc(inline)]
@@ -147,7 +146,7 @@ pub use host::{
     Settings, StartError, WriteOptions, Written, on_disk, restart_process,
 };
 #[allow(deprecated)]
-pub use host::{HostBuilder, Options};
+pub use host::{Book, HostBuilder, Options, Survivor};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 #[cfg(feature = "simulation")]
 #[doc(inline)]
@@ -159,7 +158,6 @@ pub use raft_driver::{
     repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
-pub use recovery::Survivor;
 pub use transport::PeerLink;
 #[cfg(feature = "tls")]
 pub use transport::crypto_provider;
@@ -171,7 +169,3 @@ pub use {prometheus_client, slog};
 /// The major and minor version of the protocol between nodes. Nodes with different major versions refuse each
 /// other. A minor version adds messages, which only peers that announce it receive.
 pub const PROTOCOL_VERSION: (u16, u32) = (raft_driver::internal::handshake::VERSION, driver::PROTOCOL);
-
-/// The earlier name of [`AddressBook`].
-#[deprecated(note = "renamed to `AddressBook`")]
-pub type Book = AddressBook;

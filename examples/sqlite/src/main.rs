@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use raft_host::admin::Request;
 use raft_host::logging::{self, Level};
 use raft_host::{
-    Consistency, DurableMachine, Host, Index, OnDisk, RequestId, Settings, TlsFiles, WriteError,
+    Consistency, DurableMachine, Host, Index, Member, OnDisk, RequestId, Settings, TlsFiles, WriteError,
     WriteOptions, on_disk,
 };
 use tokio::runtime::Runtime;
@@ -127,7 +127,9 @@ async fn respond(
         }
         // Scripts rely on the responses to these two, which are shorter than those of `administer`.
         ("add", [id, addr]) => {
-            let changed = node.add_voter_with(id.parse()?, *addr, |progress| eprintln!("{progress}")).await?;
+            let mut voter = Member::new(id.parse()?, true);
+            voter.addr = Some((*addr).to_owned());
+            let changed = node.set_member_with(voter, |progress| eprintln!("{progress}")).await?;
             Ok(format!("voters: {:?}", changed.now.voters))
         }
         ("remove", [id]) => Ok(format!("voters: {:?}", node.remove(id.parse()?).await?.now.voters)),

@@ -26,7 +26,7 @@ pub enum Request {
     Metrics,
     /// Lists the members as far as this node knows them. Needs no leader.
     Members,
-    /// [Adds, changes or replaces](crate::Host::set_member) a member.
+    /// [Adds, changes or replaces](crate::Host::set_member_with) a member.
     SetMember(Member),
     /// [Removes](crate::Host::remove) a member. Refuses a node that isn't one.
     Remove {

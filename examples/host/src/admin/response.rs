@@ -49,9 +49,11 @@ pub struct Inspection {
     pub cluster_uid: Option<Uid>,
     /// The version of commands that all members know: see [`command_version`](crate::Host::command_version).
     pub command_version: u32,
-    /// Whether new commands [wait for a confirmation](crate::Host::is_upgrade_held).
+    /// Whether new commands [wait for a confirmation](crate::Host::confirm_upgrade), as far as this node has
+    /// applied the log. Only the first group knows of a hold.
     pub is_upgrade_held: bool,
-    /// The age of a disk write that takes too long: see [`stalled_write`](crate::Host::stalled_write).
+    /// The age of the disk write in progress, if it takes longer than an election timeout. The disk has
+    /// probably failed then, although the operating system reports no error.
     pub stalled_write: Option<Duration>,
 }
 

@@ -13,7 +13,7 @@ use raft_driver::driver::{AdminError, Member, Members};
 use raft_driver::{AddressBook, GroupId, Machine};
 use raft_proto::{ConfChangeV2, NodeId};
 use slog::info;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call_options::Consistency;
 use super::handle::Host;
@@ -124,7 +124,7 @@ impl<M: Machine> Administration<M> {
             if is_out || Instant::now() + 2 * RETRY_INTERVAL >= deadline {
                 return Err(doubt.unwrap_or(error));
             }
-            self.host.changed_from(before, RETRY_INTERVAL).await;
+            let _ = timeout(RETRY_INTERVAL, self.host.when(|now| now.view != before)).await;
         }
     }
 
@@ -237,8 +237,8 @@ async fn remove<M: Machine>(
 
 /// Returns the members, with every change that was acknowledged before.
 async fn confirmed_members<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<Members, AdminError> {
-    host.confirm_read(ReadMode::Quorum, deadline).await.map_err(|error| no_leader(&error.to_string()))?;
-    Ok(host.status().await.ok_or(AdminError::NotLeader)?.conf_state)
+    host.confirm_once(ReadMode::Quorum, deadline).await.map_err(|error| no_leader(&error.to_string()))?;
+    Ok(host.group_status().await.ok_or(AdminError::NotLeader)?.conf_state)
 }
 
 /// Describes the change from the members `before` to this member.

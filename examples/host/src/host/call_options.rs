@@ -27,6 +27,7 @@ pub struct ReadOptions {
     pub(super) consistency: Consistency,
     pub(super) deadline: Option<Instant>,
     pub(super) fail_fast: bool,
+    pub(super) single_attempt: bool,
     pub(super) allow_incomplete: bool,
 }
 
@@ -45,6 +46,12 @@ impl ReadOptions {
     /// Doesn't retry on a node that [is removed](crate::Host::is_removed). Default false.
     pub fn fail_fast(self, fail_fast: bool) -> ReadOptions {
         ReadOptions { fail_fast, ..self }
+    }
+
+    /// Never retries, so the read fails at once if no leader is known. Such a read shares no round trip with
+    /// others. Has no effect on a stale read. Default false.
+    pub fn single_attempt(self, single_attempt: bool) -> ReadOptions {
+        ReadOptions { single_attempt, ..self }
     }
 
     /// Lets a stale read see the state of a node that doesn't have the data yet. Use this for monitoring, or

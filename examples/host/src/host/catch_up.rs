@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::Host;
 
-/// The progress of a new node, as its leader sees it: see [`Host::add_voter_with`].
+/// The progress of a new node, as its leader sees it: see [`Host::set_member_with`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CatchUp {

@@ -65,7 +65,7 @@ impl fmt::Debug for StartError {
 impl std::error::Error for StartError {}
 
 /// Returns the error for a group that can't start.
-pub(crate) fn not_opened(error: OpenError) -> StartError {
+pub(super) fn not_opened(error: OpenError) -> StartError {
     match error {
         OpenError::Disk(error) => StartError::Disk(error),
         OpenError::Occupied(why) => StartError::Options(why.to_owned()),

@@ -6,7 +6,7 @@ use raft_core::ReadMode;
 use raft_driver::Machine;
 use raft_driver::driver::View;
 use raft_driver::internal::Progress;
-use raft_proto::{ConfState, Index, NodeId, Term};
+use raft_proto::{ConfState, Index, Term};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -107,7 +107,7 @@ impl<M: Machine> Host<M> {
     }
 
     async fn can_lose_a_node(&self) -> Option<bool> {
-        self.confirm_read(ReadMode::Quorum, self.deadline()).await.ok()?;
+        self.confirm_once(ReadMode::Quorum, self.deadline()).await.ok()?;
         let commit = self.query(|driver| driver.raft().commit_index()).await?;
         let members = self.group.published.borrow().members.clone();
         let mut missing = members.voters.clone();
@@ -173,19 +173,5 @@ impl<M: Machine> Host<M> {
     /// Returns the current role, term and leader. A node that has ended is a follower without a leader.
     pub fn view(&self) -> View {
         self.group.published.borrow().view
-    }
-
-    /// Waits until a node other than `before` is known to lead.
-    pub async fn leader_other_than(&self, before: Option<NodeId>) {
-        if self.when(|now| now.view.leader.is_some() && now.view.leader != before).await.is_none() {
-            // The node has stopped, so no leader will be known.
-            std::future::pending::<()>().await;
-        }
-    }
-
-    /// Waits until role, term or leader differ from `before`, for at most `at_most`.
-    pub async fn changed_from(&self, before: View, at_most: Duration) {
-        let mut published = self.group.published.subscribe();
-        let _ = tokio::time::timeout(at_most, published.wait_for(|now| now.view != before)).await;
     }
 }

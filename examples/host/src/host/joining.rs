@@ -16,6 +16,12 @@ use super::remote::Operation;
 /// The longest time between two reports.
 const REPORT: Duration = Duration::from_secs(1);
 
+pub(super) fn voter(id: NodeId, addr: String) -> Member {
+    let mut member = Member::new(id, true);
+    member.addr = Some(addr);
+    member
+}
+
 /// # Adding and replacing a node
 ///
 /// A follower forwards these requests to the leader.
@@ -27,36 +33,31 @@ impl<M: Machine> Host<M> {
     /// logs that. It gives up after [`Settings::timeout`](crate::Settings::timeout) without any.
     ///
     /// # Errors
-    /// Returns the errors of [`set_member`](Host::set_member).
+    /// Returns the errors of [`set_member_with`](Host::set_member_with), for which this is a shorthand.
     pub async fn add_voter(&self, id: NodeId, addr: impl Into<String>) -> Result<Changed, AdminError> {
         let log = &self.node.starter.settings.log;
-        self.add_voter_with(id, addr, |now| info!(log, "adding a voter"; "progress" => %now)).await
+        let report = |now: &CatchUp| info!(log, "adding a voter"; "progress" => %now);
+        self.set_member_with(voter(id, addr.into()), report).await
     }
 
-    /// Like [`add_voter`](Host::add_voter), and calls `report` about once a second while the node catches up.
+    /// Adds or replaces a member, or changes its role or address, and waits until that is done. Returns the
+    /// last change, or the last applied index if there was nothing to change.
     ///
-    /// # Errors
-    /// Returns the errors of [`set_member`](Host::set_member).
-    pub async fn add_voter_with(
-        &self,
-        id: NodeId,
-        addr: impl Into<String>,
-        report: impl FnMut(&CatchUp),
-    ) -> Result<Changed, AdminError> {
-        let mut member = Member::new(id, true);
-        member.addr = Some(addr.into());
-        self.set_member_with(member, report).await
-    }
-
-    /// Like [`set_member`](Host::set_member), but waits as long as the node makes progress, and calls
-    /// `report` about once a second meanwhile. Use it to replace a voter.
+    /// A new node must respond before anything changes, unless it [may be down](Member::may_be_down). A new
+    /// voter is a learner until it has caught up. This waits as long as the node makes progress, and calls
+    /// `report` about once a second meanwhile. For a fixed deadline, use [`administer`](Host::administer).
+    ///
+    /// A member that is running gets another address only if the same process responds there. If the
+    /// first group gains a voter while another one isn't healthy, the leader logs a
+    /// [warning](crate::health::ClusterHealth::warning_for_new_voter).
     ///
     /// A replacement in the first group also gives the new node the old one's role in all other groups, so it
     /// must [start](Host::group) them. It can [list](Host::groups) them once this call has made it a learner.
     ///
     /// # Errors
-    /// Returns the errors of [`set_member`](Host::set_member), or one that names a group. Other groups may
-    /// have changed by then. Repeat the request: it continues where it stopped.
+    /// Returns an [`AdminError`], which may name a group. Nothing has changed, except after
+    /// [`AdminError::StillLearner`] and [`AdminError::Unknown`], and in the other groups. Repeat the request
+    /// then: it continues where it stopped, on any leader.
     pub async fn set_member_with(
         &self,
         member: Member,

@@ -162,7 +162,7 @@ impl<M: Machine> Host<M> {
     }
 
     async fn leave_group(&self, old: NodeId, new: Option<NodeId>, deadline: Instant) -> Result<(), String> {
-        self.confirm_read(ReadMode::Quorum, deadline).await.map_err(|error| error.to_string())?;
+        self.confirm_once(ReadMode::Quorum, deadline).await.map_err(|error| error.to_string())?;
         let now = self.query(|it| it.raft().inspect().conf_state()).await.ok_or("it has stopped")?;
         let is_member = |id| members(&now).any(|member| member == id);
         if !is_member(old) {

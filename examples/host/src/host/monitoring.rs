@@ -14,7 +14,7 @@ use super::metrics::register_health;
 use crate::admin::{Inspection, ListedMember, MemberList, Role};
 use crate::transport::PeerLink;
 
-/// Timeout for [`Host::status`].
+/// Timeout for [`Host::inspect`].
 const STATUS: Duration = Duration::from_secs(1);
 
 /// # Monitoring
@@ -23,17 +23,17 @@ impl<M: Machine> Host<M> {
     /// second.
     pub async fn inspect(&self) -> Option<Inspection> {
         Some(Inspection {
-            status: self.status().await?,
+            status: self.group_status().await?,
             links: self.links(),
             cluster_uid: self.cluster_uid(),
             command_version: self.command_version(),
-            is_upgrade_held: self.is_upgrade_held(),
-            stalled_write: self.stalled_write(),
+            is_upgrade_held: self.holds_upgrade(),
+            stalled_write: self.stalled_write_age(),
         })
     }
 
     /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
-    pub async fn status(&self) -> Option<Status> {
+    pub(super) async fn group_status(&self) -> Option<Status> {
         let asked = self.query(|driver| driver.status(driver.raft().storage().log().last_write()));
         tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
     }
@@ -41,7 +41,7 @@ impl<M: Machine> Host<M> {
     /// Returns the members of this group as far as this node has applied them, or `None` if it doesn't
     /// respond within a second. Call [`confirm`](Host::confirm) first to include every acknowledged change.
     pub async fn members(&self) -> Option<MemberList> {
-        let Status { conf_state: now, leader, applied, .. } = self.status().await?;
+        let Status { conf_state: now, leader, applied, .. } = self.group_status().await?;
         let roles = [
             (Role::Voter, now.voters),
             (Role::Learner, now.learners),
@@ -67,9 +67,8 @@ impl<M: Machine> Host<M> {
         self.group.machine.cluster()
     }
 
-    /// Returns the age of the disk write in progress, if it takes longer than an election timeout. The disk
-    /// has probably failed then, although the operating system reports no error.
-    pub fn stalled_write(&self) -> Option<Duration> {
+    /// Returns the age of the disk write in progress, if it takes longer than an election timeout.
+    pub(super) fn stalled_write_age(&self) -> Option<Duration> {
         let settings = &self.node.starter.settings;
         let age = self.node.measured.unfinished_write();
         (age > settings.tick.saturating_mul(settings.election_ticks)).then_some(age)
@@ -81,7 +80,7 @@ impl<M: Machine> Host<M> {
     /// Those of the first group include the [health of the cluster](Host::cluster_health), which takes a
     /// second if a member has just stopped responding.
     pub async fn metrics(&self) -> Option<Registry> {
-        let status = self.status().await?;
+        let status = self.group_status().await?;
         let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
         let mut all = self.node.measured.registry(&status, &self.node.transport.links(), queued);
         all.register(

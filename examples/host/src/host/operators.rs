@@ -16,27 +16,6 @@ use crate::transport::hello::NotGreeted;
 ///
 /// A follower forwards these requests to the leader.
 impl<M: Machine> Host<M> {
-    /// Adds a member, or changes its role or address, and waits until that is done. Returns the last change,
-    /// or the last applied index if there was nothing to change.
-    ///
-    /// A new node must respond before anything changes, unless it [may be down](Member::may_be_down). A new
-    /// voter is a learner until it has caught up. If that takes too long, it stays one, and continues to
-    /// catch up. Repeat the request then: it continues where it stopped, on any leader.
-    ///
-    /// A member that is running gets another address only if the same process responds there. If the
-    /// first group gains a voter while another one isn't healthy, the leader logs a
-    /// [warning](crate::health::ClusterHealth::warning_for_new_voter).
-    ///
-    /// # Errors
-    /// Returns an [`AdminError`]. Nothing has changed, except after [`AdminError::StillLearner`] and
-    /// [`AdminError::Unknown`], and in the [other groups](Host::group).
-    pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
-        if self.node.starter.settings.protections.manage_groups {
-            self.replace_in_groups(&member, Some(deadline), |_| ()).await?;
-        }
-        self.set_own_member(member, deadline).await
-    }
-
     /// Changes a member of this group alone.
     pub(super) async fn set_own_member(
         &self,
@@ -149,7 +128,7 @@ impl<M: Machine> Host<M> {
     /// respond, unless you `force` it.
     ///
     /// A joint change returns the joint configuration, which still needs its outgoing voters. Keep them
-    /// running until the leader has left it. [`set_member`](Host::set_member) waits for that.
+    /// running until the leader has left it. [`set_member_with`](Host::set_member_with) waits for that.
     ///
     /// # Errors
     /// Returns an [`AdminError`] if the change isn't applied by the deadline.
@@ -223,7 +202,8 @@ impl<M: Machine> Host<M> {
             outcome => outcome?,
         }
         // The driver responds before the event loop publishes the view.
-        let _ = timeout_at(deadline, self.leader_other_than(Some(own))).await;
+        let replaced = self.when(|now| now.view.leader.is_some_and(|leader| leader != own));
+        let _ = timeout_at(deadline, replaced).await;
         Ok(())
     }
 

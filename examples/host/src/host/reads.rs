@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use raft_core::{ReadError, ReadMode};
+use raft_driver::Machine;
 use raft_driver::driver::{Read, is_transient};
-use raft_driver::{Machine, WriteSnapshot};
 use raft_proto::Index;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -90,12 +90,15 @@ impl<M: Machine> Host<M> {
             Consistency::Stale => return Box::pin(self.confirm_data(options)).await,
         };
         let deadline = options.deadline.unwrap_or_else(|| self.deadline());
+        if options.single_attempt {
+            return Box::pin(self.confirm_once(mode, deadline)).await;
+        }
         let confirmed = loop {
             let before = self.view();
             let confirmed = match mode {
                 _ if before.leader.is_none() => Err(ReadError::NoLeader),
                 ReadMode::Quorum => self.confirm_shared(deadline).await,
-                _ => Box::pin(self.confirm_read(mode, deadline)).await,
+                _ => Box::pin(self.confirm_once(mode, deadline)).await,
             };
             if !confirmed.is_err_and(is_transient)
                 || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
@@ -122,7 +125,7 @@ impl<M: Machine> Host<M> {
         self.group.rounds.close();
         tokio::select! {
             confirmed = shared => confirmed,
-            confirmed = Box::pin(self.confirm_read(ReadMode::Quorum, deadline)) => confirmed,
+            confirmed = Box::pin(self.confirm_once(ReadMode::Quorum, deadline)) => confirmed,
         }
     }
 
@@ -131,8 +134,8 @@ impl<M: Machine> Host<M> {
         self.group.progress.borrow().applied
     }
 
-    /// Reads the state that this node has applied, which may be old or still empty. Blocks while a batch is
-    /// applied, and can't report an error, so prefer [`read`](Host::read) with [`Consistency::Stale`].
+    /// Reads the state machine from code that can't await. The state may be old or still empty, and the call
+    /// blocks while a batch is applied. In async code, use [`read`](Host::read) with [`Consistency::Stale`].
     ///
     /// # Panics
     /// Panics if `apply` has panicked, because the state may include a part of a command.
@@ -140,20 +143,8 @@ impl<M: Machine> Host<M> {
         self.group.machine.with_state(read)
     }
 
-    /// Takes a snapshot of the state that this node has applied, for example for a backup. Call
-    /// [`confirm`](Host::confirm) first to include every acknowledged write. After an error or a panic in
-    /// `apply`, the function returns an error that names the entry.
-    pub fn snapshot(&self) -> WriteSnapshot {
-        self.group.machine.freeze().unwrap_or_else(|error| Box::new(|_| Err(error)))
-    }
-
-    /// Waits until [`read_stale`](Host::read_stale) returns a state that includes every write which was
-    /// acknowledged to any client before this call. Unlike [`confirm`](Host::confirm), it fails at once if no
-    /// leader is known.
-    ///
-    /// # Errors
-    /// Returns a [`ReadError`] if the core can't confirm the read by the deadline.
-    pub async fn confirm_read(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
+    /// Makes one attempt to confirm a read, with a round trip of its own.
+    pub(super) async fn confirm_once(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
         let confirmed = timeout_at(deadline, self.request_read(mode)).await;
         self.group.machine.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
     }

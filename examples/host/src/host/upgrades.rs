@@ -33,7 +33,7 @@ impl<M: Machine> Host<M> {
 
     /// Returns whether new commands need [`confirm_upgrade`](Host::confirm_upgrade), as far as this node has
     /// applied the log. Call this on the first group.
-    pub fn is_upgrade_held(&self) -> bool {
+    pub(super) fn holds_upgrade(&self) -> bool {
         self.node.starter.settings.manual_upgrades || self.group.machine.is_upgrade_held()
     }
 

@@ -69,10 +69,10 @@ impl<M: Machine> Host<M> {
     /// applied here. A command has at most [`MAX_COMMAND`] bytes, and must pass the state machine's `check`.
     ///
     /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
-    /// the leader's state machine. If another node leads, this fails at once with
-    /// [`ProposeError::NotLeader`], if the handle [doesn't forward](Host::without_forwarding).
-    /// Such a handle also retries a write that has certainly had no effect, until
-    /// [`Settings::timeout`](crate::Settings::timeout).
+    /// the leader's state machine. A write that has certainly had no effect is retried until
+    /// [`Settings::timeout`](crate::Settings::timeout). If the handle
+    /// [doesn't forward](Host::without_forwarding) and another node leads, this fails at once with
+    /// [`ProposeError::NotLeader`].
     ///
     /// # Errors
     /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do
@@ -182,22 +182,6 @@ impl<M: Machine> Host<M> {
         (retries.id, retries.since) = (options.id, options.since);
         (retries.idempotent, retries.fail_fast) = (options.idempotent, options.fail_fast);
         retries
-    }
-
-    /// Calls [`write_with`](Host::write_with) with a deadline, a [number](WriteOptions::number) and a
-    /// [single attempt](WriteOptions::single_attempt).
-    ///
-    /// # Errors
-    /// Returns a [`WriteError`], which says whether the command may still take effect.
-    pub async fn write_by(
-        &self,
-        deadline: Instant,
-        number: u64,
-        command: Bytes,
-    ) -> Result<Applied<M::Output>, WriteError> {
-        let options = WriteOptions::new().deadline(deadline).number(number).single_attempt(true);
-        let Written { term, index, output, .. } = self.write_with(command, options).await?;
-        Ok(Applied { term, index, output })
     }
 
     /// Returns a number for the next write, which identifies it in the log lines.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft_host::{Host, PeerLink, Status};
+use raft_host::{Host, Inspection, PeerLink, Status};
 use raft_kv::machine::Replica;
 use raft_kv_client::say;
 use tokio::time::{Instant, timeout};
@@ -86,8 +86,8 @@ pub(super) async fn run(options: ServeOptions, node: Host<Replica>) {
     print(vec![introduction(&options)]).await;
     let (mut narrator, mut events) = (Narrator::default(), node.events().without_progress());
     let settled = Instant::now() + SETTLING;
-    while let Some(status) = node.status().await {
-        let links = if Instant::now() < settled { Vec::new() } else { node.links() };
+    while let Some(Inspection { status, links, .. }) = node.inspect().await {
+        let links = if Instant::now() < settled { Vec::new() } else { links };
         print(narrator.news(&status, &links)).await;
         if matches!(timeout(INTERVAL, events.next()).await, Ok(None)) {
             return;

@@ -28,7 +28,7 @@ const BLOB: usize = 64 << 10;
 
 pub(super) async fn status(api: &Api) -> Result<StatusResponse, Error> {
     let service = &api.service;
-    let status = service.node.status().await.ok_or(Error::TIMEOUT)?;
+    let status = service.node.inspect().await.ok_or(Error::TIMEOUT)?.status;
     let space = service.space();
     let leader = status.leader.filter(|_| !service.node.is_removed());
     let alarms = alarms(api).into_iter().map(|member| format!("memberID:{member} alarm:NOSPACE "));

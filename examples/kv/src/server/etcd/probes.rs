@@ -91,7 +91,7 @@ async fn trouble(service: &Service, is_serializable: bool, ignores_space: bool) 
 
 async fn check(service: &Service, name: &str) -> Result<(), String> {
     if name == "non_learner" {
-        let node = service.node.status().await.ok_or(UNRESPONSIVE)?;
+        let node = service.node.inspect().await.ok_or(UNRESPONSIVE)?.status;
         let is_learner = node.conf_state.learners.contains(&node.id);
         return if is_learner { Err("this node is a learner".to_owned()) } else { Ok(()) };
     }

@@ -3,10 +3,9 @@
 use axum::extract::State;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use raft_core::ReadMode;
 use raft_host::driver::role_name;
 use raft_host::health::ProblemKind;
-use raft_host::{Inspection, PeerLink};
+use raft_host::{Consistency, Inspection, PeerLink, ReadOptions};
 use raft_proto::NodeId;
 use serde::Serialize;
 
@@ -49,7 +48,9 @@ struct Peer {
 }
 
 pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
-    let Some(Inspection { status: node, links, cluster_uid, .. }) = api.service.node.inspect().await else {
+    let Some(Inspection { status: node, links, cluster_uid, is_upgrade_held, .. }) =
+        api.service.node.inspect().await
+    else {
         return Err(Failure::unavailable("the node doesn't respond"));
     };
     let leader = node.leader.and_then(NodeId::new);
@@ -65,7 +66,7 @@ pub(super) async fn status(State(api): Shared) -> Result<Response, Failure> {
         version: env!("CARGO_PKG_VERSION"),
         protocol: version::protocol(),
         known_command_version: version::COMMANDS,
-        upgrade_held: api.service.node.is_upgrade_held(),
+        upgrade_held: is_upgrade_held,
         data_format: version::DATA_FORMAT,
     };
     Ok(json(StatusCode::OK, &status))
@@ -103,8 +104,8 @@ pub(super) async fn ready(State(api): Shared, head: Head) -> Result<Response, Fa
     if api.service.node.is_removed() {
         return Err(Failure::read_refused(Error::Removed));
     }
-    let confirmed = api.service.node.confirm_read(ReadMode::Quorum, head.deadline).await;
-    confirmed.map_err(Failure::read_refused)?;
+    let options = ReadOptions::new(Consistency::Linearizable).deadline(head.deadline).single_attempt(true);
+    api.service.node.confirm_with(options).await.map_err(Failure::read_refused)?;
     if let Some(problem) = api.service.node.health().await.why_not_serving() {
         return Err(Failure::read_refused(problem));
     }

@@ -74,7 +74,7 @@ impl Service {
 
     /// Returns the ids of all members.
     pub(super) async fn member_ids(&self) -> Option<Vec<u64>> {
-        let members = self.node.status().await?.conf_state;
+        let members = self.node.inspect().await?.status.conf_state;
         Some([members.voters, members.learners, members.voters_outgoing].concat())
     }
 

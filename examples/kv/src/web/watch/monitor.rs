@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_host::{Host, Traffic};
+use raft_host::{Host, Inspection, Traffic};
 use raft_kv::machine::Replica;
 use raft_page::report::{Meter, Report, Sent};
 use raft_page::view::Message;
@@ -78,7 +78,7 @@ impl Monitor {
                 meter.read(Instant::now())
             };
             // A node that doesn't respond has nothing to report.
-            let Some(status) = self.node.status().await else { continue };
+            let Some(Inspection { status, .. }) = self.node.inspect().await else { continue };
             let Traffic { sent, received } = recording.take();
             let seconds = |at: Instant| at.saturating_duration_since(self.start).as_secs_f64();
             let message = |sent: raft_host::Sent| Sent {

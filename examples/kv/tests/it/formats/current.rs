@@ -80,7 +80,6 @@ async fn data_directories_of_each_format_can_be_opened() {
         (settings.cluster, settings.tick) = ("raft-kv".to_owned(), Duration::from_millis(10));
         settings.log = slog::Logger::root(slog::Discard, slog::o!());
         let node = settings.start(Machine::new()).await.unwrap();
-        node.leader_other_than(None).await;
 
         // The second write of the client is recognised, so the value isn't compared again.
         let session = Session { client: ClientId::new("alice").unwrap(), serial: 2 };
@@ -97,7 +96,7 @@ async fn data_directories_of_each_format_can_be_opened() {
         if !is_one_of(&["3", "4", "5"]) {
             node.read_stale(check_clock_and_settings);
         }
-        let status = node.status().await.unwrap();
+        let status = node.inspect().await.unwrap().status;
         assert!(status.snapshot > 1_000 && status.last > status.snapshot, "{status:?}");
         assert_eq!((status.conf_state.voters, status.conf_state.learners), (vec![1], vec![2]));
         let links = node.links();

@@ -42,7 +42,7 @@ fn seed(servers: &mut Capped, machine: Machine) {
     (settings.cluster, settings.tick, settings.snapshot_every) = ("raft-kv".to_owned(), tick, 1);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let node = settings.start(machine).await.unwrap();
-        while node.status().await.unwrap().snapshot == 0 {
+        while node.inspect().await.unwrap().status.snapshot == 0 {
             tokio::time::sleep(tick).await;
         }
         node.stop().await.unwrap();

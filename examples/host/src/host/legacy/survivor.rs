@@ -14,15 +14,16 @@ use raft_driver::{AddressBook, Fatal, GroupId, StateMachine};
 use raft_proto::{ConfState, Entry, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
 use slog::{Discard, Logger, o};
 
-use crate::host::{StartError, not_opened};
+use crate::host::error::{StartError, not_opened};
 
 /// The number of bytes of entries to read at once.
 const AT_ONCE: u64 = 8 << 20;
 
 /// The data directory of a stopped node. It is locked until this is dropped.
 ///
-/// It rescues only the first group of a machine in memory, and forgets the clients of `write_once`. Prefer
-/// [`Recovery`](crate::backup::Recovery), which has none of these limits and accepts damaged directories.
+/// It rescues only the first group of a machine in memory, and forgets the clients of `write_once`.
+#[deprecated(note = "use `backup::Recovery`, which rescues all groups and accepts damaged directories")]
+#[doc(hidden)]
 #[derive(Debug)]
 pub struct Survivor {
     disk: Disk,
