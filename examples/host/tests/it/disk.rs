@@ -3,7 +3,6 @@
 mod crash;
 mod damage;
 mod model;
-mod recovery;
 mod refusals;
 mod restore;
 mod snapshots;
@@ -21,7 +20,7 @@ fn node(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-fn identity() -> Identity {
+pub(crate) fn identity() -> Identity {
     Identity { node: node(1), cluster: "1/a:1,2/b:2,3/c:3".to_owned() }
 }
 
@@ -40,7 +39,7 @@ fn options() -> Options {
     }
 }
 
-fn open(dir: &Path) -> Result<Disk, DiskError> {
+pub(crate) fn open(dir: &Path) -> Result<Disk, DiskError> {
     Disk::open(dir, &identity(), options())
 }
 
@@ -62,7 +61,7 @@ fn hard_state(term: u64, commit: u64) -> HardState {
     HardState { term: Term::new(term), vote: NodeId::new(2), commit: index(commit), catching_up: false }
 }
 
-fn appended(term: u64, range: std::ops::RangeInclusive<u64>, commit: u64) -> WriteBatch {
+pub(crate) fn appended(term: u64, range: std::ops::RangeInclusive<u64>, commit: u64) -> WriteBatch {
     let entries = entries(term, range);
     WriteBatch {
         entries: entries.into(),
@@ -75,12 +74,12 @@ fn metadata(at: LogPosition) -> SnapshotMetadata {
     SnapshotMetadata { conf_state: members(), index: at.index, term: at.term }
 }
 
-fn at(term: u64, at: u64) -> LogPosition {
+pub(crate) fn at(term: u64, at: u64) -> LogPosition {
     LogPosition { term: Term::new(term), index: index(at) }
 }
 
 /// Creates a snapshot file with this state.
-fn make_snapshot(store: &SnapshotStore, at: LogPosition, state: &[u8]) -> Snapshot {
+pub(crate) fn make_snapshot(store: &SnapshotStore, at: LogPosition, state: &[u8]) -> Snapshot {
     let mut writer = store.create(metadata(at), Bytes::new()).unwrap();
     writer.write_all(state).unwrap();
     writer.finish().unwrap()

@@ -1,15 +1,41 @@
-//! Runs whole nodes in this process.
+//! Runs whole nodes in this process, as a service would.
 
+mod site;
+mod waits;
+
+mod admin;
+mod backups;
+mod bootstrap;
 mod copies;
+mod digests;
+mod events;
+mod forwarding;
+mod groups;
+mod healing;
+mod health;
+mod histories;
+mod leading;
+mod legacy;
 mod links;
 mod members;
-mod services;
+mod on_disk;
+mod once;
+mod open_files;
+mod reads;
+mod repair;
+mod slow;
 mod starts;
 mod versions;
 
-use std::time::Duration;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
 
-use crate::addresses;
+use raft_host::Consistency::{Linearizable, Stale};
+use raft_host::{AdminError, GroupId, Host, Machine, Member, RoleKind, Settings, StartError, WriteError};
 
-/// The longest time that a test waits for anything.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::LIMIT;
+use crate::machines::{Counter, Durable, InMemory, Kind, Place};
+use site::*;
+use waits::*;

@@ -1,41 +1,18 @@
 //! Nodes that can't restore their state say which file is to blame, and what to do.
 
-use std::io::{self, Read};
-
-use raft_host::{Host, StateMachine, WriteSnapshot};
+use raft_host::Settings;
 
 use super::*;
-
-/// Reads only a state that consists of zeros.
-struct Zeros;
-
-impl StateMachine for Zeros {
-    type Output = ();
-
-    fn apply(&mut self, _: Index, _: &Bytes) {}
-
-    fn snapshot(&mut self) -> WriteSnapshot {
-        Box::new(|to| to.write_all(&[0; 100]))
-    }
-
-    fn restore(from: &mut dyn Read) -> io::Result<Zeros> {
-        let mut state = Vec::new();
-        // The reason doesn't reach the caller, as with many parsers.
-        from.read_to_end(&mut state).map_err(|_| io::Error::other("syntax error"))?;
-        if state.iter().all(|byte| *byte == 0) {
-            Ok(Zeros)
-        } else {
-            Err(io::Error::other("unknown version 7"))
-        }
-    }
-}
+use crate::machines::InMemory;
 
 /// Starts a node whose snapshot has this state, after `damage` was done to its file. Returns the error, with
 /// `FILE` and `DIR` in place of the paths.
 fn error_of(state: &[u8], damage: impl FnOnce(&Path)) -> String {
     let dir = tempfile::tempdir().unwrap();
-    let options = raft_host::Options::new(1, dir.path());
-    let mut disk = options.open_disk().unwrap();
+    let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
+    settings.cluster = identity().cluster;
+    settings.log = slog::Logger::root(slog::Discard, slog::o!());
+    let mut disk = open(dir.path()).unwrap();
     let snapshot = make_snapshot(&disk.snapshots, at(1, 5), state);
     disk.writer.write(&[WriteBatch { snapshot: Some(snapshot), ..WriteBatch::default() }], true).unwrap();
     drop(disk);
@@ -43,7 +20,7 @@ fn error_of(state: &[u8], damage: impl FnOnce(&Path)) -> String {
     let file = names.into_iter().find(|path| path.to_str().unwrap().contains("snapshot-")).unwrap();
     damage(&file);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let error = runtime.block_on(Host::start(options, Zeros)).unwrap_err().to_string();
+    let error = runtime.block_on(settings.start(InMemory::default())).unwrap_err().to_string();
     error.replace(file.to_str().unwrap(), "FILE").replace(dir.path().to_str().unwrap(), "DIR")
 }
 

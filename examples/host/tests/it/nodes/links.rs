@@ -1,51 +1,18 @@
 //! Runs nodes in this process that reach each other through proxies with faults.
 
-use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use raft_host::{Host, Index, NodeId, Options, RoleKind, StateMachine, WriteSnapshot};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::starts::status;
-use super::{LIMIT, addresses};
+use super::*;
 
 /// The size of a snapshot.
 const SIZE: u64 = 8 << 20;
 /// The number of commands after which the nodes make a snapshot.
 const SNAPSHOT_EVERY: u64 = 50;
-
-/// The number of commands. Its snapshots are large.
-#[derive(Default)]
-struct Count(u64);
-
-impl StateMachine for Count {
-    type Output = u64;
-
-    fn apply(&mut self, _: Index, _: &Bytes) -> u64 {
-        self.0 += 1;
-        self.0
-    }
-
-    fn snapshot(&mut self) -> WriteSnapshot {
-        let count = self.0;
-        Box::new(move |to| {
-            to.write_all(&count.to_be_bytes())?;
-            io::copy(&mut io::repeat(7).take(SIZE), to).map(drop)
-        })
-    }
-
-    fn restore(from: &mut dyn Read) -> io::Result<Count> {
-        let mut count = [0; 8];
-        from.read_exact(&mut count)?;
-        io::copy(from, &mut io::sink())?;
-        Ok(Count(u64::from_be_bytes(count)))
-    }
-}
 
 /// The fault of a proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,10 +38,10 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn start() -> (Arc<Proxy>, String) {
+    async fn start(node: &str) -> (Arc<Proxy>, String) {
         let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = Arc::new(Proxy {
-            node: addresses::free(1).remove(0).1,
+            node: node.to_owned(),
             fault: watch::Sender::new(Fault::None),
             met: watch::Sender::new(false),
             passed: AtomicU64::new(0),
@@ -144,66 +111,38 @@ impl Proxy {
     }
 }
 
-/// Three nodes. The others reach each of them through its proxy.
-struct Cluster {
-    dir: tempfile::TempDir,
-    members: Vec<(u64, String)>,
+/// Nodes with large snapshots. The others reach each of them through its proxy.
+struct Proxied {
+    site: Site,
     proxies: Vec<Arc<Proxy>>,
-    nodes: Vec<Host<Count>>,
+    nodes: Vec<Host<InMemory>>,
 }
 
-impl Cluster {
-    async fn start(count: u64) -> Cluster {
-        let (mut members, mut proxies) = (Vec::new(), Vec::new());
-        for id in 1..=count {
-            let (proxy, addr) = Proxy::start().await;
-            members.push((id, addr));
+impl Proxied {
+    async fn start(voters: usize) -> Proxied {
+        let (site, mut members, mut proxies) = (Site::new(voters).await, Vec::new(), Vec::new());
+        for number in 1..=voters {
+            let (proxy, addr) = Proxy::start(site.addr(number)).await;
+            members.push((number as u64, addr));
             proxies.push(proxy);
         }
-        let mut cluster = Cluster { dir: tempfile::tempdir().unwrap(), members, proxies, nodes: Vec::new() };
-        for at in 0..cluster.proxies.len() {
-            let node = cluster.start_node(at).await;
-            cluster.nodes.push(node);
-        }
-        cluster
+        site.places.iter().for_each(|place| place.zeros.store(SIZE as usize, SeqCst));
+        let site = site.with(move |it| {
+            it.members.extend(members.clone());
+            (it.tick, it.election_ticks) = (Duration::from_millis(100), 5);
+            (it.snapshot_every, it.timeout) = (SNAPSHOT_EVERY, Duration::from_secs(2));
+        });
+        Proxied { nodes: site.start_voters().await, site, proxies }
     }
 
-    async fn start_node(&self, at: usize) -> Host<Count> {
-        let id = self.members[at].0;
-        let options = Options::new(id, self.dir.path().join(id.to_string()))
-            .listen(&self.proxies[at].node)
-            .new_cluster(self.members.clone());
-        let options = Options {
-            election_ticks: 5,
-            snapshot_every: SNAPSHOT_EVERY,
-            timeout: Duration::from_secs(2),
-            ..options
-        };
-        crate::start(options, Count::default()).await.unwrap()
-    }
-
-    /// Writes until a write succeeds on one of the nodes.
     async fn write(&self) {
-        wait(async || {
-            for node in &self.nodes {
-                if node.write("+1").await.is_ok() {
-                    return true;
-                }
-            }
-            false
-        })
-        .await;
+        until("a write", async || self.nodes[self.leader().await].write("+1").await.is_ok()).await;
     }
 
     /// Waits until a node leads, and returns its position in `nodes`.
     async fn leader(&self) -> usize {
-        let mut at = None;
-        wait(async || {
-            at = self.nodes.iter().position(|node| node.view().role == RoleKind::Leader);
-            at.is_some()
-        })
-        .await;
-        at.unwrap()
+        let leads = |node: &Host<InMemory>| node.view().role == RoleKind::Leader;
+        found("a leader", async || self.nodes.iter().position(leads)).await
     }
 
     /// Stops the last node, and writes until it needs a snapshot. Then starts it again, behind a proxy with
@@ -212,18 +151,16 @@ impl Cluster {
         self.write().await;
         // Until then a node counts as failed, and the cluster couldn't replace its leader.
         for node in &self.nodes {
-            wait(async || status(node).await.standing == "full").await;
+            until("full standing", async || status(node).await.standing == "full").await;
         }
         let last = self.nodes.pop().unwrap();
         let stored = status(&last).await.last;
         last.stop().await.unwrap();
-        drop(last);
         // The leader keeps the log for a node that was active recently.
-        let id = self.members.last().unwrap().0;
-        wait(async || {
+        until("an inactive node", async || {
             let leader = &self.nodes[self.leader().await];
             let progress = status(leader).await.progress;
-            progress.iter().any(|peer| peer.id == id && !peer.recently_active)
+            progress.iter().any(|peer| peer.id == 3 && !peer.recently_active)
         })
         .await;
         // Each of the others makes a single snapshot.
@@ -231,92 +168,68 @@ impl Cluster {
             self.write().await;
         }
         for node in &self.nodes {
-            wait(async || status(node).await.first > stored + 1).await;
+            until("a snapshot", async || status(node).await.first > stored + 1).await;
         }
         let proxy = self.proxies.last().unwrap();
         proxy.passed.store(0, Ordering::Relaxed);
         proxy.fault.send_replace(fault);
-        let node = self.start_node(self.proxies.len() - 1).await;
-        self.nodes.push(node);
-        let mut met = proxy.met.subscribe();
-        tokio::time::timeout(LIMIT, met.wait_for(|met| *met)).await.unwrap().unwrap();
+        self.nodes.push(self.site.start(3).await);
+        soon(proxy.met.subscribe().wait_for(|met| *met)).await.unwrap();
     }
 
-    /// Waits until the last node has the state of the leader. Returns how much was sent to it.
-    async fn end_transfer(&self) -> u64 {
-        let count = |node: &Host<Count>| node.read_stale(|count| count.0);
-        wait(async || count(self.nodes.last().unwrap()) == count(&self.nodes[0])).await;
-        self.proxies.last().unwrap().passed.load(Ordering::Relaxed)
-    }
-
-    async fn stop(self) {
-        for node in self.nodes {
-            node.stop().await.unwrap();
-        }
-    }
-}
-
-async fn wait(mut done: impl AsyncFnMut() -> bool) {
-    let start = Instant::now();
-    while !done().await {
-        assert!(start.elapsed() < LIMIT);
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    /// Ends the fault, and checks that the last node catches up with about one snapshot's bytes.
+    async fn end_transfer(self) {
+        self.proxies[2].fault.send_replace(Fault::None);
+        let count = |node: &Host<InMemory>| node.read_stale(InMemory::count);
+        until("the state", async || count(self.nodes.last().unwrap()) == count(&self.nodes[0])).await;
+        let sent = self.proxies[2].passed.load(Ordering::Relaxed);
+        assert!((SIZE..SIZE * 5 / 4).contains(&sent), "{sent} bytes were sent");
+        stop(self.nodes).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_connection_that_a_proxy_holds_open_is_replaced() {
-    let cluster = Cluster::start(2).await;
+    let cluster = Proxied::start(2).await;
     cluster.write().await;
     for proxy in &cluster.proxies {
         proxy.fault.send_replace(Fault::Freeze);
     }
     // This needs both nodes.
     cluster.write().await;
-    cluster.stop().await;
+    stop(cluster.nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_transfer_continues_on_the_next_connection() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Proxied::start(3).await;
     cluster.begin_transfer(Fault::Close(SIZE * 3 / 4)).await;
-    let sent = cluster.end_transfer().await;
-    assert!((SIZE..SIZE * 5 / 4).contains(&sent), "{sent} bytes were sent");
-    cluster.stop().await;
+    cluster.end_transfer().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Proxied::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE / 2)).await;
     let old = cluster.leader().await;
-    let next = NodeId::new(cluster.members[1 - old].0);
-    wait(async || {
+    let next = Some(id(2 - old));
+    until("the next leader", async || {
         // Fails once the other node leads, or if an election interferes.
-        let _ = cluster.nodes[old].transfer(next, tokio::time::Instant::now() + LIMIT).await;
+        let _ = cluster.nodes[old].transfer(next, deadline()).await;
         cluster.nodes[2].view().leader == next
     })
     .await;
-    cluster.proxies[2].fault.send_replace(Fault::None);
-    let sent = cluster.end_transfer().await;
-    assert!((SIZE..SIZE * 5 / 4).contains(&sent), "{sent} bytes were sent");
-    cluster.stop().await;
+    cluster.end_transfer().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_continues_the_snapshot_transfer_of_one_that_failed() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Proxied::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE * 3 / 4)).await;
     // The next leader's connection replaces this one, with whatever is still in its buffers.
-    let has_most = |file: std::fs::DirEntry| {
-        file.file_name().to_string_lossy().starts_with("snapshot-")
-            && file.metadata().is_ok_and(|file| file.len() > SIZE * 9 / 16)
-    };
-    wait(async || cluster.dir.path().join("3").read_dir().unwrap().flatten().any(has_most)).await;
+    let has_most = |file: &PathBuf| file.metadata().is_ok_and(|file| file.len() > SIZE * 9 / 16);
+    until("most of the file", async || cluster.site.files(3, "snapshot-").iter().any(has_most)).await;
     let at = cluster.leader().await;
     cluster.nodes.remove(at).stop().await.unwrap();
-    cluster.proxies[2].fault.send_replace(Fault::None);
-    let sent = cluster.end_transfer().await;
-    assert!((SIZE..SIZE * 5 / 4).contains(&sent), "{sent} bytes were sent");
-    cluster.stop().await;
+    cluster.end_transfer().await;
 }

@@ -1,18 +1,15 @@
 //! Reads outlast elections and busy machines, and show no half-applied command.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::Ordering::SeqCst;
 
-use raft_host::Consistency::{Linearizable, Stale};
-use raft_host::{ReadError, ReadOptions, WriteError};
+use raft_host::{ReadError, ReadOptions};
 use tokio::task::JoinSet;
 
-use super::machines::{Durable, InMemory};
 use super::*;
 
 #[tokio::test]
 async fn no_read_fails_during_transfers() {
-    let site = Site::new(3);
+    let site = Site::new(3).await;
     let (nodes, mut readers) = (site.run::<InMemory>().await, JoinSet::new());
     for node in nodes.iter().cycle().take(9) {
         let node = node.clone();
@@ -29,9 +26,18 @@ async fn no_read_fails_during_transfers() {
 }
 
 #[tokio::test]
+async fn a_single_attempt_does_not_wait_for_a_leader() {
+    let site = Site::new(2).await;
+    let nodes = site.start_voters::<InMemory>().await;
+    let once = ReadOptions::new(Linearizable).single_attempt(true).deadline(deadline() + LIMIT);
+    assert_eq!(soon(nodes[0].confirm_with(once)).await, Err(ReadError::NoLeader));
+    elect(&nodes).await;
+    until("a read", async || nodes[1].confirm_with(once).await.is_ok()).await;
+}
+
+#[tokio::test]
 async fn a_read_that_is_no_longer_polled_stops_no_other() {
-    let site = Site::new(1);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(1).await;
     {
         let mut first = std::pin::pin!(nodes[0].confirm(Linearizable));
         assert!(std::future::poll_fn(|context| first.as_mut().poll(context).is_pending().into()).await);
@@ -42,7 +48,7 @@ async fn a_read_that_is_no_longer_polled_stops_no_other() {
 
 /// The runtime has one thread, so a blocked read would keep the gate closed.
 async fn wait_for_a_batch<M: Kind>() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let (nodes, gate) = (site.run::<M>().await, &site.places[0].applying);
     gate.set_closed(true);
     let reads = async {
@@ -65,7 +71,7 @@ async fn a_read_waits_for_a_batch_without_blocking() {
 
 #[tokio::test]
 async fn after_a_panic_all_calls_fail_and_name_the_entry() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let node = site.run::<InMemory>().await.remove(0);
     site.places[0].is_full.store(true, SeqCst);
     assert!(matches!(node.write("+1").await, Err(WriteError::Unknown(_))));
@@ -75,6 +81,6 @@ async fn after_a_panic_all_calls_fail_and_name_the_entry() {
         assert_eq!(node.read(consistency, InMemory::count).await, Err(ReadError::MachineFailed { index }));
     }
     assert!(catch_unwind(AssertUnwindSafe(|| node.read_stale(InMemory::count))).is_err());
-    assert_eq!(node.snapshot()(&mut Vec::new()).unwrap_err().to_string(), reason);
+    assert!(node.backup(Stale, Vec::new(), |_| ()).await.is_err());
     assert_eq!(node.write("+1").await, Err(WriteError::MachineFailed(reason)));
 }

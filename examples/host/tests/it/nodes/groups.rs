@@ -1,29 +1,17 @@
 //! The life of further groups: their bootstrap, their members and their deletion.
 
-use std::fs;
-
 use raft_host::disk::Disk;
-use raft_host::{AdminError, Consistency, GroupId, Member};
 
-use super::machines::{Durable, InMemory};
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-fn options(site: &Site, number: usize) -> Options {
-    Options { election_ticks: 25, timeout: TIMEOUT, ..site.options(number) }
+pub(super) fn hasty(settings: &mut Settings) {
+    electing(settings);
+    settings.timeout = TIMEOUT;
 }
 
-async fn start<M: Kind>(site: &Site, number: usize) -> Host<M> {
-    let builder = crate::builder(options(site, number)).forwarding(true).manage_groups(true);
-    builder.start(M::at(&site.places[number - 1])).await.unwrap()
-}
-
-async fn run<M: Kind>(site: &Site) -> Vec<Host<M>> {
-    vec![start(site, 1).await, start(site, 2).await, start(site, 3).await]
-}
-
-async fn open<M: Kind>(nodes: &[Host<M>], group: u64, voters: &[usize]) -> Vec<Host<M>> {
+pub(super) async fn open<M: Kind>(nodes: &[Host<M>], group: u64, voters: &[usize]) -> Vec<Host<M>> {
     let mut groups = Vec::new();
     for node in nodes {
         let voters = voters.iter().copied().map(id);
@@ -32,11 +20,7 @@ async fn open<M: Kind>(nodes: &[Host<M>], group: u64, voters: &[usize]) -> Vec<H
     groups
 }
 
-async fn count_to<M: Kind>(group: &Host<M>, count: u64) {
-    until("the writes", async || group.write("+1").await.is_ok_and(|now| now >= count)).await;
-}
-
-async fn lists<M: Kind>(node: &Host<M>, groups: &[u64]) {
+pub(super) async fn lists<M: Kind>(node: &Host<M>, groups: &[u64]) {
     let expected = || groups.iter().copied().map(GroupId);
     until("the list", async || node.groups().await.is_ok_and(|list| list.iter().eq(expected()))).await;
 }
@@ -45,72 +29,58 @@ async fn has_voters<M: Kind>(group: &Host<M>, voters: &[u64]) {
     until("the voters", async || status(group).await.conf_state.voters == voters).await;
 }
 
+/// Checks that node 1 doesn't bootstrap its group again when `restart` starts it without its disk.
+pub(super) async fn lose_initial_voter(
+    site: &Site,
+    nodes: Vec<Host<InMemory>>,
+    restart: impl Future<Output = Host<InMemory>>,
+) {
+    let groups = open(&nodes, 7, &[1]).await;
+    for voter in [2, 3].map(|number| Member::new(id(number), true)) {
+        until("a voter", async || groups[0].set_member_with(voter.clone(), |_| ()).await.is_ok()).await;
+    }
+    count_to(&groups[0], 10).await;
+    for host in nodes.iter().chain(&groups) {
+        until("all nodes", async || host.ready().await.is_ok()).await;
+    }
+    stop(nodes).await;
+    fs::remove_dir_all(site.data_dir(1)).unwrap();
+
+    let again = open(&[restart.await], 7, &[1]).await.remove(0);
+    let others = [site.start::<InMemory>(2).await, site.start(3).await];
+    lists(&again, &[7]).await;
+    assert!(again.write("+1").await.is_err());
+    let _groups = open(&others, 7, &[]).await;
+    let read = async || again.read(Linearizable, InMemory::count).await;
+    until("the data", async || read().await.inspect(|count| assert!(*count >= 10)).is_ok()).await;
+}
+
 #[tokio::test]
 async fn a_node_that_lost_its_disk_does_not_bootstrap_its_group_again() {
-    for manages in [true, false] {
-        let site = Site::new(3);
-        let start = async |number, join| {
-            let builder = crate::builder(Options { join, ..options(&site, number) }).manage_groups(manages);
-            builder.forwarding(true).start(InMemory::at(&Place::default())).await.unwrap()
-        };
-        let nodes = [start(1, false).await, start(2, false).await, start(3, false).await];
-        let groups = open(&nodes, 7, &[1]).await;
-        for voter in [2, 3].map(|number| Member::new(id(number), true)) {
-            until("a voter", async || groups[0].set_member(voter.clone(), deadline()).await.is_ok()).await;
-        }
-        count_to(&groups[0], 10).await;
-        for host in nodes.iter().chain(&groups) {
-            until("all nodes", async || host.ready().await.is_ok()).await;
-        }
-        drop(groups);
-        stop(nodes).await;
-        fs::remove_dir_all(site.data_dir(1)).unwrap();
-
-        let again = open(&[start(1, !manages).await], 7, &[1]).await.remove(0);
-        let others = [start(2, false).await, start(3, false).await];
-        lists(&again, &[7]).await;
-        assert!(again.write("+1").await.is_err());
-        let _groups = open(&others, 7, &[]).await;
-        let read = async || again.read(Consistency::Linearizable, InMemory::count).await;
-        until("the data", async || read().await.inspect(|count| assert!(*count >= 10)).is_ok()).await;
-    }
+    let site = Site::new(3).await.with(hasty);
+    lose_initial_voter(&site, site.start_voters().await, site.start(1)).await;
 }
 
 #[tokio::test]
 async fn a_group_begins_although_a_voter_lost_its_disk_before_the_first_election() {
-    let site = Site::new(3);
-    let mut nodes = run::<InMemory>(&site).await;
+    let site = Site::new(3).await.with(hasty);
+    let mut nodes = site.start_voters::<InMemory>().await;
     let groups = open(&nodes[..2], 7, &[1, 2, 3]).await;
     lists(&nodes[2], &[7]).await;
     until("all nodes", async || nodes[0].ready().await.is_ok()).await;
     stop(nodes.pop()).await;
     fs::remove_dir_all(site.data_dir(3)).unwrap();
-    let third = open::<InMemory>(&[start(&site, 3).await], 7, &[3]).await;
+    let third = open::<InMemory>(&[site.start(3).await], 7, &[3]).await;
     count_to(&groups[0], 1).await;
     has_voters(&third[0], &[1, 2, 3]).await;
 }
 
 #[tokio::test]
-async fn a_stored_group_is_listed_even_if_it_does_not_run() {
-    let site = Site::new(3);
-    let alone = crate::builder(options(&site, 1)).start(InMemory::at(&Place::default())).await.unwrap();
-    count_to(&open(std::slice::from_ref(&alone), 7, &[1]).await[0], 1).await;
-    stop([alone]).await;
-    let nodes = run::<InMemory>(&site).await;
-    let rival = open(&nodes[1..2], 7, &[2]).await;
-    lists(&nodes[1], &[7]).await;
-    assert!(rival[0].write("+1").await.is_err());
-}
-
-#[tokio::test]
 async fn a_deleted_group_leaves_all_nodes_and_does_not_come_back() {
-    let site = Site::new(3);
-    let mut nodes = run::<InMemory>(&site).await;
+    let site = Site::new(3).await.with(hasty);
+    let mut nodes = site.start_voters::<InMemory>().await;
     let (mut groups, kept) = (open(&nodes, 7, &[1, 2, 3]).await, open(&nodes[..1], 8, &[1]).await);
-    let has_snapshot = |number| {
-        let mut files = fs::read_dir(site.data_dir(number)).unwrap().flatten();
-        files.any(|file| file.file_name().to_string_lossy().starts_with("snapshot-7-"))
-    };
+    let has_snapshot = |number| !site.files(number, "snapshot-7-").is_empty();
     count_to(&groups[2], 25).await;
     until("the snapshots", async || (1..=3).all(has_snapshot)).await;
     lists(&nodes[1], &[7, 8]).await;
@@ -120,21 +90,21 @@ async fn a_deleted_group_leaves_all_nodes_and_does_not_come_back() {
     assert!(matches!(nodes[1].delete_group(GroupId::FIRST).await, Err(AdminError::Refused(_))));
     until("the deletion", async || nodes[1].delete_group(GroupId(7)).await.is_ok()).await;
     assert!(groups[1].write("+1").await.is_err());
-    nodes.push(start(&site, 3).await);
+    nodes.push(site.start(3).await);
     lists(&nodes[2], &[8]).await;
     until("the space", async || !(1..=3).any(has_snapshot)).await;
     count_to(&kept[0], 1).await;
 
     stop(nodes).await;
     assert_eq!(Disk::open_existing(site.data_dir(3)).unwrap().0.reader.open_groups(), [GroupId::FIRST]);
-    let again = start(&site, 3).await.group(GroupId(7), [id(3)], InMemory::at(&Place::default())).await;
+    let again = site.start(3).await.group(GroupId(7), [id(3)], InMemory::default()).await;
     assert!(matches!(again, Err(StartError::Deleted(GroupId(7)))));
 }
 
 #[tokio::test]
 async fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
-    let site = Site::new(3);
-    let nodes = run::<InMemory>(&site).await;
+    let site = Site::new(3).await.with(hasty);
+    let nodes = site.start_voters::<InMemory>().await;
     let (shared, own) = (open(&nodes[1..], 7, &[2, 3]).await, open(&nodes[2..], 8, &[3]).await);
     count_to(&shared[0], 1).await;
     count_to(&own[0], 1).await;
@@ -152,19 +122,19 @@ async fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
 
 #[tokio::test]
 async fn a_replacement_covers_all_groups_and_outlasts_the_timeout() {
-    let site = Site::new(3);
-    let mut nodes = run::<Durable>(&site).await;
+    let site = Site::new(3).await.with(hasty);
+    let mut nodes = site.start_voters::<Durable>().await;
     let (shared, own) = (open(&nodes, 7, &[1, 2, 3]).await, open(&nodes[2..], 8, &[3]).await);
     count_to(&shared[0], 1).await;
     count_to(&own[0], 50).await;
     lists(&nodes[0], &[7, 8]).await;
-    nodes.push(start(&site, 4).await);
+    nodes.push(site.start(4).await);
     let (slow, joined) = (Place::default(), open(&nodes[3..], 7, &[]).await);
     slow.installing.set_closed(true);
     let moved = nodes[3].group(GroupId(8), [], Durable::at(&slow)).await.unwrap();
 
-    let mut member = Member::new(id(4), true);
-    (member.addr, member.replaces) = (Some(site.addr(4).to_owned()), Some(id(3)));
+    let mut member = site.member(4, true);
+    member.replaces = Some(id(3));
     // The installation ends only when one call has waited for it for longer than the timeout.
     until("the replacement", async || {
         let mut since = None;

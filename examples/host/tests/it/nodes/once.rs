@@ -1,13 +1,11 @@
 //! A write with an id takes effect once.
 
-use raft_host::{Event, RequestId, WriteError, WriteOptions};
+use raft_host::{Event, RequestId, WriteOptions};
 
-use super::machines::{Durable, InMemory};
 use super::*;
 
 async fn repeat_everywhere<M: Kind>() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<M>().await;
+    let (site, mut nodes) = cluster::<M>(3).await;
     let [first, second] = [1, 2].map(|serial| RequestId { client: 7, serial });
     assert_eq!(nodes[1].write_once(first, "+1").await, Ok(1));
     assert_eq!(nodes[2].write_once(first, "+1").await, Ok(1));
@@ -18,7 +16,7 @@ async fn repeat_everywhere<M: Kind>() {
     }
 
     // A new node learns the clients from a snapshot, and becomes the leader.
-    nodes.push(site.start(4).await.unwrap());
+    nodes.push(site.start(4).await);
     let mut events = nodes[3].events();
     nodes[0].add_voter(id(4), site.addr(4)).await.unwrap();
     while !matches!(soon(events.next()).await.unwrap(), Event::Restored(_)) {}
@@ -29,7 +27,7 @@ async fn repeat_everywhere<M: Kind>() {
     assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
 
     stop([nodes.remove(1)]).await;
-    nodes.push(site.start(2).await.unwrap());
+    nodes.push(site.start(2).await);
     assert_eq!(nodes[3].write_once(second, "+1").await, Ok(2));
     assert_eq!(nodes[3].write_once(second, "+01").await, Err(WriteError::IdReused));
     assert_eq!(nodes[3].write_once(RequestId { client: 8, serial: 1 }, "+1").await, Ok(61));
@@ -48,8 +46,8 @@ async fn across_leaders_snapshots_and_restarts_on_disk() {
 
 #[tokio::test]
 async fn a_machine_without_a_codec_is_told_what_it_lacks() {
-    let site = Site::new(1);
-    let node = crate::start(site.options(1), starts::Count::default()).await.unwrap();
+    let site = Site::new(1).await;
+    let node = site.start::<Counter<1>>(1).await;
     let refusal = node.write_once(RequestId { client: 1, serial: 1 }, "+1").await.unwrap_err();
     assert!(refusal.to_string().contains("OUTPUT_CODEC"), "{refusal}");
     stop([node]).await;
@@ -57,9 +55,8 @@ async fn a_machine_without_a_codec_is_told_what_it_lacks() {
 
 #[tokio::test]
 async fn more_keys_than_the_table_holds_take_effect_once_each() {
-    let site = Site::new(1);
-    let builder = crate::builder(site.options(1)).remembered_clients(4);
-    let node = builder.start(Durable::at(&site.places[0])).await.unwrap();
+    let site = Site::new(1).await;
+    let node = site.start_with::<Durable>(1, |it| it.remembered_clients = Some(4)).await;
     let first = WriteOptions::new().id(RequestId { client: 0, serial: 1 }).since(node.applied_index());
     for _ in 0..2 {
         assert_eq!(node.write_with("+1", first).await.unwrap().output, 1);

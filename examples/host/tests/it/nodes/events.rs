@@ -2,11 +2,10 @@
 
 use std::pin::pin;
 
-use raft_host::{Event, LinkFault, Term};
+use raft_host::{Event, LinkFault, Term, WriteOptions};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::machines::InMemory;
 use super::*;
 
 /// The time for which a test watches that something doesn't happen.
@@ -14,20 +13,19 @@ const WATCHED: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn the_events_end_with_the_node_which_then_no_longer_leads() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let node = site.run::<InMemory>().await.remove(0);
     let mut events = node.events();
     assert!(matches!(events.next().await, Some(Event::View(view)) if view.role == RoleKind::Leader));
     assert!(matches!(events.next().await, Some(Event::Members(members)) if members.voters == [id(1)]));
     assert!(matches!(events.next().await, Some(Event::Applied(_))));
-    let written = node.write_by(deadline(), 1, "+1".into()).await.unwrap();
+    let written = node.write_with("+1", WriteOptions::new()).await.unwrap();
     assert_eq!(events.next().await, Some(Event::Applied(written.index)));
 
     node.stop().await.unwrap();
     let view = node.view();
     assert_eq!((view.role, view.leader), (RoleKind::Follower, None));
     assert_eq!([events.next().await, events.next().await], [Some(Event::View(view)), None]);
-    assert!(timeout(WATCHED, node.changed_from(view, LIMIT)).await.is_err(), "a loop would spin");
     assert_eq!(node.while_leading(|_| async {}).await, None);
     assert_eq!(soon(node.ready()).await, Err("the node has stopped".to_owned()));
 }
@@ -43,8 +41,7 @@ impl Drop for Running {
 
 #[tokio::test]
 async fn a_job_follows_the_leadership_and_waits_for_the_earlier_entries() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (site, nodes) = cluster::<InMemory>(3).await;
     let (log, mut lines) = mpsc::unbounded_channel();
     let jobs: Vec<_> = (1..)
         .zip(nodes.clone())
@@ -80,15 +77,13 @@ async fn a_job_follows_the_leadership_and_waits_for_the_earlier_entries() {
 
 #[tokio::test]
 async fn a_cluster_of_three_is_ready_only_once_all_have_caught_up() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<InMemory>().await;
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
     // The third node returns with an empty disk, and can't catch up.
     stop(nodes.pop()).await;
-    std::fs::remove_dir_all(site.data_dir(3)).unwrap();
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
     nodes[0].set_link_faults([((id(1), id(3)), LinkFault::Cut)].into());
-    let written = nodes[0].write_by(deadline(), 1, "+1".into()).await.unwrap();
-    let options = Options { join: true, ..site.options(3) };
-    nodes.push(crate::start(options, InMemory::at(&site.places[2])).await.unwrap());
+    let written = nodes[0].write_with("+1", WriteOptions::new()).await.unwrap();
+    nodes.push(site.start(3).await);
     until("the connections", async || nodes[0].links().iter().all(|link| link.connected)).await;
     {
         let mut ready = pin!(nodes[1].ready());

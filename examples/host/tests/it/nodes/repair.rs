@@ -1,34 +1,16 @@
 //! Nodes that can't use their files.
 
-use std::fs;
-use std::path::Path;
-
-use raft_host::Consistency::{Linearizable, Stale};
 use raft_host::backup::NewCluster;
 use raft_host::disk::Marks;
 use raft_host::health::ProblemKind;
-use raft_host::{GroupId, HostBuilder, ReadError, ReadOptions};
+use raft_host::{ReadError, ReadOptions};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::machines::{Database, Durable, InMemory};
 use super::*;
+use crate::machines::Database;
 
 const SECOND: GroupId = GroupId(1);
-
-/// Sets up a node whose options would bootstrap a cluster at each start. It elects leaders by itself.
-fn builder<M: Machine>(site: &Site, number: usize) -> HostBuilder<M> {
-    let options = Options { election_ticks: 25, timeout: Duration::from_secs(5), ..site.options(number) };
-    crate::builder(options).forwarding(true).self_repair(true)
-}
-
-fn counter() -> InMemory {
-    InMemory::at(&Place::default())
-}
-
-async fn start(site: &Site, number: usize) -> Host<InMemory> {
-    soon(builder(site, number).start(counter())).await.unwrap()
-}
 
 fn marks(site: &Site, number: usize) -> Marks {
     Marks::of(&site.data_dir(number))
@@ -43,11 +25,8 @@ async fn fill<M: Kind>(site: &Site, nodes: &[Host<M>], group: GroupId) {
     }
 }
 
-async fn run(site: &Site) -> Vec<Host<InMemory>> {
-    let mut nodes = Vec::new();
-    for number in 1..=site.founders {
-        nodes.push(start(site, number).await);
-    }
+pub(super) async fn run(site: &Site) -> Vec<Host<InMemory>> {
+    let nodes = site.start_voters().await;
     fill(site, &nodes, GroupId::FIRST).await;
     nodes
 }
@@ -56,22 +35,21 @@ async fn run(site: &Site) -> Vec<Host<InMemory>> {
 async fn run_two_groups(site: &Site) -> (Vec<Host<InMemory>>, Vec<Host<InMemory>>) {
     let (nodes, mut groups) = (run(site).await, Vec::new());
     for node in &nodes {
-        groups.push(node.group(SECOND, [1, 2, 3].map(id), counter()).await.unwrap());
+        groups.push(node.group(SECOND, [1, 2, 3].map(id), InMemory::default()).await.unwrap());
     }
     fill(site, &groups, SECOND).await;
     (nodes, groups)
 }
 
-async fn caught_up<M: Kind>(node: &Host<M>) {
+pub(super) async fn caught_up<M: Kind>(node: &Host<M>) {
     until("the data", async || status(node).await.standing == "full" && node.read_stale(M::count) > 10).await;
 }
 
 /// Damages each file whose name has this prefix.
 fn damage(site: &Site, number: usize, prefix: &str, how: fn(&Path)) {
-    let files = fs::read_dir(site.data_dir(number)).unwrap().flatten();
-    let files: Vec<_> = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix)).collect();
+    let files = site.files(number, prefix);
     assert!(!files.is_empty(), "{prefix}");
-    files.iter().for_each(|file| how(&file.path()));
+    files.iter().for_each(|file| how(file));
 }
 
 fn remove(path: &Path) {
@@ -89,10 +67,10 @@ fn flip_last(path: &Path) {
 }
 
 /// Starts a node in the background, and returns once it reports that it waits for this reason.
-async fn waits(builder: HostBuilder<InMemory>, reason: &str) -> JoinHandle<Host<InMemory>> {
+async fn waits(mut settings: Settings, reason: &str) -> JoinHandle<Host<InMemory>> {
     let (report, mut reported) = watch::channel(String::new());
-    let builder = builder.on_repair_wait(move |why| drop(report.send_replace(why.to_owned())));
-    let task = tokio::spawn(async { builder.start(counter()).await.unwrap() });
+    settings.on_repair_wait(move |why| drop(report.send_replace(why.to_owned())));
+    let task = tokio::spawn(async { settings.start(InMemory::default()).await.unwrap() });
     soon(reported.wait_for(|why| why.contains(reason))).await.unwrap();
     task
 }
@@ -104,32 +82,32 @@ async fn cancel(task: JoinHandle<Host<InMemory>>) {
 
 #[tokio::test]
 async fn a_node_repairs_each_kind_of_file_up_to_the_limit() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let mut nodes = run(&site).await;
     let faults = [("log-", truncate as fn(&Path)), ("snapshot-0-", flip_last), ("IDENTITY", remove)];
     for (count, (prefix, how)) in (1..).zip(faults) {
         stop(nodes.pop()).await;
         damage(&site, 3, prefix, how);
-        nodes.push(start(&site, 3).await);
+        nodes.push(site.start(3).await);
         caught_up(&nodes[2]).await;
         assert_eq!(marks(&site, 3).set_aside().count, count);
     }
     until("the alert", async || nodes[2].health().await.has(ProblemKind::RepairLimit)).await;
     stop(nodes.pop()).await;
     damage(&site, 3, "log-", remove);
-    let waiting = waits(builder(&site, 3), "which is the limit").await;
+    let waiting = waits(site.settings(3), "which is the limit").await;
     fs::remove_dir_all(site.data_dir(3).join("set-aside-1")).unwrap();
     caught_up(&soon(waiting).await.unwrap()).await;
 }
 
 #[tokio::test]
 async fn two_damaged_nodes_of_three_keep_their_files_in_place() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let mut nodes = run(&site).await;
     stop(nodes.drain(1..)).await;
     (2..=3).for_each(|number| damage(&site, number, "IDENTITY", flip_last));
     let reason = "has no healthy majority";
-    let (second, third) = tokio::join!(waits(builder(&site, 2), reason), waits(builder(&site, 3), reason));
+    let (second, third) = tokio::join!(waits(site.settings(2), reason), waits(site.settings(3), reason));
     assert_eq!([2, 3].map(|number| marks(&site, number).set_aside().count), [0, 0]);
     // The fault passes while the node waits.
     damage(&site, 2, "IDENTITY", flip_last);
@@ -141,58 +119,59 @@ async fn two_damaged_nodes_of_three_keep_their_files_in_place() {
 /// A child process has a copy of each socket while it starts.
 #[tokio::test]
 async fn a_child_process_does_not_keep_the_port_of_a_cancelled_start() {
-    let site = Site::new(3);
-    start(&site, 1).await.stop().await.unwrap();
+    let site = Site::new(3).await.with(electing);
+    site.start::<InMemory>(1).await.stop().await.unwrap();
     damage(&site, 1, "IDENTITY", flip_last);
     for _ in 0..5 {
-        let waiting = waits(builder(&site, 1), "the repair waits").await;
+        let waiting = waits(site.settings(1), "the repair waits").await;
         // The search through these directories delays the start.
         let path = "/x:".repeat(20_000);
         let child = std::thread::spawn(|| std::process::Command::new("missing").env("PATH", path).status());
         cancel(waiting).await;
         while !child.is_finished() {
-            cancel(waits(builder(&site, 1), "the repair waits").await).await;
+            cancel(waits(site.settings(1), "the repair waits").await).await;
         }
     }
 }
 
 #[tokio::test]
 async fn one_of_two_voters_is_repaired_and_a_single_one_is_refused() {
-    for founders in [1, 2] {
-        let site = Site::new(founders);
+    for voters in [1, 2] {
+        let site = Site::new(voters).await.with(electing);
         let mut nodes = run(&site).await;
         stop(nodes.pop()).await;
-        damage(&site, founders, "log-", remove);
-        match soon(builder(&site, founders).start(counter())).await {
+        damage(&site, voters, "log-", remove);
+        match site.try_start::<InMemory>(voters).await {
             Ok(node) => caught_up(&node).await,
             Err(error) => assert!(error.to_string().contains("recover the cluster"), "{error}"),
         }
-        assert_eq!(marks(&site, founders).set_aside().count, founders - 1);
+        assert_eq!(marks(&site, voters).set_aside().count, voters - 1);
     }
 }
 
 #[tokio::test]
 async fn a_repair_waits_for_each_group_and_bootstraps_none() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let (mut nodes, mut groups) = run_two_groups(&site).await;
     groups.truncate(1);
     stop(nodes.drain(1..)).await;
-    nodes.push(start(&site, 2).await);
+    nodes.push(site.start(2).await);
     damage(&site, 3, "snapshot-1-", flip_last);
-    let alone =
-        Options { vouch: true, election_ticks: 25, ..site.options(3) }.new_cluster([(3, site.addr(3))]);
-    let waiting = waits(crate::builder(alone).self_repair(true), "group 1 has no healthy majority").await;
-    groups.push(nodes[1].group(SECOND, [], counter()).await.unwrap());
+    let mut alone = site.settings(3);
+    alone.vouch = true;
+    alone.members.retain(|id, _| *id == 3);
+    let waiting = waits(alone, "group 1 has no healthy majority").await;
+    groups.push(nodes[1].group(SECOND, [], InMemory::default()).await.unwrap());
     let third = soon(waiting).await.unwrap();
     caught_up(&third).await;
     stop(nodes).await;
-    let status = status(&third.group(SECOND, [id(3)], counter()).await.unwrap()).await;
+    let status = status(&third.group(SECOND, [id(3)], InMemory::default()).await.unwrap()).await;
     assert_eq!((status.standing.as_str(), status.conf_state.voters), ("blank", Vec::new()));
 }
 
 #[tokio::test]
 async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let (mut nodes, mut groups) = run_two_groups(&site).await;
     groups.pop();
     stop(nodes.pop()).await;
@@ -201,15 +180,15 @@ async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
     })
     .await;
     damage(&site, 3, "log-", remove);
-    caught_up(&start(&site, 3).await).await;
+    caught_up(&site.start::<InMemory>(3).await).await;
 }
 
 #[tokio::test]
 async fn a_group_without_another_voter_blocks_a_repair_until_it_is_deleted() {
     for loses_manifest in [false, true] {
-        let site = Site::new(3);
+        let site = Site::new(3).await.with(electing);
         let mut nodes = run(&site).await;
-        drop(nodes[2].group(SECOND, [id(3)], counter()).await.unwrap());
+        drop(nodes[2].group(SECOND, [id(3)], InMemory::default()).await.unwrap());
         until("the manifest", async || marks(&site, 3).manifest().contains(SECOND)).await;
         // This travels with the news that the group has begun, or after it.
         until("the list", async || nodes[2].delete_group(GroupId(9)).await.is_ok()).await;
@@ -218,7 +197,7 @@ async fn a_group_without_another_voter_blocks_a_repair_until_it_is_deleted() {
         if loses_manifest {
             damage(&site, 3, "MANIFEST", remove);
         }
-        let waiting = waits(builder(&site, 3), "group 1 has no healthy majority").await;
+        let waiting = waits(site.settings(3), "group 1 has no healthy majority").await;
         until("the deletion", async || nodes[0].delete_group(SECOND).await.is_ok()).await;
         caught_up(&soon(waiting).await.unwrap()).await;
     }
@@ -226,14 +205,16 @@ async fn a_group_without_another_voter_blocks_a_repair_until_it_is_deleted() {
 
 #[tokio::test]
 async fn a_declared_copy_has_no_say_and_a_label_counts_once() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let mut nodes = run(&site).await;
     stop(nodes.drain(1..)).await;
-    cancel(waits(builder(&site, 3).restored_copy(None), "has no healthy majority").await).await;
-    cancel(waits(builder(&site, 3).self_repair(false), "declared a restored copy").await).await;
-    nodes.push(start(&site, 2).await);
+    let mut declared = site.settings(3);
+    declared.restored_copy(None);
+    cancel(waits(declared, "has no healthy majority").await).await;
+    cancel(waits(site.settings(3), "declared a restored copy").await).await;
+    nodes.push(site.start(2).await);
     for (label, count) in [("monday", 1), ("monday", 1), ("friday", 2)] {
-        let node = soon(builder(&site, 3).restored_copy(Some(label)).start(counter())).await.unwrap();
+        let node = site.start_with::<InMemory>(3, |it| it.restored_copy(Some(label))).await;
         caught_up(&node).await;
         assert_eq!(marks(&site, 3).set_aside().count, count);
         stop([node]).await;
@@ -249,12 +230,12 @@ async fn start_on_disk(site: &Site, number: usize) -> Host<Durable> {
         }
         Ok(Database(place.clone()))
     };
-    soon(builder(site, number).start_on_disk([file.clone()], open)).await.unwrap()
+    soon(site.settings(number).start(raft_host::on_disk([file.clone()], open))).await.unwrap()
 }
 
 #[tokio::test]
 async fn a_machine_on_disk_is_replaced_together_with_its_log() {
-    let (site, mut nodes) = (Site::new(3), Vec::new());
+    let (site, mut nodes) = (Site::new(3).await.with(electing), Vec::new());
     for number in 1..=3 {
         nodes.push(start_on_disk(&site, number).await);
     }
@@ -266,7 +247,6 @@ async fn a_machine_on_disk_is_replaced_together_with_its_log() {
 
     node.report_damage("a page is torn").await;
     assert!(soon(node.ended()).await.is_err() && node.needs_repair());
-    drop(node);
     let node = start_on_disk(&site, 3).await;
     caught_up(&node).await;
     assert!(site.data_dir(3).join("set-aside-2/machine/db-3").exists() && !node.needs_repair());
@@ -278,7 +258,7 @@ async fn a_machine_on_disk_is_replaced_together_with_its_log() {
 
 #[tokio::test]
 async fn a_lost_machine_of_a_second_group_is_repaired() {
-    let (site, mut nodes, mut groups) = (Site::new(3), Vec::new(), Vec::new());
+    let (site, mut nodes, mut groups) = (Site::new(3).await.with(electing), Vec::new(), Vec::new());
     let open = async |node: &Host<Durable>| {
         node.group(SECOND, [1, 2, 3].map(id), Durable::at(&Place::default())).await
     };
@@ -292,64 +272,55 @@ async fn a_lost_machine_of_a_second_group_is_repaired() {
     let node = start_on_disk(&site, 3).await;
     assert!(matches!(open(&node).await, Err(StartError::Machine(_))));
     assert!(soon(node.ended()).await.is_err() && node.needs_repair());
-    drop(node);
     caught_up(&open(&start_on_disk(&site, 3).await).await.unwrap()).await;
     assert_eq!(marks(&site, 3).set_aside().count, 1);
 }
 
 #[tokio::test]
 async fn an_empty_node_refuses_stale_reads_and_backups_until_it_has_applied_the_data() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     stop(run(&site).await).await;
     fs::remove_dir_all(site.data_dir(3)).unwrap();
-    let options = Options { election_ticks: 25, timeout: Duration::from_millis(50), ..site.options(3) };
-    let empty = crate::start(options, counter()).await.unwrap();
+    let empty = site.start_with::<InMemory>(3, |it| it.timeout = Duration::from_millis(50)).await;
     assert_eq!(empty.read(Stale, InMemory::count).await, Err(ReadError::NoLeader));
     let refused = empty.backup(Stale, Vec::new(), |_| ()).await.unwrap_err();
     assert!(refused.to_string().contains("doesn't have the data"), "{refused}");
-    let alone = start(&site, 1).await;
+    let alone = site.start::<InMemory>(1).await;
     assert!(alone.read(Stale, InMemory::count).await.unwrap() > 10);
-    let _second = start(&site, 2).await;
+    let _second = site.start::<InMemory>(2).await;
     let patient = ReadOptions::new(Stale).deadline(deadline());
     assert!(empty.read_with(patient, InMemory::count).await.unwrap() > 10);
 }
 
-async fn refused<M: Machine>(node: &Host<M>, by: u64, reason: &str) {
-    let error = || node.links().into_iter().find(|link| link.id == by)?.error;
-    until(reason, async || error().is_some_and(|error| error.contains(reason))).await;
-}
-
 #[tokio::test]
 async fn a_replaced_directory_is_repaired_but_not_beside_its_replacement() {
-    let site = Site::new(3);
+    let site = Site::new(3).await.with(electing);
     let mut nodes = run(&site).await;
     stop(nodes.pop()).await;
-    let elsewhere =
-        Options { id: 3, election_ticks: 25, advertise: Some(site.addr(4).to_owned()), ..site.options(4) };
-    nodes.push(crate::start(elsewhere, counter()).await.unwrap());
+    nodes.push(site.start_with(4, |it| (it.id, it.advertise) = (3, Some(site.addr(4).to_owned()))).await);
     caught_up(&nodes[2]).await;
     // The change of its address also records its directory.
     until("the record", async || nodes[0].add_voter(id(3), site.addr(4)).await.is_ok()).await;
     for node in &nodes {
         until("the entry", async || node.confirm(Linearizable).await.is_ok()).await;
     }
-    let late = start(&site, 3).await;
+    let late = site.start::<InMemory>(3).await;
     tokio::join!(refused(&late, 1, "runs twice"), refused(&late, 2, "runs twice"));
     assert!(!late.needs_repair());
 
     stop(nodes.pop()).await;
     assert!(soon(late.ended()).await.unwrap_err().contains("another data directory") && late.needs_repair());
     stop(nodes.pop()).await;
-    cancel(waits(builder(&site, 3), "another data directory").await).await;
-    let waiting = waits(builder(&site, 3), "another data directory").await;
-    nodes.push(start(&site, 2).await);
+    cancel(waits(site.settings(3), "another data directory").await).await;
+    let waiting = waits(site.settings(3), "another data directory").await;
+    nodes.push(site.start(2).await);
     caught_up(&soon(waiting).await.unwrap()).await;
     assert_eq!(marks(&site, 3).set_aside().count, 1);
 }
 
 #[tokio::test]
 async fn a_late_volume_with_a_machine_on_disk_is_repaired() {
-    let (site, mut nodes) = (Site::new(3), Vec::new());
+    let (site, mut nodes) = (Site::new(3).await.with(electing), Vec::new());
     for number in 1..=3 {
         nodes.push(start_on_disk(&site, number).await);
     }
@@ -375,10 +346,10 @@ async fn a_late_volume_with_a_machine_on_disk_is_repaired() {
 }
 
 /// Grows a cluster from node 1, and wipes that node. Returns the others.
-async fn lose_initial_voter(site: &Site, size: usize) -> Vec<Host<InMemory>> {
-    let mut nodes = vec![start(site, 1).await];
+pub(super) async fn lose_initial_voter(site: &Site, size: usize) -> Vec<Host<InMemory>> {
+    let mut nodes = vec![site.start::<InMemory>(1).await];
     for number in 2..=size {
-        nodes.push(start(site, number).await);
+        nodes.push(site.start(number).await);
         until("the voter", async || nodes[0].add_voter(id(number), site.addr(number)).await.is_ok()).await;
     }
     fill(site, &nodes, GroupId::FIRST).await;
@@ -388,32 +359,24 @@ async fn lose_initial_voter(site: &Site, size: usize) -> Vec<Host<InMemory>> {
 }
 
 #[tokio::test]
-async fn a_second_cluster_stops_and_does_not_start_again() {
-    let site = Site::new(1);
-    let _other = lose_initial_voter(&site, 2).await;
-    let reason = soon(start(&site, 1).await.ended()).await.unwrap_err();
-    assert!(reason.contains("second cluster: another cluster (node 2)"), "{reason}");
-    let again = builder(&site, 1).start(counter()).await.map(drop).unwrap_err();
-    assert!(again.to_string().contains(&reason) && site.data_dir(1).join("log-1").exists(), "{again}");
-}
-
-#[tokio::test]
 async fn one_old_node_stops_no_established_cluster_and_two_stop_no_restored_one() {
-    let site = Site::new(1);
+    let site = Site::new(1).await.with(electing);
     stop(lose_initial_voter(&site, 3).await).await;
     for origin in ["bootstrap", "import", "writes"] {
         if origin == "import" {
-            NewCluster::new(id(1), site.data_dir(1)).import([(GroupId::FIRST, counter())]).unwrap();
+            NewCluster::new(id(1), site.data_dir(1)).import([(GroupId::FIRST, InMemory::default())]).unwrap();
+        } else {
+            site.settings(1).bootstrap().await.unwrap();
         }
-        let (node, mut old) = (start(&site, 1).await, Vec::new());
+        let (node, mut old) = (site.start::<InMemory>(1).await, Vec::new());
         if origin == "writes" {
             node.ignore_claims().unwrap();
         }
         node.write("+1").await.unwrap();
-        old.push(start(&site, 2).await);
+        old.push(site.start::<InMemory>(2).await);
         refused(&old[0], 1, "different clusters").await;
         node.write("+1").await.unwrap();
-        old.push(start(&site, 3).await);
+        old.push(site.start::<InMemory>(3).await);
         if origin == "bootstrap" {
             assert!(soon(node.ended()).await.unwrap_err().contains("(node 2, 3)"));
         } else {

@@ -1,15 +1,13 @@
 //! Writes, membership changes and calls on a follower.
 
-use raft_host::{AdminError, Bytes, LinkFault, LinkFaults, WriteError};
+use raft_host::{Bytes, LinkFault, LinkFaults, WriteOptions};
 use tokio::task::JoinSet;
 
-use super::machines::InMemory;
 use super::*;
 
 #[tokio::test]
 async fn ten_thousand_writers_on_distant_nodes_each_see_their_own_write() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(3).await;
     let links = (1..=3).flat_map(|from| (1..=3).map(move |to| (id(from), id(to))));
     let faults: LinkFaults = links.map(|link| (link, LinkFault::Delay(Duration::from_millis(10)))).collect();
     nodes.iter().for_each(|node| node.set_link_faults(faults.clone()));
@@ -36,8 +34,7 @@ async fn ten_thousand_writers_on_distant_nodes_each_see_their_own_write() {
 
 #[tokio::test]
 async fn a_command_that_check_refuses_is_never_proposed() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(3).await;
     // The second one looks like a command with a request id.
     for command in [&b"-1"[..], b"\xff\x00once\xc1\x01aaaaaaaabbbbbbbb+1"] {
         for node in &nodes {
@@ -50,13 +47,27 @@ async fn a_command_that_check_refuses_is_never_proposed() {
     stop(nodes).await;
 }
 
+/// Lets the nodes campaign in turn whenever none of them leads, until the condition holds. A late campaign
+/// can depose the winner of another.
+async fn keep_led<M: Machine>(nodes: &[Host<M>], is_done: impl Fn() -> bool) {
+    let (mut pause, start) = (Duration::from_millis(50), Instant::now());
+    for node in nodes.iter().cycle().take_while(|_| !is_done()) {
+        assert!(start.elapsed() < LIMIT, "no leader lasts");
+        if nodes.iter().all(|node| node.view().role != RoleKind::Leader) {
+            let _ = node.campaign().await;
+            pause = pause * 3 / 2;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
 #[tokio::test]
 async fn writes_that_a_dead_leader_never_got_end_with_the_next_leader() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<InMemory>().await;
+    let (_site, mut nodes) = cluster::<InMemory>(3).await;
     nodes[1].set_link_faults([((id(2), id(1)), LinkFault::Cut)].into());
     let (first, second) = (nodes[1].clone(), nodes[1].clone());
-    let single = tokio::spawn(async move { first.write_by(deadline(), 1, "+1".into()).await });
+    let single =
+        tokio::spawn(async move { first.write_with("+1", WriteOptions::new().single_attempt(true)).await });
     let retried = tokio::spawn(async move { second.write("+1").await });
     until("the writes", async || status(&nodes[1]).await.waiting_writes == 2).await;
     stop([nodes.remove(0)]).await;
@@ -69,9 +80,8 @@ async fn writes_that_a_dead_leader_never_got_end_with_the_next_leader() {
 
 #[tokio::test]
 async fn a_follower_changes_the_members_and_the_leader() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<InMemory>().await;
-    nodes.push(site.start(4).await.unwrap());
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    nodes.push(site.start(4).await);
     let refused = nodes[1].add_voter(id(4), "nowhere").await.unwrap_err();
     assert!(matches!(&refused, AdminError::Refused(why) if why.contains("no valid port")), "{refused}");
     let changed = nodes[1].add_voter(id(4), site.addr(4)).await.unwrap();
@@ -91,8 +101,7 @@ async fn a_follower_changes_the_members_and_the_leader() {
 
 #[tokio::test]
 async fn a_call_reaches_the_service_on_the_leader() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(3).await;
     assert!(matches!(nodes[1].call_leader("early").await, Err(AdminError::NotDone(_))));
     let mut services = JoinSet::new();
     for (number, mut calls) in (1..).zip(nodes.iter().map(Host::calls)) {

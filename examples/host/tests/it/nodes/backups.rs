@@ -1,17 +1,14 @@
 //! New clusters from backups, survivors and existing databases.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Cursor};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::SeqCst;
 
+use raft_host::RequestId;
 use raft_host::backup::{BackupError, NewCluster, Recovery, verify};
 use raft_host::disk::{Disk, WriteBatch};
-use raft_host::{Consistency::Linearizable, GroupId, Host, RequestId, StartError};
 use raft_proto::Entry;
 
-use super::machines::{Durable, InMemory, Kind, Place};
-use super::{Site, id, soon, stop, until};
+use super::*;
 
 const SECOND: GroupId = GroupId(7);
 const REQUEST: RequestId = RequestId { client: 5, serial: 1 };
@@ -26,7 +23,7 @@ fn files(site: &Site) -> Vec<PathBuf> {
 
 /// Starts node 1 with two groups. The second one has the last place.
 async fn start<M: Kind>(site: &Site) -> [Host<M>; 2] {
-    let node = site.start::<M>(1).await.unwrap();
+    let node = site.start::<M>(1).await;
     let second = node.group(SECOND, [id(1)], M::at(&site.places[3])).await.unwrap();
     [node, second]
 }
@@ -51,14 +48,14 @@ async fn check<M: Kind>(site: &Site, counts: [u64; 2]) {
         assert_eq!(host.write_once(REQUEST, "+1").await.unwrap(), 1);
         assert_eq!(host.write_once(RequestId { client: 6, serial: 1 }, "+1").await.unwrap(), count + 1);
     }
-    let other = site.start::<M>(2).await.unwrap();
+    let other = site.start::<M>(2).await;
     until("the new voter", async || hosts[0].add_voter(id(2), site.addr(2)).await.is_ok()).await;
-    until("its state", async || other.read_stale(M::count) == counts[0] + 1).await;
+    has_count(&other, counts[0] + 1).await;
     stop(hosts.into_iter().chain([other])).await;
 }
 
 async fn restore<M: Kind>() {
-    let (old, new) = (Site::new(1), Site::new(1));
+    let (old, new) = (Site::new(1).await, Site::empty(1..=1));
     let (hosts, path, mut groups) = (fill::<M>(&old).await, old.dir.path().join("backup"), Vec::new());
     let taken = hosts[1].backup_to_file(Linearizable, &path, |now| groups.push(now.group)).await.unwrap();
     assert!(groups == [GroupId::FIRST, SECOND] && taken.index().unwrap().get() > 30, "{taken}");
@@ -76,7 +73,7 @@ async fn restore<M: Kind>() {
     for number in [1, 3] {
         assert_eq!(new_cluster(&new, number).restore(&bytes[..]).unwrap(), taken);
     }
-    let refusal = new.start::<M>(3).await.unwrap_err();
+    let refusal = new.try_start::<M>(3).await.unwrap_err();
     assert!(refusal.to_string().contains("only one node may restore"), "{refusal}");
     check::<M>(&new, [30, 3]).await;
     let mixed = Recovery::read([old.data_dir(1), new.data_dir(1)]).unwrap_err();
@@ -90,7 +87,7 @@ async fn a_backup_begins_one_cluster_with_all_groups_and_clients() {
 
 #[tokio::test]
 async fn no_group_is_left_out_silently() {
-    let (old, new) = (Site::new(1), Site::new(1));
+    let (old, new) = (Site::new(1).await, Site::empty(1..=1));
     let hosts = fill::<InMemory>(&old).await;
     until("the list", async || hosts[0].groups().await.unwrap().contains(SECOND)).await;
     let (path, mut parts) = (old.dir.path().join("part"), Vec::new());
@@ -100,7 +97,7 @@ async fn no_group_is_left_out_silently() {
     }
     let lacks =
         |error| assert!(matches!(&error, BackupError::MissingGroups(it) if *it == [SECOND]), "{error}");
-    let other = old.start::<InMemory>(2).await.unwrap();
+    let other = old.start::<InMemory>(2).await;
     until("the new voter", async || hosts[0].add_voter(id(2), old.addr(2)).await.is_ok()).await;
     lacks(other.backup(Linearizable, io::sink(), |_| ()).await.unwrap_err());
     stop(hosts.into_iter().chain([other])).await;
@@ -118,7 +115,7 @@ fn survivor<M: Kind>(site: &Site) -> impl Fn(&Path, GroupId) -> io::Result<M> {
 }
 
 async fn recover<M: Kind>() {
-    let (old, new) = (Site::new(1), Site::new(1));
+    let (old, new) = (Site::new(1).await, Site::empty(1..=1));
     stop(fill::<M>(&old).await).await;
     // The machines return to their last sync, and the log gets an entry after its commit index.
     old.places.iter().for_each(|place| place.files.lock().unwrap().clone_from(&place.synced.lock().unwrap()));
@@ -143,7 +140,7 @@ async fn a_recovery_has_everything_in_the_logs_of_all_groups() {
 
 #[tokio::test]
 async fn the_files_of_another_machine_are_neither_recovered_nor_replaced() {
-    let (old, other, new) = (Site::new(1), Site::new(1), Site::new(1));
+    let (old, other, mut new) = (Site::new(1).await, Site::new(1).await, Site::empty(1..=1));
     let (own, others) = tokio::join!(fill::<Durable>(&old), fill::<Durable>(&other));
     for _ in 0..10 {
         own[0].write("+1").await.unwrap();
@@ -153,12 +150,12 @@ async fn the_files_of_another_machine_are_neither_recovered_nor_replaced() {
     let error = new_cluster(&new, 1).recover(&recovery, survivor::<Durable>(&other)).unwrap_err();
     assert!(error.to_string().contains("another cluster") && files(&new).is_empty(), "{error}");
     new_cluster(&new, 1).recover(&recovery, survivor::<Durable>(&old)).unwrap();
-    let refusal = crate::builder(new.options(1)).start(Durable::at(&other.places[0])).await.unwrap_err();
+    let refusal = new.settings(1).start(Durable::source(&other.places[0])).await.unwrap_err();
     assert!(matches!(&refusal, StartError::Options(why) if why.contains("other data")), "{refusal}");
     new.places[0].is_full.store(true, SeqCst);
-    assert!(new.start::<Durable>(1).await.is_err());
+    assert!(new.try_start::<Durable>(1).await.is_err());
     // The survivor's own files may stay in place.
-    let new = Site { places: old.places.clone(), ..new };
+    new.places = old.places.clone();
     check::<Durable>(&new, [40, 3]).await;
 
     let recovery = Recovery::read([new.data_dir(1)]).unwrap();
@@ -168,12 +165,12 @@ async fn the_files_of_another_machine_are_neither_recovered_nor_replaced() {
 }
 
 async fn import<M: Kind>(machine: M) {
-    let site = Site::new(1);
+    let site = Site::empty(1..=1);
     new_cluster(&site, 1).import([(GroupId::FIRST, machine)]).unwrap();
-    let nodes = [site.start::<M>(1).await.unwrap(), site.start(2).await.unwrap()];
+    let nodes = [site.start::<M>(1).await, site.start(2).await];
     assert_eq!(nodes[0].write("+1").await.unwrap(), 42);
     until("the new voter", async || nodes[0].add_voter(id(2), site.addr(2)).await.is_ok()).await;
-    until("its state", async || nodes[1].read_stale(M::count) == 42).await;
+    has_count(&nodes[1], 42).await;
     stop(nodes).await;
 }
 
@@ -181,14 +178,13 @@ async fn import<M: Kind>(machine: M) {
 async fn an_imported_state_reaches_the_nodes_that_join() {
     let place = Place::default();
     place.files.lock().unwrap().0 = 41;
-    let in_memory: InMemory = raft_host::StateMachine::restore(&mut &41_u64.to_be_bytes()[..]).unwrap();
-    tokio::join!(import(in_memory), import(Durable::at(&place)));
+    tokio::join!(import(Counter::<2>(41, Place::default())), import(Durable::at(&place)));
 }
 
 #[tokio::test]
 async fn a_slow_backup_delays_no_write_and_a_cancelled_one_leaves_no_file() {
-    let site = Site::new(1);
-    let (node, path) = (site.start::<Durable>(1).await.unwrap(), site.dir.path().join("backup"));
+    let site = Site::new(1).await;
+    let (node, path) = (site.start::<Durable>(1).await, site.dir.path().join("backup"));
     site.places[0].sending.set_closed(true);
     let (host, to) = (node.clone(), path.clone());
     let slow = tokio::spawn(async move { host.backup_to_file(Linearizable, to, |_| ()).await });
@@ -212,7 +208,7 @@ async fn a_stored_backup_of_each_format_is_restored() {
     let samples: Vec<_> = samples.map(|sample| File::open(sample.unwrap().path()).unwrap()).collect();
     assert!(!samples.is_empty());
     for sample in samples {
-        let site = Site::new(1);
+        let site = Site::empty(1..=1);
         new_cluster(&site, 1).restore(sample).unwrap();
         check::<InMemory>(&site, [30, 3]).await;
     }
@@ -220,7 +216,7 @@ async fn a_stored_backup_of_each_format_is_restored() {
 
 #[test]
 fn reading_a_survivor_reports_progress() {
-    let (site, mut reports) = (Site::new(1), Vec::new());
+    let (site, mut reports) = (Site::empty(1..=1), Vec::new());
     // Each snapshot has 1 MiB.
     let machines = (0..17).map(|group| (GroupId(group), Durable::at(&Place::default())));
     new_cluster(&site, 1).import(machines).unwrap();

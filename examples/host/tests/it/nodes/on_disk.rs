@@ -1,18 +1,17 @@
 //! A state machine that keeps its own files.
 
-use std::fs;
-use std::sync::atomic::Ordering::SeqCst;
+use raft_host::{CatchUp, WriteOptions};
 
-use raft_host::{CatchUp, WriteError};
-
-use super::machines::{Durable, Files, InMemory, PADDING};
 use super::*;
+use crate::machines::{Files, PADDING};
 
 /// Returns the size of the snapshot files in a node's data directory.
 fn snapshot_bytes(site: &Site, number: usize) -> u64 {
-    let files = fs::read_dir(site.data_dir(number)).unwrap().flatten();
-    let snapshots = files.filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
-    snapshots.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+    site.files(number, "snapshot-")
+        .iter()
+        .filter_map(|file| file.metadata().ok())
+        .map(|file| file.len())
+        .sum()
 }
 
 /// Runs a single node until it has counted so far, one write at a time.
@@ -36,7 +35,7 @@ fn set_files(site: &Site, files: Files) -> Files {
 }
 
 async fn refusal(site: &Site) -> String {
-    let error = site.start::<Durable>(1).await.unwrap_err();
+    let error = site.try_start::<Durable>(1).await.unwrap_err();
     assert!(matches!(error, StartError::Machine(_)), "{error}");
     assert!(error.to_string().contains("start the node again"), "{error}");
     error.to_string()
@@ -44,7 +43,7 @@ async fn refusal(site: &Site) -> String {
 
 #[tokio::test]
 async fn a_restart_applies_each_command_once_and_the_log_is_cut_without_a_copy() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     stop([count_and_cut(&site).await]).await;
     stop([count(&site, 51..=55).await]).await;
     // A power failure undoes everything after the last sync.
@@ -53,13 +52,13 @@ async fn a_restart_applies_each_command_once_and_the_log_is_cut_without_a_copy()
     stop([count(&site, 56..=56).await]).await;
     assert!(site.places[0].snapshots.load(SeqCst) == 0 && snapshot_bytes(&site, 1) < 1_000);
 
-    let error = site.start::<InMemory>(1).await.unwrap_err();
+    let error = site.try_start::<InMemory>(1).await.unwrap_err();
     assert!(error.to_string().contains("a state machine that keeps its own files"), "{error}");
 }
 
 #[tokio::test]
 async fn lost_files_are_rebuilt_while_the_log_is_complete() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     stop([count(&site, 1..=5).await]).await;
     set_files(&site, Files::default());
     stop([count(&site, 6..=6).await]).await;
@@ -67,7 +66,7 @@ async fn lost_files_are_rebuilt_while_the_log_is_complete() {
 
 #[tokio::test]
 async fn files_and_a_log_that_do_not_belong_together_are_refused() {
-    let (site, other) = (Site::new(1), Site::new(1));
+    let (site, other) = (Site::new(1).await, Site::new(1).await);
     stop([count_and_cut(&site).await, count_and_cut(&other).await]).await;
     let own = set_files(&site, Files::default());
     assert!(refusal(&site).await.contains("files are lost or outdated"));
@@ -81,7 +80,7 @@ async fn files_and_a_log_that_do_not_belong_together_are_refused() {
 
 #[tokio::test]
 async fn an_error_ends_the_node_and_loses_nothing() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let node = count(&site, 1..=2).await;
     site.places[0].is_full.store(true, SeqCst);
     assert!(matches!(node.write("+1").await, Err(WriteError::Unknown(_))));
@@ -91,8 +90,8 @@ async fn an_error_ends_the_node_and_loses_nothing() {
         reason,
         format!("the state machine failed to apply commands: the database is full (entry {entry})")
     );
-    assert!(node.read(raft_host::Consistency::Stale, Durable::count).await.is_err());
-    assert_eq!(node.snapshot()(&mut Vec::new()).unwrap_err().to_string(), reason);
+    assert!(node.read(Stale, Durable::count).await.is_err());
+    assert!(node.backup(Stale, Vec::new(), |_| ()).await.is_err());
     drop(node);
     site.places[0].is_full.store(false, SeqCst);
     stop([count(&site, 4..=4).await]).await;
@@ -100,7 +99,7 @@ async fn an_error_ends_the_node_and_loses_nothing() {
 
 #[tokio::test]
 async fn a_machine_that_drops_its_records_acknowledges_nothing() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     site.places[0].drops_records.store(true, SeqCst);
     let node = site.run::<Durable>().await.remove(0);
     assert!(matches!(node.write("+1").await, Err(WriteError::Unknown(_))));
@@ -109,20 +108,17 @@ async fn a_machine_that_drops_its_records_acknowledges_nothing() {
 
 #[tokio::test]
 async fn a_new_node_is_awaited_while_it_receives_and_installs_a_stream() {
-    let site = Site::new(1);
+    let site = Site::new(1).await.with(steady);
     // Each of the two steps takes longer than this.
     let timeout = Duration::from_secs(2);
-    let options = Options { timeout, ..starts::steady(site.options(1)) };
-    let leader = crate::start(options, Durable::at(&site.places[0])).await.unwrap();
-    starts::elect(std::slice::from_ref(&leader)).await;
+    let patient = || WriteOptions::new().deadline(deadline());
+    let leader = site.start_with::<Durable>(1, |it| it.timeout = timeout).await;
+    elect(std::slice::from_ref(&leader)).await;
     let mut writes = 0;
     while status(&leader).await.first < 10 {
-        writes = leader.write_by(deadline(), 1, "+1".into()).await.unwrap().output;
+        writes = leader.write_with("+1", patient()).await.unwrap().output;
     }
-    let new = crate::start(starts::steady(site.options(2)), Durable::at(&site.places[1]))
-        .await
-        .unwrap()
-        .with_forwarding();
+    let new = site.start::<Durable>(2).await;
     let gates = [&site.places[0].sending, &site.places[1].installing];
     gates.iter().for_each(|gate| gate.set_closed(true));
     let mut since = [None; 2];
@@ -134,11 +130,11 @@ async fn a_new_node_is_awaited_while_it_receives_and_installs_a_stream() {
         }
     };
     loop {
-        let added = leader.add_voter_with(id(2), site.addr(2), &mut report).await;
+        let added = leader.set_member_with(site.member(2, true), &mut report).await;
         // A busy machine can exceed the timeout before the transfer begins, or after its end.
         assert!(added.is_ok() || gates.iter().all(|gate| gate.waiting() == 0), "{added:?}");
         writes += 1;
-        assert_eq!(leader.write_by(deadline(), 1, "+1".into()).await.unwrap().output, writes);
+        assert_eq!(leader.write_with("+1", patient()).await.unwrap().output, writes);
         if added.is_ok() {
             break;
         }
@@ -152,21 +148,19 @@ async fn a_new_node_is_awaited_while_it_receives_and_installs_a_stream() {
 
 #[tokio::test]
 async fn an_interrupted_installation_is_repeated_at_the_next_start() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let leader = count_and_cut(&site).await;
     site.places[1].is_full.store(true, SeqCst);
-    let new = site.start::<Durable>(2).await.unwrap();
-    let mut learner = raft_host::Member::new(id(2), false);
-    learner.addr = Some(site.addr(2).to_owned());
-    leader.set_member(learner, deadline()).await.unwrap();
+    let new = site.start::<Durable>(2).await;
+    leader.set_member_with(site.member(2, false), |_| ()).await.unwrap();
     let reason = soon(new.ended()).await.unwrap_err();
     assert_eq!(reason, "the state machine failed to restore a snapshot: the database is full");
     drop(new);
     stop([leader]).await;
     site.places[1].is_full.store(false, SeqCst);
-    let new = site.start::<Durable>(2).await.unwrap();
+    let new = site.start::<Durable>(2).await;
     assert_eq!(new.read_stale(Durable::count), 50);
     until("the copy is gone", async || snapshot_bytes(&site, 2) < 1_000).await;
     stop([new]).await;
-    stop([site.start::<Durable>(2).await.unwrap()]).await;
+    stop([site.start::<Durable>(2).await]).await;
 }

@@ -2,16 +2,13 @@
 
 use std::pin::pin;
 
-use raft_host::GroupId;
 use raft_host::health::ProblemKind;
 
-use super::machines::{Durable, InMemory};
 use super::*;
 
 #[tokio::test]
 async fn a_cluster_is_not_ready_while_the_machines_of_its_followers_hang() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (site, nodes) = cluster::<InMemory>(3).await;
     let hang = |hangs| site.places[1..].iter().for_each(|place| place.applying.set_closed(hangs));
     hang(true);
     nodes[0].write("+1").await.unwrap();
@@ -28,7 +25,7 @@ async fn a_cluster_is_not_ready_while_the_machines_of_its_followers_hang() {
 
 #[tokio::test]
 async fn a_stuck_machine_shows_in_the_health_and_in_the_metrics() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let node = site.run::<Durable>().await.remove(0);
     let has_metric = async |line: &str| {
         let (mut text, all) = (String::new(), node.metrics().await.unwrap_or_default());
@@ -54,15 +51,14 @@ async fn a_stuck_machine_shows_in_the_health_and_in_the_metrics() {
 
 #[tokio::test]
 async fn the_health_of_a_cluster_includes_the_groups_of_other_nodes() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<InMemory>().await;
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
     let spare = async |node: &Host<InMemory>| {
         let health = node.cluster_health().await;
         (health.tolerance, [1, 2, 3].map(|number| health.can_stop(id(number)).is_ok()))
     };
     until("all are healthy", async || spare(&nodes[1]).await == (Some(1), [true; 3])).await;
     let group = nodes[0].group(GroupId(7), [id(1)], InMemory::at(&site.places[3])).await.unwrap();
-    starts::elect(&[group]).await;
+    elect(&[group]).await;
     until("node 1 is needed", async || spare(&nodes[1]).await == (Some(0), [false, true, true])).await;
     stop(nodes.pop()).await;
     until("node 3 is gone", async || spare(&nodes[1]).await == (Some(0), [false, false, true])).await;
@@ -73,15 +69,13 @@ async fn the_health_of_a_cluster_includes_the_groups_of_other_nodes() {
 
 #[tokio::test]
 async fn a_node_without_a_leader_says_why_its_peer_refuses_it() {
-    let site = Site::new(2);
-    let start =
-        async |options| soon(crate::builder(options).start(InMemory::at(&Place::default()))).await.unwrap();
-    let first = start(site.options(1)).await;
-    let second = start(Options { cluster: "other".into(), ..site.options(2) }).await;
+    let site = Site::empty(1..=2).with(|it| it.cluster = format!("name-{}", it.id));
+    let site = site.bootstrap().await;
+    let nodes = site.start_voters::<InMemory>().await;
     until("the reason", async || {
         let reason = "node 1 refuses it: the nodes belong to different clusters";
-        second.health().await.fault().is_some_and(|it| it.detail.contains(reason))
+        nodes[1].health().await.fault().is_some_and(|it| it.detail.contains(reason))
     })
     .await;
-    stop([first, second]).await;
+    stop(nodes).await;
 }

@@ -2,11 +2,9 @@
 
 use std::fs::File;
 
-use raft_host::AdminError;
 use raft_host::admin::{Request, Response};
 use raft_host::health::{Problem, ProblemKind};
 
-use super::machines::InMemory;
 use super::*;
 
 /// Sends a request and its result through JSON, and returns the result as text.
@@ -19,9 +17,8 @@ async fn ask<M: Machine>(node: &Host<M>, line: &str) -> Result<String, AdminErro
 
 #[tokio::test]
 async fn a_follower_that_does_not_forward_administers_the_cluster() {
-    let site = Site::new(3);
-    let mut nodes = site.run::<InMemory>().await;
-    nodes.push(site.start(4).await.unwrap());
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    nodes.push(site.start(4).await);
     let follower = nodes[1].clone().without_forwarding();
     assert!(follower.write("+1").await.is_err());
     for (line, part) in [
@@ -53,24 +50,23 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
 
 #[tokio::test]
 async fn a_change_waits_for_a_leader_until_its_deadline() {
-    let site = Site::new(2);
-    let mut nodes = vec![site.start::<InMemory>(1).await.unwrap()];
-    let mut learner = raft_host::Member::new(id(3), false);
-    (learner.addr, learner.may_be_down) = (Some(site.addr(3).to_owned()), true);
+    let site = Site::new(2).await;
+    let mut nodes = vec![site.start::<InMemory>(1).await];
+    let mut learner = site.member(3, false);
+    learner.may_be_down = true;
     let add = || nodes[0].administer(Request::SetMember(learner.clone()));
     let patient = tokio::spawn(add().into_future());
     let hasty = add().deadline(tokio::time::Instant::now() + Duration::from_millis(200)).await;
     assert_eq!(hasty.unwrap_err(), AdminError::NoLeader("no leader is known".to_owned()));
-    nodes.push(site.start(2).await.unwrap());
-    starts::elect(&nodes).await;
+    nodes.push(site.start(2).await);
+    elect(&nodes).await;
     assert_eq!(patient.await.unwrap().unwrap().to_string(), "node 3 is added as a learner; voters: [1, 2]");
     stop(nodes).await;
 }
 
 #[tokio::test]
 async fn only_a_leader_steps_down() {
-    let site = Site::new(2);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(2).await;
     level(&nodes, 2).await;
     for (node, leader) in [(&nodes[1], 1), (&nodes[0], 2)] {
         node.step_down(deadline()).await.unwrap();
@@ -81,9 +77,9 @@ async fn only_a_leader_steps_down() {
 
 #[tokio::test]
 async fn requests_cover_backups_groups_and_upgrades() {
-    let site = Site::new(1);
+    let site = Site::new(1).await;
     let node = site.run::<InMemory>().await.remove(0);
-    let group = node.group(raft_host::GroupId(7), [id(1)], InMemory::at(&site.places[3])).await.unwrap();
+    let group = node.group(GroupId(7), [id(1)], InMemory::at(&site.places[3])).await.unwrap();
     group.write("+1").await.unwrap();
     until("the group is listed", async || ask(&node, "groups").await.unwrap() == "groups: [0, 7]").await;
 

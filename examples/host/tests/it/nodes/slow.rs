@@ -2,32 +2,30 @@
 
 use std::sync::Arc;
 
-use raft_host::{GroupId, ReadMode, WriteError};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::machines::{Durable, Gate, InMemory};
 use super::*;
+use crate::machines::Gate;
 
 /// Shows that the first two nodes replicate, acknowledge, answer heartbeats and vote.
 async fn the_third_node_is_served<M: Kind>(nodes: &[Host<M>]) {
     for _ in 0..30 {
         soon(nodes[2].write("+1")).await.unwrap();
     }
-    nodes[2].confirm_read(ReadMode::Quorum, deadline()).await.unwrap();
+    nodes[2].confirm(Linearizable).await.unwrap();
     nodes[2].transfer(Some(id(3)), deadline()).await.unwrap();
     soon(nodes[2].write("+1")).await.unwrap();
 }
 
 async fn converge<M: Kind>(nodes: Vec<Host<M>>, count: u64) {
     for node in &nodes {
-        until("the count", async || node.read_stale(M::count) == count).await;
+        has_count(node, count).await;
     }
     stop(nodes).await;
 }
 
 async fn stall_commands<M: Kind>() {
-    let site = Site::new(3);
-    let nodes = site.run::<M>().await;
+    let (site, nodes) = cluster::<M>(3).await;
     let gates = [&site.places[0].applying, &site.places[1].applying];
     gates.iter().for_each(|gate| gate.set_closed(true));
     soon(nodes[2].write("+1")).await.unwrap();
@@ -53,39 +51,19 @@ async fn a_slow_command_delays_no_message() {
     stall_commands::<Durable>().await;
 }
 
-/// Passes its gate only on the thread of the event loop, and is quick everywhere else.
-struct HangsInLoop(Arc<Gate>);
-
-impl raft_host::StateMachine for HangsInLoop {
-    type Output = ();
-
-    fn apply(&mut self, _: raft_host::Index, _: &raft_host::Bytes) {
-        if std::thread::current().name() == Some("raft") {
-            self.0.pass();
-        }
-    }
-
-    fn snapshot(&mut self) -> raft_host::WriteSnapshot {
-        Box::new(|_| Ok(()))
-    }
-
-    fn restore(_: &mut dyn std::io::Read) -> std::io::Result<HangsInLoop> {
-        Ok(HangsInLoop(Arc::default()))
-    }
-}
-
 #[tokio::test]
 async fn a_command_that_hangs_in_the_event_loop_stops_no_other_group() {
-    let gate = Arc::new(Gate::default());
+    let place = Place::default();
+    let gate = &place.applying_in_loop;
     gate.set_closed(true);
     // The loop leaves a command to the pool if a tick is near, or if earlier ones were slow.
     let (_site, node, hanging) = soon(async {
         loop {
-            let site = Site::new(1);
-            let node = crate::builder(site.options(1)).start(HangsInLoop(gate.clone())).await.unwrap();
-            node.ready().await.unwrap();
-            let writer = node.clone();
-            let write = tokio::spawn(async move { writer.write("+1").await });
+            let site = Site::new(1).await;
+            let node = site.settings(1).start(InMemory::at(&place)).await.unwrap();
+            let group = node.group(GroupId(1), [id(1)], InMemory::at(&place)).await.unwrap();
+            group.ready().await.unwrap();
+            let write = tokio::spawn(async move { group.write("+1").await });
             until("the command", async || write.is_finished() || gate.waiting() == 1).await;
             if !write.is_finished() {
                 break (site, node, write);
@@ -94,9 +72,8 @@ async fn a_command_that_hangs_in_the_event_loop_stops_no_other_group() {
         }
     })
     .await;
-    let other = soon(node.group(GroupId(1), [id(1)], HangsInLoop(gate.clone()))).await.unwrap();
     for _ in 0..30 {
-        soon(other.write("+1")).await.unwrap();
+        soon(node.write("+1")).await.unwrap();
     }
     assert_eq!(gate.waiting(), 1, "without a standby thread, the loop applies nothing");
     gate.set_closed(false);
@@ -106,8 +83,7 @@ async fn a_command_that_hangs_in_the_event_loop_stops_no_other_group() {
 
 #[tokio::test]
 async fn a_slow_query_delays_no_message() {
-    let site = Site::new(3);
-    let nodes = site.run::<InMemory>().await;
+    let (_site, nodes) = cluster::<InMemory>(3).await;
     let gate = Arc::new(Gate::default());
     gate.set_closed(true);
     let queries = [0, 1].map(|at| {
@@ -126,14 +102,13 @@ async fn a_slow_query_delays_no_message() {
 
 #[tokio::test]
 async fn slow_groups_do_not_stop_another_one() {
-    let site = Site::new(1);
-    let nodes = site.run::<InMemory>().await;
+    let (site, nodes) = cluster::<InMemory>(1).await;
     let slow = &site.places[1];
     slow.applying.set_closed(true);
     let mut writes = JoinSet::new();
     for group in 1..=40 {
         let group = nodes[0].group(GroupId(group), [id(1)], InMemory::at(slow)).await.unwrap();
-        starts::elect(std::slice::from_ref(&group)).await;
+        elect(std::slice::from_ref(&group)).await;
         writes.spawn(async move { group.write("+1").await });
     }
     until("the commands", async || slow.applying.waiting() == 40).await;

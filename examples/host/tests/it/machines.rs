@@ -6,116 +6,150 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex};
 
 use raft_host::{
-    Batch, Bytes, Codec, DurableMachine, Index, Machine, OnDisk, Record, StateMachine, WriteSnapshot,
+    Batch, Bytes, Codec, DurableMachine, Index, Machine, MachineSource, OnDisk, Record, StateMachine,
+    WriteSnapshot, on_disk,
 };
 
-use super::super::LIMIT;
+use crate::LIMIT;
 
 /// Makes threads wait while it is closed.
 #[derive(Default)]
-pub(super) struct Gate {
+pub(crate) struct Gate {
     is_closed: Mutex<bool>,
     opened: Condvar,
     waiting: AtomicUsize,
 }
 
 impl Gate {
-    pub(super) fn set_closed(&self, closed: bool) {
+    pub(crate) fn set_closed(&self, closed: bool) {
         *self.is_closed.lock().unwrap() = closed;
         self.opened.notify_all();
     }
 
-    pub(super) fn pass(&self) {
+    pub(crate) fn pass(&self) {
         self.waiting.fetch_add(1, SeqCst);
         drop(self.opened.wait_timeout_while(self.is_closed.lock().unwrap(), LIMIT * 2, |closed| *closed));
         self.waiting.fetch_sub(1, SeqCst);
     }
 
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting.load(SeqCst)
     }
 }
 
 /// The count, and the node's records.
-pub(super) type Files = (u64, BTreeMap<u32, Vec<u8>>);
+pub(crate) type Files = (u64, BTreeMap<u32, Vec<u8>>);
 
 /// Everything that outlives a node's state machine.
 #[derive(Default)]
-pub(super) struct Surroundings {
+pub(crate) struct Surroundings {
     /// Stalls commands, the writing of snapshots, and their installation.
-    pub(super) applying: Gate,
-    pub(super) sending: Gate,
-    pub(super) installing: Gate,
-    pub(super) files: Mutex<Files>,
+    pub(crate) applying: Gate,
+    pub(crate) sending: Gate,
+    pub(crate) installing: Gate,
+    /// Stalls only the commands that run on the thread of the event loop.
+    pub(crate) applying_in_loop: Gate,
+    /// The number of zeros after the count in a snapshot of the counter in memory.
+    pub(crate) zeros: AtomicUsize,
+    pub(crate) files: Mutex<Files>,
     /// The files as of the last sync.
-    pub(super) synced: Mutex<Files>,
-    pub(super) snapshots: AtomicUsize,
-    pub(super) is_full: AtomicBool,
-    pub(super) drops_records: AtomicBool,
+    pub(crate) synced: Mutex<Files>,
+    pub(crate) snapshots: AtomicUsize,
+    pub(crate) is_full: AtomicBool,
+    pub(crate) drops_records: AtomicBool,
 }
 
-pub(super) type Place = Arc<Surroundings>;
+pub(crate) type Place = Arc<Surroundings>;
 
 /// A kind of counter. Each command adds one, and returns the count.
-pub(super) trait Kind: Machine<Output = u64> {
+pub(crate) trait Kind: Machine<Output = u64> {
     fn at(place: &Place) -> Self;
+    fn source(place: &Place) -> MachineSource<'static, Self>;
     fn count(state: &Self::State) -> u64;
 }
 
-fn check(command: &Bytes) -> Result<(), String> {
-    if command == "+1" || command == "+01" { Ok(()) } else { Err("it isn't +1".to_owned()) }
+/// Accepts `+1`, with any text after a space. Version 2 brought the spelling `+01`.
+fn check(command: &Bytes, version: u32) -> Result<(), String> {
+    let is_known = command == "+1" || command.starts_with(b"+1 ") || (command == "+01" && version >= 2);
+    if is_known { Ok(()) } else { Err("it isn't +1".to_owned()) }
 }
 
-pub(super) struct InMemory(u64, Place);
+/// A count that the counter in memory panics to restore.
+pub(crate) const POISON: u64 = 1 << 60;
 
-impl Kind for InMemory {
-    fn at(place: &Place) -> InMemory {
-        InMemory(0, place.clone())
+/// The counter in memory, in a release that knows this version of commands.
+#[derive(Default)]
+pub(crate) struct Counter<const VERSION: u32>(pub(crate) u64, pub(crate) Place);
+
+pub(crate) type InMemory = Counter<2>;
+
+impl<const VERSION: u32> Kind for Counter<VERSION> {
+    fn at(place: &Place) -> Self {
+        Counter(0, place.clone())
     }
 
-    fn count(state: &InMemory) -> u64 {
+    fn source(place: &Place) -> MachineSource<'static, Self> {
+        Self::at(place).into()
+    }
+
+    fn count(state: &Self) -> u64 {
         state.0
     }
 }
 
-impl StateMachine for InMemory {
+impl<const VERSION: u32> StateMachine for Counter<VERSION> {
     type Output = u64;
-    const COMMAND_VERSION: u32 = 2;
-    const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
+    const COMMAND_VERSION: u32 = VERSION;
+    const OUTPUT_CODEC: Option<Codec<u64>> = if VERSION >= 2 { Some(Codec::JSON) } else { None };
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
-        check(command)
+        check(command, Self::COMMAND_VERSION)
     }
 
     fn apply(&mut self, _: Index, _: &Bytes) -> u64 {
         self.1.applying.pass();
+        if std::thread::current().name() == Some("raft") {
+            self.1.applying_in_loop.pass();
+        }
         self.0 += 1;
         assert!(!self.1.is_full.load(SeqCst), "the memory is full");
         self.0
     }
 
     fn snapshot(&mut self) -> WriteSnapshot {
-        let count = self.0;
-        Box::new(move |to| to.write_all(&count.to_be_bytes()))
+        let state = [&self.0.to_be_bytes()[..], &vec![0; self.1.zeros.load(SeqCst)]].concat();
+        Box::new(move |to| to.write_all(&state))
     }
 
-    fn restore(from: &mut dyn Read) -> io::Result<InMemory> {
-        let mut count = [0; 8];
+    fn restore(from: &mut dyn Read) -> io::Result<Self> {
+        let (mut count, mut rest) = ([0; 8], Vec::new());
         from.read_exact(&mut count)?;
-        Ok(InMemory(u64::from_be_bytes(count), Place::default()))
+        // The reason doesn't reach the caller, as with many parsers.
+        from.read_to_end(&mut rest).map_err(|_| io::Error::other("syntax error"))?;
+        if let Some(version @ 1..) = rest.first() {
+            return Err(io::Error::other(format!("unknown version {version}")));
+        }
+        let count = u64::from_be_bytes(count);
+        assert_ne!(count, POISON, "a bug in restore");
+        Ok(Counter(count, Place::default()))
     }
 }
 
-pub(super) struct Database(pub(super) Place);
+pub(crate) struct Database(pub(crate) Place);
 
-pub(super) type Durable = OnDisk<Database>;
+pub(crate) type Durable = OnDisk<Database>;
 
 /// The number of spaces before the state in a snapshot, so that it has many chunks.
-pub(super) const PADDING: u64 = 1 << 20;
+pub(crate) const PADDING: u64 = 1 << 20;
 
 impl Kind for Durable {
     fn at(place: &Place) -> Durable {
         OnDisk::new(Database(place.clone()))
+    }
+
+    fn source(place: &Place) -> MachineSource<'static, Durable> {
+        let place = place.clone();
+        on_disk([], move || Ok(Database(place.clone())))
     }
 
     fn count(state: &Database) -> u64 {
@@ -139,7 +173,7 @@ impl DurableMachine for Database {
     const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::JSON);
 
     fn check(&self, command: &Bytes) -> Result<(), String> {
-        check(command)
+        check(command, Self::COMMAND_VERSION)
     }
 
     fn records(&mut self) -> io::Result<Vec<Record>> {

@@ -1,0 +1,87 @@
+//! Creates clusters, and makes the operator's mistakes with that.
+
+use super::*;
+
+async fn refusal(site: &Site, number: usize) -> String {
+    site.settings(number).bootstrap().await.unwrap_err().to_string()
+}
+
+async fn says(node: &Host<InMemory>, text: &str) {
+    until(text, async || format!("{:?}", status(node).await).contains(text)).await;
+}
+
+#[tokio::test]
+async fn only_a_bootstrap_creates_a_cluster_and_only_once() {
+    let site = Site::empty(1..=1);
+    // The handles outlive the stops, and must not keep the directory locked.
+    let empty = site.start::<InMemory>(1).await;
+    says(&empty, "bootstrap").await;
+    assert!(refusal(&site, 1).await.contains("in use"));
+    empty.stop().await.unwrap();
+    site.settings(1).bootstrap().await.unwrap();
+    for count in 1..=2 {
+        assert!(refusal(&site, 1).await.contains("belongs to one already"));
+        let node = site.start::<InMemory>(1).await;
+        empty.report_damage("too late").await;
+        assert_eq!(node.write("+1").await, Ok(count));
+        node.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_must_name_the_node_itself() {
+    assert!(refusal(&Site::empty(1..=1), 2).await.contains("node 2 is missing"));
+}
+
+#[tokio::test]
+async fn forgotten_voters_are_bootstrapped_later_but_one_with_a_lost_disk_is_not() {
+    let site = Site::empty(1..=3).with(electing);
+    site.settings(1).bootstrap().await.unwrap();
+    let nodes = site.start_voters::<InMemory>().await;
+    until("the votes", async || nodes.iter().all(|node| node.view().term.get() > 0)).await;
+    says(&nodes[0], "bootstrap").await;
+    stop(nodes).await;
+    for number in [2, 3] {
+        site.settings(number).bootstrap().await.unwrap();
+    }
+    let nodes = site.start_voters::<InMemory>().await;
+    for node in &nodes {
+        soon(node.ready()).await.unwrap();
+    }
+    let has_identity = async || raft_host::disk::Marks::of(&site.data_dir(1)).manifest().cluster().is_some();
+    until("the cluster's identity", has_identity).await;
+    nodes[2].stop().await.unwrap();
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
+    assert!(refusal(&site, 3).await.contains("one already"));
+    let node = site.start::<InMemory>(3).await;
+    soon(node.ready()).await.unwrap();
+}
+
+#[tokio::test]
+async fn nodes_with_different_initial_voters_refuse_each_other() {
+    let site = Site::empty(1..=3).with(electing);
+    let mut all = [1, 2, 3].map(|number| site.settings(number));
+    all[0].members.remove(&3);
+    for settings in all {
+        settings.bootstrap().await.unwrap();
+    }
+    let nodes = site.start_voters::<InMemory>().await;
+    for node in &nodes {
+        until("the refusal", async || format!("{:?}", node.links()).contains("different members")).await;
+        assert_eq!(node.view().leader, None);
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_is_mounted_under_a_running_node_stays_untouched() {
+    let (site, volume) = (Site::empty(1..=2).with(electing), Site::new(1).await);
+    let log = fs::read(volume.data_dir(1).join("log-1")).unwrap();
+    let node = site.start::<InMemory>(1).await;
+    fs::rename(site.data_dir(1), site.data_dir(3)).unwrap();
+    fs::rename(volume.data_dir(1), site.data_dir(1)).unwrap();
+    // Its campaign makes the first node write.
+    site.settings(2).bootstrap().await.unwrap();
+    let _candidate = site.start::<InMemory>(2).await;
+    assert!(soon(node.ended()).await.unwrap_err().contains("was deleted"));
+    assert!(fs::read(site.data_dir(1).join("log-1")).unwrap() == log);
+}
