@@ -20,7 +20,7 @@ use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::oneshot::{self, error::TryRecvError};
 
-/// A member as it should be: see `Host::set_member`.
+/// A member as it should be: see `Host::set_member_with`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Member {
