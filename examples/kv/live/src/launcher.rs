@@ -4,39 +4,15 @@
 use std::fmt::Display;
 use std::fs;
 use std::io::Write;
-use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use raft_kv_client::Exit;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Returns the arguments that each server needs besides `--data-dir`. Members have the form `ID/ADDRESS`.
-pub fn start(id: u64, http: impl Display, raft: impl Display, members: &[String]) -> Vec<String> {
-    let own = format!("start --stop-on-stdin-eof --id {id} --http-addr {http} --raft-addr {raft} --cluster");
-    own.split(' ').map(String::from).chain([members.join(",")]).collect()
-}
-
-/// Returns the arguments of [`start`] for a server of any release, which bootstraps an empty directory.
 pub fn serve(id: u64, http: impl Display, raft: impl Display, members: &[String]) -> Vec<String> {
-    [&["serve".to_owned()], &start(id, http, raft, members)[1..]].concat()
-}
-
-/// Bootstraps the data directory of a node in the cluster with this name.
-///
-/// # Errors
-/// Returns the error that the program prints.
-pub fn bootstrap(
-    mut program: Command,
-    id: u64,
-    members: &[String],
-    name: &str,
-    dir: &Path,
-) -> Result<(), Exit> {
-    // The command listens on neither address.
-    program.arg("bootstrap").args(&start(id, "127.0.0.1:1", "127.0.0.1:2", members)[1..]);
-    let output =
-        program.args(["--cluster-id", name, "--data-dir"]).arg(dir).output().map_err(Exit::failed)?;
-    if output.status.success() { Ok(()) } else { Err(Exit::failed(String::from_utf8_lossy(&output.stderr))) }
+    let own = format!("serve --stop-on-stdin-eof --id {id} --http-addr {http} --raft-addr {raft} --cluster");
+    own.split(' ').map(String::from).chain([members.join(",")]).collect()
 }
 
 /// A process. Dropping it is like `kill -9`. Its methods fail if the system refuses them.
@@ -93,4 +69,19 @@ impl Drop for Process {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Runs a command, and returns its output.
+///
+/// # Errors
+/// Returns an error with the command's message if it fails.
+pub fn run(command: &mut Command) -> Result<String, Exit> {
+    let output = command.stdin(Stdio::null()).output();
+    let program = command.get_program().display();
+    let output = output.map_err(|error| Exit::failed(format!("can't run {program}: {error}")))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let why = String::from_utf8_lossy(&output.stderr);
+    Err(Exit::failed(format!("{command:?} failed: {}", why.trim())))
 }

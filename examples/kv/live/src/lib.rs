@@ -5,8 +5,9 @@
 //! * [`bench`](mod@bench): measures throughput and latency
 //!
 //! These are subcommands of `raft-kv`, because they run that same binary for each server. `torture` shares
-//! [`machines`] with the comparison in `fuzz/clients/faults`, and all tests share the [`launcher`].
+//! [`machines`] with the comparison in `fuzz/clients/faults`, and all tests share the [`cluster`].
 
+pub mod cluster;
 pub mod launcher;
 pub mod machines;
 pub mod scenario;

@@ -16,9 +16,16 @@ use std::time::Duration;
 
 use raft_kv_client::Exit;
 
+use crate::cluster::{Cluster, Node};
 use crate::launcher::Process;
+pub use crate::launcher::run;
 use network::Network;
-pub use network::{enter, ip, run};
+pub use network::{enter, ip};
+
+const HTTP_PORT: u16 = 8000;
+const RAFT_PORT: u16 = 7000;
+/// The port for etcd's clients on each machine.
+pub const ETCD_PORT: u16 = 2379;
 
 /// A fault that lasts until it is ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,9 +71,7 @@ impl Damage {
 
 #[derive(Default)]
 struct Machine {
-    // Dropped first, because a traced process can't be reaped.
     tracer: Option<Process>,
-    server: Option<Process>,
     has_small_disk: bool,
     /// The length of the log when the last condition began.
     logged: usize,
@@ -74,6 +79,8 @@ struct Machine {
 
 /// The machines 1 to n. Call [`enter`] first.
 pub struct Machines {
+    /// The servers. Kill them with [`Machines::kill`], which also ends a delay of their syncs.
+    pub cluster: Cluster,
     machines: Vec<Machine>,
     dir: PathBuf,
     network: Network,
@@ -95,7 +102,15 @@ impl Machines {
     /// Creates machines that keep their files in `dir`.
     pub fn new(count: u64, dir: &Path) -> Result<Machines, Exit> {
         let machines = (0..count).map(|_| Machine::default()).collect();
-        Ok(Machines { machines, dir: dir.to_owned(), network: Network::new(count)? })
+        let network = Network::new(count)?;
+        let cluster = Cluster::new((1..=count).map(|id| {
+            let addrs = [HTTP_PORT, RAFT_PORT, ETCD_PORT].map(|port| network::addr(id, port));
+            let mut node = Node::new(id, addrs, dir.join(format!("node-{id}/data")));
+            node.starter = network.starter(id).into();
+            node.stderr = Some(dir.join(format!("node-{id}.log")));
+            node
+        }));
+        Ok(Machines { cluster, machines, dir: dir.to_owned(), network })
     }
 
     /// Returns the number of machines.
@@ -113,7 +128,7 @@ impl Machines {
 
     /// Returns a server's data directory.
     pub fn data(&self, id: u64) -> PathBuf {
-        self.path(id, "/data")
+        self.cluster[id].dir.clone()
     }
 
     /// Returns everything that a server has written to standard error. It outlives the server's data.
@@ -122,50 +137,40 @@ impl Machines {
     }
 
     /// Starts a server with the program and arguments of `command`, and with `--data-dir`.
+    #[deprecated(note = "use `Node::start` on a node of `cluster`")]
+    #[doc(hidden)]
     pub fn start(&mut self, id: u64, command: &Command) -> Result<(), Exit> {
-        let log = File::options().create(true).append(true).open(self.path(id, ".log"));
-        let mut inside = self.network.command(id);
-        inside.arg(command.get_program()).args(command.get_args()).arg("--data-dir").arg(self.data(id));
-        inside.stderr(log.map_err(Exit::failed)?);
-        self.machine(id).server = Some(Process::spawn(&mut inside)?);
-        Ok(())
+        self.kill(id);
+        self.cluster[id].set_command(Some(command.get_program().as_ref()), command.get_args());
+        self.cluster[id].start()
     }
 
     /// Kills a server, like `kill -9`.
     pub fn kill(&mut self, id: u64) {
+        // The tracer ends first, because a traced process can't be reaped.
         self.machine(id).tracer = None;
-        self.machine(id).server = None;
+        self.cluster[id].kill();
     }
 
     /// Returns the status of a server that has ended by itself.
     pub fn exit_status(&mut self, id: u64) -> Option<ExitStatus> {
-        self.machine(id).server.as_mut()?.exit_status()
-    }
-
-    fn child(&mut self, id: u64) -> Result<&mut Process, Exit> {
-        let runs = self.exit_status(id).is_none();
-        let server = self.machine(id).server.as_mut().filter(|_| runs);
-        server.ok_or_else(|| Exit::failed(format!("node {id} doesn't run")))
+        self.cluster[id].exit_status()
     }
 
     /// Tells a server of raft-kv to block its state machine, which no outside fault can single out.
     pub fn hang(&mut self, id: u64, time: Duration) -> Result<(), Exit> {
-        self.child(id)?.tell(&format!(r#"{{"hang":{}}}"#, time.as_millis()))
+        self.cluster[id].process()?.tell(&format!(r#"{{"hang":{}}}"#, time.as_millis()))
     }
 
     /// Kills a server and deletes its data.
     pub fn wipe(&mut self, id: u64) -> Result<(), Exit> {
         self.kill(id);
-        fs::remove_dir_all(self.data(id)).map_err(|error| failed(&self.data(id), &error))
+        self.cluster[id].wipe()
     }
 
     /// Copies the data of a running server at one moment, like a snapshot of its volume.
     pub fn copy(&mut self, id: u64) -> Result<(), Exit> {
-        self.begin(id, Condition::Paused)?;
-        // Each thread first finishes its system call.
-        while !self.has_effect(id, Condition::Paused)? {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        self.cluster[id].pause()?;
         run(Command::new("cp").arg("-aT").arg(self.data(id)).arg(self.path(id, ".copy")))?;
         self.end(id, Condition::Paused)
     }
@@ -204,7 +209,7 @@ impl Machines {
     pub fn begin(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
         self.machine(id).logged = self.log(id).len();
         match condition {
-            Condition::Paused => self.child(id)?.set_paused(true),
+            Condition::Paused => self.cluster[id].process()?.set_paused(true),
             Condition::SlowSyncs => self.delay_syncs(id, "300ms", None),
             Condition::StuckSyncs(file) => self.delay_syncs(id, "3600s", Some(self.data(id).join(file))),
             Condition::FullDisk => self.fill(id),
@@ -215,7 +220,7 @@ impl Machines {
     /// Returns whether there is evidence that a condition has affected the server since it began.
     pub fn has_effect(&mut self, id: u64, condition: Condition) -> Result<bool, Exit> {
         Ok(match condition {
-            Condition::Paused => self.child(id)?.is_paused(),
+            Condition::Paused => self.cluster[id].process()?.is_paused(),
             Condition::SlowSyncs => read(&self.path(id, ".trace")).contains("(DELAYED)"),
             Condition::StuckSyncs(_) => read(&self.path(id, ".trace")).contains("sync("),
             Condition::FullDisk => {
@@ -231,7 +236,7 @@ impl Machines {
     /// Ends a condition.
     pub fn end(&mut self, id: u64, condition: Condition) -> Result<(), Exit> {
         match condition {
-            Condition::Paused => self.child(id)?.set_paused(false),
+            Condition::Paused => self.cluster[id].process()?.set_paused(false),
             Condition::SlowSyncs | Condition::StuckSyncs(_) => {
                 self.machine(id).tracer = None;
                 Ok(())
@@ -245,7 +250,7 @@ impl Machines {
         let mut strace = Command::new("strace");
         strace.args(["-f", "-qq", "--signal=none", "--trace=fsync,fdatasync"]);
         strace.arg(format!("--inject=fsync,fdatasync:delay_enter={delay}"));
-        strace.arg(format!("--attach={}", self.child(id)?.id()));
+        strace.arg(format!("--attach={}", self.cluster[id].process()?.id()));
         if let Some(file) = only {
             strace.arg("-P").arg(file);
         }

@@ -147,7 +147,7 @@ struct Play {
 }
 
 impl Play {
-    /// Chooses addresses for the servers and prints the title. The servers aren't started yet.
+    /// Bootstraps the servers and prints the title. The servers aren't started yet.
     fn stage(&self, title: &str, mut setup: Setup) -> Result<Stage, Failure> {
         setup.tick_ms = self.tick_ms.unwrap_or(setup.tick_ms);
         let report = Report::begin(&self.name, title);

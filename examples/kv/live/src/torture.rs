@@ -179,7 +179,7 @@ struct Totals {
 
 async fn play(options: &Options, seed: u64, dir: &Path, read_backup: ReadBackup) -> Result<(), Exit> {
     let mut servers = Servers::new(options.nodes, dir)?;
-    let load = Arc::new(Load::new(servers.addrs()?, servers.client(), servers.starts(), read_backup));
+    let load = Arc::new(Load::new(servers.addrs(), servers.client(), servers.starts(), read_backup));
     let (mut totals, mut stage) = (Totals::default(), "at the start".to_owned());
     let rounds = rounds(options, seed, dir, &mut servers, &load, &mut totals, &mut stage);
     if let Err(why) = rounds.await {

@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::harness::{Cluster, Node, exchange, free_addr, program, wait_until};
+use crate::harness::{Cluster, Node, exchange, program, wait_until};
 
 /// Runs a client command with these certificates and this token. Returns whether it succeeded, and its
 /// output.
@@ -82,16 +82,9 @@ fn clients_need_encryption_and_a_token_with_the_right() {
     std::fs::write(dir.join("tokens"), tokens).unwrap();
     std::fs::write(dir.join("wrong"), "0123456789abcdef").unwrap();
 
-    let (mut cluster, mut etcd) = (Cluster::new(3, &["--https"]), Vec::new());
-    for node in &mut cluster.nodes {
-        let file = |name: &str| dir.join(name).display().to_string();
-        node.set_argument("--raft-ca", &file("ca.pem"));
-        node.set_argument("--raft-cert", &file(&format!("node-{}.pem", node.id)));
-        node.set_argument("--raft-key", &file(&format!("node-{}-key.pem", node.id)));
-        node.set_argument("--tokens", &file("tokens"));
-        etcd.push(free_addr());
-        node.set_argument("--etcd-addr", &etcd[etcd.len() - 1].to_string());
-    }
+    let mut cluster = Cluster::new(3, &["--https", "--tokens", dir.join("tokens").to_str().unwrap()]);
+    cluster.nodes.iter_mut().for_each(|node| node.use_certificates(dir));
+    let etcd = cluster.serve_etcd();
     cluster.start_all();
     let urls: Vec<String> = cluster.nodes.iter().map(|node| format!("https://{}", node.http)).collect();
     wait_until("a write succeeds", || run(dir, "write", &["put", "--url", &urls[0], "k", "v"]).0);

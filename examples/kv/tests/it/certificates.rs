@@ -11,7 +11,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, free_addr, program, signal, wait_until};
+use crate::harness::{Cluster, Node, program, signal, wait_until};
 
 /// Creates certificates for node 1, and an authority unless the directory has one.
 fn certify(dir: &Path) {
@@ -134,7 +134,7 @@ impl Files {
 
     fn use_for(&self, node: &mut Node) {
         for kind in ["ca", "cert", "key"] {
-            node.set_argument(&format!("--raft-{kind}"), &self.path(kind).display().to_string());
+            node.set_argument(&format!("--raft-{kind}"), self.path(kind));
         }
     }
 }
@@ -216,9 +216,9 @@ fn the_earliest_expiry_in_the_chain_of_each_port_is_announced() {
     fs::write(files.path("cert"), format!("{}{}", chain[1], chain[0])).unwrap();
     let node = &mut cluster.nodes[0];
     files.use_for(node);
-    node.set_argument("--etcd-addr", &free_addr().to_string());
+    node.serve_etcd();
     for kind in ["cert", "key"] {
-        node.set_argument(&format!("--etcd-{kind}"), &files.path(kind).display().to_string());
+        node.set_argument(&format!("--etcd-{kind}"), files.path(kind));
     }
     node.start();
     for warning in ["this node's certificate expires soon", "the etcd port's certificate expires soon"] {

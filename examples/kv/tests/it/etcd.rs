@@ -28,17 +28,12 @@ use base64::engine::general_purpose::STANDARD;
 use raft_kv::command::import::{Begin, Import, Step};
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, LONG, Response, exchange, free_addr, request, wait_for, wait_until};
+use crate::harness::{Cluster, LONG, Response, exchange, request, wait_for, wait_until};
 
 /// Starts servers that have addresses for etcd's clients.
 fn start(count: u64, flags: &[&str]) -> (Cluster, Vec<SocketAddr>) {
     let mut cluster = Cluster::new(count, flags);
-    let mut addrs = Vec::new();
-    for node in &mut cluster.nodes {
-        let addr = free_addr();
-        node.set_argument("--etcd-addr", &addr.to_string());
-        addrs.push(addr);
-    }
+    let addrs = cluster.serve_etcd();
     cluster.start_all();
     (cluster, addrs)
 }
@@ -184,8 +179,8 @@ fn tokens_give_the_same_rights_as_in_the_http_api() {
 
 #[test]
 fn leases_and_restores_work_although_a_member_has_never_reported_its_version() {
-    let (mut cluster, addr) = (Cluster::new(3, &["--vouch"]), free_addr());
-    cluster.nodes[0].set_argument("--etcd-addr", &addr.to_string());
+    let mut cluster = Cluster::new(3, &["--vouch"]);
+    let addr = cluster.nodes[0].serve_etcd();
     cluster.nodes[..2].iter_mut().for_each(|node| node.start());
     cluster.leader();
     wait_until("a restore is possible", || cluster.nodes[0].get("/restore").is_ok_and(|it| it.status == 200));

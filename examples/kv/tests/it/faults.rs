@@ -283,7 +283,7 @@ fn an_administrator_can_break_the_links_of_any_server() {
     std::fs::write(&tokens, "read rrrrrrrrrrrrrrrr\nadmin aaaaaaaaaaaaaaaa\n").unwrap();
     let mut cluster = Cluster::new(2, &[]);
     for node in &mut cluster.nodes {
-        node.set_argument("--tokens", &tokens.display().to_string());
+        node.set_argument("--tokens", &tokens);
     }
     cluster.start_all();
     let addr = cluster.nodes[0].http;

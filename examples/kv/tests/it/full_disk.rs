@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, can_mount, free_addr, request, wait_until};
+use crate::harness::{Cluster, can_mount, request, wait_until};
 
 /// The size of the disk in MiB. A third is occupied by a file that the test deletes, and a third is the
 /// reserve.
@@ -65,8 +65,8 @@ fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
     if !can_mount() {
         return;
     }
-    let (mut cluster, etcd) = (Cluster::new(1, &[]), free_addr());
-    cluster.nodes[0].set_argument("--etcd-addr", &etcd.to_string());
+    let mut cluster = Cluster::new(1, &[]);
+    let etcd = cluster.nodes[0].serve_etcd();
     cluster.nodes[0].limit_disk(DISK);
     cluster.start_all();
     cluster.leader();

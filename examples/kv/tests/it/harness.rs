@@ -1,16 +1,17 @@
-//! Starts clusters of real server processes on loopback addresses, with their data in temporary directories.
+//! Adapts raft-live's cluster to tests: failures panic, requests block, and data is in temporary directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use raft_live::launcher::{Process, bootstrap, start};
+use raft_live::cluster as live;
 use tempfile::TempDir;
 
 use crate::proxy::Network;
@@ -19,9 +20,16 @@ use crate::proxy::Network;
 /// busy.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
+const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
+const VARIABLES: [(&str, &str); 2] = [
+    ("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR")),
+    // The tests start hundreds of small processes. Each would spend much of its time on clearing huge pages.
+    ("MIMALLOC_ALLOW_THP", "0"),
+];
+
 /// The program under test.
 pub(crate) fn program() -> Command {
-    command(env!("CARGO_BIN_EXE_raft-kv"))
+    command(PROGRAM)
 }
 
 /// A program that is or starts the one under test. It doesn't see the clusters that the user of this machine
@@ -29,9 +37,7 @@ pub(crate) fn program() -> Command {
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     cases::raise_file_limit();
     let mut program = Command::new(program);
-    program.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
-    // The tests start hundreds of small processes. Each would spend much of its time on clearing huge pages.
-    program.env("MIMALLOC_ALLOW_THP", "0");
+    program.envs(VARIABLES);
     program
 }
 
@@ -163,59 +169,41 @@ fn parse(answer: &[u8]) -> io::Result<Response> {
     Ok(Response { status, headers, body })
 }
 
+/// Chooses the addresses and the data directory of a server.
+fn place(id: u64, root: &Path) -> live::Node {
+    let mut node = live::Node::new(id, [(); 3].map(|()| free_addr()), root.join(format!("node-{id}")));
+    node.variables = &VARIABLES;
+    node
+}
+
 /// A server, which may be running or not.
 pub(crate) struct Node {
-    pub(crate) id: u64,
-    pub(crate) http: SocketAddr,
-    pub(crate) raft: SocketAddr,
-    pub(crate) dir: PathBuf,
-    pub(crate) arguments: Vec<String>,
-    /// The command that starts the server's program, or nothing.
-    starter: Vec<String>,
-    child: Option<Process>,
-    stopped: bool,
+    server: live::Node,
+    is_paused: bool,
+}
+
+impl Deref for Node {
+    type Target = live::Node;
+
+    fn deref(&self) -> &live::Node {
+        &self.server
+    }
+}
+
+impl DerefMut for Node {
+    fn deref_mut(&mut self) -> &mut live::Node {
+        &mut self.server
+    }
 }
 
 impl Node {
-    fn new(id: u64, http: SocketAddr, raft: SocketAddr, all: &[String], root: &Path, flags: &[&str]) -> Node {
-        let (mut arguments, dir) = (start(id, http, raft, all), root.join(format!("node-{id}")));
-        arguments.extend(["--data-dir".to_owned(), dir.display().to_string()]);
-        if !flags.contains(&"--tick-ms") {
-            // Idle servers spend their time on ticks, so the default timeout has few of them.
-            let has_timeout = flags.contains(&"--election-ticks");
-            let pace = if has_timeout { "--tick-ms 40" } else { "--tick-ms 80 --election-ticks 5" };
-            arguments.extend(pace.split(' ').map(String::from));
-        }
-        arguments.extend(flags.iter().map(|flag| (*flag).to_string()));
-        Node { id, http, raft, dir, arguments, starter: Vec::new(), child: None, stopped: false }
-    }
-
-    /// Sets a command-line option for the next start.
-    pub(crate) fn set_argument(&mut self, name: &str, value: &str) {
-        match self.arguments.iter().position(|argument| argument == name) {
-            Some(place) => self.arguments[place + 1] = value.to_string(),
-            None => self.arguments.extend([name.to_string(), value.to_string()]),
-        }
-    }
-
-    /// Adds a flag without a value for the next start.
-    pub(crate) fn add_flag(&mut self, name: &str) {
-        self.arguments.push(name.to_string());
-    }
-
-    /// Deletes the data directory, which must not be in use.
     pub(crate) fn wipe(&self) {
-        std::fs::remove_dir_all(&self.dir).unwrap();
-    }
-
-    /// Uses the deprecated command, which bootstraps an empty directory, after the next start.
-    pub(crate) fn use_serve(&mut self) {
-        self.arguments[0] = "serve".to_owned();
+        self.server.wipe().unwrap();
     }
 
     /// Uses another data directory after the next start.
     pub(crate) fn use_dir(&mut self, dir: &Path) {
-        self.set_argument("--data-dir", &dir.display().to_string());
+        self.set_argument("--data-dir", dir);
         self.dir = dir.to_path_buf();
     }
 
@@ -250,52 +238,43 @@ impl Node {
     }
 
     pub(crate) fn start(&mut self) {
-        assert!(self.child.is_none());
-        let mut command = program();
-        if let [starter, arguments @ ..] = self.starter.as_slice() {
-            let server = std::mem::replace(&mut command, self::command(starter));
-            command.args(arguments).arg(server.get_program());
-        }
-        self.child = Some(Process::spawn(command.args(&self.arguments)).unwrap());
-        self.stopped = false;
+        self.server.start().unwrap();
+        self.is_paused = false;
     }
 
     /// Injects a fault through the standard input, as the local cluster does.
     pub(crate) fn inject(&mut self, line: &str) {
-        self.child.as_mut().expect("it runs").tell(line).unwrap();
+        self.process().unwrap().tell(line).unwrap();
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.as_ref().expect("it runs").id()
+        self.server.pid().expect("it runs")
     }
 
     /// Kills the process, like `kill -9`.
     pub(crate) fn kill(&mut self) {
-        drop(self.child.take().expect("it runs"));
+        assert!(self.server.pid().is_some());
+        self.server.kill();
     }
 
     /// Shuts the server down and waits until its process has ended.
     pub(crate) fn stop(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("it runs");
-        child.stop();
-        wait_for("the server stops", || child.exit_status())
+        self.server.stop().unwrap()
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.as_mut().is_some_and(|child| child.exit_status().is_none())
+        self.process().is_ok()
     }
 
     /// Suspends the process until [`resume`](Node::resume).
     pub(crate) fn pause(&mut self) {
-        let child = self.child.as_ref().expect("it runs");
-        child.set_paused(true).unwrap();
-        wait_until("the server is suspended", || child.is_paused());
-        self.stopped = true;
+        self.server.pause().unwrap();
+        self.is_paused = true;
     }
 
     pub(crate) fn resume(&mut self) {
-        self.child.as_ref().expect("it runs").set_paused(false).unwrap();
-        self.stopped = false;
+        self.process().unwrap().set_paused(false).unwrap();
+        self.is_paused = false;
     }
 
     pub(crate) fn get(&self, target: &str) -> io::Result<Response> {
@@ -376,17 +355,21 @@ impl Cluster {
         mut route: impl FnMut(u64, u64, SocketAddr) -> SocketAddr,
     ) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
-        let places: Vec<(u64, SocketAddr, SocketAddr)> =
-            (1..=count).map(|id| (id, free_addr(), free_addr())).collect();
-        let mut node = |&(id, http, raft): &(u64, SocketAddr, SocketAddr)| {
+        let mut flags = flags.to_vec();
+        if !flags.contains(&"--tick-ms") {
+            // Idle servers spend their time on ticks, so the default timeout has few of them.
+            let has_timeout = flags.contains(&"--election-ticks");
+            let pace = if has_timeout { "--tick-ms 40" } else { "--tick-ms 80 --election-ticks 5" };
+            flags.extend(pace.split(' '));
+        }
+        let mut cluster = live::Cluster::new((1..=count).map(|id| place(id, dir.path())));
+        for id in 1..=count {
             let members: Vec<String> =
-                places.iter().map(|(to, _, addr)| format!("{to}/{}", route(id, *to, *addr))).collect();
-            let node = Node::new(id, http, raft, &members, dir.path(), flags);
-            let name = flags.windows(2).find(|two| two[0] == "--cluster-id").map_or("raft-kv", |two| two[1]);
-            bootstrap(program(), id, &members, name, &node.dir).unwrap();
-            node
-        };
-        let nodes = places.iter().map(&mut node).collect();
+                (1..=count).map(|to| format!("{to}/{}", route(id, to, cluster[to].raft))).collect();
+            cluster[id].use_raft_kv(Some(PROGRAM.as_ref()), &members, &flags);
+        }
+        cluster.bootstrap().unwrap();
+        let nodes = cluster.nodes.into_iter().map(|server| Node { server, is_paused: false }).collect();
         let flags = flags.iter().map(|flag| (*flag).to_string()).collect();
         Cluster { nodes, network: Network::default(), flags, dir }
     }
@@ -421,14 +404,19 @@ impl Cluster {
 
     /// Starts another node, without adding it to the cluster. Returns its position in `nodes`.
     pub(crate) fn join(&mut self, id: u64) -> usize {
-        let (http, raft) = (free_addr(), free_addr());
-        let known = self.nodes.iter().map(|node| format!("{}/{}", node.id, node.raft));
-        let members: Vec<String> = known.chain([format!("{id}/{raft}")]).collect();
+        let mut server = place(id, self.dir.path());
+        let members: Vec<String> =
+            self.nodes.iter().map(|node| node.member()).chain([server.member()]).collect();
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        self.nodes.push(Node::new(id, http, raft, &members, self.dir.path(), &flags));
-        let place = self.nodes.len() - 1;
-        self.nodes[place].start();
-        place
+        server.use_raft_kv(Some(PROGRAM.as_ref()), &members, &flags);
+        server.start().unwrap();
+        self.nodes.push(Node { server, is_paused: false });
+        self.nodes.len() - 1
+    }
+
+    /// Makes all nodes serve etcd's clients after their next start. Returns the addresses.
+    pub(crate) fn serve_etcd(&mut self) -> Vec<SocketAddr> {
+        self.nodes.iter_mut().map(|node| node.serve_etcd()).collect()
     }
 
     pub(crate) fn start_all(&mut self) {
@@ -439,7 +427,7 @@ impl Cluster {
     pub(crate) fn leader(&mut self) -> usize {
         wait_for("a leader serves", || {
             let running: Vec<bool> =
-                self.nodes.iter_mut().map(|node| node.is_running() && !node.stopped).collect();
+                self.nodes.iter_mut().map(|node| node.is_running() && !node.is_paused).collect();
             (0..self.nodes.len()).filter(|place| running[*place]).find(|place| {
                 let node = &self.nodes[*place];
                 node.role().as_deref() == Some("leader")

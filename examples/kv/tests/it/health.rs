@@ -115,7 +115,8 @@ fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
     node.wipe();
     bootstrap(node, 2, "already");
     // The first node of a cluster that has grown lists only itself.
-    node.set_argument("--cluster", &format!("1/{}", node.raft));
+    let itself = node.member();
+    node.set_argument("--cluster", itself);
     node.start();
     expect(node, "get k", 0, "kept");
 }

@@ -17,7 +17,7 @@ use raft_etcd::messages::{
 };
 
 use crate::grpc::{Grpc, Status};
-use crate::harness::{Cluster, free_addr, wait_for};
+use crate::harness::{Cluster, wait_for};
 
 const MIB: usize = 1 << 20;
 /// The cap on a server's heap and stacks, in MiB. A server that exceeds it aborts.
@@ -38,10 +38,9 @@ impl Capped {
 
     fn with_memory(count: u64, memory: usize, flags: &[&str]) -> Capped {
         let mut cluster = Cluster::new(count, flags);
-        let etcd: Vec<SocketAddr> = cluster.nodes.iter().map(|_| free_addr()).collect();
-        for (node, addr) in cluster.nodes.iter_mut().zip(&etcd) {
-            node.set_argument("--etcd-addr", &addr.to_string());
-            node.set_argument("--max-response-memory", &(64 * MIB).to_string());
+        let etcd = cluster.serve_etcd();
+        for node in &mut cluster.nodes {
+            node.set_argument("--max-response-memory", (64 * MIB).to_string());
             // The allocator would otherwise reserve more than the cap at once.
             let limits = format!("ulimit -c 0 && ulimit -n {FILES} && ulimit -d {}", memory << 10);
             node.run_before("sh", &format!("export MIMALLOC_ARENA_RESERVE=32MiB && {limits}"));

@@ -294,15 +294,10 @@ fn wipe_and_add_again(cluster: &mut Cluster, victim: usize) {
 #[test]
 fn encrypted_nodes_form_a_cluster_and_add_a_node() {
     let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).display().to_string();
     let directory = dir.path().display().to_string();
     assert!(run(&["certificates", &directory, "1", "2"]).0);
     assert!(run(&["certificates", &directory, "3"]).0, "the authority is used again");
-    let encrypt = |node: &mut Node| {
-        node.set_argument("--raft-ca", &path("ca.pem"));
-        node.set_argument("--raft-cert", &path(&format!("node-{}.pem", node.id)));
-        node.set_argument("--raft-key", &path(&format!("node-{}-key.pem", node.id)));
-    };
+    let encrypt = |node: &mut Node| node.use_certificates(dir.path());
     let mut cluster = Cluster::new(2, &[]);
     cluster.nodes.iter_mut().for_each(encrypt);
     cluster.start_all();

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use crate::harness::{Cluster, LONG, free_addr, program, wait_until};
+use crate::harness::{Cluster, LONG, wait_until};
 
 /// Sends bytes to a node's peer port, and checks that the node closes the connection without an answer.
 fn is_disconnected(cluster: &Cluster, bytes: &[u8]) {
@@ -36,29 +36,14 @@ fn connections_with_an_invalid_greeting_are_rejected() {
 fn a_node_of_another_cluster_is_rejected_with_the_reason() {
     let mut cluster = Cluster::start(1, &["--cluster-id", "ours"]);
     // The other node is configured with our node as its peer, but with another cluster id.
-    let dir = tempfile::tempdir().unwrap();
-    let (own, http) = (free_addr(), free_addr());
-    let members = format!("1/{},2/{own}", cluster.nodes[0].raft);
-    let mut other = program()
-        .args(["serve", "--id", "2", "--stop-on-stdin-eof", "--cluster-id", "theirs", "--log-to", "stderr"])
-        .args(["--http-addr", &http.to_string(), "--raft-addr", &own.to_string(), "--cluster", &members])
-        .args(["--tick-ms", "20", "--data-dir", dir.path().to_str().unwrap()])
-        .stdin(std::process::Stdio::piped())
-        .stdout(std::process::Stdio::null())
-        .stderr(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut text = String::new();
-    let mut stderr = other.stderr.take().unwrap();
-    let mut chunk = [0; 4096];
-    while !text.contains("the peer refused: the nodes belong to different clusters") {
-        match stderr.read(&mut chunk).unwrap() {
-            0 => panic!("it ended: {text}"),
-            n => text.push_str(&String::from_utf8_lossy(&chunk[..n])),
-        }
-    }
-    other.kill().unwrap();
-    other.wait().unwrap();
+    let mut theirs = Cluster::new(2, &["--cluster-id", "theirs", "--tick-ms", "20"]);
+    let other = &mut theirs.nodes[1];
+    let members = [cluster.nodes[0].member(), other.member()];
+    other.set_argument("--cluster", members.join(","));
+    other.start();
+    let reason = "the peer refused: the nodes belong to different clusters";
+    wait_until("the refusal", || other.log().iter().any(|line| line.to_string().contains(reason)));
+    other.kill();
     // The other node's campaigns didn't disturb ours.
     assert_eq!(cluster.nodes[0].status().unwrap()["role"], "leader");
     assert!(cluster.nodes[0].is_running());

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::{Cluster, free_addr, program, request, wait_for, wait_until};
+use crate::harness::{Cluster, program, request, wait_for, wait_until};
 
 /// Runs `raft-kv recover`. Returns the exit code and all output.
 fn recover(arguments: &[&Path]) -> (i32, String) {
@@ -13,10 +13,8 @@ fn recover(arguments: &[&Path]) -> (i32, String) {
 
 #[test]
 fn the_survivor_of_three_nodes_begins_a_new_cluster() {
-    let (mut cluster, addrs) = (Cluster::new(3, &[]), [(); 3].map(|()| free_addr()));
-    for (node, addr) in cluster.nodes.iter_mut().zip(addrs) {
-        node.set_argument("--etcd-addr", &addr.to_string());
-    }
+    let mut cluster = Cluster::new(3, &[]);
+    let addrs = cluster.serve_etcd();
     cluster.start_all();
     cluster.leader();
     // Returns the cluster id and the revision that etcd's clients see.

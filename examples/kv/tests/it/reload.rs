@@ -44,11 +44,9 @@ fn certificates_tokens_and_the_log_level_change_without_a_restart() {
 
     let mut cluster = Cluster::new(1, &[]);
     let node = &mut cluster.nodes[0];
-    for (name, file) in [("--raft-ca", "ca"), ("--raft-cert", "node-1"), ("--raft-key", "node-1-key")] {
-        node.set_argument(name, &certificates.join(format!("{file}.pem")).display().to_string());
-    }
-    node.set_argument("--tokens", &path("tokens").display().to_string());
-    node.set_argument("--config", &path("node.toml").display().to_string());
+    node.use_certificates(&certificates);
+    node.set_argument("--tokens", path("tokens"));
+    node.set_argument("--config", path("node.toml"));
     node.start();
     let (node, new_ca) = (&cluster.nodes[0], certificates.join("ca.pem"));
     wait_until("a write succeeds", || run(node, &old_ca, &path("old"), &["put", "k", "v"]) == 0);

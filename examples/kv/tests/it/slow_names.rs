@@ -29,7 +29,8 @@ fn nodes_and_commands_connect_although_lookups_are_slow() {
     let members = format!("1/{},2/{}", named(cluster.nodes[0].raft), named(cluster.nodes[1].raft));
     for node in &mut cluster.nodes {
         node.set_argument("--cluster", &members);
-        node.set_argument("--allow-host", &format!("{}.test", node.http.ip()));
+        let name = format!("{}.test", node.http.ip());
+        node.set_argument("--allow-host", name);
         node.run_before("sh", &format!("export LD_PRELOAD={}", library.display()));
     }
     cluster.start_all();

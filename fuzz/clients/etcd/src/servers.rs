@@ -1,10 +1,9 @@
 //! The servers' processes.
 
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use raft_live::launcher::{Process, serve};
+use raft_live::cluster::Cluster;
 use tempfile::TempDir;
 
 use crate::Outcome;
@@ -12,18 +11,8 @@ use crate::Outcome;
 /// A server with no data yet. It ends when this is dropped.
 pub(crate) struct Server {
     pub(crate) url: String,
-    _process: Process,
+    _cluster: Cluster,
     _dir: TempDir,
-}
-
-/// Returns free addresses.
-fn addresses<const N: usize>() -> Outcome<[String; N]> {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0"));
-    let mut addresses = [const { String::new() }; N];
-    for (address, listener) in addresses.iter_mut().zip(&listeners) {
-        *address = listener.as_ref().map_err(ToString::to_string)?.local_addr()?.to_string();
-    }
-    Ok(addresses)
 }
 
 /// Returns whether this etcd's watches can miss a deletion at a compacted revision (etcd-io/etcd#18089).
@@ -35,27 +24,23 @@ pub(crate) fn loses_deletions(etcd: &Path) -> Outcome<bool> {
 
 impl Server {
     pub(crate) fn etcd(program: &Path) -> Outcome<Server> {
-        let ([client, peer], dir) = (addresses()?, tempfile::tempdir()?);
-        let (url, peer) = (format!("http://{client}"), format!("http://{peer}"));
-        let mut command = Command::new(program);
-        command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
-        command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        command.args(["--initial-cluster", &format!("default={peer}"), "--data-dir"]).arg(dir.path());
-        Server::start(command, url, dir)
+        Server::start(|cluster| cluster.use_etcd(program))
     }
 
     pub(crate) fn raft_kv(program: &Path) -> Outcome<Server> {
-        let ([client, http, raft], dir) = (addresses()?, tempfile::tempdir()?);
-        let mut command = Command::new(program);
-        command.args(serve(1, http, &raft, &[format!("1/{raft}")]));
-        command.args(["--etcd-addr", &client, "--tick-ms", "10"]);
-        command.arg("--data-dir").arg(dir.path().join("data"));
-        Server::start(command, format!("http://{client}"), dir)
+        Server::start(|cluster| {
+            cluster.use_raft_kv(Some(program), &["--tick-ms", "10"]);
+            cluster[1].use_serve();
+            cluster[1].serve_etcd();
+        })
     }
 
-    fn start(mut command: Command, url: String, dir: TempDir) -> Outcome<Server> {
-        let process =
-            Process::spawn(command.stderr(Stdio::null())).map_err(|exit| exit.message().to_owned())?;
-        Ok(Server { url, _process: process, _dir: dir })
+    fn start(configure: impl FnOnce(&mut Cluster)) -> Outcome<Server> {
+        let dir = tempfile::tempdir()?;
+        let mut cluster = Cluster::local(1, dir.path()).map_err(|exit| exit.message().to_owned())?;
+        configure(&mut cluster);
+        cluster[1].stderr = Some(dir.path().join("log"));
+        cluster.start().map_err(|exit| exit.message().to_owned())?;
+        Ok(Server { url: format!("http://{}", cluster[1].etcd), _cluster: cluster, _dir: dir })
     }
 }

@@ -11,12 +11,10 @@ use raft_etcd::messages::{PutRequest, RangeRequest, RangeResponse, StatusRespons
 use raft_etcd::wire;
 use raft_kv_client::client::Client;
 use raft_kv_client::grpc::{Links, parse};
-use raft_live::machines::ip;
+use raft_live::machines::{ETCD_PORT, ip};
 use tokio::time::{Instant, sleep_until};
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
-/// The port of etcd's protocol.
-pub(crate) const PORT: u16 = 2379;
 /// The shortest time from the start of one write to that of the next.
 const PACE: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -119,7 +117,7 @@ impl Clients {
 }
 
 async fn call(links: &mut Links, node: u64, method: &str, request: Bytes, limit: Duration) -> Option<Bytes> {
-    links.exchange(SocketAddr::new(ip(node).parse().ok()?, PORT), method, request, limit).await.ok()
+    links.exchange(SocketAddr::new(ip(node).parse().ok()?, ETCD_PORT), method, request, limit).await.ok()
 }
 
 fn value(key: &str) -> Bytes {

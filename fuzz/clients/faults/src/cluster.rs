@@ -10,16 +10,13 @@ use std::time::Duration;
 
 use raft_kv_client::Exit;
 use raft_kv_client::client::{Ask, Client};
-use raft_live::machines::{Damage, Machines, files, ip, run};
+use raft_live::machines::{Damage, Machines, files, run};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::clients::{Clients, NODES, PORT};
+use crate::clients::{Clients, NODES};
 use crate::table::System;
 
-const PEER_PORT: u16 = 2380;
-/// The port of raft-kv's own API.
-const HTTP_PORT: u16 = 8000;
 /// The time after which a server that has ended starts again, as in raft-kv's unit for systemd.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
 /// The timeout for steps that aren't measured.
@@ -34,49 +31,34 @@ pub(crate) struct Cluster {
     system: System,
     program: PathBuf,
     http: Client,
-    /// The flags that an operator has added to the command lines.
-    pub(crate) flags: BTreeMap<u64, &'static str>,
     /// The times at which servers have ended by themselves.
     ended: BTreeMap<u64, Instant>,
 }
 
 impl Cluster {
     pub(crate) fn new(system: System, program: &Path, dir: &Path) -> Result<Cluster, Exit> {
-        let (machines, http) =
-            (Machines::new(3, dir)?, Client::for_restarts(None, None).map_err(Exit::Failed)?);
+        let mut machines = Machines::new(3, dir)?;
+        let cluster = &mut machines.cluster;
+        match system {
+            System::RaftKv => {
+                cluster.use_raft_kv(Some(program), &["--plain-text", "--plain-http", "--log-to", "stderr"]);
+                for node in &mut cluster.nodes {
+                    node.use_serve();
+                    node.serve_etcd();
+                }
+            }
+            System::Etcd => cluster.use_etcd(program),
+        }
+        let http = Client::for_restarts(None, None).map_err(Exit::Failed)?;
         let (clients, program) = (Clients::start(&http), program.to_owned());
-        Ok(Cluster {
-            machines,
-            clients,
-            system,
-            program,
-            http,
-            flags: BTreeMap::new(),
-            ended: BTreeMap::new(),
-        })
+        Ok(Cluster { machines, clients, system, program, http, ended: BTreeMap::new() })
     }
 
     /// Starts a server, after killing it if it runs.
     pub(crate) fn start(&mut self, id: u64) -> Result<(), Exit> {
-        let (client, peer) = (format!("{}:{PORT}", ip(id)), format!("{}:{PEER_PORT}", ip(id)));
-        let members = |between| NODES.map(|id| format!("{id}{between}{}:{PEER_PORT}", ip(id))).join(",");
-        let line = match self.system {
-            System::RaftKv => format!(
-                "serve --id {id} --cluster {} --raft-addr {peer} --etcd-addr {client} \
-                 --http-addr {}:{HTTP_PORT} --plain-text --plain-http --log-to stderr --stop-on-stdin-eof",
-                members("/"),
-                ip(id)
-            ),
-            System::Etcd => format!(
-                "--name {id} --initial-cluster {} \
-                 --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
-                 --listen-client-urls http://{client} --advertise-client-urls http://{client}",
-                members("=http://")
-            ),
-        };
         self.ended.remove(&id);
         self.machines.kill(id);
-        self.machines.start(id, Command::new(&self.program).args(line.split(' ')).args(self.flags.get(&id)))
+        self.machines.cluster[id].start()
     }
 
     /// Lets time pass, and restarts the servers that end by themselves.
@@ -103,13 +85,14 @@ impl Cluster {
         writes: usize,
         limit: Duration,
     ) -> Result<Vec<u64>, Exit> {
-        let port = if self.system == System::Etcd { PORT } else { HTTP_PORT };
         let (start, probe, mut left) = (Instant::now(), Ask::get("/health").within(1_000), nodes.to_vec());
         while !left.is_empty() && start.elapsed() < limit {
             self.supervise(POLL_INTERVAL).await?;
             for id in left.clone() {
+                let node = &self.machines.cluster[id];
+                let addr = if self.system == System::Etcd { node.etcd } else { node.http };
                 if self.clients.since(id, start).len() >= writes
-                    && let Ok(answer) = self.http.send(format!("{}:{port}", ip(id)), &probe).await
+                    && let Ok(answer) = self.http.send(addr, &probe).await
                     && answer.status == 200
                 {
                     left.retain(|other| *other != id);
@@ -177,7 +160,7 @@ impl Cluster {
             System::RaftKv => &[Step::Stop, Step::ClearData, Step::Start],
             System::Etcd => &[Step::Stop, Step::RemoveMember, Step::ClearData, Step::AddMember, Step::Start],
         };
-        let url = format!("http://{}:{PEER_PORT}", ip(id));
+        let url = format!("http://{}", self.machines.cluster[id].raft);
         for step in steps {
             match step {
                 Step::Stop => self.machines.kill(id),
@@ -190,7 +173,7 @@ impl Cluster {
                 Step::ClearData => self.machines.wipe(id)?,
                 Step::AddMember => {
                     self.etcdctl(through, &format!("member add {id} --peer-urls {url}")).await?;
-                    self.flags.insert(id, "--initial-cluster-state=existing");
+                    self.machines.cluster[id].add_flag("--initial-cluster-state=existing");
                 }
                 Step::Start => self.start(id)?,
             }
@@ -204,7 +187,8 @@ impl Cluster {
         let start = Instant::now();
         loop {
             let mut command = Command::new(self.program.with_file_name("etcdctl"));
-            command.arg(format!("--endpoints={}:{PORT}", ip(through))).args(line.split(' '));
+            command.arg(format!("--endpoints={}", self.machines.cluster[through].etcd));
+            command.args(line.split(' '));
             match spawn_blocking(move || run(&mut command)).await.map_err(Exit::failed)? {
                 // An attempt that timed out has taken effect.
                 Err(why)

@@ -121,7 +121,7 @@ impl Trial<'_> {
         self.cluster.machines.kill(witness);
         self.cluster.machines.restore(victim)?;
         if self.case.fault == Fault::DeclaredCopy {
-            self.cluster.flags.insert(victim, "--restored-copy=once");
+            self.cluster.machines.cluster[victim].add_flag("--restored-copy=once");
         }
         self.cluster.start(victim)?;
         self.cluster.start(third)?;

@@ -15,10 +15,9 @@ use raft_etcd::wire::reply;
 use raft_kv_client::Exit;
 use raft_kv_client::client::{Ask, Client};
 use raft_kv_client::grpc::{Failure, Link, Responses, parse, within};
+use raft_live::cluster::Node;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-
-use crate::node::Node;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of keys that each writer keeps.
@@ -75,8 +74,8 @@ impl Load {
                     load: load.clone(),
                     client: http.clone(),
                     node: node.id,
-                    http: node.http.addr,
-                    etcd: node.etcd.addr,
+                    http: node.http,
+                    etcd: node.etcd,
                     job,
                     pace: Duration::from_millis(millis),
                     began: Instant::now(),

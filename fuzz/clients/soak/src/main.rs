@@ -1,11 +1,11 @@
 //! A soak test: runs raft-kv for an hour, and checks that nothing keeps growing. `README.md` has the method.
 //!
 //! * [`verdict`]: the measured quantities, and how much each may grow
-//! * [`node`]: a server, and its use of resources
+//! * [`usage`]: a server's use of resources
 //! * [`load`]: the clients
 
 mod load;
-mod node;
+mod usage;
 mod verdict;
 
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use clap::Parser;
 use raft_kv_client::client::Client;
 use raft_kv_client::time::seconds;
 use raft_kv_client::{Exit, Signals, say};
+use raft_live::cluster::{Cluster, Node};
 use tokio::time::{Instant, sleep_until};
 
 use load::Load;
-use node::Node;
 use verdict::{CYCLES, Quantity, Verdict};
 
 /// The steps of a cycle, which are equally long. Node 1 never restarts, so that its leaks add up.
@@ -29,6 +29,9 @@ const STEPS: [Step; 6] =
 const SAMPLES: u32 = 20;
 /// The shortest run. Its first quarter is just long enough to fill the servers' caches and log files.
 const MIN_TIME: Duration = Duration::from_secs(10 * 60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Far below the default, so that a light load passes hundreds of snapshots, and a restarted node needs one.
+const SNAPSHOT_EVERY: &str = "500";
 
 /// Runs raft-kv under a steady load. Fails unless memory, disk space, open files, threads and latency level
 /// off.
@@ -50,10 +53,10 @@ fn duration(text: &str) -> Result<Duration, String> {
 /// An action on the node with this id.
 #[derive(Clone, Copy)]
 enum Step {
-    Lead(usize),
-    Kill(usize),
-    Stop(usize),
-    Start(usize),
+    Lead(u64),
+    Kill(u64),
+    Stop(u64),
+    Start(u64),
 }
 
 fn main() -> ExitCode {
@@ -81,24 +84,28 @@ async fn soak(options: &Options, dir: &Path) -> Result<(), Exit> {
     let period = options.time / CYCLES as u32;
     say!("soaking 3 nodes in {}: {CYCLES} cycles of {} s", dir.display(), period.as_secs());
     let http = Client::for_restarts(None, None).map_err(Exit::Failed)?;
-    let mut nodes = Node::cluster(&options.raft_kv, dir)?;
-    nodes.iter_mut().try_for_each(Node::start)?;
-    nodes[0].lead(&http).await?;
-    load::fill_sessions(&http, nodes[0].http.addr).await?;
-    let (load, mut verdict) = (Load::start(&http, &nodes), Verdict::default());
+    let mut cluster = start(&options.raft_kv, dir)?;
+    lead(&cluster[1], &http).await?;
+    load::fill_sessions(&http, cluster[1].http).await?;
+    let (load, mut verdict) = (Load::start(&http, &cluster.nodes), Verdict::default());
     for cycle in 0..CYCLES {
         for step in STEPS {
             let start = Instant::now();
             match step {
-                Step::Lead(id) => nodes[id - 1].lead(&http).await?,
-                Step::Kill(id) => nodes[id - 1].kill(),
-                Step::Stop(id) => nodes[id - 1].stop().await?,
-                Step::Start(id) => nodes[id - 1].start()?,
+                Step::Lead(id) => lead(&cluster[id], &http).await?,
+                Step::Kill(id) => cluster[id].kill(),
+                Step::Stop(id) => {
+                    let status = cluster[id].stop()?;
+                    if !status.success() {
+                        return Err(Exit::failed(format!("node {id} stopped with {status}")));
+                    }
+                }
+                Step::Start(id) => cluster[id].start()?,
             }
             for sample in 1..=SAMPLES {
                 sleep_until(start + period / STEPS.len() as u32 * sample / SAMPLES).await;
-                for node in &mut nodes {
-                    for (quantity, value) in node.measure()? {
+                for node in &mut cluster.nodes {
+                    for (quantity, value) in usage::measure(node)? {
                         verdict.record(cycle, quantity, node.id, value);
                     }
                 }
@@ -116,4 +123,27 @@ async fn soak(options: &Options, dir: &Path) -> Result<(), Exit> {
     verdict.check().map_err(Exit::Failed)?;
     say!("Memory, disk space, open files, threads and latency have levelled off.");
     Ok(())
+}
+
+fn start(program: &Path, dir: &Path) -> Result<Cluster, Exit> {
+    // A build during the run must not change the servers that restart.
+    let copy = dir.join("raft-kv");
+    std::fs::copy(program, &copy)
+        .map_err(|error| Exit::failed(format!("can't copy {}: {error}", program.display())))?;
+    let mut cluster = Cluster::local(3, dir)?;
+    cluster.use_raft_kv(Some(&copy), &["--snapshot-every", SNAPSHOT_EVERY, "--log-to", "stderr"]);
+    for node in &mut cluster.nodes {
+        node.use_serve();
+        node.serve_etcd();
+        node.stderr = Some(node.dir.with_extension("log"));
+    }
+    cluster.start()?;
+    Ok(cluster)
+}
+
+/// Transfers leadership to a node.
+async fn lead(node: &Node, http: &Client) -> Result<(), Exit> {
+    let (post, to) = ("POST".parse().map_err(Exit::failed)?, format!(r#"{{"to": {}}}"#, node.id));
+    let transfer = http.insist(|| vec![node.http], post, "/transfer", &to, TRANSFER_TIMEOUT);
+    transfer.await.map(drop).map_err(Exit::Failed)
 }

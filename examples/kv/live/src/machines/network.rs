@@ -6,10 +6,13 @@
 //! Namespaces need root rights or user namespaces, so the program starts itself again in one. Everything is
 //! gone when the processes end.
 
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use raft_kv_client::Exit;
+
+use crate::launcher::{Process, run};
 
 /// Set for the process inside the namespace.
 const INSIDE: &str = "RAFT_KV_TORTURE_INSIDE";
@@ -41,12 +44,17 @@ pub fn enter() -> Result<(), Exit> {
 /// The namespaces of the servers 1 to n.
 pub(super) struct Network {
     /// Processes that do nothing but keep the namespaces.
-    keepers: Vec<Child>,
+    keepers: Vec<Process>,
 }
 
 /// Returns the address of a server. The bridge has the last address.
 pub fn ip(id: u64) -> String {
-    format!("10.77.0.{id}")
+    addr(id, 0).ip().to_string()
+}
+
+/// Returns the address of a server's port.
+pub(super) fn addr(id: u64, port: u16) -> SocketAddr {
+    SocketAddr::from(([10, 77, 0, id as u8], port))
 }
 
 fn hardware(id: u64) -> String {
@@ -70,10 +78,7 @@ impl Network {
         }
         for id in 1..=servers {
             // It ends when its standard input closes, which is when this process ends.
-            let keeper = Command::new("unshare").args(["--net", "cat"]).stdin(Stdio::piped()).spawn();
-            network
-                .keepers
-                .push(keeper.map_err(|error| Exit::failed(format!("can't run unshare: {error}")))?);
+            network.keepers.push(Process::spawn(Command::new("unshare").args(["--net", "cat"]))?);
             network.wait_for_namespace(id)?;
             let (cable, pid) = (format!("cable{id}"), network.pid(id));
             run(Command::new("ip")
@@ -87,7 +92,7 @@ impl Network {
     }
 
     fn pid(&self, id: u64) -> u32 {
-        usize::try_from(id - 1).ok().and_then(|at| self.keepers.get(at)).map_or(0, Child::id)
+        usize::try_from(id - 1).ok().and_then(|at| self.keepers.get(at)).map_or(0, Process::id)
     }
 
     /// Waits until the process has left this process's namespace.
@@ -104,9 +109,14 @@ impl Network {
     }
 
     /// Returns the start of a command that runs a program at the place of this server.
-    pub(super) fn command(&self, id: u64) -> Command {
-        let mut command = Command::new("nsenter");
-        command.args(["--target", &self.pid(id).to_string(), "--net"]);
+    pub(super) fn starter(&self, id: u64) -> [String; 4] {
+        ["nsenter", "--target", &self.pid(id).to_string(), "--net"].map(String::from)
+    }
+
+    fn command(&self, id: u64) -> Command {
+        let [program, arguments @ ..] = self.starter(id);
+        let mut command = Command::new(program);
+        command.args(arguments);
         command
     }
 
@@ -143,29 +153,4 @@ impl Network {
     fn filter(&self, command: &str) -> Result<String, Exit> {
         (1..=self.keepers.len() as u64).map(|id| run(self.command(id).args(["nft", command]))).collect()
     }
-}
-
-impl Drop for Network {
-    fn drop(&mut self) {
-        for keeper in &mut self.keepers {
-            // Fails only if the process has already ended.
-            let _ = keeper.kill();
-            let _ = keeper.wait();
-        }
-    }
-}
-
-/// Runs a command, and returns its output.
-///
-/// # Errors
-/// Returns an error with the command's message if it fails.
-pub fn run(command: &mut Command) -> Result<String, Exit> {
-    let output = command.stdin(Stdio::null()).output();
-    let program = command.get_program().display();
-    let output = output.map_err(|error| Exit::failed(format!("can't run {program}: {error}")))?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-    }
-    let why = String::from_utf8_lossy(&output.stderr);
-    Err(Exit::failed(format!("{command:?} failed: {}", why.trim())))
 }

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use raft_kv_client::say;
+use raft_kv_client::{Exit, say};
 
 use super::logs::Event;
 
@@ -24,6 +24,12 @@ impl Failure {
     /// Creates a failure that isn't about a claim.
     pub(super) fn trouble(what: impl fmt::Display) -> Failure {
         Failure::new("the scenario to run", what)
+    }
+}
+
+impl From<Exit> for Failure {
+    fn from(exit: Exit) -> Failure {
+        Failure::trouble(exit.message())
     }
 }
 

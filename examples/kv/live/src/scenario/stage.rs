@@ -1,19 +1,16 @@
 //! Three server processes, their logs and a client.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
-use raft_kv_client::ports::Reserved;
+use raft_kv_client::client::{Answer, Ask, Client};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::checks;
 use super::logs::{Event, LogFile, Logs, Mark};
 use super::report::{Failure, Report, phrase};
-use crate::launcher::{Process, bootstrap, start};
-use raft_kv_client::client::{Answer, Ask, Client};
-use raft_kv_client::this_program;
+use crate::cluster::Cluster;
 
 /// Timeout for any expected event. Generous, because the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(45);
@@ -33,44 +30,29 @@ pub(super) struct Setup {
     pub(super) pre_vote: bool,
 }
 
-struct Server {
-    id: u64,
-    child: Option<Process>,
-    http: Reserved,
-    raft: Reserved,
-    dir: PathBuf,
-    log: LogFile,
-}
-
 /// The servers, logs and client of a scenario.
 pub(super) struct Stage {
     pub(super) report: Report,
     pub(super) setup: Setup,
     pub(super) logs: Logs,
-    servers: Vec<Server>,
+    cluster: Cluster,
+    files: [LogFile; 3],
     client: Client,
 }
 
 impl Stage {
-    /// Chooses addresses for three servers. None is started yet.
+    /// Bootstraps three servers. None is started yet.
     ///
     /// # Errors
-    /// Returns an error if no ports are free.
+    /// Returns an error if no ports are free, or if the data directories can't be created.
     pub(super) fn new(dir: &Path, setup: Setup, report: Report) -> Result<Stage, Failure> {
-        let place = || Reserved::any().map_err(|error| Failure::trouble(format!("no free port: {error}")));
-        let mut servers = Vec::new();
-        for id in NODES {
-            let dir = dir.join(format!("node-{id}"));
-            let log = LogFile::new(dir.join("log.jsonl"));
-            servers.push(Server { id, http: place()?, raft: place()?, dir, log, child: None });
-        }
+        let mut cluster = Cluster::local(NODES.len() as u64, dir)?;
+        // The nodes vouch because the cluster is new, and some scenarios start with only a part of it.
+        cluster.use_raft_kv(None, &["--cluster-id", "scenario", "--log-level", "trace", "--vouch"]);
+        cluster.bootstrap()?;
+        let files = NODES.map(|id| LogFile::new(cluster[id].dir.join("log.jsonl")));
         let client = Client::for_restarts(None, None).map_err(Failure::trouble)?.with_grace(GRACE);
-        Ok(Stage { report, setup, logs: Logs::default(), servers, client })
-    }
-
-    fn server(&self, id: u64) -> Result<&Server, Failure> {
-        let found = self.servers.iter().find(|server| server.id == id);
-        found.ok_or_else(|| Failure::trouble(format!("node {id} doesn't exist")))
+        Ok(Stage { report, setup, logs: Logs::default(), cluster, files, client })
     }
 
     /// Starts servers and waits until their logs confirm it.
@@ -78,30 +60,13 @@ impl Stage {
     /// # Errors
     /// Returns an error if they don't start in time.
     pub(super) async fn start(&mut self, ids: &[u64]) -> Result<(), Failure> {
-        let program = this_program().map_err(Failure::trouble)?;
-        let members: Vec<String> =
-            self.servers.iter().map(|server| format!("{}/{}", server.id, server.raft.addr)).collect();
-        // The first call bootstraps all of them.
-        for Server { id, dir, .. } in self.servers.iter().filter(|server| !server.dir.exists()) {
-            let done = bootstrap(Command::new(&program), *id, &members, "scenario", dir);
-            done.map_err(|exit| Failure::trouble(exit.message()))?;
-        }
-        let setup = self.setup;
         let mark = self.logs.mark();
-        for server in self.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
-            let mut command = Command::new(&program);
-            command
-                .args(start(server.id, server.http.addr, server.raft.addr, &members))
-                .args(["--cluster-id", "scenario", "--log-level", "trace"])
-                .args(["--tick-ms", &setup.tick_ms.to_string()])
-                .args(["--election-ticks", &setup.election_ticks.to_string()])
-                .args(["--pre-vote", &setup.pre_vote.to_string()])
-                // The cluster is new, and some scenarios start with only a part of its nodes.
-                .arg("--vouch")
-                .arg("--data-dir")
-                .arg(&server.dir);
-            server.child =
-                Some(Process::spawn(&mut command).map_err(|exit| Failure::trouble(exit.message()))?);
+        for id in ids {
+            let node = &mut self.cluster[*id];
+            node.set_argument("--tick-ms", self.setup.tick_ms.to_string());
+            node.set_argument("--election-ticks", self.setup.election_ticks.to_string());
+            node.set_argument("--pre-vote", self.setup.pre_vote.to_string());
+            node.start()?;
         }
         let started = self
             .until("the servers to start", |logs| {
@@ -116,8 +81,9 @@ impl Stage {
 
     /// Kills servers, like `kill -9`.
     pub(super) fn kill(&mut self, ids: &[u64]) {
-        for server in self.servers.iter_mut().filter(|server| ids.contains(&server.id)) {
-            let pid = server.child.take().map_or(0, |child| child.id());
+        for server in self.cluster.nodes.iter_mut().filter(|server| ids.contains(&server.id)) {
+            let pid = server.pid().unwrap_or(0);
+            server.kill();
             self.report.note("scenario", format!("kill -9 of node {} (process {pid})", server.id));
         }
     }
@@ -127,18 +93,11 @@ impl Stage {
     /// # Errors
     /// Returns an error if a server has ended unexpectedly or a log can't be read.
     pub(super) fn refresh(&mut self) -> Result<(), Failure> {
-        for server in &mut self.servers {
-            let ended = server.child.as_mut().and_then(Process::exit_status);
-            let lines = server.log.read();
-            let lines = lines.map_err(|error| {
-                Failure::trouble(format!("can't read the log of node {}: {error}", server.id))
-            })?;
-            for line in lines {
-                self.logs.add(server.id, &line).map_err(Failure::trouble)?;
-            }
-            if let Some(status) = ended {
-                server.child = None;
-                return Err(Failure::trouble(format!("node {} ended unexpectedly: {status}", server.id)));
+        self.cluster.check_running()?;
+        for (id, file) in NODES.into_iter().zip(&mut self.files) {
+            let unreadable = |error| Failure::trouble(format!("can't read the log of node {id}: {error}"));
+            for line in file.read().map_err(unreadable)? {
+                self.logs.add(id, &line).map_err(Failure::trouble)?;
             }
         }
         Ok(())
@@ -220,7 +179,7 @@ impl Stage {
     /// # Errors
     /// Returns an error if there is no response.
     pub(super) async fn ask(&self, id: u64, ask: Ask) -> Result<Answer, Failure> {
-        let answer = self.client.send(self.server(id)?.http.addr, &ask).await;
+        let answer = self.client.send(self.cluster[id].http, &ask).await;
         let answer = answer.map_err(|error| {
             Failure::trouble(format!("no response from node {id} to {}: {error}", ask.describe()))
         })?;
@@ -233,7 +192,7 @@ impl Stage {
     /// # Errors
     /// Returns an error if there is no valid response.
     pub(super) async fn status(&self, id: u64) -> Result<NodeStatus, Failure> {
-        let answer = self.client.send(self.server(id)?.http.addr, &Ask::get("/status")).await;
+        let answer = self.client.send(self.cluster[id].http, &Ask::get("/status")).await;
         let answer = answer.map_err(|error| {
             Failure::trouble(format!("no response from node {id} to GET /status: {error}"))
         })?;

@@ -42,8 +42,6 @@ use history::{Call, Event, Outcome, States, check};
 use lease::Lease;
 use uptime::{Uptime, Write};
 
-/// The port on which the servers speak etcd's protocol.
-pub(super) const PORT: u16 = 2379;
 /// The numbers of clients of each kind.
 const WRITERS: usize = 3;
 const WATCHERS: usize = 3;

@@ -26,8 +26,7 @@ pub(super) async fn print(servers: &Servers) {
 }
 
 async fn state(servers: &Servers, id: u64) -> String {
-    let Ok(addr) = Servers::addr(id) else { return String::new() };
-    let status = match servers.client().send(addr, &Ask::get("/status").within(2_000)).await {
+    let status = match servers.client().send(servers.addr(id), &Ask::get("/status").within(2_000)).await {
         Ok(answer) => answer.json(),
         Err(trouble) => return trouble.to_string(),
     };

@@ -1,12 +1,11 @@
 //! The servers, and everything that can happen to them.
 
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,12 +18,20 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Fault, PATIENCE, etcd};
-use crate::launcher::{bootstrap, start};
-use crate::machines::{Condition, Damage, Machines, files, ip};
+use crate::launcher::run;
+use crate::machines::{Condition, Damage, Machines, files};
 
-const HTTP: u16 = 8000;
-const RAFT: u16 = 7000;
-const TICK_MS: u64 = 50;
+const FLAGS: &[&str] = &[
+    "--https",
+    "--cluster-id",
+    "torture",
+    "--tick-ms",
+    "50",
+    "--snapshot-every",
+    "300",
+    "--log-to",
+    "stderr",
+];
 /// The length of a cut after which TCP itself would be silent for another half minute.
 const LONG_CUT: Duration = Duration::from_secs(30);
 
@@ -42,8 +49,6 @@ const CA: &str = "ca.pem";
 /// The servers 1 to n.
 pub(super) struct Servers {
     machines: Machines,
-    /// The directory with certificates and tokens.
-    credentials: PathBuf,
     http: Client,
     starts: Arc<AtomicU64>,
 }
@@ -55,7 +60,8 @@ impl Servers {
     /// Returns an error if the system doesn't allow it.
     pub(super) fn new(count: u64, dir: &Path) -> Result<Servers, Exit> {
         let credentials = dir.join("credentials");
-        create_certificates(&credentials, count)?;
+        let mut program = Command::new(this_program().map_err(Exit::failed)?);
+        run(program.arg("certificates").arg(&credentials).args((1..=count).map(|id| id.to_string())))?;
         let token: String = std::iter::repeat_with(fastrand::alphanumeric).take(32).collect();
         // Servers warn of a token that other users can read.
         let mut tokens = File::options();
@@ -64,7 +70,14 @@ impl Servers {
         let http = Client::for_restarts(Some(&credentials.join(CA)), bearer(&token));
         let http = http.map_err(Exit::Failed)?.with_grace(GRACE);
 
-        Ok(Servers { machines: Machines::new(count, dir)?, credentials, http, starts: Arc::default() })
+        let mut machines = Machines::new(count, dir)?;
+        machines.cluster.use_raft_kv(None, FLAGS);
+        for node in &mut machines.cluster.nodes {
+            node.use_certificates(&credentials);
+            node.set_argument("--tokens", credentials.join(TOKENS));
+            node.serve_etcd();
+        }
+        Ok(Servers { machines, http, starts: Arc::default() })
     }
 
     /// Starts a new cluster and waits until it works.
@@ -72,11 +85,8 @@ impl Servers {
     /// # Errors
     /// Returns an error if a server can't be started.
     pub(super) async fn start(&mut self) -> Result<(), Exit> {
-        for id in 1..=self.count() {
-            let program = Command::new(this_program().map_err(Exit::failed)?);
-            bootstrap(program, id, &self.members(), "torture", &self.machines.data(id))?;
-        }
-        (1..=self.count()).try_for_each(|id| self.launch(id, &[]))?;
+        self.machines.cluster.bootstrap()?;
+        (1..=self.count()).try_for_each(|id| self.launch(id))?;
         self.recovered().await.map(drop)
     }
 
@@ -84,8 +94,8 @@ impl Servers {
         self.machines.count()
     }
 
-    pub(super) fn addr(id: u64) -> Result<SocketAddr, Exit> {
-        format!("{}:{HTTP}", ip(id)).parse().map_err(Exit::failed)
+    pub(super) fn addr(&self, id: u64) -> SocketAddr {
+        self.machines.cluster[id].http
     }
 
     /// Returns a client that the servers accept.
@@ -98,8 +108,8 @@ impl Servers {
         Arc::clone(&self.starts)
     }
 
-    pub(super) fn addrs(&self) -> Result<Vec<SocketAddr>, Exit> {
-        (1..=self.count()).map(Servers::addr).collect()
+    pub(super) fn addrs(&self) -> Vec<SocketAddr> {
+        (1..=self.count()).map(|id| self.addr(id)).collect()
     }
 
     /// Returns everything that a server has logged.
@@ -107,26 +117,9 @@ impl Servers {
         self.machines.log(id)
     }
 
-    fn members(&self) -> Vec<String> {
-        (1..=self.count()).map(|id| format!("{id}/{}:{RAFT}", ip(id))).collect()
-    }
-
-    fn launch(&mut self, id: u64, flags: &[&str]) -> Result<(), Exit> {
+    fn launch(&mut self, id: u64) -> Result<(), Exit> {
         self.starts.fetch_add(1, Ordering::SeqCst);
-        let program = this_program().map_err(Exit::failed)?;
-        let credential = |name: &str| self.credentials.join(name);
-        let mut command = Command::new(program);
-        command
-            .args(start(id, format!("{}:{HTTP}", ip(id)), format!("{}:{RAFT}", ip(id)), &self.members()))
-            .args(["--https", "--cluster-id", "torture"])
-            .args([OsStr::new("--raft-ca"), credential(CA).as_os_str()])
-            .args([OsStr::new("--raft-cert"), credential(&format!("node-{id}.pem")).as_os_str()])
-            .args([OsStr::new("--raft-key"), credential(&format!("node-{id}-key.pem")).as_os_str()])
-            .args([OsStr::new("--tokens"), credential(TOKENS).as_os_str()])
-            .args(["--etcd-addr", &format!("{}:{}", ip(id), etcd::PORT)])
-            .args(["--tick-ms", &TICK_MS.to_string(), "--snapshot-every", "300", "--log-to", "stderr"])
-            .args(flags);
-        self.machines.start(id, &command)
+        self.machines.cluster[id].start()
     }
 
     /// Injects a fault and ends it. Returns a description.
@@ -144,12 +137,12 @@ impl Servers {
             Fault::Kill => {
                 self.machines.kill(id);
                 sleep(hold).await;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} was killed and down for {time}")
             }
             Fault::KillAll => {
                 (1..=self.count()).for_each(|id| self.machines.kill(id));
-                (1..=self.count()).try_for_each(|id| self.launch(id, &[]))?;
+                (1..=self.count()).try_for_each(|id| self.launch(id))?;
                 "all nodes were killed".to_owned()
             }
             Fault::Pause => {
@@ -181,15 +174,15 @@ impl Servers {
             }
             Fault::LoseDisk => {
                 self.machines.wipe(id)?;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} lost its disk")
             }
             Fault::Replace => {
                 let other = id % self.count() + 1;
                 self.remove(id, other).await?;
                 self.machines.wipe(id)?;
-                self.launch(id, &[])?;
-                let body = json!({ "id": id, "role": "voter", "raft_addr": format!("{}:{RAFT}", ip(id)) });
+                self.launch(id)?;
+                let body = json!({ "id": id, "role": "voter", "raft_addr": self.machines.cluster[id].raft });
                 self.administer(other, Method::POST, "/members", &body).await?;
                 format!("node {id} was removed, and added again without data")
             }
@@ -197,16 +190,16 @@ impl Servers {
                 self.damage(id, Damage::Flipped, random)?;
                 sleep(hold).await;
                 // Unnoticed damage would add to that of the next rounds.
-                self.check_running()?;
+                self.machines.cluster.check_running()?;
                 self.machines.kill(id);
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} ran with a flipped bit for {time}")
             }
             Fault::DamageFile => {
                 let damage = [Damage::Flipped, Damage::Truncated, Damage::Missing][random.usize(..3)];
                 self.machines.kill(id);
                 self.damage(id, damage, random)?;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} started with a damaged log file ({damage:?})")
             }
             Fault::SlowDisk => {
@@ -215,7 +208,7 @@ impl Servers {
             }
             Fault::FullDisk => {
                 self.machines.set_small_disk(id, true)?;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 self.recovered().await?;
                 // After its restart, the node would hardly ever lead.
                 if random.bool() {
@@ -224,7 +217,7 @@ impl Servers {
                 self.endure(id, Condition::FullDisk, hold).await?;
                 self.recovered().await?;
                 self.machines.set_small_disk(id, false)?;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} had a full disk for {time}")
             }
             Fault::Hang => {
@@ -244,14 +237,16 @@ impl Servers {
             }
             Fault::DeclaredCopy => {
                 self.restore_copy(id, hold).await?;
-                self.launch(id, &["--restored-copy"])?;
+                self.machines.cluster[id].add_flag("--restored-copy");
+                self.launch(id)?;
+                self.machines.cluster[id].arguments.pop();
                 format!("node {id} started with a declared copy that was {time} old")
             }
             Fault::UndeclaredCopy => {
                 self.restore_copy(id, hold).await?;
                 // Otherwise acknowledged writes could be lost, which no server can prevent.
                 self.wait_for_write().await?;
-                self.launch(id, &[])?;
+                self.launch(id)?;
                 format!("node {id} started with an undeclared copy that was {time} old")
             }
         })
@@ -298,7 +293,7 @@ impl Servers {
 
     /// Returns whether a server acknowledges a write.
     async fn write(&self, id: u64, value: &str) -> Result<bool, Exit> {
-        let answer = self.http.send(Servers::addr(id)?, &Ask::put("probe", value).within(500)).await;
+        let answer = self.http.send(self.addr(id), &Ask::put("probe", value).within(500)).await;
         Ok(answer.is_ok_and(|answer| answer.status == 204))
     }
 
@@ -306,7 +301,7 @@ impl Servers {
     async fn wait_for_write(&mut self) -> Result<(), Exit> {
         let (start, mut id) = (Instant::now(), 1);
         while !self.write(id, "1").await? {
-            self.check_running()?;
+            self.machines.cluster.check_running()?;
             if start.elapsed() > PATIENCE {
                 return Err(Exit::failed(format!("no write succeeded within {} s", PATIENCE.as_secs())));
             }
@@ -318,7 +313,7 @@ impl Servers {
 
     /// Removes a member through another one, and checks that it then serves no watches.
     async fn remove(&self, id: u64, through: u64) -> Result<(), Exit> {
-        let server = SocketAddr::new(Servers::addr(id)?.ip(), etcd::PORT);
+        let server = self.machines.cluster[id].etcd;
         let watch = etcd::removal::watch(&self.http, server).await.map_err(Exit::Failed)?;
         self.administer(through, Method::DELETE, &format!("/members/{id}"), &Value::Null).await?;
         let start = Instant::now();
@@ -335,7 +330,7 @@ impl Servers {
     /// another change.
     async fn administer(&self, id: u64, method: Method, target: &str, body: &Value) -> Result<(), Exit> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let addr = Servers::addr(id)?;
+        let addr = self.addr(id);
         let answer = self.http.insist(|| vec![addr], method, target, &body, PATIENCE).await;
         answer.map(drop).map_err(Exit::Failed)
     }
@@ -367,19 +362,9 @@ impl Servers {
         Ok(took)
     }
 
-    /// Checks that no server has ended by itself.
-    fn check_running(&mut self) -> Result<(), Exit> {
-        for id in 1..=self.count() {
-            if let Some(status) = self.machines.exit_status(id) {
-                return Err(Exit::failed(format!("node {id} ended unexpectedly: {status}")));
-            }
-        }
-        Ok(())
-    }
-
     /// Returns whether a server is a voter that helps to commit entries.
     async fn is_whole(&mut self, id: u64) -> Result<bool, Exit> {
-        self.check_running()?;
+        self.machines.cluster.check_running()?;
         let Some(status) = self.status(id).await? else { return Ok(false) };
         let has_leader = status.get("leader").is_some_and(Value::is_u64);
         Ok(is_voter(&status, id) == Some(true)
@@ -389,7 +374,7 @@ impl Servers {
 
     /// Returns a server's status, or `None` if it doesn't respond.
     async fn status(&self, id: u64) -> Result<Option<Value>, Exit> {
-        let answer = self.http.send(Servers::addr(id)?, &Ask::get("/status").within(1_000)).await;
+        let answer = self.http.send(self.addr(id), &Ask::get("/status").within(1_000)).await;
         Ok(answer.ok().map(|answer| answer.json()))
     }
 }
@@ -397,12 +382,4 @@ impl Servers {
 /// Returns whether a status names this node as a voter, or `None` if it has no configuration.
 fn is_voter(status: &Value, id: u64) -> Option<bool> {
     Some(status.pointer("/conf_state/voters")?.as_array()?.contains(&json!(id)))
-}
-
-/// Creates the certificates of the servers 1 to n.
-fn create_certificates(dir: &Path, count: u64) -> Result<(), Exit> {
-    let mut command = Command::new(this_program().map_err(Exit::failed)?);
-    command.arg("certificates").arg(dir).args((1..=count).map(|id| id.to_string())).stdout(Stdio::null());
-    let status = command.status().map_err(Exit::failed)?;
-    if status.success() { Ok(()) } else { Err(Exit::failed(format!("can't create certificates: {status}"))) }
 }

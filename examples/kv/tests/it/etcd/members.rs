@@ -40,7 +40,7 @@ fn a_node_that_restarts_alone_lists_the_urls_of_all_members() {
     let mut servers = Servers::start(3, &[]);
     servers.cluster.nodes[2].kill();
     servers.addrs[2] = free_addr();
-    servers.cluster.nodes[2].set_argument("--etcd-addr", &servers.addrs[2].to_string());
+    servers.cluster.nodes[2].set_argument("--etcd-addr", servers.addrs[2].to_string());
     servers.cluster.nodes[2].start();
     let nodes = servers.cluster.nodes.iter().zip(&servers.addrs);
     let expected: Vec<_> = nodes
@@ -78,9 +78,9 @@ fn an_administrator_moves_the_leader_and_promotes_and_removes_members() {
     }
     refused("not leader", || move_leader(&servers.clients[1 - servers.leader_among(&[0, 1])], 1));
 
-    let (new, addr) = (servers.cluster.join(3), free_addr());
+    let new = servers.cluster.join(3);
     servers.cluster.nodes[new].kill();
-    servers.cluster.nodes[new].set_argument("--etcd-addr", &addr.to_string());
+    let addr = servers.cluster.nodes[new].serve_etcd();
     let learner = json!({ "id": 3, "role": "learner", "raft_addr": servers.cluster.nodes[new].raft });
     servers.administer(0, "POST", "/members", &learner.to_string());
     refused("can only promote a learner member which is in sync with leader", || promote(&first, 3));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::client::Client;
-use crate::harness::{Cluster, Response, free_addr, request, wait_for, wait_until};
+use crate::harness::{Cluster, Response, request, wait_for, wait_until};
 
 pub(super) const ADMIN: &str = "aaaaaaaaaaaaaaaa";
 pub(super) const WRITER: &str = "wwwwwwwwwwwwwwww";
@@ -35,10 +35,7 @@ impl Servers {
         let tokens = dir.path().join("tokens");
         std::fs::write(&tokens, format!("admin {ADMIN}\nwrite {WRITER}\nread {READER}\n")).unwrap();
         let mut cluster = Cluster::new(count, &[flags, &["--tokens", tokens.to_str().unwrap()]].concat());
-        let addrs: Vec<SocketAddr> = (0..count).map(|_| free_addr()).collect();
-        for (node, addr) in cluster.nodes.iter_mut().zip(&addrs) {
-            node.set_argument("--etcd-addr", &addr.to_string());
-        }
+        let addrs = cluster.serve_etcd();
         cluster.start_all();
         let clients: Vec<Client> = addrs.iter().map(|addr| Client::new(*addr).with("token", ADMIN)).collect();
         for client in &clients {

@@ -163,7 +163,7 @@ fn a_refused_certificate_is_logged_but_not_each_time() {
     for (flag, file) in
         [("--raft-ca", "ca.pem"), ("--raft-cert", "node-1.pem"), ("--raft-key", "node-1-key.pem")]
     {
-        servers.cluster.nodes[0].set_argument(flag, &own.path().join(file).display().to_string());
+        servers.cluster.nodes[0].set_argument(flag, own.path().join(file));
     }
     servers.cluster.start_all();
     wait_until("the server listens", || TcpStream::connect(servers.etcd[0]).is_ok());

@@ -9,7 +9,7 @@ fn a_node_with_the_data_of_another_cluster_is_refused() {
     let mut cluster = Cluster::start(3, &[]);
     let mut other = Cluster::new(4, &[]);
     let addr = other.nodes[3].raft;
-    other.nodes[3].set_argument("--cluster", &format!("4/{addr}"));
+    other.nodes[3].set_argument("--cluster", format!("4/{addr}"));
     other.nodes[3].wipe();
     other.nodes[3].use_serve();
     other.nodes[3].start();
@@ -43,9 +43,8 @@ fn a_node_that_runs_twice_is_refused() {
         let file = file.unwrap();
         std::fs::copy(file.path(), copy.nodes[original].dir.join(file.file_name())).unwrap();
     }
-    let members: Vec<String> =
-        cluster.nodes.iter().map(|node| format!("{}/{}", node.id, node.raft)).collect();
-    copy.nodes[original].set_argument("--cluster", &members.join(","));
+    let members: Vec<String> = cluster.nodes.iter().map(|node| node.member()).collect();
+    copy.nodes[original].set_argument("--cluster", members.join(","));
     cluster.nodes[original].start();
     wait_until("the original is back", || {
         cluster.nodes[original].get("/kv/k").is_ok_and(|got| got.status == 200)
@@ -86,7 +85,7 @@ fn a_second_machine_is_added_under_an_id_only_in_place_of_the_first() {
             .iter()
             .map(|node| (node.id, if node.id == first.id { second.raft } else { node.raft }));
         let members: Vec<String> = known.map(|(id, addr)| format!("{id}/{addr}")).collect();
-        second.set_argument("--cluster", &members.join(","));
+        second.set_argument("--cluster", members.join(","));
         second.start();
         wait_until("the second machine runs", || second.status().is_some());
         let refused = add(&cluster.nodes[leader], first.id, &addr);

@@ -18,8 +18,8 @@ use raft_kv_client::grpc::{Failure, Links, parse};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::PORT;
 use super::history::Version;
+use crate::machines::ETCD_PORT;
 use crate::torture::load::Load;
 
 /// The time that a client waits for an answer, in milliseconds. The servers go on for longer.
@@ -61,7 +61,7 @@ impl Caller {
     /// Returns one of the servers.
     pub(super) fn server(&mut self) -> Option<SocketAddr> {
         let server = self.random.choice(&self.load.servers)?;
-        Some(SocketAddr::new(server.ip(), PORT))
+        Some(SocketAddr::new(server.ip(), ETCD_PORT))
     }
 
     /// Makes a call, for example `kv/txn`.
