@@ -1,5 +1,7 @@
 //! Decides when leases expire.
 
+#![allow(deprecated)]
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use std::time::Duration;
 ///
 /// Only the leader needs it. A new leader starts with an empty one, and so gives all leases their full time
 /// again. All times are measured from the same moment, for example the start of the process.
+#[deprecated(note = "each new leader extends all leases; raft-kv-store replicates their deadlines instead")]
 #[derive(Clone, Debug, Default)]
 pub struct Lessor {
     /// For each known lease, the time at which it expires.
@@ -42,35 +45,4 @@ impl Lessor {
 
 fn after(now: Duration, seconds: i64) -> Duration {
     now.saturating_add(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn seconds(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
-    }
-
-    #[test]
-    fn a_lease_expires_unless_it_is_renewed() {
-        let (mut lessor, leases) = (Lessor::default(), [((7, 1), 10), ((8, 2), 10)]);
-        assert!(lessor.expired(leases, seconds(100)).is_empty());
-        assert_eq!(lessor.left((7, 1), 10, true, seconds(105)), Some(seconds(10)));
-        assert_eq!(lessor.left((7, 1), 10, false, seconds(106)), Some(seconds(9)));
-        assert!(lessor.expired(leases, seconds(109)).is_empty());
-        assert_eq!(lessor.expired(leases, seconds(110)), [8]);
-        assert_eq!(lessor.left((8, 2), 10, true, seconds(110)), None, "its keys are about to be deleted");
-        assert_eq!(lessor.expired([((7, 1), 10)], seconds(115)), [7]);
-        // The client creates it again.
-        assert!(lessor.expired([((7, 3), 10)], seconds(116)).is_empty());
-    }
-
-    #[test]
-    fn a_new_leader_gives_leases_their_full_time() {
-        let mut lessor = Lessor::default();
-        assert_eq!(lessor.left((7, 1), 10, false, seconds(500)), Some(seconds(10)));
-        assert!(lessor.expired([((7, 1), 10), ((8, 2), 10)], seconds(505)).is_empty());
-        assert_eq!(lessor.expired([((7, 1), 10), ((8, 2), 10)], seconds(510)), [7]);
-    }
 }

@@ -5,15 +5,16 @@
 //! * [`json`]: their JSON form
 //! * [`check`]: the validation of requests
 //! * [`hub`]: the watches of a node, and the events that each has seen
-//! * [`lessor`]: the deadlines of leases, for a server that doesn't replicate them as raft-kv does
 
 pub mod check;
 pub mod error;
 pub mod hub;
 pub mod json;
 mod keys;
+#[doc(hidden)]
 pub mod lessor;
 pub mod messages;
+#[doc(hidden)]
 pub mod watches;
 pub mod wire;
 

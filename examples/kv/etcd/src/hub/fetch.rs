@@ -9,7 +9,7 @@ use crate::Keys;
 use crate::messages::{Event, EventType, FilterType, ResponseHeader, WatchCreateRequest, WatchResponse};
 
 /// A response with more bytes than this is divided if the client allows it.
-pub(crate) const FRAGMENT: usize = 1 << 20;
+pub(super) const FRAGMENT: usize = 1 << 20;
 
 /// The id in responses that are about no single watch.
 pub(crate) const NO_WATCH: i64 = -1;
