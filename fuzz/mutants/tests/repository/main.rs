@@ -1,12 +1,12 @@
 //! Checks the text files of the repository, and its mutants.
 #![allow(missing_docs)]
 
-mod language;
 mod links;
 mod mutants;
 mod readme;
 mod references;
 mod targets;
+mod width;
 
 use std::path::Path;
 use std::process::Command;
