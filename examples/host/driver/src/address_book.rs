@@ -4,6 +4,9 @@
 //! Each membership change can carry new facts, and each snapshot contains all of them. So a node that joins,
 //! or returns after a long time, can find the others, and all nodes agree on who is who.
 
+pub(crate) mod group_list;
+pub(crate) mod timeline;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -12,8 +15,8 @@ use raft_proto::{ConfState, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::fatal::Fatal;
-use crate::group_list::GroupList;
-use crate::timeline::Timeline;
+use group_list::GroupList;
+use timeline::Timeline;
 
 /// The first version of commands, which every program knows.
 pub(crate) const FIRST_VERSION: u32 = 1;

@@ -30,7 +30,7 @@ use crate::disk::{LogReader, SnapshotStore};
 use crate::fatal::Fatal;
 use crate::group::GroupId;
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
-use crate::write::{Applied, WriteError};
+use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
 use failure::APPLYING;

@@ -24,37 +24,21 @@
 //! All groups of a node share the directory, the log files and their flushes. The handles start with the
 //! first group; [`LogReader::group`] and [`SnapshotStore::group`] lead to the others.
 
-mod aside;
-mod batch;
 mod blocking;
 mod data_dir;
-pub(crate) mod directory;
 mod error;
-pub(crate) mod files;
-mod fragment;
+pub(crate) mod fs;
 pub(crate) mod identity;
-mod index;
-mod indexed_deque;
 mod inventory;
-mod last_write;
-mod merged;
-mod names;
+mod log;
+pub(crate) mod manifest;
+mod markers;
 mod options;
-mod quarantine;
-mod reader;
-mod record;
-mod remains;
-mod reserve;
-mod salvage;
+mod recovery;
+mod scrub;
 pub mod snapshot;
-mod storage;
-pub(crate) mod system;
 #[cfg(test)]
 mod tests;
-mod verifier;
-mod volume;
-mod wal;
-mod writer;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,32 +49,32 @@ use raft_proto::ConfState;
 use crate::address_book::Uid;
 use crate::group::GroupId;
 use data_dir::{Age, DataDir};
-use files::Files;
-use index::LogIndex;
-use indexed_deque::IndexedDeque;
-use last_write::LastWrite;
-use names::{ACKNOWLEDGED, IDENTITY, MANIFEST, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
-use reader::{Log, Logs, Recent, View};
-use record::{Part, State};
-use salvage::Salvage;
+use fs::files::Files;
+use fs::names::{ACKNOWLEDGED, IDENTITY, MANIFEST, RESERVE, SNAPSHOT_PREFIX, TEMPORARY};
+use log::index::LogIndex;
+use log::indexed_deque::IndexedDeque;
+use log::last_write::LastWrite;
+use log::reader::{Log, Logs, Recent, View};
+use log::record::{Part, State};
+use log::wal::{self, Place, Recovered, Wal};
+use recovery::log_scan::Salvage;
 use snapshot::SnapshotDescriptor;
-use wal::{Place, Recovered, Wal};
 
-pub use aside::{Marks, SetAside, Unusable};
-pub use batch::WriteBatch;
 pub use blocking::DiskStorage;
 pub use data_dir::FORMAT;
 pub use error::{Corruption, DiskError, ReadError, WriteRefusal};
 pub use identity::Identity;
 pub use inventory::Damage;
-pub use merged::{MergeError, Merged};
+pub use log::batch::WriteBatch;
+pub use log::reader::LogReader;
+pub use log::writer::{LogWriter, Need};
+pub use markers::diverged::Quarantine;
+pub use markers::repair::{Marks, SetAside, Unusable};
 pub use options::Options;
-pub use quarantine::Quarantine;
-pub use reader::LogReader;
-pub use remains::Remains;
+pub use recovery::inspect::Remains;
+pub use recovery::merge::{MergeError, Merged};
+pub use scrub::Verifier;
 pub use snapshot::SnapshotStore;
-pub use verifier::Verifier;
-pub use writer::{LogWriter, Need};
 
 /// An open data directory. It stays locked until all three handles and their clones are dropped.
 #[derive(Debug)]

@@ -87,8 +87,8 @@ use crate::applier::{Mailbox, Task};
 use crate::disk::WriteBatch;
 use crate::group::GroupId;
 use crate::health::Problem;
-use crate::leadership::Leadership;
 use crate::machine::{Machine, StateMachine};
+use crate::parts::leadership::Leadership;
 use catch_up::CatchUp;
 use delivery::Delivery;
 use digests::Digests;
@@ -116,14 +116,14 @@ pub mod oneshot {
 }
 
 pub use crate::applier::{Applier, DigestJob, OpenError, Shared, SnapshotJob, StoredSnapshot};
-pub use crate::comparison::Comparison;
 pub use crate::fatal::Fatal;
-pub use crate::leadership::LeaderPolicy;
-pub use crate::relay::{Refusal, Relay};
-pub use crate::report::{PROTOCOL, Report};
-pub use crate::retries::{WriteRetries, is_transient};
-pub use crate::sync_times::{SyncTime, SyncTimes};
-pub use crate::write::{Applied, Write, WriteError};
+pub use crate::health::sync_times::{SyncTime, SyncTimes};
+pub use crate::parts::leadership::LeaderPolicy;
+pub use crate::protocol::comparison::Comparison;
+pub use crate::protocol::relay::{Refusal, Relay};
+pub use crate::protocol::report::{PROTOCOL, Report};
+pub use crate::request::retries::{WriteRetries, is_transient};
+pub use crate::request::write::{Applied, Write, WriteError};
 pub use admin::{AdminError, Change, Changed, Transfer};
 pub use forwarding::ReceivedCall;
 pub use listing::{Consent, GroupChanges};

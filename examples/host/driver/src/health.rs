@@ -21,6 +21,7 @@ mod cluster;
 mod links;
 mod node;
 mod problem;
+pub(crate) mod sync_times;
 
 pub use cluster::{ClusterHealth, MemberHealth};
 pub(crate) use links::Links;

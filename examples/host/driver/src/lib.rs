@@ -23,58 +23,49 @@
 mod address_book;
 mod applier;
 pub mod backup;
-#[cfg(not(feature = "tokio"))]
-mod channel;
-mod comparison;
 pub mod disk;
 pub mod driver;
 mod fatal;
 mod group;
-mod group_list;
 #[doc(hidden)]
 pub mod handshake;
 pub mod health;
-mod leadership;
 mod machine;
-mod manifest;
 #[doc(hidden)]
 pub mod neighbours;
-mod relay;
+mod parts;
+mod protocol;
 pub mod repair;
-mod report;
-mod retries;
+mod request;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-mod sync_times;
-mod timeline;
-mod write;
 
 #[cfg(not(feature = "tokio"))]
-use channel as oneshot;
+use request::channel as oneshot;
 #[cfg(feature = "tokio")]
 use tokio::sync::oneshot;
 
+pub use address_book::group_list::GroupList;
 pub use address_book::{AddressBook, Uid};
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use fatal::Fatal;
 pub use group::GroupId;
-pub use group_list::GroupList;
 pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
-pub use write::{Applied, MAX_COMMAND, WriteError};
+pub use request::write::{Applied, MAX_COMMAND, WriteError};
 
 /// Items for raft-host alone. They can change in any version, like the hidden methods of this crate.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address_book::members;
     pub use crate::applier::{Mailbox, Progress, describe_panic};
-    pub use crate::disk::files::needs_open_files;
+    pub use crate::disk::fs::files::needs_open_files;
     pub use crate::disk::identity::new_uid;
     pub use crate::driver::admin::change_of;
-    pub use crate::write::Answer;
+    pub use crate::request::write::Answer;
     pub use crate::{handshake, neighbours};
 }

@@ -31,10 +31,10 @@ use bytes::Bytes;
 use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
 
 use crate::address_book::Uid;
+use crate::address_book::group_list::GroupList;
+pub use crate::disk::manifest::Manifest;
+use crate::disk::manifest::Membership;
 use crate::group::GroupId;
-use crate::group_list::GroupList;
-pub use crate::manifest::Manifest;
-use crate::manifest::Membership;
 
 /// The number of repairs whose files a node keeps. It makes no further repair until an operator removes some.
 pub const MAX_SET_ASIDE: usize = 3;

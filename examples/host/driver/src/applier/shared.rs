@@ -11,7 +11,7 @@ use raft_proto::Index;
 use crate::address_book::{AddressBook, FIRST_VERSION, Uid};
 use crate::fatal::Fatal;
 use crate::machine::{Envelope, Machine, WriteSnapshot};
-use crate::write::WriteError;
+use crate::request::write::WriteError;
 
 /// A handle to a driver's state machine, for reading it on any thread.
 pub struct Shared<M> {

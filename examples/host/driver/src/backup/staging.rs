@@ -11,9 +11,10 @@ use super::error::BackupError;
 use super::progress::{Meter, Metered};
 use crate::address_book::AddressBook;
 use crate::applier::SnapshotJob;
-use crate::disk::{Disk, DiskError, Identity, Marks, Options, WriteBatch, directory};
+use crate::disk::fs::directory;
+use crate::disk::manifest::Manifest;
+use crate::disk::{Disk, DiskError, Identity, Marks, Options, WriteBatch};
 use crate::group::GroupId;
-use crate::manifest::Manifest;
 
 /// A directory that is deleted when this is dropped.
 struct Temporary(PathBuf);

@@ -10,39 +10,40 @@ use raft_proto::NodeId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::{Corruption, DiskError};
-use super::files::{Files, LogFile, needs_open_files, read_around_damage, restrict, shows_damage};
-use super::identity::Identity;
-use super::inventory::{Damage, Inventory};
-use super::names::{
+use super::fs::directory;
+use super::fs::files::{Files, LogFile, needs_open_files, read_around_damage, restrict, shows_damage};
+use super::fs::names::{
     ACKNOWLEDGED, IDENTITY, LOCK, MANIFEST, RESERVE, SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, number_of,
 };
-use super::volume::{self, Volume, names};
-use super::{directory, reserve};
+use super::fs::reserve;
+use super::fs::volume::{self, Volume, names};
+use super::identity::Identity;
+use super::inventory::{Damage, Inventory};
+use super::manifest::Manifest;
 use crate::address_book::Uid;
-use crate::manifest::Manifest;
 
 /// The format version of the directories that this program writes.
 pub const FORMAT: u32 = 3;
 
 /// An open data directory. It is locked until this is dropped.
 #[derive(Debug)]
-pub(super) struct DataDir {
+pub(crate) struct DataDir {
     dir: PathBuf,
     /// Tells the directory from all others, copies excepted.
     uid: Uid,
-    pub(super) volume: Volume,
+    pub(crate) volume: Volume,
     /// `None` on a simulated volume.
     lock: Option<File>,
     /// The device and the inode of `lock`, which each write compares.
     lock_id: Option<(u64, u64)>,
     /// `None` if no node uses the directory. Its log files are then opened only for reading.
     owner: Option<Identity>,
-    pub(super) inventory: Inventory,
+    pub(crate) inventory: Inventory,
 }
 
 /// Whether the directory already belongs to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Age {
+pub(crate) enum Age {
     New,
     Existing,
 }
@@ -71,7 +72,7 @@ impl DataDir {
     }
 
     /// Locks the directory and checks its owner. Creates the directory if it doesn't exist.
-    pub(super) fn open(dir: &Path, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
+    pub(crate) fn open(dir: &Path, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
         earlier::refuse(dir)?;
         let at = |doing| move |source| DiskError::Io { doing, path: dir.to_path_buf(), source };
         let unfinished = directory::unfinished(dir);
@@ -92,7 +93,7 @@ impl DataDir {
     /// Opens the directory of the test kit. Its path is only for messages, so repairs, the verifier and the
     /// reserve must not use it.
     #[cfg(feature = "simulation")]
-    pub(super) fn simulated(
+    pub(crate) fn simulated(
         io: raft_sim::program::Io,
         identity: &Identity,
     ) -> Result<(DataDir, Age), DiskError> {
@@ -111,12 +112,12 @@ impl DataDir {
     }
 
     /// Locks a directory without reading it.
-    pub(super) fn lock(dir: &Path) -> Result<DataDir, DiskError> {
+    pub(crate) fn lock(dir: &Path) -> Result<DataDir, DiskError> {
         Ok(DataDir::new(dir, lock(dir)?, None))
     }
 
     /// Locks the directory of a node that has run before, and returns its owner.
-    pub(super) fn open_existing(dir: &Path) -> Result<(DataDir, Identity), DiskError> {
+    pub(crate) fn open_existing(dir: &Path) -> Result<(DataDir, Identity), DiskError> {
         earlier::refuse(dir)?;
         let at = |source| DiskError::Io { doing: "reading", path: dir.join(IDENTITY), source };
         let text = match fs::read(dir.join(IDENTITY)) {
@@ -142,7 +143,7 @@ impl DataDir {
     }
 
     /// Opens a directory without changing it. Also returns its owner, unless that is unreadable.
-    pub(super) fn inspect(dir: &Path) -> Result<(DataDir, Option<Identity>), DiskError> {
+    pub(crate) fn inspect(dir: &Path) -> Result<(DataDir, Option<Identity>), DiskError> {
         earlier::refuse(dir)?;
         let path = dir.to_path_buf();
         if !dir.is_dir() {
@@ -175,12 +176,12 @@ impl DataDir {
     }
 
     /// Returns the content that `IDENTITY` must have.
-    pub(super) fn identity_file(&self) -> Vec<u8> {
+    pub(crate) fn identity_file(&self) -> Vec<u8> {
         self.owner.as_ref().map(|owner| render(owner, self.uid)).unwrap_or_default()
     }
 
     /// Notes a failed read in the inventory, if it shows damage.
-    pub(super) fn note_unreadable(&self, name: &str, error: &io::Error) {
+    pub(crate) fn note_unreadable(&self, name: &str, error: &io::Error) {
         match error.kind() {
             io::ErrorKind::NotFound => self.inventory.note(Damage::new(name, "missing")),
             io::ErrorKind::UnexpectedEof => self.inventory.note(Damage::new(name, "truncated")),
@@ -189,17 +190,17 @@ impl DataDir {
         }
     }
 
-    pub(super) fn unlock(&self) {
+    pub(crate) fn unlock(&self) {
         let _ = self.lock.as_ref().map(File::unlock);
     }
 
-    pub(super) fn uid(&self) -> Uid {
+    pub(crate) fn uid(&self) -> Uid {
         self.uid
     }
 
     /// Checks that the directory still exists. Writes to a deleted one would succeed, but be lost. If a
     /// volume was mounted over it, they would replace that volume's files.
-    pub(super) fn check_exists(&self) -> Result<(), DiskError> {
+    pub(crate) fn check_exists(&self) -> Result<(), DiskError> {
         let Some(lock) = &self.lock else { return Ok(()) };
         let failed = |error| self.failed("examining", LOCK, error);
         let own = self.lock_id.map_or_else(|| lock.metadata().map(file_id), Ok).map_err(failed)?;
@@ -213,25 +214,25 @@ impl DataDir {
         }
     }
 
-    pub(super) fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    pub(super) fn corrupt(&self, what: Corruption) -> DiskError {
+    pub(crate) fn corrupt(&self, what: Corruption) -> DiskError {
         DiskError::Corrupt { dir: self.dir.clone(), what }
     }
 
-    pub(super) fn failed(&self, doing: &'static str, name: &str, source: io::Error) -> DiskError {
+    pub(crate) fn failed(&self, doing: &'static str, name: &str, source: io::Error) -> DiskError {
         source.downcast().unwrap_or_else(|source| DiskError::Io { doing, path: self.path(name), source })
     }
 
     /// Describes an error while writing a file. If the reason is a limit, the whole write can be tried again.
     /// It isn't enough to repeat a flush, because the system may have dropped the data.
-    pub(super) fn unwritten(&self, name: &str, error: io::Error) -> DiskError {
+    pub(crate) fn unwritten(&self, name: &str, error: io::Error) -> DiskError {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 DiskError::Full { path: self.path(name) }
@@ -242,7 +243,7 @@ impl DataDir {
     }
 
     /// Makes the names of the files durable.
-    pub(super) fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.volume.sync()
     }
 
@@ -271,17 +272,17 @@ impl DataDir {
     }
 
     /// Writes the owner, which is the last step of creating a directory.
-    pub(super) fn claim(&self, identity: &Identity) -> Result<(), DiskError> {
+    pub(crate) fn claim(&self, identity: &Identity) -> Result<(), DiskError> {
         self.write_whole(IDENTITY, &render(identity, self.uid))
     }
 
     /// Writes a small file atomically and durably.
-    pub(super) fn write_whole(&self, name: &str, content: &[u8]) -> Result<(), DiskError> {
+    pub(crate) fn write_whole(&self, name: &str, content: &[u8]) -> Result<(), DiskError> {
         self.create_whole(name, content).map(drop).map_err(|source| self.failed("writing", name, source))
     }
 
     /// Occupies this many bytes of the disk, unless they are occupied already.
-    pub(super) fn fill_reserve(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn fill_reserve(&self, bytes: u64) -> io::Result<()> {
         reserve::fill(&self.path(RESERVE), &self.path(&format!("{RESERVE}{TEMPORARY}")), bytes)
     }
 
@@ -417,7 +418,7 @@ fn parse(text: &[u8]) -> Option<Parsed> {
 }
 
 /// Returns the identity of a directory if `IDENTITY` is intact, except perhaps for the number of its format.
-pub(super) fn stored_uid(dir: &Path) -> Option<Uid> {
+pub(crate) fn stored_uid(dir: &Path) -> Option<Uid> {
     let text = fs::read_to_string(dir.join(IDENTITY)).ok()?;
     match parse(format!("{TITLE}\nformat {FORMAT}\n{}", text.splitn(3, '\n').nth(2)?).as_bytes())? {
         Parsed::Known { uid, .. } => Some(uid),

@@ -216,7 +216,7 @@ const REPLACE: &str = "Keep the files, which may be the last copy. If the other 
     directory. Otherwise recover the cluster from the directories of all nodes, or restore a backup";
 
 /// Returns the advice for an error that shows a fault of the disk or its file system.
-pub(super) fn storage_fault(error: &io::Error) -> Option<&'static str> {
+pub(crate) fn storage_fault(error: &io::Error) -> Option<&'static str> {
     const FILE_SYSTEM: &str = "The file system is damaged: run fsck, or replace the disk";
     match Errno::from_io_error(error)? {
         Errno::IO => Some("The disk has a fault: replace it"),
@@ -282,7 +282,7 @@ impl fmt::Display for DiskError {
                  and start the node with an empty directory, without bootstrapping. A recovery begins a new cluster from \
                  its data. The node stopped with: {}",
                 dir.display(),
-                std::fs::read_to_string(dir.join(super::names::DIVERGED)).unwrap_or_default().trim_end()
+                std::fs::read_to_string(dir.join(super::fs::names::DIVERGED)).unwrap_or_default().trim_end()
             ),
             DiskError::WrongNode { dir, found, expected } => write!(
                 f,

@@ -19,7 +19,7 @@ pub struct Identity {
 /// Draws a random identity.
 pub fn new_uid() -> Uid {
     #[cfg(feature = "simulation")]
-    if let Some(number) = super::system::simulated::random() {
+    if let Some(number) = super::fs::system::simulated::random() {
         return Uid(number);
     }
     Uid(RandomState::new().build_hasher().finish())

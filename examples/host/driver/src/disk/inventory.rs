@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::names::number_of;
+use super::fs::names::number_of;
 
 /// The number of findings to keep until they are reported.
 const MAX_UNREPORTED: usize = 100;
@@ -21,7 +21,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    pub(super) fn new(file: &str, reason: impl fmt::Display) -> Damage {
+    pub(crate) fn new(file: &str, reason: impl fmt::Display) -> Damage {
         Damage { file: file.to_owned(), reason: reason.to_string() }
     }
 }
@@ -34,16 +34,16 @@ impl fmt::Display for Damage {
 
 /// The part of a log file that must be intact.
 #[derive(Clone, Debug)]
-pub(super) struct Extent {
-    pub(super) name: String,
-    pub(super) salt: u64,
+pub(crate) struct Extent {
+    pub(crate) name: String,
+    pub(crate) salt: u64,
     /// The end of the last durable record, which the writer advances without a lock.
-    pub(super) end: Arc<AtomicU64>,
+    pub(crate) end: Arc<AtomicU64>,
 }
 
 /// The lists that the readers, the writer and the verifier of a directory share.
 #[derive(Debug, Default)]
-pub(super) struct Inventory(Mutex<Lists>);
+pub(crate) struct Inventory(Mutex<Lists>);
 
 #[derive(Debug, Default)]
 struct Lists {
@@ -57,21 +57,21 @@ impl Inventory {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn add_log(&self, extent: Extent) {
+    pub(crate) fn add_log(&self, extent: Extent) {
         self.lock().logs.insert(extent.name.clone(), extent);
     }
 
     /// Notes that a log file is about to be removed, so that its absence is no damage.
-    pub(super) fn retire_log(&self, name: &str) {
+    pub(crate) fn retire_log(&self, name: &str) {
         self.lock().logs.remove(name);
     }
 
-    pub(super) fn logs(&self) -> Vec<Extent> {
+    pub(crate) fn logs(&self) -> Vec<Extent> {
         self.lock().logs.values().cloned().collect()
     }
 
     /// Notes damage, unless the file is retired or known to be damaged.
-    pub(super) fn note(&self, damage: Damage) {
+    pub(crate) fn note(&self, damage: Damage) {
         let mut lists = self.lock();
         let is_retired = number_of(&damage.file).is_some() && !lists.logs.contains_key(&damage.file);
         if is_retired || lists.damage.contains_key(&damage.file) {
@@ -84,19 +84,19 @@ impl Inventory {
     }
 
     /// Notes that a file was replaced or removed.
-    pub(super) fn clear(&self, name: &str) {
+    pub(crate) fn clear(&self, name: &str) {
         self.lock().damage.remove(name);
     }
 
-    pub(super) fn is_damaged(&self, name: &str) -> bool {
+    pub(crate) fn is_damaged(&self, name: &str) -> bool {
         self.lock().damage.contains_key(name)
     }
 
-    pub(super) fn damage(&self) -> Vec<Damage> {
+    pub(crate) fn damage(&self) -> Vec<Damage> {
         self.lock().damage.values().cloned().collect()
     }
 
-    pub(super) fn take_unreported(&self) -> Vec<Damage> {
+    pub(crate) fn take_unreported(&self) -> Vec<Damage> {
         std::mem::take(&mut self.lock().unreported)
     }
 }

@@ -22,14 +22,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use raft_proto::{Snapshot, SnapshotMetadata};
 
-use super::aside::Marks;
 use super::data_dir::DataDir;
 use super::error::{Corruption, DiskError};
-use super::files::{Files, LogFile, needs_open_files, shows_damage};
+use super::fs::files::{Files, LogFile, needs_open_files, shows_damage};
+use super::fs::names::{SNAPSHOT_PREFIX, TEMPORARY};
+use super::fs::volume::File;
 use super::inventory::Damage;
-use super::names::{SNAPSHOT_PREFIX, TEMPORARY};
-use super::quarantine::Quarantine;
-use super::volume::File;
+use super::markers::diverged::Quarantine;
+use super::markers::repair::Marks;
 use crate::group::GroupId;
 use catalog::Catalog;
 use descriptor::is_snapshot;
@@ -51,7 +51,7 @@ pub struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    pub(super) fn new(data_dir: Arc<DataDir>) -> SnapshotStore {
+    pub(crate) fn new(data_dir: Arc<DataDir>) -> SnapshotStore {
         SnapshotStore { group: GroupId::FIRST, data_dir, begun: Arc::default(), complete: Arc::default() }
     }
 
@@ -131,7 +131,7 @@ impl SnapshotStore {
     }
 
     /// Describes an error while writing a snapshot.
-    pub(super) fn unwritten(&self, error: SnapshotError) -> DiskError {
+    pub(crate) fn unwritten(&self, error: SnapshotError) -> DiskError {
         let error = if let SnapshotError::Io(error) = error { error } else { io::Error::other(error) };
         self.data_dir.unwritten(&format!("{SNAPSHOT_PREFIX}*"), error)
     }
@@ -170,7 +170,7 @@ impl SnapshotStore {
 
     /// Removes the files up to this snapshot's index, except for its own. Later ones may have been received
     /// and not recorded yet.
-    pub(super) fn remove_superseded(&self, latest: Option<&Snapshot>) {
+    pub(crate) fn remove_superseded(&self, latest: Option<&Snapshot>) {
         let Some(latest) = latest.and_then(|snapshot| SnapshotDescriptor::of(snapshot).ok()) else { return };
         let is_old = |file: &mut SnapshotDescriptor| file.index <= latest.index && *file != latest;
         let mut complete = self.complete.lock();
@@ -180,7 +180,7 @@ impl SnapshotStore {
     }
 
     /// Removes all complete files of this group.
-    pub(super) fn remove_all(&self) {
+    pub(crate) fn remove_all(&self) {
         for file in self.complete.lock().remove(&self.group).unwrap_or_default() {
             self.remove(&file.name(self.group));
         }
@@ -188,7 +188,7 @@ impl SnapshotStore {
 
     /// Removes files left by an earlier process: unfinished ones, and all snapshots except the latest of each
     /// group.
-    pub(super) fn remove_leftovers(&self, latest: &BTreeMap<GroupId, Snapshot>) {
+    pub(crate) fn remove_leftovers(&self, latest: &BTreeMap<GroupId, Snapshot>) {
         let mut complete = self.complete.lock();
         for (group, snapshot) in latest {
             complete.insert(*group, SnapshotDescriptor::of(snapshot).into_iter().collect());

@@ -12,7 +12,8 @@ use bytes::{Bytes, BytesMut};
 use fastrand::Rng;
 use raft_proto::{Entry, HardState, Index, LogPosition, NodeId, Snapshot, Term};
 
-use super::record::Found;
+use super::fs::{names, volume};
+use super::log::record::{self, Found};
 use super::*;
 use recorded::{Event, Recorded, after_power_failure};
 

@@ -19,9 +19,9 @@ use slog::{error, warn};
 use super::Driver;
 use crate::address_book::members;
 use crate::applier::{DigestJob, Task};
-use crate::comparison::{Digest, Step};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
+use crate::protocol::comparison::{Digest, Step};
 
 /// The pause between two rounds doubles up to this many election timeouts.
 const MAX_PAUSE: u64 = 64;

@@ -3,7 +3,7 @@
 use raft_core::{Storage, StorageError};
 use raft_proto::Index;
 
-use crate::sync_times::SyncTime;
+use crate::health::sync_times::SyncTime;
 
 /// The number of election timeouts for which the log counts as unreadable after a peer needed it.
 const UNREADABLE_TIMEOUTS: u64 = 60;

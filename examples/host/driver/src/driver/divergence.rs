@@ -2,7 +2,7 @@
 //! copies.
 //!
 //! A node holds back the messages of each new leader until it has compared their
-//! [timelines](crate::timeline). So it stops before it stores, applies or acknowledges anything of another
+//! [timelines](crate::address_book::timeline). So it stops before it stores, applies or acknowledges anything of another
 //! history. A leader sends its timeline ahead of its first entries, and again on request.
 //!
 //! A follower without [`Driver::detect_divergence`] compares nothing. Its leader notices only if it
@@ -15,11 +15,11 @@ use raft_proto::{AppendEntries, AppendEntriesReply, Body, Entry, Index, LogPosit
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Driver, Fatal, admin};
+use crate::address_book::timeline::Timeline;
 use crate::address_book::{AddressBook, members};
-use crate::comparison::{Comparison, Step};
 use crate::machine::Machine;
-use crate::relay::Relay;
-use crate::timeline::Timeline;
+use crate::protocol::comparison::{Comparison, Step};
+use crate::protocol::relay::Relay;
 
 /// The number of messages that wait for a leader's timeline. The leader repeats those that are dropped.
 const MAX_HELD: usize = 8;

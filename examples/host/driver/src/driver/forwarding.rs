@@ -21,8 +21,8 @@ use super::screening::Forwarded;
 use super::{AdminError, Driver};
 use crate::machine::Machine;
 use crate::oneshot;
-use crate::relay::{Refusal, Relay};
-use crate::write::{Write, WriteError};
+use crate::protocol::relay::{Refusal, Relay};
+use crate::request::write::{Write, WriteError};
 
 /// The number of bytes of commands that may wait for the leader's first reply. Further writes are refused.
 const UNANSWERED_BYTES: usize = 64 << 20;

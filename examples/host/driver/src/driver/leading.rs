@@ -1,4 +1,4 @@
-//! Gives the [policy](crate::leadership) its facts, and starts the transfers that it decides.
+//! Gives the [policy](crate::parts::leadership) its facts, and starts the transfers that it decides.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use slog::{info, warn};
 use super::Driver;
 use super::reporting::Reporting;
 use crate::health::ProblemKind;
-use crate::leadership::{Follower, LeaderPolicy, Reason, Situation};
 use crate::machine::Machine;
-use crate::report::Report;
+use crate::parts::leadership::{Follower, LeaderPolicy, Reason, Situation};
+use crate::protocol::report::Report;
 
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Lets a policy choose the leader. Call this before the first tick, with the length of a tick.

@@ -15,12 +15,12 @@ use raft_proto::{Index, NodeId};
 use slog::warn;
 
 use super::{AdminError, Driver};
+use crate::address_book::group_list::{GroupList, MAX_BYTES};
 use crate::address_book::{AddressBook, members};
 use crate::group::GroupId;
-use crate::group_list::{GroupList, MAX_BYTES};
 use crate::machine::Machine;
 use crate::oneshot;
-use crate::relay::Relay;
+use crate::protocol::relay::Relay;
 
 /// The number of groups without a first leader at which creating more slows down, because their elections
 /// would delay each other beyond their timeouts. It never stops, because those groups may lack a voter.

@@ -12,7 +12,7 @@ use raft_proto::{AppendEntriesReply, Body, Message};
 
 use super::Driver;
 use crate::machine::Machine;
-use crate::report::Report;
+use crate::protocol::report::Report;
 
 /// The [periods](Report) without progress in which other messages are ignored. Later, the core decides.
 const PERIODS: Range<u64> = 2..4;

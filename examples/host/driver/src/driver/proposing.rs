@@ -8,7 +8,7 @@ use raft_proto::LogPosition;
 
 use super::{Driver, Read};
 use crate::machine::Machine;
-use crate::write::{Write, WriteError};
+use crate::request::write::{Write, WriteError};
 
 /// The approximate maximum size of a batch of proposals, in bytes.
 const BATCH_BYTES: usize = 8 << 20;

@@ -11,11 +11,11 @@ use raft_proto::{NodeId, Term};
 use super::Driver;
 use crate::address_book::members;
 use crate::group::GroupId;
+use crate::health::sync_times::SyncTime;
 use crate::health::{Links, ProblemKind};
 use crate::machine::Machine;
-use crate::relay::Relay;
-use crate::report::Report;
-use crate::sync_times::SyncTime;
+use crate::protocol::relay::Relay;
+use crate::protocol::report::Report;
 
 /// The reports of a group. All times are in ticks.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use raft_proto::{Index, NodeId, Term};
 use super::Driver;
 use crate::applier::Task;
 use crate::machine::Machine;
-use crate::relay::{Refusal, Relay};
+use crate::protocol::relay::{Refusal, Relay};
 
 /// The number of ticks without a finished check after which the applier counts as stalled.
 const STALL_TICKS: u64 = 4;

@@ -15,9 +15,9 @@ use raft_core::Storage;
 use raft_proto::{NodeId, Term};
 
 use super::Driver;
-use crate::leadership::favourite;
 use crate::machine::Machine;
-use crate::report::Report;
+use crate::parts::leadership::favourite;
+use crate::protocol::report::Report;
 
 /// Whether this node replaces a lost leader early, and which one.
 #[derive(Debug, Default)]

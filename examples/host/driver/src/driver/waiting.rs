@@ -6,7 +6,7 @@ use raft_proto::Index;
 use super::Driver;
 use crate::machine::Machine;
 use crate::oneshot;
-use crate::write::{Answer, WriteError};
+use crate::request::write::{Answer, WriteError};
 
 /// The writes that a leader has appended, with their numbers, and the batches of reads.
 pub(super) type Callers<T> = Pending<(u64, Answer<T>), Vec<oneshot::Sender<Result<(), ReadError>>>>;

@@ -10,7 +10,7 @@ use super::codec::Codec;
 use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
 use super::sessions::{Seen, Sessions};
-use crate::write::{Answer, WriteError};
+use crate::request::write::{Answer, WriteError};
 
 /// A committed command.
 pub(crate) struct Command<T> {

@@ -15,13 +15,13 @@ use super::cluster::Cluster;
 use super::files::unusable;
 use super::outcome::{Check, Failure, Report};
 use super::requests::Requests;
-use super::service::{self, Turn};
+use super::service::{self, Service, Turn};
 use super::settings::{Remedy, Settings, Setup};
 use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
 use super::{liveness, script, trials};
-use crate::disk::system::simulated::Guard;
+use crate::disk::fs::system::simulated::Guard;
 use crate::machine::Machine;
 
 /// The number of bytes that a seed stands for. They make several hundred requests and faults.
@@ -34,6 +34,7 @@ const CALM_EVERY: usize = 200;
 #[must_use]
 pub struct Simulation<'a, M: Machine, V> {
     subject: Subject<'a, M, V>,
+    service: Option<Box<Service<'a, M>>>,
     setup: Setup,
     /// The length of the calm periods of a service.
     calm: Duration,
@@ -47,10 +48,10 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         view: impl Fn(&M::State) -> V + 'a,
     ) -> Self {
         let command = Box::new(move |rng: &mut Rng| command(rng).into());
-        let subject =
-            Subject { open: Box::new(open), command, view: Box::new(view), version: None, service: None };
+        let subject = Subject { open: Box::new(open), command, view: Box::new(view), version: None };
         Simulation {
             subject,
+            service: None,
             calm: Duration::ZERO,
             setup: Setup { groups: 1, bad_machines: false, disabled: 0 },
         }
@@ -86,7 +87,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
     /// The faults pause for `calm` a few times in a run, and at its end, so that you can check deadlines.
     pub fn service(mut self, calm: Duration, service: impl FnMut(&mut Turn<'_, M>) + 'a) -> Self {
         let service = RefCell::new(service);
-        self.subject.service = Some(Box::new(move |turn| service.borrow_mut()(turn)));
+        self.service = Some(Box::new(move |turn| service.borrow_mut()(turn)));
         self.calm = calm;
         self
     }
@@ -135,7 +136,8 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         let trial = self.setup.bad_machines.then(|| choices.below(trials::COUNT));
         let settings = Settings::choose(self.setup, &mut choices);
         let _system = Guard::new(settings.seed.rotate_left(32));
-        let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?);
+        let service = self.service.as_deref();
+        let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?, service);
         settings.ids().try_for_each(|id| requests.cluster.start(id))?;
         let mut actions = 0;
         while !choices.is_empty() {
@@ -144,7 +146,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
             actions += 1;
             if !self.calm.is_zero() && (actions % CALM_EVERY == 0 || choices.is_empty()) {
                 liveness::check(&mut requests)?;
-                service::run_for(&mut requests.cluster, self.calm.as_micros() as u64, true)?;
+                service::run_for(&mut requests.cluster, service, self.calm.as_micros() as u64, true)?;
             }
         }
         liveness::check(&mut requests)?;

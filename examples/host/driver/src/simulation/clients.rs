@@ -15,7 +15,7 @@ use super::subject::Comparable;
 use crate::driver::Read;
 use crate::machine::Machine;
 use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
-use crate::write::{Applied, Write, WriteError};
+use crate::request::write::{Applied, Write, WriteError};
 
 struct WriteCall<T> {
     number: u64,

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft_proto::{Index, Snapshot};
 
-use crate::disk::system::simulated::{Fault, with_fault};
+use crate::disk::fs::system::simulated::{Fault, with_fault};
 use crate::disk::{Disk, DiskError, Verifier};
 use crate::driver::{DiskWrite, SyncTimes};
 use crate::group::GroupId;

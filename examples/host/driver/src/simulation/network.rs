@@ -10,7 +10,7 @@ use raft_sim::network::NetworkConditions;
 use super::place::Place;
 use crate::address_book::Uid;
 use crate::driver::Sleep;
-use crate::relay::Relay;
+use crate::protocol::relay::Relay;
 
 /// The data that one node sends to another.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use super::clients::Ended;
 use super::cluster::{Cluster, Group};
 use super::outcome::Check;
 use super::place::Place;
-use super::service;
+use super::service::{self, Service};
 use super::subject::Comparable;
 use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer, WriteError, WriteRetries};
 use crate::machine::{Envelope, Machine, RequestId};
@@ -38,6 +38,7 @@ struct Client {
 /// Makes requests, and remembers those that are repeated or take several steps.
 pub(super) struct Requests<'a, M: Machine, V> {
     pub(super) cluster: Cluster<'a, M, V>,
+    service: Option<&'a Service<'a, M>>,
     /// The random numbers for the user's commands.
     rng: Rng,
     /// The clients of each group.
@@ -47,11 +48,12 @@ pub(super) struct Requests<'a, M: Machine, V> {
 }
 
 impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
-    pub(super) fn new(cluster: Cluster<'a, M, V>) -> Self {
+    pub(super) fn new(cluster: Cluster<'a, M, V>, service: Option<&'a Service<'a, M>>) -> Self {
         Requests {
             rng: Rng::with_seed(!cluster.settings.seed),
             clients: cluster.settings.groups().map(|_| Default::default()).collect(),
             cluster,
+            service,
             member_change: None,
         }
     }
@@ -104,7 +106,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
 
     /// Lets time pass. Returns the calls that have ended since the last time, each with its node.
     pub(super) fn wait(&mut self, micros: u64) -> Check<Vec<(Place, Ended)>> {
-        service::run_for(&mut self.cluster, micros, false)?;
+        service::run_for(&mut self.cluster, self.service, micros, false)?;
         for (at, ended) in &self.cluster.ended {
             let Ended::Write(
                 _,

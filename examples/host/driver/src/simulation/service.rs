@@ -15,11 +15,12 @@ use super::subject::Comparable;
 use crate::address_book::Uid;
 use crate::machine::Machine;
 use crate::oneshot::{self, Receiver, Sender};
-use crate::write::{Applied, WriteError};
+use crate::request::write::{Applied, WriteError};
 
 /// The simulated time between two turns of a [service](super::Simulation::service).
 pub const TURN_INTERVAL: Duration = Duration::from_millis(10);
 
+pub(super) type Service<'a, M> = dyn Fn(&mut Turn<'_, M>) + 'a;
 type Outcome<M> = Result<Applied<<M as Machine>::Output>, WriteError>;
 
 /// The first group at one moment, as a [service](super::Simulation::service) sees it.
@@ -87,10 +88,11 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
 /// Lets time pass, with the turns of the service if there is one.
 pub(super) fn run_for<M: Machine<Output: Debug>, V: Comparable>(
     cluster: &mut Cluster<'_, M, V>,
+    service: Option<&Service<'_, M>>,
     micros: u64,
     is_calm: bool,
 ) -> Check {
-    let Some(service) = &cluster.subject.service else { return cluster.run_for(micros) };
+    let Some(service) = service else { return cluster.run_for(micros) };
     let (start, interval) = (cluster.now(), TURN_INTERVAL.as_micros() as u64);
     for now in (start.next_multiple_of(interval)..start + micros).step_by(interval as usize) {
         cluster.run_for(now - cluster.now())?;

@@ -7,7 +7,6 @@ use std::path::Path;
 use bytes::Bytes;
 use fastrand::Rng;
 
-use super::service::Turn;
 use crate::machine::{Envelope, Machine};
 
 /// A copy of a state that can be compared and shown.
@@ -16,7 +15,6 @@ pub(super) trait Comparable: PartialEq + Debug {}
 impl<V: PartialEq + Debug> Comparable for V {}
 
 type Function<'a, A, T> = Box<dyn Fn(&A) -> T + 'a>;
-type Service<'a, M> = Box<dyn Fn(&mut Turn<'_, M>) + 'a>;
 
 /// The functions that describe the state machine under test.
 pub(super) struct Subject<'a, M: Machine, V> {
@@ -24,7 +22,6 @@ pub(super) struct Subject<'a, M: Machine, V> {
     pub(super) command: Box<dyn Fn(&mut Rng) -> Bytes + 'a>,
     pub(super) view: Function<'a, M::State, V>,
     pub(super) version: Option<Function<'a, Bytes, u32>>,
-    pub(super) service: Option<Service<'a, M>>,
 }
 
 impl<M: Machine, V> Subject<'_, M, V> {

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, LogPosition, Snapshot, Term};
 
 use super::error::SnapshotError;
-use crate::disk::names::SNAPSHOT_PREFIX;
+use crate::disk::fs::names::SNAPSHOT_PREFIX;
 use crate::group::GroupId;
 
 const DESCRIPTOR: &[u8; 4] = b"KVS1";

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
 use super::unfinished::Unfinished;
-use crate::disk::volume::File;
+use crate::disk::fs::volume::File;
 
 const MAGIC: &[u8; 8] = b"RKVSNAP\0";
 const VERSION: u32 = 1;

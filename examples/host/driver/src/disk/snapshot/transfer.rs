@@ -10,7 +10,7 @@ use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
 use super::file::SnapshotState;
 use super::unfinished::Unfinished;
-use crate::disk::volume::File;
+use crate::disk::fs::volume::File;
 
 /// Reads a file in pieces, to send it.
 pub struct SnapshotReader {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::catalog::Catalog;
 use super::descriptor::SnapshotDescriptor;
 use crate::disk::data_dir::DataDir;
-use crate::disk::volume::File;
+use crate::disk::fs::volume::File;
 use crate::group::GroupId;
 
 /// The number of bytes of an unfinished file after which it is flushed.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use fastrand::Rng;
 
-use crate::disk::files::LogFile;
+use crate::disk::fs::files::LogFile;
 use crate::disk::*;
 
 /// Files in memory that record all operations.

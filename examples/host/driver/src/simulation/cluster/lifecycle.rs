@@ -7,8 +7,8 @@ use raft_proto::{ConfState, Index, NodeId};
 
 use super::{Cluster, about};
 use crate::applier::OpenError;
+use crate::disk::fs::system::simulated::{self, Fault, with_fault};
 use crate::disk::identity::new_uid;
-use crate::disk::system::simulated::{self, Fault, with_fault};
 use crate::disk::{Disk, DiskError, Identity};
 use crate::driver::{Consent, Driver, LeaderPolicy};
 use crate::fatal::Fatal;

@@ -9,7 +9,8 @@ use raft_proto::{LogPosition, NodeId};
 
 use crate::fatal::Fatal;
 use crate::machine::Machine;
-use crate::retries::is_transient;
+use crate::request::retries::is_transient;
+use crate::request::write::WriteError;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
@@ -17,7 +18,6 @@ use crate::simulation::requests::Requests;
 use crate::simulation::settings::{SECOND, TICK};
 use crate::simulation::subject::Comparable;
 use crate::simulation::{damage, liveness};
-use crate::write::WriteError;
 
 /// The default timeout of a host's calls.
 const TIMEOUT: u64 = 10 * SECOND;

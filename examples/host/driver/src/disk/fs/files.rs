@@ -1,0 +1,76 @@
+//! Access to single files, behind traits that tests can replace.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io;
+
+/// The files of a directory. Tests replace them to simulate power failures.
+pub(crate) trait Files: fmt::Debug + Send + Sync {
+    /// Returns the names of all files.
+    fn names(&self) -> io::Result<Vec<String>>;
+    /// Opens a file for reading and writing.
+    fn open(&self, name: &str) -> io::Result<Box<dyn LogFile>>;
+    /// Creates a file, or replaces it, atomically and durably.
+    fn create(&self, name: &str, content: &[u8]) -> io::Result<Box<dyn LogFile>>;
+    /// Removes a file.
+    fn remove(&self, name: &str) -> io::Result<()>;
+}
+
+/// A file that threads can read while another one writes.
+pub(crate) trait LogFile: fmt::Debug + Send + Sync {
+    /// Returns the length in bytes.
+    fn len(&self) -> io::Result<u64>;
+    /// Fills `out` with the bytes at this offset.
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+    /// Overwrites the bytes at this offset.
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// Makes everything that was written durable.
+    fn flush(&self) -> io::Result<()>;
+    /// Sets the length, durably.
+    fn truncate(&self, len: u64) -> io::Result<()>;
+}
+
+/// Returns whether the process or the system has too many open files.
+pub fn needs_open_files(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+/// Returns whether a failed read is the fault of the file or the disk, and not of the process.
+pub(crate) fn shows_damage(error: &io::Error) -> bool {
+    use io::ErrorKind::{OutOfMemory, PermissionDenied, ReadOnlyFilesystem};
+    !needs_open_files(error) && !matches!(error.kind(), OutOfMemory | PermissionDenied | ReadOnlyFilesystem)
+}
+
+/// Reads a whole file. A missing file counts as empty, and unreadable pages as bytes that fail each checksum.
+pub(crate) fn read_around_damage(files: &dyn Files, name: &str) -> io::Result<Vec<u8>> {
+    const PAGE: usize = 4096;
+    let (len, file) = match files.open(name).and_then(|file| Ok((file.len()?, file))) {
+        Err(error) if shows_damage(&error) => return Ok(Vec::new()),
+        opened => opened?,
+    };
+    let mut content = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+    if file.read(0, &mut content).is_err() {
+        for (page, offset) in content.chunks_mut(PAGE).zip((0..).step_by(PAGE)) {
+            match file.read(offset, page) {
+                Err(error) if shows_damage(&error) => page.fill(u8::MAX),
+                read => read?,
+            }
+        }
+    }
+    Ok(content)
+}
+
+/// Asks the system to read a file from the disk next time, because its cache would hide damage. Given only a
+/// range, Linux would keep each large folio that crosses its end.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub(crate) fn forget_cached(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+/// Hides a file from all but its owner.
+pub(crate) fn restrict(file: &File) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    file.set_permissions(fs::Permissions::from_mode(0o600))
+}

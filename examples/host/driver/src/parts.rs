@@ -1,0 +1,3 @@
+//! The parts of a driver.
+
+pub(crate) mod leadership;

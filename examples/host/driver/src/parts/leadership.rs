@@ -1,0 +1,327 @@
+//! Decides which node should lead a group. [`LeaderPolicy`] states the rules.
+//!
+//! Times are in ticks. Constants are in periods, as in a [`Report`].
+
+mod policy;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_proto::{Index, NodeId, Term};
+
+use crate::health::sync_times::SLOW_SYNC;
+use crate::protocol::report::Report;
+pub use policy::LeaderPolicy;
+
+/// The time for which a follower must be better. It sends another report within that time.
+const MIN_HOLD: u64 = 2;
+/// The time that a leader may take for work that a follower has finished, however long that has taken.
+const MAX_HOLD: u64 = 10;
+/// The first and the longest pause between two requests to the same node.
+const MIN_PAUSE: u64 = 10;
+const MAX_PAUSE: u64 = 640;
+/// The time without a request after which the pause is the shortest again.
+const RESET_PAUSE_AFTER: u64 = 3_600;
+/// How many times faster a follower's disk must be than a slow leader's.
+const SPEEDUP: u32 = 4;
+
+/// A reason to transfer leadership, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    Full,
+    Stalled,
+    Stuck,
+    Unreadable,
+    Slow,
+    Priority,
+}
+
+const REASONS: [Reason; 6] =
+    [Reason::Full, Reason::Stalled, Reason::Stuck, Reason::Unreadable, Reason::Slow, Reason::Priority];
+
+/// How well a node would lead, the best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fitness {
+    Healthy,
+    Unknown,
+    Slow,
+    Lagging,
+    /// The node lacks a link with this many of the members that the present leader reaches.
+    Partitioned(usize),
+    Unreadable,
+    Failing,
+}
+
+fn fitness(report: Option<&Report>) -> Fitness {
+    match report {
+        None => Fitness::Unknown,
+        Some(it) if it.disk_full || it.catching_up => Fitness::Failing,
+        Some(it) if it.disk_wait > 0 || it.machine_wait > 0 => Fitness::Failing,
+        Some(it) if it.unreadable => Fitness::Unreadable,
+        Some(it) if it.lagging => Fitness::Lagging,
+        Some(it) if it.sync.typical() >= SLOW_SYNC => Fitness::Slow,
+        Some(_) => Fitness::Healthy,
+    }
+}
+
+fn priority(report: Option<&Report>) -> i32 {
+    report.and_then(|report| report.priority).unwrap_or(0)
+}
+
+/// Orders nodes, the best leader first.
+fn rank(report: Option<&Report>) -> (Fitness, Reverse<i32>) {
+    (fitness(report), Reverse(priority(report)))
+}
+
+/// Returns the voter that should replace a lost leader, if they differ. All of them must find the same one,
+/// so each needs a policy and the reports of the others.
+pub(crate) fn favourite(voters: &[(NodeId, Option<&Report>)]) -> Option<NodeId> {
+    let (id, best) = voters.iter().min_by_key(|(id, report)| (rank(*report), *id))?;
+    let agrees =
+        |it: &Report| it.priority.is_some() && !voters.iter().any(|(id, _)| it.disconnected.contains(id));
+    let all_agree = voters.iter().all(|(_, report)| report.is_some_and(agrees));
+    (all_agree && voters.iter().any(|(_, report)| rank(*report) != rank(*best))).then_some(*id)
+}
+
+/// Another voter that responds, has its full vote, and reaches a majority.
+pub(crate) struct Follower<'a> {
+    pub(crate) id: NodeId,
+    /// The last entry that it has stored.
+    pub(crate) matched: Index,
+    /// The number of members that the leader reaches, and this voter doesn't.
+    pub(crate) stranded: usize,
+    pub(crate) report: Option<&'a Report>,
+}
+
+impl Follower<'_> {
+    fn fitness(&self) -> Fitness {
+        let own = fitness(self.report);
+        if self.stranded > 0 { own.max(Fitness::Partitioned(self.stranded)) } else { own }
+    }
+}
+
+/// The facts that a leader decides on.
+pub(crate) struct Situation<'a> {
+    pub(crate) own: &'a Report,
+    /// The last entry on the leader's disk, and whether a write has taken more than an election timeout.
+    pub(crate) durable: Index,
+    pub(crate) is_write_late: bool,
+    /// The last entry that the present task of its state machine can include.
+    pub(crate) applying: Index,
+    pub(crate) is_transferring: bool,
+    /// Whether a transfer would interrupt a membership change or a snapshot for a peer.
+    pub(crate) is_occupied: bool,
+    pub(crate) followers: Vec<Follower<'a>>,
+}
+
+impl Situation<'_> {
+    fn has_reason(&self, reason: Reason, follower: &Follower<'_>) -> bool {
+        let (own, report, fitness) = (self.own, follower.report, follower.fitness());
+        let works = fitness < Fitness::Failing;
+        match reason {
+            Reason::Full => own.disk_full && works,
+            Reason::Stalled => own.disk_wait > 0 && works && follower.matched > self.durable,
+            Reason::Stuck => {
+                own.machine_wait > 0 && works && report.is_some_and(|it| it.applied >= self.applying)
+            }
+            Reason::Unreadable => own.unreadable && fitness < Fitness::Unreadable,
+            // When all disks slow down, the typical time rises before the least. When they recover, it falls
+            // later.
+            Reason::Slow => {
+                let is_faster = report.is_some_and(|it| it.sync.typical() * SPEEDUP <= own.sync.least());
+                own.sync.is_slow() && fitness <= Fitness::Slow && is_faster
+            }
+            Reason::Priority => fitness == Fitness::Healthy && priority(report) > priority(Some(own)),
+        }
+    }
+
+    fn was_requested(&self) -> bool {
+        self.followers.iter().filter_map(|it| it.report).any(|it| it.requested_term == self.own.term)
+    }
+}
+
+/// The last request to a node to lead.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    at: u64,
+    term: Term,
+    /// The number of periods until the next one.
+    pause: u64,
+}
+
+/// The state of the policy in one group.
+#[derive(Debug, Default)]
+pub(crate) struct Leadership {
+    /// Without a policy, a leader only reacts to a disk that is full or stalled.
+    policy: Option<LeaderPolicy>,
+    tick: Duration,
+    period: u64,
+    now: u64,
+    /// The time including the group's sleep, if the runtime provides it.
+    uptime: Option<u64>,
+    /// The current term, and the time at which it began.
+    term: (Term, u64),
+    /// The commit index at the start of the previous period, and of this one.
+    commits: [Index; 2],
+    /// The time since which each reason has held for a follower without a break.
+    better: Vec<((Reason, NodeId), u64)>,
+    requests: BTreeMap<NodeId, Request>,
+}
+
+impl Leadership {
+    pub(crate) fn new(election_ticks: u32) -> Leadership {
+        Leadership { period: election_ticks.into(), ..Leadership::default() }
+    }
+
+    pub(crate) fn set_policy(&mut self, policy: LeaderPolicy, tick: Duration) {
+        (self.policy, self.tick) = (Some(policy), tick);
+        self.period = self.period.max(self.ticks(Duration::from_secs(1)));
+    }
+
+    pub(crate) fn set_uptime(&mut self, uptime: Duration) {
+        self.uptime = self.policy.map(|_| self.ticks(uptime));
+    }
+
+    fn ticks(&self, time: Duration) -> u64 {
+        u64::try_from(time.as_nanos().div_ceil(self.tick.as_nanos().max(1))).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn period(&self) -> u64 {
+        self.period
+    }
+
+    pub(crate) fn has_policy(&self) -> bool {
+        self.policy.is_some()
+    }
+
+    pub(crate) fn priority(&self) -> Option<i32> {
+        self.policy.map(|policy| policy.priority)
+    }
+
+    /// Returns whether a transfer only waits for time to pass, so that the group must stay awake.
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.better.is_empty()
+    }
+
+    /// Counts a tick. Returns whether to call [`decide`](Leadership::decide), which most leaders can skip.
+    pub(crate) fn tick<'a>(
+        &mut self,
+        leads: bool,
+        own: &Report,
+        mut others: impl Iterator<Item = &'a Report>,
+    ) -> bool {
+        self.now += 1;
+        if self.now.is_multiple_of(self.period) {
+            self.commits = [self.commits[1], own.commit];
+        }
+        if self.term.0 != own.term {
+            (self.term, self.better) = ((own.term, self.now), Vec::new());
+        }
+        let is_in_doubt = leads
+            && (fitness(Some(own)) != Fitness::Healthy || others.any(|it| rank(Some(it)) < rank(Some(own))));
+        if !is_in_doubt {
+            self.better.clear();
+        }
+        is_in_doubt
+    }
+
+    /// Returns the follower that the leader must ask to take over now.
+    pub(crate) fn decide(&mut self, situation: &Situation<'_>) -> Option<(NodeId, Reason)> {
+        let (to, reason) = match self.policy {
+            Some(policy) => self.weigh(policy, situation)?,
+            None => self.next_in_turn(situation)?,
+        };
+        let last = self.requests.get(&to).filter(|last| self.periods_since(last) < RESET_PAUSE_AFTER);
+        let pause = last.map_or(MIN_PAUSE, |last| MAX_PAUSE.min(last.pause * 2));
+        self.requests.insert(to, Request { at: self.uptime.unwrap_or(self.now), term: self.term.0, pause });
+        Some((to, reason))
+    }
+
+    /// Returns the follower that would lead best, if there is a policy and one keeps up.
+    pub(crate) fn best<'a>(&self, followers: impl Iterator<Item = &'a Follower<'a>>) -> Option<NodeId> {
+        let able = followers.filter(|it| self.has_policy() && self.keeps_up(it));
+        able.min_by_key(|it| (it.fitness(), Reverse(priority(it.report)), Reverse(it.matched), it.id))
+            .map(|it| it.id)
+    }
+
+    /// Writes pause during a transfer, until its target has the whole log.
+    fn keeps_up(&self, follower: &Follower<'_>) -> bool {
+        follower.matched >= self.commits[0]
+    }
+
+    fn periods_since(&self, request: &Request) -> u64 {
+        self.uptime.unwrap_or(self.now).saturating_sub(request.at) / self.period
+    }
+
+    fn better_since(&self, reason: Reason, id: NodeId) -> Option<u64> {
+        self.better.iter().find(|(key, _)| *key == (reason, id)).map(|(_, since)| *since)
+    }
+
+    fn weigh(&mut self, policy: LeaderPolicy, situation: &Situation<'_>) -> Option<(NodeId, Reason)> {
+        let mut better = Vec::new();
+        for follower in situation.followers.iter().filter(|it| self.keeps_up(it)) {
+            for reason in REASONS.into_iter().filter(|reason| situation.has_reason(*reason, follower)) {
+                let since = self.better_since(reason, follower.id).unwrap_or(self.now);
+                better.push(((reason, follower.id), since));
+            }
+        }
+        self.better = better;
+        if situation.is_transferring {
+            return None;
+        }
+        REASONS.into_iter().find_map(|reason| {
+            let hold = self.hold(policy, reason, situation)?;
+            let held_for = |ticks| {
+                self.best(situation.followers.iter().filter(|it| {
+                    let since = self.better_since(reason, it.id);
+                    since.is_some_and(|since| self.now - since >= ticks)
+                        && self.may_ask(it.id, reason, situation)
+                }))
+            };
+            let proven = held_for(hold)?;
+            // One follower proves that the leader has a problem, but the best may have reported later.
+            Some((if reason == Reason::Priority { proven } else { held_for(0)? }, reason))
+        })
+    }
+
+    /// Returns for how long a reason must have held, or `None` if it doesn't count now.
+    fn hold(&self, policy: LeaderPolicy, reason: Reason, situation: &Situation<'_>) -> Option<u64> {
+        // Work that is long on all nodes doesn't end on all at the same time.
+        let half = |wait: u32| u64::from(wait.div_ceil(2)).clamp(MIN_HOLD, MAX_HOLD) * self.period;
+        match reason {
+            Reason::Full => Some(0),
+            Reason::Stalled => Some(half(situation.own.disk_wait)),
+            Reason::Stuck => Some(half(situation.own.machine_wait)),
+            Reason::Unreadable | Reason::Slow => Some(MIN_HOLD * self.period),
+            Reason::Priority => {
+                let is_recent = self.now - self.term.1 < self.ticks(policy.respect_transfer_for);
+                let waits = situation.is_occupied || (is_recent && situation.was_requested());
+                (!waits).then(|| self.ticks(policy.return_after).max(MIN_HOLD * self.period))
+            }
+        }
+    }
+
+    fn may_ask(&self, id: NodeId, reason: Reason, situation: &Situation<'_>) -> bool {
+        self.requests.get(&id).is_none_or(|last| match reason {
+            // This can't flap, because each round needs another requested transfer.
+            Reason::Full if last.term != self.term.0 && situation.was_requested() => true,
+            Reason::Full => self.periods_since(last) >= MIN_PAUSE,
+            _ => self.periods_since(last) >= last.pause,
+        })
+    }
+
+    /// Decides without reports. If several disks are full, each node asks the next, so all get their turn.
+    fn next_in_turn(&self, situation: &Situation<'_>) -> Option<(NodeId, Reason)> {
+        let Situation { own, durable, is_write_late, .. } = *situation;
+        if self.requests.values().any(|last| self.periods_since(last) < MIN_PAUSE) {
+            return None;
+        }
+        let better =
+            situation.followers.iter().filter(|it| own.disk_full || (is_write_late && it.matched > durable));
+        let next = better.map(|it| it.id).min_by_key(|id| (Some(*id) < own.leader, *id))?;
+        Some((next, if own.disk_full { Reason::Full } else { Reason::Stalled }))
+    }
+}

@@ -1,0 +1,128 @@
+//! The report by which the members of a group tell each other their condition.
+
+use std::collections::BTreeSet;
+
+use raft_proto::{Index, NodeId, Term};
+use serde::{Deserialize, Serialize};
+
+use crate::health::ProblemKind;
+use crate::health::sync_times::SyncTime;
+
+/// The version of the [relays](crate::driver::Relay) that this crate knows. Exchange it when nodes connect,
+/// and pass it to [`Driver::knows_protocol`](crate::driver::Driver::knows_protocol). Version 0 has no
+/// reports.
+pub const PROTOCOL: u32 = 1;
+
+/// The maximum size of an encoded report, in bytes.
+const MAX_REPORT: usize = 16 << 10;
+
+/// The condition of one member of a group, in its own view.
+///
+/// It travels as JSON. A receiver ignores unknown fields and uses the default for missing ones, so a new
+/// field needs no new [`PROTOCOL`] if its default means that nothing is wrong.
+///
+/// A *period* is the sender's election timeout. With a leader policy, it is at least a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Report {
+    /// The current term.
+    pub term: Term,
+    /// The leader, if it is known.
+    pub leader: Option<NodeId>,
+    /// The commit index.
+    pub commit: Index,
+    /// The index up to which the state machine includes the log.
+    pub applied: Index,
+    /// Whether the node lacks its full vote, because it is new or has lost data.
+    #[serde(skip_serializing_if = "is_default")]
+    pub catching_up: bool,
+    /// Whether the disk is full.
+    #[serde(skip_serializing_if = "is_default")]
+    pub disk_full: bool,
+    /// Whether a part of the log can't be read.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unreadable: bool,
+    /// The number of whole periods for which the disk has had a write and finished none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub disk_wait: u32,
+    /// The duration of recent syncs.
+    pub sync: SyncTime,
+    /// The number of whole periods for which the state machine has had a task and finished none. The first 60
+    /// don't count while it prepares a snapshot for a peer.
+    #[serde(skip_serializing_if = "is_default")]
+    pub machine_wait: u32,
+    /// Whether entries that were committed more than a period ago aren't applied yet.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lagging: bool,
+    /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
+    pub priority: Option<i32>,
+    /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
+    #[serde(skip_serializing_if = "is_default")]
+    pub requested_term: Term,
+    /// In the first group: a digest of the [list of groups](crate::GroupList).
+    #[serde(skip_serializing_if = "is_default")]
+    pub groups: u64,
+    /// In the first group: whether the node has a group whose first leader that list doesn't record.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_unlisted_groups: bool,
+    /// From a leader: the problems of members that they can't see themselves. From any node: that the
+    /// receiver is no member.
+    #[serde(skip_serializing_if = "is_default")]
+    pub verdicts: Vec<(NodeId, ProblemKind)>,
+    /// The other members that aren't connected to the node.
+    #[serde(skip_serializing_if = "is_default")]
+    pub disconnected: BTreeSet<NodeId>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Report {
+    /// Returns whether the peers need this report at once, if they have an earlier one.
+    pub(crate) fn is_news(&self, earlier: &Report) -> bool {
+        let waits = |it: &Report| [it.disk_wait > 0, it.machine_wait > 0];
+        let flags = |it: &Report| [it.catching_up, it.disk_full, it.unreadable];
+        (self.term, self.leader) != (earlier.term, earlier.leader)
+            || self.verdicts != earlier.verdicts
+            || self.disconnected != earlier.disconnected
+            || waits(self) != waits(earlier)
+            || flags(self) != flags(earlier)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        // Numbers and strings can always be encoded.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Report> {
+        (bytes.len() <= MAX_REPORT).then(|| serde_json::from_slice(bytes).ok())?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_of_other_versions_can_be_decoded() {
+        let decoded = Report::decode(br#"{"disk_full":true,"later":[{"field":1}]}"#);
+        assert_eq!(decoded, Some(Report { disk_full: true, ..Report::default() }));
+        assert_eq!(Report::decode(format!("{{{}}}", " ".repeat(MAX_REPORT)).as_bytes()), None);
+    }
+
+    #[test]
+    fn a_damaged_report_is_refused_or_has_one_meaning() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..2_000 {
+            let (leader, applied) = (NodeId::new(rng.u64(0..4)), Index::new(rng.u64(..1 << 60)));
+            let report = Report { leader, applied, disk_wait: rng.u32(..), ..Report::default() };
+            let mut bytes = report.encode();
+            assert_eq!(Report::decode(&bytes), Some(report));
+            let at = rng.usize(..bytes.len());
+            bytes[at] = rng.u8(..);
+            assert!(Report::decode(&bytes).is_none_or(|it| Report::decode(&it.encode()) == Some(it)));
+        }
+    }
+}
