@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use raft_proto::{ConfState, Index, NodeId};
+use raft_proto::{ConfChangeV2, ConfState, Entry, Index, NodeId, Payload};
 use serde::{Deserialize, Serialize};
 
 use crate::fatal::Fatal;
@@ -199,6 +199,16 @@ pub fn members(state: &ConfState) -> impl Iterator<Item = NodeId> {
         .into_iter()
         .flatten()
         .copied()
+}
+
+/// Returns the membership change in an entry, if there is one.
+pub fn change_of(entry: &Entry) -> Option<ConfChangeV2> {
+    match &entry.payload {
+        Payload::ConfChangeV2(change) => Some(change.as_ref().clone()),
+        Payload::ConfChange(change) => Some(change.to_v2()),
+        Payload::LeaveJoint => Some(ConfChangeV2::default()),
+        Payload::Normal(_) | Payload::TermStart | Payload::RefusedChange => None,
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 //! ```
 //!
 //! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never waits for it.
-//! [`Driver::new`](crate::driver::Driver::new) runs it within `work`.
 
 mod digest;
 mod error;

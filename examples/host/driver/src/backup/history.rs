@@ -11,10 +11,9 @@ use raft_proto::{ConfState, Index, LogPosition, NodeId, Payload};
 use super::error::BackupError;
 use super::progress::Meter;
 use super::staging::Staging;
-use crate::address_book::{AddressBook, Layout};
+use crate::address_book::{AddressBook, Layout, change_of};
 use crate::applier::{Applier, StoredSnapshot};
 use crate::disk::{Merged, Remains};
-use crate::driver::admin::change_of;
 use crate::group::GroupId;
 use crate::machine::Machine;
 

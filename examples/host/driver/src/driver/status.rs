@@ -1,13 +1,146 @@
-//! Describes what a node does and waits for.
+//! Collects the state of the parts for the health, the reports and the status.
 
-use raft_core::{Standing, Storage};
+use raft_core::{RawNode, Standing, Storage};
 use raft_proto::{Index, NodeId};
-use raft_status::{Members, Status};
 
-use super::Driver;
+use super::{Driver, Members, Report, Shared, Status, SyncTime, View};
+use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::machine::Machine;
+use crate::parts::health::Diagnosis;
+use crate::parts::health::bootstrap::why_not_begun;
+use crate::parts::raft_ext::RaftExt;
 
+/// # Health
 impl<M: Machine, S: Storage> Driver<M, S> {
+    /// Returns the [health](crate::health) of this node in this group. Sends nothing, and doesn't wake the
+    /// group. Except in the first group, it is no problem not to be a member.
+    pub fn health(&self) -> NodeHealth {
+        self.diagnosis().health()
+    }
+
+    pub(super) fn diagnosis(&self) -> Diagnosis<'_, S> {
+        Diagnosis {
+            group: self.group,
+            raft: &self.raft,
+            roster: &self.roster,
+            peers: &self.peers,
+            disk: &self.disk,
+            stages: &self.stages,
+            raised: &self.raised,
+            applied: self.delivery.applied(),
+            disputed_digest: self.digests.disputed(),
+            is_asleep: self.is_asleep(),
+            now: self.ticks,
+        }
+    }
+
+    pub(super) fn verdict_on(&self, id: NodeId) -> Option<ProblemKind> {
+        self.stages.verdict_on(id, &self.raft, &self.peers, self.ticks)
+    }
+
+    /// Reports a problem in [`health`](Driver::health) until you [`resolve`](Driver::resolve) it. Replaces an
+    /// earlier one of the same kind.
+    pub fn raise(&mut self, kind: ProblemKind, detail: impl Into<String>) {
+        self.resolve(kind);
+        self.raised.push(Problem::new(kind, detail));
+    }
+
+    /// Ends a problem that was [raised](Driver::raise).
+    pub fn resolve(&mut self, kind: ProblemKind) {
+        self.raised.retain(|problem| problem.kind != kind);
+    }
+
+    /// Notes whether the disk is full. While it is, the node refuses the commands of clients, and transfers
+    /// leadership if another node can take over.
+    pub fn disk_full(&mut self, full: bool) {
+        self.wake();
+        self.disk.set_full(full);
+        // Until a transfer begins, the clients of all nodes get errors. During one, their writes are retried.
+        if full && self.leadership.has_policy() && self.raft.leads() {
+            self.transfer_if_due(&self.own_report());
+        }
+    }
+
+    /// Notes how long the node's syncs take. Call this before each [`tick`](Driver::tick), on all nodes or on
+    /// none, because a disk without measurements counts as fast.
+    pub fn set_sync_time(&mut self, time: SyncTime) {
+        self.disk.set_sync(time);
+    }
+
+    /// Returns the present condition of this node.
+    pub fn own_report(&self) -> Report {
+        let (now, period) = (self.ticks, self.leadership.period());
+        let narrow = |periods| u32::try_from(periods).unwrap_or(u32::MAX);
+        Report {
+            term: self.raft.term(),
+            leader: self.raft.leader(),
+            commit: self.raft.commit_index(),
+            applied: self.delivery.applied(),
+            catching_up: self.disk.standing(&self.raft) != Standing::Full,
+            disk_full: self.disk.is_full(),
+            unreadable: self.disk.is_unreadable(self.raft.storage(), now),
+            disk_wait: narrow(self.disk.wait(now) / period),
+            sync: self.disk.sync(),
+            machine_wait: narrow(self.machine_health.wait(now, period)),
+            verdicts: self.stages.verdicts(&self.raft, &self.peers, now),
+            disconnected: self.diagnosis().disconnected(),
+            groups: self.listing.digest(),
+            has_unlisted_groups: self.listing.has_unlisted(),
+            lagging: self.machine_health.is_lagging(now, period),
+            priority: self.leadership.priority(),
+            requested_term: self.transfers.requested_term(),
+        }
+    }
+
+    /// Sends a report if one is due. Returns the present one in any case.
+    pub(super) fn send_report(&mut self) -> Report {
+        let (handed, commit) = (self.delivery.handed().index, self.raft.commit_index());
+        self.machine_health.observe(self.mailbox.activity(), handed, commit, self.ticks);
+        let (report, timeout) = (self.own_report(), self.raft.timeouts(1));
+        if self.reporting.is_due(&report, self.group, self.ticks, timeout) {
+            let next = self.ticks.saturating_add(timeout);
+            self.reporting.send(&report, next, &self.roster, &self.peers, &mut self.outbox);
+        }
+        report
+    }
+}
+
+/// # State
+impl<M: Machine, S: Storage> Driver<M, S> {
+    /// Returns the current role, term and leader.
+    pub fn view(&self) -> View {
+        View { role: self.raft.role(), term: self.raft.term(), leader: self.raft.active_leader() }
+    }
+
+    /// Returns the core.
+    pub fn raft(&self) -> &RawNode<S> {
+        &self.raft
+    }
+
+    /// Returns the storage. Change it only as a [`DiskWrite`](super::DiskWrite) says, or to record a snapshot
+    /// and compact the log.
+    pub fn storage_mut(&mut self) -> &mut S {
+        self.raft.storage_mut()
+    }
+
+    /// Returns a handle for reading the state machine.
+    pub fn machine(&self) -> Shared<M> {
+        self.machine.clone()
+    }
+
+    /// Returns the number of waiting writes and reads.
+    pub fn waiting(&self) -> usize {
+        self.waiting_writes() + self.waiting_reads()
+    }
+
+    fn waiting_writes(&self) -> usize {
+        self.callers.write_count() + self.forwarding.len()
+    }
+
+    fn waiting_reads(&self) -> usize {
+        self.callers.reads().map(Vec::len).sum()
+    }
+
     /// Returns whether this node prepares a snapshot for a peer.
     pub fn prepares_snapshot(&self) -> bool {
         self.snapshots.is_awaited()
@@ -15,7 +148,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns the index up to which the state machine is known to include the log.
     pub fn applied(&self) -> Index {
-        self.delivery.applied
+        self.delivery.applied()
     }
 
     /// Explains why the oldest waiting read isn't answered.
@@ -32,21 +165,17 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Status {
             group: self.group.0,
             asleep: self.is_asleep(),
-            leader: self.active_leader().map(NodeId::get),
-            applied: self.delivery.applied.get(),
+            leader: self.raft.active_leader().map(NodeId::get),
+            applied: self.delivery.applied().get(),
             snapshot: self.snapshots.latest().get(),
             disk_writes,
             disk_full: self.disk.is_full(),
-            conf_state: Members::of(&self.roster.conf_state),
+            conf_state: Members::of(self.roster.conf_state()),
             why_read_waits: self.why_read_waits(),
             waiting_writes: self.waiting_writes(),
             waiting_reads: self.waiting_reads(),
-            why_not_leader: self.why_not_begun().or(status.why_not_leader),
-            standing: if self.catch_up.is_over() {
-                status.standing
-            } else {
-                Standing::CatchingUp.to_string()
-            },
+            why_not_leader: why_not_begun(&self.raft, &self.roster, &self.peers).or(status.why_not_leader),
+            standing: self.disk.standing(&self.raft).to_string(),
             ..status
         }
     }

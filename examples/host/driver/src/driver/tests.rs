@@ -1,6 +1,9 @@
 //! Runs clusters of drivers without threads, sockets, files or clocks. Messages get lost and overtake each
 //! other, nodes crash while they write, and every answer to a client is checked.
 
+// These clusters cover the driver that runs its own applier. The simulation covers `Driver::open`.
+#![allow(deprecated)]
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -9,13 +12,20 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_core::{InitialState, MemoryStorage, ReadError, ReadMode, StorageError};
-use raft_proto::{Body, ConfChangeV2, Entries, Heartbeat, Term};
+use raft_core::{
+    Config, InitialState, MemoryStorage, ReadError, ReadMode, Ready, RoleKind, Storage, StorageError,
+};
+use raft_proto::{
+    Body, ConfChangeV2, Entries, Heartbeat, Index, LogPosition, Message, NodeId, Snapshot, SnapshotMetadata,
+    Term,
+};
 
 use super::*;
-use crate::address_book::Uid;
-use crate::machine::WriteSnapshot;
+use crate::address_book::{AddressBook, Uid};
+use crate::disk::WriteBatch;
+use crate::machine::{StateMachine, WriteSnapshot};
 use crate::oneshot;
+use crate::parts::upgrades;
 
 mod backlog;
 mod channel;

@@ -1,62 +1,12 @@
-//! The requests to a driver, its answers, and the work that it asks for.
+//! The settings of a driver, and the work that it asks for.
 
-use raft_core::{Config, ReadError, ReadMode, RoleKind};
-use raft_proto::{Message, NodeId, Snapshot, SnapshotMetadata, Term};
+use raft_core::{Config, RoleKind};
+use raft_proto::{Message, NodeId, Term};
 use slog::{Discard, Logger, o};
 
-use crate::address_book::{AddressBook, Uid};
-use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError};
-use crate::disk::{LogReader, SnapshotStore, WriteBatch};
+use crate::address_book::Uid;
+use crate::disk::WriteBatch;
 use crate::group::GroupId;
-use crate::machine::{Sessions, StateMachine};
-use crate::oneshot;
-
-/// A state machine, and the position in the log up to which it includes all commands.
-#[derive(Debug)]
-pub struct State<M> {
-    /// The position, and the configuration there.
-    pub metadata: SnapshotMetadata,
-    /// The addresses of the members.
-    pub book: AddressBook,
-    /// The state machine.
-    pub machine: M,
-}
-
-impl<M: StateMachine> State<M> {
-    /// Restores the state from a group's latest snapshot. Without a snapshot, `machine` is the state before
-    /// the first command.
-    ///
-    /// # Errors
-    /// Returns a [`SnapshotError`] if the snapshot can't be read.
-    pub fn load(log: &LogReader, snapshots: &SnapshotStore, machine: M) -> Result<State<M>, SnapshotError> {
-        if let Some(snapshot) = log.latest_snapshot() {
-            return State::restore(snapshots, &snapshot);
-        }
-        let metadata = SnapshotMetadata { conf_state: log.initial_state().1, ..Default::default() };
-        Ok(State { metadata, book: AddressBook::default(), machine })
-    }
-
-    /// Restores the state from a snapshot whose file is complete.
-    ///
-    /// # Errors
-    /// Returns a [`SnapshotError`] if the snapshot can't be read.
-    pub fn restore(snapshots: &SnapshotStore, snapshot: &Snapshot) -> Result<State<M>, SnapshotError> {
-        let mut file = snapshots.open(&SnapshotDescriptor::of(snapshot)?)?;
-        let (metadata, book) = (file.metadata().clone(), AddressBook::decode(file.attachment()));
-        let restored = Sessions::read_before(book.layout, &mut file).and_then(|_| M::restore(&mut file));
-        let machine = restored.map_err(|error| file.why_refused(error))?;
-        Ok(State { metadata, book, machine })
-    }
-}
-
-/// A read to confirm.
-#[derive(Debug)]
-pub struct Read {
-    /// How to confirm it.
-    pub mode: ReadMode,
-    /// Receives `Ok` when the state machine may be read.
-    pub answer: oneshot::Sender<Result<(), ReadError>>,
-}
 
 /// A node's role, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +28,7 @@ pub struct Work {
     pub write: Option<DiskWrite>,
 }
 
-/// Data to make durable, before [`Driver::persisted`](super::Driver::persisted).
+/// Data to make durable, before [`Driver::written`](super::Driver::written).
 #[derive(Debug)]
 pub struct DiskWrite {
     /// The number to acknowledge. Writes must become durable in this order.

@@ -2,9 +2,13 @@
 //!
 //! Times are in ticks. Constants are in periods, as in a [`Report`].
 
+pub(crate) mod followers;
+pub(crate) mod lost_appends;
 mod policy;
+pub(crate) mod succession;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transfers;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,6 +18,7 @@ use raft_proto::{Index, NodeId, Term};
 
 use crate::health::sync_times::SLOW_SYNC;
 use crate::protocol::report::Report;
+use followers::Follower;
 pub use policy::LeaderPolicy;
 
 /// The time for which a follower must be better. It sends another report within that time.
@@ -84,16 +89,6 @@ pub(crate) fn favourite(voters: &[(NodeId, Option<&Report>)]) -> Option<NodeId> 
         |it: &Report| it.priority.is_some() && !voters.iter().any(|(id, _)| it.disconnected.contains(id));
     let all_agree = voters.iter().all(|(_, report)| report.is_some_and(agrees));
     (all_agree && voters.iter().any(|(_, report)| rank(*report) != rank(*best))).then_some(*id)
-}
-
-/// Another voter that responds, has its full vote, and reaches a majority.
-pub(crate) struct Follower<'a> {
-    pub(crate) id: NodeId,
-    /// The last entry that it has stored.
-    pub(crate) matched: Index,
-    /// The number of members that the leader reaches, and this voter doesn't.
-    pub(crate) stranded: usize,
-    pub(crate) report: Option<&'a Report>,
 }
 
 impl Follower<'_> {

@@ -20,9 +20,9 @@
 //! Numbers are big-endian, and have eight bytes unless noted.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use raft_proto::{Index, Term};
+use raft_proto::{Index, NodeId, Term};
 
-use super::comparison::Comparison;
+use super::comparison::{Comparison, Step};
 use super::report::Report;
 use crate::address_book::group_list::GroupList;
 
@@ -108,6 +108,15 @@ pub enum Relay {
         /// The request.
         request: Bytes,
     },
+}
+
+/// The relays to send, in order, each with its receiver.
+pub(crate) type Outbox = Vec<(NodeId, Relay)>;
+
+impl From<Step> for Relay {
+    fn from(step: Step) -> Relay {
+        Relay::Compare(Comparison(step))
+    }
 }
 
 /// The reason why a node hasn't proposed commands.

@@ -33,7 +33,7 @@ fn a_lost_entry_takes_one_snapshot_if_it_is_applied_and_a_repair_otherwise() {
     }
     assert_eq!(made, [applied]);
 
-    for _ in 0..2 * driver.election_ticks() {
+    for _ in 0..2 * driver.raft.config().election_ticks {
         driver.heal(need(open)).unwrap();
         driver.tick();
     }

@@ -96,7 +96,9 @@ fn a_follower_that_cannot_dial_out_is_isolated_even_while_its_group_sleeps() {
         cluster.node(leader).on_disconnected(mute);
         if !has_ever_connected {
             cluster.node(leader).knows_protocol(mute, 0);
-            cluster.node(mute).reporting.on_disconnected(leader);
+            // This forgets the leader's report.
+            cluster.node(mute).peers.set_disconnected(leader);
+            cluster.node(mute).peers.set_connected(leader);
         }
         cluster.run(DETECTION, |message| message.from == mute);
         assert!(cluster.0.is_asleep());

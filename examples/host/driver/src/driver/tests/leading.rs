@@ -322,7 +322,7 @@ fn a_node_that_catches_up_is_not_asked_to_lead() {
         let leader = site.driver(0);
         let mut peers = leader.raft.progress();
         peers[1].caught_up = false;
-        let asked: Vec<_> = leader.followers(&peers, &leader.reporting).iter().map(|it| it.id).collect();
+        let asked: Vec<_> = leader.followers(&peers, &leader.peers).iter().map(|it| it.id).collect();
         assert_eq!(asked, [id(3)]);
     }
 }
@@ -406,7 +406,7 @@ fn a_new_group_sleeps_within_a_second_unless_it_prefers_another_leader() {
         for Server { driver, .. } in &mut site.servers {
             driver.group = GroupId(7);
             driver.detect_divergence();
-            driver.plan_first_campaign();
+            driver.succession.plan_first_campaign(driver.raft.id(), driver.group, &driver.roster, 0);
         }
         (0..ticks).for_each(|_| site.tick());
         assert!(site.servers.iter().all(|server| server.driver.is_asleep()));

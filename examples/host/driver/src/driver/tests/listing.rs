@@ -15,8 +15,9 @@ fn a_list_that_an_earlier_release_has_dropped_returns() {
         for at in (0..3).filter(|at| *at != keeper) {
             // This is the effect of that release's snapshot.
             let driver = cluster.nodes[at].driver.as_mut().unwrap();
-            driver.roster.book.groups = Default::default();
-            driver.on_list_changed(driver.delivery.applied);
+            let book = AddressBook { groups: Default::default(), ..driver.roster.book().clone() };
+            driver.roster.replace(driver.roster.conf_state().clone(), book, driver.delivery.handed());
+            driver.on_book_changed(driver.applied());
         }
         cluster.until(is_listed);
     }

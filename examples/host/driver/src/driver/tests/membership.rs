@@ -64,7 +64,7 @@ fn a_new_leader_does_not_take_a_removed_node_for_a_member() {
         |cluster: &Cluster| cluster.nodes.iter().position(|node| node.id != removed && leads(node));
     cluster.until(|cluster| successor(cluster).is_some());
     let new = successor(&cluster).unwrap();
-    assert!(cluster.driver_at(new).roster.conf_state.voters.contains(&removed));
+    assert!(cluster.driver_at(new).roster.conf_state().voters.contains(&removed));
 
     let outcome = cluster.keep_voter_at(new, removed);
     let refused = AdminError::Refused(format!("node {removed} is new, so its address is required"));

@@ -53,7 +53,7 @@ fn a_request_is_forgotten_when_its_client_is_gone() {
     let driver = cluster.driver_of(leader);
     driver.read(vec![Read { mode: ReadMode::Quorum, answer: oneshot::channel().0 }]);
     assert_eq!(driver.waiting(), 3);
-    (0..driver.election_ticks()).for_each(|_| driver.tick());
+    (0..driver.raft.config().election_ticks).for_each(|_| driver.tick());
     assert_eq!(driver.waiting(), 1);
 }
 

@@ -1,0 +1,132 @@
+//! Connects the comparisons of logs and of digests with the peers and the applier.
+
+use std::io;
+
+use raft_core::Storage;
+use raft_proto::{Index, Message, NodeId};
+use slog::warn;
+
+use super::{Comparison, DigestJob, Driver};
+use crate::machine::Machine;
+use crate::parts::divergence::{leader_timeline, timeline};
+use crate::parts::raft_ext::RaftExt;
+use crate::protocol::comparison::{Digest, Step};
+
+/// # Divergence
+impl<M: Machine, S: Storage> Driver<M, S> {
+    /// Queues the comparisons that a leader begins.
+    pub(super) fn begin_comparisons(&mut self) {
+        if !self.divergence.is_enabled() || !self.raft.leads() {
+            return;
+        }
+        if self.divergence.announce(self.raft.term()) {
+            self.leader_timeline().iter().for_each(|step| self.tell_members(step));
+            self.digests.hurry();
+        }
+        let is_quiet = self.clock.is_quiet(self.ticks, self.raft.timeouts(1));
+        if let Some(index) =
+            self.digests.begin_round(is_quiet, &self.raft, &self.roster, &self.peers, self.ticks)
+        {
+            self.tell_members(&Step::DigestWanted(index.get()));
+            self.on_digest_wanted(index);
+        }
+    }
+
+    pub(super) fn on_comparison(&mut self, from: NodeId, Comparison(step): Comparison) {
+        match step {
+            Step::TimelineWanted => {
+                self.outbox.extend(self.leader_timeline().map(|step| (from, step.into())))
+            }
+            Step::DigestWanted(index) => self.on_digest_wanted(index.into()),
+            _ if !self.divergence.is_enabled() => {}
+            Step::Timeline(term, commit, other) => {
+                let own = timeline(&self.raft, &self.roster, self.delivery.handed());
+                let held =
+                    self.divergence.on_timeline(from, term.into(), commit.into(), &other, own, &self.raft);
+                held.into_iter().for_each(|message| self.step(message));
+            }
+            Step::Digest(index, digest) => self.on_digest(from, index.into(), digest),
+        }
+    }
+
+    fn tell_members(&mut self, step: &Step) {
+        let members = self.roster.members().filter(|id| self.peers.can_ask(*id));
+        self.outbox.extend(members.map(|id| (id, step.clone().into())));
+    }
+
+    fn leader_timeline(&self) -> Option<Step> {
+        leader_timeline(&self.raft, &self.roster, self.delivery.handed())
+    }
+
+    /// Returns whether commands may be appended.
+    pub(super) fn identify_term(&mut self) -> bool {
+        self.divergence.identify_term(&mut self.raft, |facts, raft| {
+            self.membership.propose_facts(facts, raft, self.ticks).is_ok()
+        })
+    }
+
+    /// Returns the message, unless it must wait for its sender's timeline.
+    pub(super) fn admit(&mut self, message: Message) -> Option<Message> {
+        if !self.divergence.is_unverified(&message, &self.peers) {
+            return Some(message);
+        }
+        self.wake();
+        self.divergence.hold(message, self.raft.last_index(), self.ticks, &mut self.outbox)
+    }
+
+    pub(super) fn on_digest_wanted(&mut self, index: Index) {
+        let is_possible = self.divergence.is_enabled() && self.delivery.handed().index <= index;
+        if let Some(response) = self.digests.on_wanted(self.raft.id(), index, is_possible) {
+            self.tell_members(&response);
+        }
+    }
+
+    /// Returns a digest to compute. Call this after [`work`](Driver::work) if you
+    /// [detect divergence](Driver::detect_divergence).
+    pub fn due_digest(&mut self) -> Option<DigestJob> {
+        if !self.digests.is_running() {
+            return None;
+        }
+        match self.mailbox.reports(|reports| reports.digest.take())? {
+            Ok(Some(job)) => {
+                self.digests.on_frozen(self.ticks);
+                return Some(job);
+            }
+            Ok(None) => self.end_digest(None),
+            Err(error) => self.digest_made(Err(error)),
+        }
+        None
+    }
+
+    /// Handles the result of a [`DigestJob`].
+    pub fn digest_made(&mut self, hash: io::Result<u64>) {
+        if let Err(error) = &hash {
+            warn!(self.log, "can't compute the digest of the state"; "reason" => %error);
+        }
+        self.end_digest(hash.ok().map(|hash| (M::DIGESTS, hash)));
+    }
+
+    /// Returns the index at which this node's digest differs from a voter's, while no digest has a majority.
+    /// No node stops then, so they may give different answers.
+    pub fn disputed_digest(&self) -> Option<Index> {
+        self.digests.disputed()
+    }
+
+    fn end_digest(&mut self, digest: Option<Digest>) {
+        let Some(index) = self.digests.end(self.ticks) else { return };
+        self.tell_members(&Step::Digest(index.get(), digest));
+        self.on_digest(self.raft.id(), index, digest);
+    }
+
+    pub(super) fn on_digest(&mut self, from: NodeId, index: Index, digest: Option<Digest>) {
+        if self.digests.on_digest(from, index, digest) {
+            self.judge_digests();
+        }
+    }
+
+    pub(super) fn judge_digests(&mut self) {
+        if let Some(index) = self.digests.judge(&self.raft, &self.peers, &self.log) {
+            self.divergence.on_digest_mismatch(index);
+        }
+    }
+}

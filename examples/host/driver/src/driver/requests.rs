@@ -1,0 +1,228 @@
+//! Takes writes, reads and calls to the core or to the leader, and answers their callers.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{Proposal, ProposeError, ReadMode, Storage, WriteFailure};
+use raft_proto::{Index, LogPosition, NodeId};
+
+use super::{AdminError, Driver, Read, ReceivedCall, Refusal, Relay, Write, WriteError};
+use crate::machine::Machine;
+use crate::parts::forwarding::CallAnswer;
+use crate::parts::forwarding::screening::Forwarded;
+use crate::parts::raft_ext::RaftExt;
+
+/// The approximate maximum size of a batch of proposals, in bytes.
+const BATCH_BYTES: usize = 8 << 20;
+
+const COVERED: &str = "a snapshot from the leader replaced the log at the write's index";
+
+/// # Writes, reads and calls
+impl<M: Machine, S: Storage> Driver<M, S> {
+    /// Proposes writes that have passed [`Shared::check`](super::Shared::check). If another node leads,
+    /// `forward` sends them there in [`relays`](Driver::relays), and this node answers once it has applied
+    /// them.
+    ///
+    /// Large batches are split, so that the limit on uncommitted bytes refuses only the part that exceeds it.
+    /// Check every command, because a committed one that fails the check stops all nodes.
+    pub fn submit(&mut self, mut writes: Vec<Write<M::Output>>, forward: bool) {
+        self.wake();
+        while !writes.is_empty() {
+            let mut bytes = 0;
+            let last = writes.iter().position(|write| {
+                bytes += write.command.len();
+                bytes >= BATCH_BYTES
+            });
+            let rest = writes.split_off(last.map_or(writes.len(), |last| last + 1));
+            let batch = std::mem::replace(&mut writes, rest);
+            match self.raft.other_leader().filter(|_| forward) {
+                Some(leader) => {
+                    let (term, commit) = (self.raft.term(), self.raft.commit_index());
+                    self.forwarding.forward(leader, term, commit, batch, &mut self.outbox);
+                }
+                None => self.propose(batch),
+            }
+        }
+    }
+
+    fn propose(&mut self, batch: Vec<Write<M::Output>>) {
+        match self.append(batch.iter().map(|write| write.command.clone()).collect()) {
+            Ok(LogPosition { term, mut index }) => {
+                for write in batch {
+                    self.trace.appended(write.number, term, index);
+                    self.callers.add_write(LogPosition::new(term, index), (write.number, write.answer));
+                    index = index.next();
+                }
+            }
+            Err(error) => batch.into_iter().for_each(|write| drop(write.answer.send(Err(error.clone())))),
+        }
+    }
+
+    /// Appends commands to this leader's log. Returns the position of the first.
+    pub(super) fn append(&mut self, commands: Vec<Bytes>) -> Result<LogPosition, WriteError> {
+        if self.disk.is_full() && self.raft.leads() && self.raft.transferee().is_none() {
+            return Err(WriteError::DiskFull);
+        }
+        if !self.identify_term() {
+            return Err(WriteError::NotProposed(ProposeError::NoLeader));
+        }
+        match self.raft.propose_batch(commands).map_err(WriteError::NotProposed)? {
+            Proposal::Appended { term, first, .. } => Ok(LogPosition::new(term, first)),
+            // The core doesn't say what becomes of a proposal that it forwards.
+            Proposal::Forwarded { .. } => Err(WriteError::Unknown("the write was forwarded to another node")),
+        }
+    }
+
+    pub(super) fn screen(&mut self, request: Forwarded) {
+        if self.screening.skips_check(&request, &self.raft, &self.peers) {
+            return self.propose_forwarded(request);
+        }
+        self.screening.check(request, &self.mailbox, &mut self.outbox);
+        if self.run_own_applier() {
+            self.propose_checked();
+        }
+    }
+
+    pub(super) fn propose_checked(&mut self) {
+        self.screening.take_checked(&self.mailbox).into_iter().for_each(|it| self.propose_forwarded(it));
+    }
+
+    pub(super) fn propose_forwarded(&mut self, request: Forwarded) {
+        let (follower, leads) = (request.from, request.is_for(&self.raft));
+        let reply = request.conclude(self.peers.protocol(follower), |commands| {
+            if !leads {
+                return Err(Refusal::NotLeader);
+            }
+            let first = self.append(commands).map_err(|error| match error {
+                WriteError::DiskFull => Refusal::DiskFull,
+                WriteError::NotProposed(ProposeError::OverUncommittedLimit { .. }) => Refusal::Overloaded,
+                _ => Refusal::NotLeader,
+            })?;
+            self.forwarding.on_proposed(follower, self.raft.last_index());
+            Ok(first.index)
+        });
+        self.outbox.push((follower, reply));
+    }
+
+    pub(super) fn on_appended(&mut self, leader: NodeId, id: u64, first: Index, refused: Vec<(u32, String)>) {
+        self.forwarding.on_appended(leader, id, first, refused, self.delivery.handed().index, |at, write| {
+            self.callers.add_write(at, (write.number, write.answer));
+        });
+    }
+
+    /// Returns whether the clients of a follower wait for a message with this commit index.
+    #[doc(hidden)]
+    pub fn awaits_commit(&mut self, follower: NodeId, commit: Index) -> bool {
+        self.forwarding.awaits_commit(follower, commit)
+    }
+
+    /// Asks the core to confirm all reads: one request for each mode. Without
+    /// [`lease_reads`](raft_core::Config::lease_reads), reads ask the other nodes.
+    pub fn read(&mut self, reads: Vec<Read>) {
+        self.wake();
+        let mut by_mode = BTreeMap::new();
+        let leases = self.raft.config().lease_reads;
+        for read in reads {
+            let lease = leases && read.mode == ReadMode::Lease;
+            by_mode.entry(lease).or_insert_with(Vec::new).push(read.answer);
+        }
+        for (lease, batch) in by_mode {
+            let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
+            self.callers.read(&mut self.raft, mode, batch);
+        }
+        self.answer_reads();
+    }
+
+    /// Sends a request that isn't a command to the leader, which must be another node. The leader finds it in
+    /// [`received_calls`](Driver::received_calls).
+    pub fn call(&mut self, request: Bytes, answer: CallAnswer) {
+        self.wake();
+        let Some(leader) = self.raft.other_leader() else {
+            return drop(answer.send(Err(AdminError::NotLeader)));
+        };
+        self.forwarding.call(leader, |id| Relay::Call { id, request }, answer, &mut self.outbox);
+    }
+
+    /// Asks a member whether it is healthy in this group, and has applied this index. An error means that it
+    /// isn't, hasn't, or can't be reached.
+    pub fn poll(&mut self, member: NodeId, commit: Index, answer: CallAnswer) {
+        if member == self.raft.id() {
+            return drop(answer.send(self.answer_poll(commit).ok_or(AdminError::NotLeader)));
+        }
+        self.forwarding.call(member, |id| Relay::Poll { id, commit }, answer, &mut self.outbox);
+    }
+
+    /// Asks another node for its [`NodeHealth`](crate::health::NodeHealth), as JSON. An error means that it
+    /// isn't connected, or has version 0 of the [protocol](super::PROTOCOL).
+    pub fn inquire(&mut self, node: NodeId, answer: CallAnswer) {
+        self.ask(node, |id| Relay::Inquiry { id }, answer);
+    }
+
+    /// Like [`call`](Driver::call), to any other member. Fails as [`inquire`](Driver::inquire) does.
+    pub fn call_member(&mut self, node: NodeId, request: Bytes, answer: CallAnswer) {
+        self.ask(node, |id| Relay::MemberCall { id, request }, answer);
+    }
+
+    fn ask(&mut self, node: NodeId, relay: impl FnOnce(u64) -> Relay, answer: CallAnswer) {
+        if !self.peers.can_ask(node) {
+            return drop(answer.send(Err(AdminError::Unreachable(format!("node {node} can't be asked")))));
+        }
+        self.forwarding.call(node, relay, answer, &mut self.outbox);
+    }
+
+    pub(super) fn answer_poll(&self, commit: Index) -> Option<Bytes> {
+        let is_healthy = self.diagnosis().problems().iter().all(|problem| !problem.is_fault);
+        (is_healthy && self.delivery.applied() >= commit).then(Bytes::new)
+    }
+
+    /// Returns the calls that followers have sent since the last time.
+    pub fn received_calls(&mut self) -> Vec<ReceivedCall> {
+        self.forwarding.take_calls()
+    }
+
+    /// Answers a [`ReceivedCall`].
+    pub fn reply(&mut self, to: NodeId, id: u64, reply: Bytes) {
+        self.outbox.push((to, Relay::Reply { id, reply: Some(reply) }));
+    }
+
+    /// Handles that a relay has certainly not left this node, so that its callers can try again.
+    pub fn unsent(&mut self, to: NodeId, relay: &Relay) {
+        self.forwarding.on_unsent(to, relay);
+    }
+
+    /// Answers the writes that have ended without an output.
+    pub(super) fn answer_failed_writes(&mut self) {
+        while let Some(((number, answer), failure)) = self.callers.next_failed_write() {
+            let (index, error, result) = match failure {
+                WriteFailure::Superseded { index, by } => {
+                    (index, WriteError::Superseded { term: by.term, index: by.index }, "superseded")
+                }
+                WriteFailure::Unknown { index } => (index, WriteError::Unknown(COVERED), "unknown"),
+                // The driver adds only appended writes, which fail in no other way.
+                _ => (Index::ZERO, WriteError::Unknown(COVERED), "unknown"),
+            };
+            // A client that no longer waits was already told that the outcome is unknown.
+            let result = if answer.send(Err(error)).is_ok() { result } else { "client gone" };
+            self.trace.answered(number, index, result);
+        }
+    }
+
+    /// Answers the reads that have failed, or whose index is applied.
+    pub(super) fn answer_reads(&mut self) {
+        while let Some((batch, result)) = self.callers.next_read(self.delivery.applied()) {
+            batch.into_iter().for_each(|answer| _ = answer.send(result));
+        }
+    }
+
+    /// Forgets the requests whose clients no longer wait.
+    pub(super) fn prune_callers(&mut self) {
+        self.callers.retain_writes(|(_, answer)| !answer.is_closed());
+        self.callers.retain_reads(|batch| {
+            batch.retain(|answer| !answer.is_closed());
+            !batch.is_empty()
+        });
+        self.forwarding.prune();
+        self.membership.prune();
+        self.transfers.prune();
+    }
+}

@@ -1,0 +1,223 @@
+//! Creates the parts, and passes the settings on to them.
+
+use std::time::Duration;
+
+use raft_core::{Config, RawNode, StartError, Storage};
+use raft_proto::{LogPosition, SnapshotMetadata};
+use slog::Logger;
+
+use super::{Applier, Callers, Driver, DriverOptions, LeaderPolicy, Offering, OpenError, StoredSnapshot};
+use crate::address_book::{AddressBook, Layout};
+use crate::disk::{LogReader, SnapshotStore};
+use crate::machine::Machine;
+use crate::parts::delivery::Delivery;
+use crate::parts::disk_state::DiskState;
+use crate::parts::divergence::Divergence;
+use crate::parts::divergence::digests::Digests;
+use crate::parts::forwarding::Forwarding;
+use crate::parts::forwarding::screening::Screening;
+use crate::parts::health::machine::MachineHealth;
+use crate::parts::health::reporting::Reporting;
+use crate::parts::health::stages::Stages;
+use crate::parts::leadership::Leadership;
+use crate::parts::leadership::lost_appends::LostAppends;
+use crate::parts::leadership::succession::Succession;
+use crate::parts::leadership::transfers::Transfers;
+use crate::parts::listing::Listing;
+use crate::parts::membership::Membership;
+use crate::parts::membership::barrier::Barrier;
+use crate::parts::peers::Peers;
+use crate::parts::roster::Roster;
+use crate::parts::sleep::Clock;
+use crate::parts::snapshots;
+use crate::parts::snapshots::Snapshots;
+use crate::parts::snapshots::late::LateSnapshot;
+use crate::parts::upgrades::{Upgrades, check_applied_versions};
+use crate::parts::write_trace::WriteTrace;
+use crate::protocol::relay::Outbox;
+
+impl<M: Machine> Driver<M, Offering<LogReader>> {
+    /// Starts a group from its log and snapshots in a [data directory](crate::disk). Returns its driver, and
+    /// the applier for you to run.
+    ///
+    /// `machine` is the state before the first command, which the latest snapshot replaces. A
+    /// [machine on disk](crate::OnDisk) continues from its own files.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] that says what to do.
+    pub fn open(
+        options: DriverOptions,
+        log: LogReader,
+        snapshots: &SnapshotStore,
+        machine: M,
+    ) -> Result<(Self, Applier<M>), OpenError> {
+        snapshots.quarantine().check().map_err(OpenError::Disk)?;
+        let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
+        let latest = applier.load(&log, snapshots)?;
+        Driver::beside(applier, options, log, latest)
+    }
+}
+
+impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
+    /// Like [`open`](Driver::open), with a storage of your own and its latest snapshot.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] that says what to do.
+    pub fn open_storage(
+        options: DriverOptions,
+        storage: S,
+        mut snapshot: Option<StoredSnapshot>,
+        machine: M,
+    ) -> Result<(Self, Applier<M>), OpenError> {
+        let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
+        applier.open(snapshot.as_mut().map(|snapshot| snapshot as _), |index| storage.term(index).ok())?;
+        Driver::beside(applier, options, storage, snapshot.map(|it| (it.metadata, it.book)))
+    }
+
+    fn beside(
+        applier: Applier<M>,
+        options: DriverOptions,
+        storage: S,
+        snapshot: Option<(SnapshotMetadata, AddressBook)>,
+    ) -> Result<(Self, Applier<M>), OpenError> {
+        let (metadata, book) = match snapshot {
+            Some(snapshot) => snapshot,
+            None => {
+                let initial = storage.initial_state().map_err(|error| OpenError::Core(error.into()))?;
+                let metadata = SnapshotMetadata { conf_state: initial.conf_state, ..Default::default() };
+                (metadata, AddressBook::default())
+            }
+        };
+        check_applied_versions(&storage, metadata.index, applier.applied(), M::KNOWN_COMMANDS)
+            .map_err(OpenError::Outdated)?;
+        let storage = Offering::new(storage, M::IS_ON_DISK.then(|| applier.applied()));
+        let driver = Driver::start(options, storage, metadata, book, &applier).map_err(OpenError::Core)?;
+        Ok((driver, applier))
+    }
+}
+
+pub(super) fn start_core<S: Storage>(
+    config: Config,
+    storage: S,
+    log: &Logger,
+) -> Result<RawNode<S>, StartError> {
+    RawNode::builder(config).logger(log).sync_changes(true).skip_commit_replies(true).start(storage)
+}
+
+/// # Settings
+impl<M: Machine, S: Storage> Driver<M, S> {
+    pub(super) fn start(
+        options: DriverOptions,
+        storage: S,
+        metadata: SnapshotMetadata,
+        book: AddressBook,
+        applier: &Applier<M>,
+    ) -> Result<Driver<M, S>, StartError> {
+        let DriverOptions { group, config, directory, snapshot_every, log } = options;
+        let SnapshotMetadata { conf_state, index, term } = metadata;
+        let (id, seed) = (config.id, config.seed);
+        // Committed entries are applied without waiting for the disk, so they must be durable before.
+        let config = Config { applied: index, async_writes: true, ..config };
+        let raft = start_core(config, storage, &log)?;
+        let snapshots = if M::IS_ON_DISK {
+            Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
+        } else {
+            // Without a snapshot, this would request one.
+            let snapshot = (!index.is_zero()).then(|| raft.storage().snapshot(index, id).ok()).flatten();
+            Snapshots::new(snapshot_every, index, snapshot.as_ref().map_or(0, snapshots::size))
+        };
+        let mut roster = Roster::default();
+        roster.replace(conf_state, book, LogPosition::new(term, index));
+        let mut driver = Driver {
+            group,
+            ticks: 0,
+            outbox: Outbox::new(),
+            clock: Clock::new(!raft.config().lease_reads),
+            roster,
+            peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
+            reporting: Reporting::default(),
+            leadership: Leadership::new(raft.config().election_ticks),
+            succession: Succession::default(),
+            lost_appends: LostAppends::default(),
+            divergence: Divergence::default(),
+            digests: Digests::default(),
+            late_snapshot: LateSnapshot::default(),
+            listing: Listing::new(raft.commit_index()),
+            awaits_bootstrap: false,
+            callers: Callers::new(),
+            forwarding: Forwarding::new(seed),
+            screening: Screening::default(),
+            membership: Membership::default(),
+            barrier: Barrier::default(),
+            upgrades: Upgrades::new(id, M::OUTPUTS.is_some()),
+            transfers: Transfers::default(),
+            disk: DiskState::new(raft.basic_status().standing),
+            snapshots,
+            delivery: Delivery::new(LogPosition::new(term, index)),
+            machine_health: MachineHealth::default(),
+            machine: applier.machine.clone(),
+            mailbox: applier.mailbox.clone(),
+            applier: None,
+            stages: Stages::default(),
+            raised: Vec::new(),
+            trace: WriteTrace::new(log.clone(), raft.commit_index()),
+            raft,
+            log,
+        };
+        driver.mailbox.set_applied(index);
+        driver.on_book_changed(index);
+        Ok(driver)
+    }
+
+    /// Compares this node's log with that of each leader, and its [digest](crate::StateMachine::digest) with
+    /// those of the other members. If this node differs, [`work`](Driver::work) returns a
+    /// [divergence](crate::Fatal::is_divergence). Call this on all nodes, before the first input.
+    ///
+    /// Your loop must send the [`relays`](Driver::relays), report the peers' connections and protocols, and
+    /// run each [`due_digest`](Driver::due_digest). [`Config::seed`](raft_core::Config::seed) must differ at
+    /// each start. A new leader refuses writes until it has applied the entries of earlier terms.
+    pub fn detect_divergence(&mut self) {
+        self.divergence.enable();
+    }
+
+    /// Elects another leader within a few ticks after the leader has disconnected, instead of after an
+    /// election timeout. Call this on all nodes. It needs [`Config::pre_vote`](raft_core::Config::pre_vote).
+    pub fn replace_lost_leaders(&mut self) {
+        self.succession.enable();
+    }
+
+    /// Lets a policy choose the leader. Call this before the first tick, with the length of a tick.
+    ///
+    /// The policy needs [`knows_protocol`](Driver::knows_protocol), and notices a slow disk only with
+    /// [`set_sync_time`](Driver::set_sync_time).
+    pub fn set_leader_policy(&mut self, policy: LeaderPolicy, tick: Duration) {
+        self.leadership.set_policy(policy, tick);
+    }
+
+    /// Skips the leader's check for followers that announce no later
+    /// [version of commands](crate::StateMachine::COMMAND_VERSION), which saves a round trip to the applier.
+    pub fn trust_command_versions(&mut self) {
+        self.screening.trust_versions();
+    }
+
+    /// Sets the version of commands that members know until they report their own.
+    pub fn assume_command_version(&mut self, version: u32) {
+        self.upgrades.assume(version);
+    }
+
+    /// Lets the version of commands rise without the members that have never connected to a leader.
+    pub fn upgrade_without_absent_members(&mut self) {
+        self.upgrades.ignore_absent();
+    }
+
+    /// Keeps this leader from enabling new commands without [`confirm_upgrade`](Driver::confirm_upgrade). A
+    /// new cluster still begins with those that all its members know.
+    pub fn upgrade_manually(&mut self) {
+        self.upgrades.require_confirmation();
+    }
+
+    /// Asserts that the storage has lost nothing. See [`RawNode::vouch_for_storage`].
+    pub fn vouch_for_storage(&mut self) {
+        self.raft.vouch_for_storage();
+    }
+}

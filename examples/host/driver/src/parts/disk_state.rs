@@ -1,0 +1,113 @@
+//! Follows the writes in flight, and the problems of the disk.
+
+mod catch_up;
+
+use raft_core::{RawNode, Standing, Storage, StorageError};
+use raft_proto::{HardState, Index};
+
+use crate::health::sync_times::SyncTime;
+use catch_up::CatchUp;
+
+/// The number of election timeouts for which the log counts as unreadable after a peer needed it.
+const UNREADABLE_TIMEOUTS: u64 = 60;
+
+/// The number of election timeouts for which an entry that isn't applied may be unreadable. Meanwhile the
+/// disk may recover, or a leader may overwrite the entry.
+const LOST_TIMEOUTS: u64 = 2;
+
+/// The disk, as far as its answers tell. All times are in ticks.
+#[derive(Debug, Default)]
+pub(crate) struct DiskState {
+    /// The number of the last write in flight, or zero if all data is durable.
+    last_write: u64,
+    /// The number of the last `Ready`, which may have had nothing to write.
+    last_ready: u64,
+    /// The time at which the disk last finished a write, or got one when it had none.
+    answered: u64,
+    is_full: bool,
+    catch_up: CatchUp,
+    sync: SyncTime,
+    /// After a failed read: the first index of the log, and the time until which the failure counts.
+    unreadable: Option<(Option<Index>, u64)>,
+    /// An unreadable entry that isn't applied, and the time at which it was first reported.
+    lost_entry: Option<(Index, u64)>,
+}
+
+impl DiskState {
+    pub(crate) fn new(standing: Standing) -> DiskState {
+        DiskState { catch_up: CatchUp::new(standing == Standing::CatchingUp), ..DiskState::default() }
+    }
+
+    /// Returns the node's standing, as far as it is durable.
+    pub(crate) fn standing(&self, raft: &RawNode<impl Storage>) -> Standing {
+        if self.catch_up.is_over() { raft.basic_status().standing } else { Standing::CatchingUp }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.last_write == 0
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    pub(crate) fn set_full(&mut self, full: bool) {
+        self.is_full = full;
+    }
+
+    pub(crate) fn sync(&self) -> SyncTime {
+        self.sync
+    }
+
+    pub(crate) fn set_sync(&mut self, time: SyncTime) {
+        self.sync = time;
+    }
+
+    /// Returns for how long the disk has had a write and finished none.
+    pub(crate) fn wait(&self, now: u64) -> u64 {
+        if self.is_idle() { 0 } else { now.saturating_sub(self.answered) }
+    }
+
+    /// Notes a failed read. The core repeats a read of entries to apply at each tick, but reports those for a
+    /// peer only once.
+    pub(crate) fn on_unreadable(&mut self, error: &StorageError, log: &impl Storage, now: u64, timeout: u64) {
+        let timeouts = if matches!(error, StorageError::Unreadable(_)) { UNREADABLE_TIMEOUTS } else { 1 };
+        self.unreadable = Some((log.first_index().ok(), now.saturating_add(timeout * timeouts)));
+    }
+
+    /// Returns whether a read has failed recently, and the log wasn't compacted since.
+    pub(crate) fn is_unreadable(&self, log: &impl Storage, now: u64) -> bool {
+        self.unreadable.is_some_and(|(first, until)| now < until && log.first_index().ok() == first)
+    }
+
+    /// Notes that an entry which isn't applied is unreadable. Returns whether to give it up.
+    pub(crate) fn on_lost_entry(&mut self, index: Index, now: u64, timeout: u64) -> bool {
+        let since = self.lost_entry.filter(|(lost, _)| *lost == index).map_or(now, |(_, tick)| tick);
+        self.lost_entry = Some((index, since));
+        now.saturating_sub(since) >= LOST_TIMEOUTS * timeout
+    }
+
+    pub(crate) fn on_ready(&mut self, number: u64) {
+        self.last_ready = number;
+    }
+
+    /// Notes that the disk gets a write with this number.
+    pub(crate) fn on_write(&mut self, number: u64, state: Option<HardState>, now: u64) {
+        if self.is_idle() {
+            self.answered = now;
+        }
+        self.last_write = number;
+        state.iter().for_each(|state| self.catch_up.on_write(number, state));
+    }
+
+    /// Notes that everything up to this write is durable. Returns the number of the last `Ready` that is
+    /// done.
+    pub(crate) fn on_persisted(&mut self, number: u64, now: u64) -> u64 {
+        self.answered = now;
+        self.catch_up.on_persisted(number);
+        if number == self.last_write {
+            self.last_write = 0;
+        }
+        if self.is_idle() { self.last_ready } else { number }
+    }
+}

@@ -1,0 +1,130 @@
+//! Has the leader's applier check forwarded commands, because a follower may run a later program.
+//!
+//! `check` needs the state machine, which can hang. Followers that announce no later version of commands than
+//! the leader don't wait for such a machine: their own check stands in.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use raft_core::{RawNode, Storage};
+use raft_proto::{Index, NodeId, Term};
+
+use crate::applier::{Mailbox, Task};
+use crate::parts::peers::Peers;
+use crate::parts::raft_ext::RaftExt;
+use crate::protocol::relay::{Outbox, Refusal, Relay};
+
+/// The number of ticks without a finished check after which the applier counts as stalled.
+const STALL_TICKS: u64 = 4;
+/// The number of bytes of commands that may wait for their check. Further ones are refused.
+const UNCHECKED_BYTES: usize = 256 << 20;
+/// The approximate memory of a command without its bytes.
+const OVERHEAD: usize = 128;
+
+/// The commands of a [`Relay::Propose`].
+pub(crate) struct Forwarded {
+    pub(crate) from: NodeId,
+    pub(crate) id: u64,
+    pub(crate) term: Term,
+    pub(crate) commands: Vec<Bytes>,
+    /// The positions of those that have failed the check, with the reasons.
+    pub(crate) refused: Vec<(u32, String)>,
+}
+
+impl Forwarded {
+    /// Returns whether this node leads the sender in the request's term. A node that was removed would never
+    /// learn the outcome.
+    pub(crate) fn is_for(&self, raft: &RawNode<impl Storage>) -> bool {
+        raft.leads() && raft.peer(self.from).is_some() && raft.term() == self.term
+    }
+
+    /// Proposes the commands that aren't refused. Returns the reply for a sender with this protocol.
+    pub(crate) fn conclude(
+        self,
+        protocol: u32,
+        propose: impl FnOnce(Vec<Bytes>) -> Result<Index, Refusal>,
+    ) -> Relay {
+        let Forwarded { id, commands, refused, .. } = self;
+        let reply = if refused.is_empty() {
+            propose(commands).map(|first| Relay::Appended { id, first })
+        } else if protocol == 0 {
+            // Its protocol has no better reason. It tries again until its timeout.
+            Err(Refusal::NotLeader)
+        } else {
+            let is_accepted = |position: &u32| refused.binary_search_by_key(position, |it| it.0).is_err();
+            let rest: Vec<_> = (0..).zip(commands).filter(|it| is_accepted(&it.0)).map(|it| it.1).collect();
+            let first = if rest.is_empty() { Ok(Index::ZERO) } else { propose(rest) };
+            first.map(|first| Relay::Screened { id, first, refused })
+        };
+        reply.unwrap_or_else(|reason| Relay::Refused { id, reason })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Screening {
+    /// The size of each check that the applier has got, and its request unless that is answered.
+    waiting: VecDeque<(usize, Option<Forwarded>)>,
+    bytes: usize,
+    /// The ticks since the applier began or last finished one of them.
+    idle_ticks: u64,
+    trusts_versions: bool,
+}
+
+impl Screening {
+    pub(crate) fn trust_versions(&mut self) {
+        self.trusts_versions = true;
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(crate) fn skips_check(
+        &self,
+        request: &Forwarded,
+        raft: &RawNode<impl Storage>,
+        peers: &Peers,
+    ) -> bool {
+        let trusts = self.trusts_versions || self.idle_ticks >= STALL_TICKS;
+        let is_known = || peers.commands(request.from).is_some_and(|it| !peers.lacks(raft.id(), it));
+        // A request for another leader is refused in any case.
+        (trusts && is_known()) || !request.is_for(raft)
+    }
+
+    /// Has the applier check a request, or refuses it if too many wait.
+    pub(crate) fn check<T>(&mut self, request: Forwarded, mailbox: &Mailbox<T>, out: &mut Outbox) {
+        if self.bytes > UNCHECKED_BYTES {
+            return out.push((request.from, Relay::Refused { id: request.id, reason: Refusal::Overloaded }));
+        }
+        let bytes = request.commands.iter().map(|command| command.len() + OVERHEAD).sum();
+        mailbox.push(Task::Check(request.commands.clone()));
+        self.bytes += bytes;
+        self.waiting.push_back((bytes, Some(request)));
+    }
+
+    /// Returns the requests that the applier has checked.
+    pub(crate) fn take_checked<T>(&mut self, mailbox: &Mailbox<T>) -> Vec<Forwarded> {
+        if !self.is_busy() {
+            return Vec::new();
+        }
+        let results = mailbox.reports(|reports| std::mem::take(&mut reports.checked));
+        let checked = results.into_iter().filter_map(|refused| {
+            let (bytes, request) = self.waiting.pop_front()?;
+            self.bytes -= bytes;
+            self.idle_ticks = 0;
+            Some(Forwarded { refused, ..request? })
+        });
+        checked.collect()
+    }
+
+    /// Counts a tick. Returns the requests that no longer wait for their check.
+    pub(crate) fn tick(&mut self, raft: &RawNode<impl Storage>, peers: &Peers) -> Vec<Forwarded> {
+        self.idle_ticks += u64::from(self.is_busy());
+        let (mut waiting, mut skipped) = (std::mem::take(&mut self.waiting), Vec::new());
+        for (_, request) in &mut waiting {
+            skipped.extend(request.take_if(|request| self.skips_check(request, raft, peers)));
+        }
+        self.waiting = waiting;
+        skipped
+    }
+}

@@ -1,0 +1,328 @@
+//! Maintains the [list of groups](GroupList) in the first group, and decides who may bootstrap one.
+//!
+//! Each node sends its leader the facts that its list lacks, until it has applied them. The leader proposes
+//! them in batches. A node bootstraps a group only if the list names it as an initial voter that still has
+//! its data directory. It decides after it has applied the entry that records its present directory, so it
+//! knows everything that an earlier directory was allowed to do.
+//!
+//! An earlier release drops the list from its snapshots. So the reports carry a digest, and a leader and a
+//! follower that differ propose their whole lists again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{RawNode, Storage};
+use raft_proto::{Index, NodeId};
+use slog::{Logger, warn};
+
+use super::peers::Peers;
+use super::raft_ext::RaftExt;
+use super::roster::Roster;
+use crate::address_book::group_list::{GroupList, MAX_BYTES};
+use crate::group::GroupId;
+use crate::oneshot;
+use crate::protocol::relay::{Outbox, Relay};
+use crate::request::admin::AdminError;
+
+/// The number of groups without a first leader at which creating more slows down, because their elections
+/// would delay each other beyond their timeouts. It never stops, because those groups may lack a voter.
+const MAX_ELECTIONS: usize = 1_280;
+/// The least and the greatest number of groups that a node asks to create at a time.
+const MIN_BATCH: usize = 8;
+const MAX_BATCH: usize = 256;
+
+/// Says when a node needs the first group's consent to bootstrap a group that isn't in its list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Consent {
+    /// Always, which is safe after any loss of a disk.
+    Required,
+    /// Unless the leader has [protocol](crate::driver::PROTOCOL) 0, and so keeps no list.
+    IfSupported,
+    /// Never. This is safe only if the node has never lost its disk.
+    Assumed,
+}
+
+/// The decisions of the first group about the others: see
+/// [`Driver::group_changes`](crate::driver::Driver::group_changes).
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct GroupChanges {
+    /// The voters to pass to each group's [`bootstrap`](crate::driver::Driver::bootstrap).
+    pub bootstraps: Vec<(GroupId, Vec<NodeId>)>,
+    /// Whether the list has further deleted groups. Stop them, then
+    /// [delete their logs](crate::disk::LogWriter::delete_groups).
+    pub has_deletions: bool,
+}
+
+/// The first group, as this node sees it.
+pub(crate) struct FirstGroup<'a> {
+    me: NodeId,
+    leader: Option<NodeId>,
+    applied: Index,
+    list: &'a GroupList,
+    roster: &'a Roster,
+    peers: &'a Peers,
+}
+
+impl<'a> FirstGroup<'a> {
+    pub(crate) fn new(
+        raft: &RawNode<impl Storage>,
+        roster: &'a Roster,
+        peers: &'a Peers,
+        applied: Index,
+    ) -> Self {
+        FirstGroup {
+            me: raft.id(),
+            leader: raft.leader(),
+            applied,
+            list: &roster.book().groups,
+            roster,
+            peers,
+        }
+    }
+
+    fn keeps_no_list(&self, id: NodeId) -> bool {
+        self.peers.is_connected(id) && self.peers.protocol(id) == 0
+    }
+
+    fn is_directory_recorded(&self) -> bool {
+        self.roster.book().directory(self.me) == self.peers.directory(self.me)
+    }
+}
+
+/// This node's part in maintaining the list. Each request returns whether it needs ticks to finish.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// The commit index at the start. Before it, the list is older than the node's other logs.
+    stored_commit: Index,
+    /// The groups that have begun, which the list doesn't say yet.
+    unlisted: BTreeSet<u64>,
+    requests: BTreeMap<GroupId, (Vec<NodeId>, Consent)>,
+    deletions: Vec<(GroupId, oneshot::Sender<Result<(), AdminError>>)>,
+    /// The leader that has got these facts, and the tick at which to repeat them.
+    sent: Option<(NodeId, u64)>,
+    /// The digest of the list, and the index from which it holds.
+    digest: (u64, Index),
+    /// The number of deleted groups in the list.
+    deleted: usize,
+    changes: Option<GroupChanges>,
+    /// On the leader: the facts to propose, and the members that have sent theirs.
+    received: GroupList,
+    senders: BTreeSet<NodeId>,
+    is_full: bool,
+}
+
+impl Listing {
+    pub(crate) fn new(stored_commit: Index) -> Listing {
+        Listing { stored_commit, ..Listing::default() }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_unlisted()
+            && self.requests.is_empty()
+            && self.deletions.is_empty()
+            && self.received.is_blank()
+    }
+
+    pub(crate) fn has_unlisted(&self) -> bool {
+        !self.unlisted.is_empty()
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest.0
+    }
+
+    pub(crate) fn has_replayed(&self, applied: Index) -> bool {
+        applied >= self.stored_commit
+    }
+
+    pub(crate) fn take_changes(&mut self) -> Option<GroupChanges> {
+        self.changes.take()
+    }
+
+    pub(crate) fn on_begun(&mut self, group: GroupId, list: &GroupList) -> bool {
+        let is_new = group != GroupId::FIRST && !list.is_settled(group.0) && self.unlisted.insert(group.0);
+        if is_new {
+            self.sent = None;
+        }
+        is_new
+    }
+
+    pub(crate) fn request_bootstrap(
+        &mut self,
+        group: GroupId,
+        voters: Vec<NodeId>,
+        consent: Consent,
+        first: &FirstGroup<'_>,
+    ) -> bool {
+        if let Some(voters) = self.initial_voters(group, &voters, consent, first) {
+            self.changes.get_or_insert_default().bootstraps.push((group, voters));
+            return false;
+        }
+        self.requests.insert(group, (voters, consent));
+        self.sent = None;
+        true
+    }
+
+    pub(crate) fn delete(
+        &mut self,
+        group: GroupId,
+        answer: oneshot::Sender<Result<(), AdminError>>,
+        first: &FirstGroup<'_>,
+    ) -> bool {
+        let outdated = first.roster.members().find(|id| first.keeps_no_list(*id));
+        let refusal = match outdated {
+            _ if group == GroupId::FIRST => "the first group can't be deleted".to_owned(),
+            Some(id) => format!("node {id} runs a release that can't delete groups: upgrade it first"),
+            None => {
+                self.deletions.push((group, answer));
+                self.sent = None;
+                return true;
+            }
+        };
+        let _ = answer.send(Err(AdminError::Refused(refusal)));
+        false
+    }
+
+    /// Returns the voters with which to bootstrap a group: none if the node must join it instead, and `None`
+    /// if that isn't decided yet.
+    fn initial_voters(
+        &self,
+        group: GroupId,
+        wanted: &[NodeId],
+        consent: Consent,
+        first: &FirstGroup<'_>,
+    ) -> Option<Vec<NodeId>> {
+        if first.list.is_settled(group.0) || self.unlisted.contains(&group.0) {
+            return Some(Vec::new());
+        }
+        let needs_consent = match consent {
+            Consent::Required => true,
+            Consent::IfSupported => !first.leader.is_some_and(|id| first.keeps_no_list(id)),
+            Consent::Assumed => false,
+        };
+        match first.list.created.get(&group.0) {
+            _ if !self.has_replayed(first.applied) => None,
+            None if !needs_consent => Some(wanted.to_vec()),
+            None => (!wanted.contains(&first.me)).then(Vec::new),
+            Some(_) if !first.is_directory_recorded() => None,
+            Some(voters) if voters.contains(&(first.me, true)) => {
+                Some(voters.iter().map(|(id, _)| *id).collect())
+            }
+            Some(_) => Some(Vec::new()),
+        }
+    }
+
+    /// Handles that the address book has changed at this index.
+    pub(crate) fn on_list_changed(&mut self, index: Index, list: &GroupList) {
+        self.digest = (list.digest(), index);
+        self.unlisted.retain(|group| !list.is_settled(*group));
+        if std::mem::replace(&mut self.deleted, list.deleted.len()) != list.deleted.len() {
+            self.changes.get_or_insert_default().has_deletions = true;
+        }
+    }
+
+    /// Answers the requests that are decided, and passes the others on.
+    pub(crate) fn tick(
+        &mut self,
+        first: &FirstGroup<'_>,
+        raft: &RawNode<impl Storage>,
+        now: u64,
+        out: &mut Outbox,
+    ) {
+        self.answer_requests(first);
+        if let Some(leader) = first.leader
+            && self.sent.is_none_or(|(to, due)| to != leader || now >= due)
+            && let Some(facts) = self.facts_for(leader, first)
+        {
+            self.sent = Some((leader, now.saturating_add(raft.timeouts(1))));
+            if leader == first.me {
+                self.on_groups(leader, facts, raft);
+            } else if first.peers.protocol(leader) > 0 {
+                out.push((leader, Relay::Groups(Box::new(facts))));
+            }
+        }
+        if !raft.leads() {
+            (self.received, self.senders) = Default::default();
+        }
+    }
+
+    fn answer_requests(&mut self, first: &FirstGroup<'_>) {
+        let mut requests = std::mem::take(&mut self.requests);
+        requests.retain(|group, (wanted, consent)| {
+            let Some(voters) = self.initial_voters(*group, wanted, *consent, first) else { return true };
+            self.changes.get_or_insert_default().bootstraps.push((*group, voters));
+            self.sent = None;
+            false
+        });
+        self.requests = requests;
+        self.deletions.retain(|(_, answer)| !answer.is_closed());
+        for (_, answer) in self.deletions.extract_if(.., |(group, _)| first.list.is_deleted(*group)) {
+            let _ = answer.send(Ok(()));
+        }
+    }
+
+    fn facts_for(&self, leader: NodeId, first: &FirstGroup<'_>) -> Option<GroupList> {
+        let mut facts =
+            if self.has_other_list(leader, first) { first.list.settled() } else { GroupList::default() };
+        facts.begun.extend(&self.unlisted);
+        facts.deleted.extend(self.deletions.iter().map(|(group, _)| group.0));
+        // Otherwise the entry that records the directory would revoke the consent.
+        if first.is_directory_recorded() {
+            let batch = MAX_ELECTIONS.saturating_sub(first.list.created.len()).clamp(MIN_BATCH, MAX_BATCH);
+            for (group, (voters, _)) in self.requests.iter().take(batch) {
+                facts.created.insert(group.0, voters.iter().map(|id| (*id, true)).collect());
+            }
+        }
+        (!facts.is_blank()).then_some(facts)
+    }
+
+    /// Returns whether a node has reported another list for the same entries.
+    fn has_other_list(&self, id: NodeId, first: &FirstGroup<'_>) -> bool {
+        let (digest, since) = self.digest;
+        let report = first.peers.report(id);
+        report.is_some_and(|it| it.groups != digest && (since..=first.applied).contains(&it.applied))
+    }
+
+    pub(crate) fn on_groups(&mut self, from: NodeId, facts: GroupList, raft: &RawNode<impl Storage>) {
+        if raft.leads() && raft.membership().contains(from) {
+            self.received.merge(facts);
+            self.senders.insert(from);
+        }
+    }
+
+    /// Returns whether this leader knows the groups of all connected members, which may predate the list.
+    fn knows_all_groups(&self, first: &FirstGroup<'_>) -> bool {
+        first.roster.members().filter(|id| first.peers.can_ask(*id)).all(|id| {
+            first.peers.report(id).is_some_and(|it| !it.has_unlisted_groups || self.senders.contains(&id))
+                && !self.has_other_list(id, first)
+        })
+    }
+
+    /// Returns the facts that this leader should propose. They stay until they are applied, so the next tick
+    /// repeats a refused proposal. Only a list that `is_stable` is repeated for a member that has another.
+    pub(crate) fn proposal(
+        &mut self,
+        is_stable: bool,
+        first: &FirstGroup<'_>,
+        log: &Logger,
+    ) -> Option<GroupList> {
+        let repeats = is_stable && first.roster.members().any(|id| self.has_other_list(id, first));
+        self.received.subtract(first.list);
+        if self.received.is_blank() && !repeats {
+            return None;
+        }
+        let mut groups = self.received.clone();
+        if !self.knows_all_groups(first) {
+            groups.created.clear();
+        }
+        let is_full = groups.fit_into(first.list) && groups.is_blank();
+        if !std::mem::replace(&mut self.is_full, is_full) && is_full {
+            warn!(log, "the list of groups is full"; "limit" => MAX_BYTES);
+        }
+        if repeats {
+            groups.merge(first.list.settled());
+        }
+        (!groups.is_blank()).then_some(groups)
+    }
+}
