@@ -202,7 +202,7 @@ pub fn members(state: &ConfState) -> impl Iterator<Item = NodeId> {
 }
 
 /// Returns the membership change in an entry, if there is one.
-pub fn change_of(entry: &Entry) -> Option<ConfChangeV2> {
+pub(crate) fn change_of(entry: &Entry) -> Option<ConfChangeV2> {
     match &entry.payload {
         Payload::ConfChangeV2(change) => Some(change.as_ref().clone()),
         Payload::ConfChange(change) => Some(change.to_v2()),

@@ -69,8 +69,7 @@ pub struct Applier<M: Machine> {
 
 impl<M: Machine> Applier<M> {
     /// Creates an applier for a machine that has applied nothing.
-    #[doc(hidden)]
-    pub fn new(machine: M, directory: Uid, group: GroupId, log: Logger) -> Applier<M> {
+    pub(crate) fn new(machine: M, directory: Uid, group: GroupId, log: Logger) -> Applier<M> {
         Applier {
             machine: Shared::new(machine),
             mailbox: Arc::new(Mailbox::new()),
@@ -89,8 +88,7 @@ impl<M: Machine> Applier<M> {
     ///
     /// # Errors
     /// Returns an [`OpenError`] if the machine can't continue with the entries after that snapshot.
-    #[doc(hidden)]
-    pub fn open(
+    pub(crate) fn open(
         &mut self,
         mut snapshot: Option<&mut StoredSnapshot<dyn Read>>,
         term: impl Fn(Index) -> Option<Term>,
@@ -121,8 +119,7 @@ impl<M: Machine> Applier<M> {
     }
 
     /// Like `open`, from a data directory. Returns the description of the latest snapshot.
-    #[doc(hidden)]
-    pub fn load(
+    pub(crate) fn load(
         &mut self,
         log: &LogReader,
         snapshots: &SnapshotStore,
@@ -139,8 +136,7 @@ impl<M: Machine> Applier<M> {
     }
 
     /// Applies a command without a driver.
-    #[doc(hidden)]
-    pub fn replay(&mut self, position: LogPosition, bytes: Bytes) -> Result<(), Fatal> {
+    pub(crate) fn replay(&mut self, position: LogPosition, bytes: Bytes) -> Result<(), Fatal> {
         self.apply(vec![Command { position, bytes, caller: None }])
     }
 

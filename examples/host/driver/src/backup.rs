@@ -32,8 +32,6 @@ mod staging;
 pub use error::BackupError;
 pub use format::{Summary, Writer, verify};
 pub use history::History;
-#[doc(hidden)]
-pub use history::is_majority;
 pub use new_cluster::NewCluster;
 pub use progress::Progress;
 pub use recovery::Recovery;

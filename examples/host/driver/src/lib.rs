@@ -61,7 +61,7 @@ pub use request::write::{Applied, MAX_COMMAND, WriteError};
 /// Items for raft-host alone. They can change in any version, like the hidden methods of this crate.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::address_book::{change_of, members};
+    pub use crate::address_book::members;
     pub use crate::applier::{Mailbox, Progress, describe_panic};
     pub use crate::disk::fs::files::needs_open_files;
     pub use crate::disk::identity::new_uid;

@@ -104,8 +104,7 @@ impl<M> Shared<M> {
     }
 
     /// Returns the state machine, unless there is another handle.
-    #[doc(hidden)]
-    pub fn into_inner(self) -> Option<M> {
+    pub(crate) fn into_inner(self) -> Option<M> {
         Some(Arc::into_inner(self.machine)?.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 

@@ -30,14 +30,6 @@ pub struct History {
     pub(super) book: AddressBook,
 }
 
-/// Returns whether these nodes could elect a leader without the other members.
-pub fn is_majority(members: &ConfState, ids: &[NodeId]) -> bool {
-    [&members.voters, &members.voters_outgoing].into_iter().all(|voters| {
-        let present = voters.iter().filter(|id| ids.contains(id)).count();
-        voters.is_empty() || present > voters.len() / 2
-    })
-}
-
 impl History {
     pub(super) fn new(group: GroupId, merged: Merged, meter: &mut Meter<'_>) -> Result<History, BackupError> {
         meter.begin(group);
@@ -79,6 +71,15 @@ impl History {
         &self.members.voters
     }
 
+    /// Returns whether these nodes could elect a leader without the other members.
+    #[doc(hidden)]
+    pub fn is_majority(&self, ids: &[NodeId]) -> bool {
+        [&self.members.voters, &self.members.voters_outgoing].into_iter().all(|voters| {
+            let present = voters.iter().filter(|id| ids.contains(id)).count();
+            voters.is_empty() || present > voters.len() / 2
+        })
+    }
+
     /// Returns whether these directories are the current ones of a majority.
     pub(super) fn has_majority<'a>(&self, dirs: impl Iterator<Item = &'a Remains>) -> bool {
         let remembers = |dir: &&Remains| {
@@ -87,7 +88,7 @@ impl History {
             !(is_empty || is_retired || dir.is_outdated() || dir.hard_state(self.group).catching_up)
         };
         let ids: Vec<_> = dirs.filter(remembers).filter_map(|dir| Some(dir.identity()?.node)).collect();
-        !self.voters().is_empty() && is_majority(&self.members, &ids)
+        !self.voters().is_empty() && self.is_majority(&ids)
     }
 
     /// Applies the log to a machine in memory, and stores the result.
@@ -102,21 +103,35 @@ impl History {
             return Err(BackupError::of(group)(NOTHING_LEFT));
         }
         self.book.admit_version(M::KNOWN_COMMANDS).map_err(BackupError::of(group))?;
+        let mut applier = self.apply(machine, &mut staging.meter)?;
+        adjust(&mut applier.machine.write());
+        staging.add_job(group, applier.export(last, self.book.clone()).map_err(BackupError::of(group))?)
+    }
+
+    /// Applies the log to a machine in memory, and returns the machine.
+    #[doc(hidden)]
+    pub fn state_machine<M: Machine>(&self, machine: M) -> Result<M, BackupError> {
+        let machine = self.apply(machine, &mut Meter::new(|_| ()))?.machine.into_inner();
+        machine.ok_or("the state machine is still in use").map_err(BackupError::of(self.group))
+    }
+
+    fn apply<M: Machine>(&self, machine: M, meter: &mut Meter<'_>) -> Result<Applier<M>, BackupError> {
+        let group = self.group;
         let (mut applier, _) = Applier::detached(machine, group).map_err(BackupError::of(group))?;
         if let Some(file) = self.merged.snapshot().map_err(BackupError::of(group))? {
-            let mut snapshot = StoredSnapshot::new(file.metadata().clone(), self.book.clone(), file);
+            let book = AddressBook::decode(file.attachment());
+            let mut snapshot = StoredSnapshot::new(file.metadata().clone(), book, file);
             applier.open(Some(&mut snapshot), |_| None).map_err(BackupError::of(group))?;
         }
         for entries in self.merged.entries() {
             for entry in entries? {
-                staging.meter.add(entry.payload.len());
+                meter.add(entry.payload.len());
                 if let Payload::Normal(bytes) = &entry.payload {
                     applier.replay(entry.position(), bytes.clone()).map_err(BackupError::of(group))?;
                 }
             }
         }
-        adjust(&mut applier.machine.write());
-        staging.add_job(group, applier.export(last, self.book.clone()).map_err(BackupError::of(group))?)
+        Ok(applier)
     }
 
     /// Stores the state of a machine on disk, and the entries after it. Applying them here would change the

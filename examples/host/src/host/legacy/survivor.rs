@@ -5,19 +5,13 @@
 
 use std::path::Path;
 
-use raft_core::Configuration;
-use raft_driver::backup::{BackupError, NewCluster, is_majority};
-use raft_driver::disk::{Disk, Identity, ReadError};
-use raft_driver::driver::{Applier, SnapshotJob};
-use raft_driver::internal::change_of;
-use raft_driver::{AddressBook, Fatal, GroupId, StateMachine};
-use raft_proto::{ConfState, Entry, Index, LogPosition, NodeId, Payload, SnapshotMetadata};
-use slog::{Discard, Logger, o};
+use raft_driver::backup::{BackupError, NewCluster, Recovery};
+use raft_driver::disk::{Disk, Identity};
+use raft_driver::driver::SnapshotJob;
+use raft_driver::{AddressBook, StateMachine};
+use raft_proto::{HardState, Index, LogPosition, NodeId, SnapshotMetadata};
 
-use crate::host::error::{StartError, not_opened};
-
-/// The number of bytes of entries to read at once.
-const AT_ONCE: u64 = 8 << 20;
+use crate::host::error::StartError;
 
 /// The data directory of a stopped node. It is locked until this is dropped.
 ///
@@ -26,9 +20,9 @@ const AT_ONCE: u64 = 8 << 20;
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Survivor {
-    disk: Disk,
+    recovery: Recovery,
     identity: Identity,
-    members: ConfState,
+    state: HardState,
 }
 
 impl Survivor {
@@ -37,18 +31,15 @@ impl Survivor {
     /// # Errors
     /// Returns an error if the directory has no node's data, is in use or is corrupt.
     pub fn open(dir: &Path) -> Result<Survivor, StartError> {
+        // A recovery accepts damage, which this type has no way to report.
         let (disk, identity) = Disk::open_existing(dir).map_err(StartError::Disk)?;
-        let mut survivor = Survivor { members: disk.reader.initial_state().1, disk, identity };
-        let mut members =
-            Configuration::from_conf_state(&survivor.members).map_err(|error| survivor.failed(error))?;
-        survivor.for_each_entry(|entry| {
-            if let Some(change) = change_of(entry) {
-                // A change that can't be applied had no effect on the cluster either.
-                members = members.apply(&change).unwrap_or(members.clone());
-            }
-            Ok(())
-        })?;
-        survivor.members = members.to_conf_state();
+        let (state, index) = (disk.reader.initial_state().0, disk.reader.last_index());
+        let last = LogPosition::new(disk.reader.term(index).unwrap_or_default(), index);
+        drop(disk);
+        let survivor = Survivor { recovery: Recovery::read([dir]).map_err(failed)?, identity, state };
+        if survivor.last() < last {
+            return Err(StartError::Restore(survivor.recovery.first().to_string()));
+        }
         Ok(survivor)
     }
 
@@ -64,28 +55,27 @@ impl Survivor {
 
     /// Returns the position of the last entry. The survivor with the highest one has the most.
     pub fn last(&self) -> LogPosition {
-        let index = self.disk.reader.last_index();
-        LogPosition::new(self.disk.reader.term(index).unwrap_or_default(), index)
+        self.recovery.first().merged().last()
     }
 
     /// Returns the index up to which the node knew that a majority had stored the entries.
     pub fn commit(&self) -> Index {
-        self.disk.reader.initial_state().0.commit
+        self.state.commit
     }
 
     /// Returns whether the node was receiving its data again after it had lost some.
     pub fn is_incomplete(&self) -> bool {
-        self.disk.reader.initial_state().0.catching_up
+        self.state.catching_up
     }
 
     /// Returns the voters that the node knew last.
     pub fn voters(&self) -> &[NodeId] {
-        &self.members.voters
+        self.recovery.first().voters()
     }
 
     /// Returns whether these nodes could elect a leader without the others. Then no data is lost.
     pub fn is_majority(&self, ids: &[NodeId]) -> bool {
-        is_majority(&self.members, ids)
+        self.recovery.first().is_majority(ids)
     }
 
     /// Returns the state machine with all commands of the log, even if the node didn't know that they were
@@ -95,16 +85,7 @@ impl Survivor {
     /// # Errors
     /// Returns an error if the data can't be read, or has a command of a later version of the program.
     pub fn state_machine<M: StateMachine>(&self, machine: M) -> Result<M, StartError> {
-        let mut applier = Applier::new(machine, self.disk.uid(), GroupId::FIRST, Logger::root(Discard, o!()));
-        applier.load(&self.disk.reader, &self.disk.snapshots).map_err(not_opened)?;
-        self.for_each_entry(|entry| {
-            let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
-            applier.replay(entry.position(), bytes.clone()).map_err(|error| match error {
-                Fatal::UnknownCommand { reason, .. } => StartError::Restore(reason),
-                error => StartError::Restore(error.to_string()),
-            })
-        })?;
-        applier.machine.into_inner().ok_or_else(|| self.failed("the state machine is still in use"))
+        self.recovery.first().state_machine(machine).map_err(failed)
     }
 
     /// Creates a data directory with which this node begins a new cluster that has this state. The cluster
@@ -119,33 +100,13 @@ impl Survivor {
         let metadata = SnapshotMetadata { term, index, ..SnapshotMetadata::default() };
         let job = SnapshotJob { metadata, book: AddressBook::default(), write: machine.snapshot() };
         let cluster = NewCluster::new(self.id(), dir).name(self.cluster()).check_first_start(false);
-        cluster.begin_with(job).map_err(|error| match error {
-            BackupError::Disk(error) => StartError::Disk(error),
-            error => StartError::Restore(error.to_string()),
-        })
+        cluster.begin_with(job).map_err(failed)
     }
+}
 
-    /// Calls a function for each entry after the latest snapshot.
-    fn for_each_entry(
-        &self,
-        mut handle: impl FnMut(&Entry) -> Result<(), StartError>,
-    ) -> Result<(), StartError> {
-        let reader = &self.disk.reader;
-        let (mut next, end) = (reader.applied_at_start().next(), reader.last_index().next());
-        let mut entries = Vec::new();
-        while next < end {
-            entries.clear();
-            reader.entries(next..end, AT_ONCE, &mut entries).map_err(|error| match error {
-                ReadError::Disk(error) => StartError::Disk(error),
-                other => self.failed(other),
-            })?;
-            entries.iter().try_for_each(&mut handle)?;
-            next = entries.last().map_or(end, |last| last.index.next());
-        }
-        Ok(())
-    }
-
-    fn failed(&self, error: impl std::fmt::Display) -> StartError {
-        StartError::Restore(format!("the log of node {} can't be used: {error}", self.id()))
+fn failed(error: BackupError) -> StartError {
+    match error {
+        BackupError::Disk(error) => StartError::Disk(error),
+        error => StartError::Restore(error.to_string()),
     }
 }

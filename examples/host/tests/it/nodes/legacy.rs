@@ -166,4 +166,16 @@ fn a_new_cluster_has_everything_that_the_survivor_has() {
     assert_eq!((begun.last(), begun.voters()), (at(1, 5), &[id(1)][..]));
     assert_eq!(begun.state_machine(InMemory::default()).unwrap().0, 32);
     assert!(matches!(Survivor::open(dir.path()).unwrap_err(), StartError::Disk(DiskError::NoNode { .. })));
+
+    // A damaged snapshot is an error, unless the log still has all entries.
+    drop((survivor, begun));
+    for (dir, expected) in [(new, None), (old, Some(5))] {
+        let mut files = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap());
+        let file = files.find(|it| it.file_name().to_string_lossy().starts_with("snapshot-")).unwrap().path();
+        let mut bytes = std::fs::read(&file).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        std::fs::write(file, bytes).unwrap();
+        let machine = Survivor::open(&dir).and_then(|it| it.state_machine(InMemory::default()));
+        assert_eq!(machine.ok().map(|it| it.0), expected);
+    }
 }
