@@ -76,3 +76,14 @@ fn the_file_honours_the_contract_of_a_storage() {
     let create = |members: &ConfState| Disk::open(tempfile::tempdir()?, members.clone());
     check(create).unwrap_or_else(|failure| panic!("{failure}"));
 }
+
+/// A single node of that version wrote the file, for the commands `+1 7 1` to `+1 7 3`.
+#[test]
+fn a_file_of_version_0_1_1_opens() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("log"), include_bytes!("0.1.1.frames")).unwrap();
+    let memory = Disk::open(directory, ConfState::default()).unwrap().memory;
+    assert_eq!((memory.hard_state().vote, memory.hard_state().commit), (NodeId::new(1), Index::new(4)));
+    assert_eq!(memory.initial_state().unwrap().conf_state, ConfState::of_voters(NodeId::new(1)));
+    assert_eq!(memory.all_entries().last().unwrap().payload, raft_core::Payload::Normal("+1 7 3".into()));
+}
