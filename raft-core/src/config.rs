@@ -282,7 +282,13 @@ impl Config {
         }
     }
 
-    /// Checks the settings. [`RawNode::new`](crate::RawNode::new) calls this too.
+    /// Returns whether all three settings are off that [`like_etcd`](Config::like_etcd) turns off. As in etcd,
+    /// **the node then doesn't [sync membership changes](crate::NodeBuilder::sync_changes)** unless you ask.
+    pub fn is_like_etcd(&self) -> bool {
+        !(self.check_quorum_each_tick || self.batch_messages || self.step_down_on_removal)
+    }
+
+    /// Checks the settings. [`NodeBuilder::start`](crate::NodeBuilder::start) calls this too.
     ///
     /// # Errors
     /// Returns a [`ConfigError`] for the first rule that the settings break.

@@ -73,6 +73,7 @@ mod entry_batches;
 mod error;
 #[cfg(any(doc, doctest))]
 pub mod guide;
+mod legacy;
 mod log;
 mod membership;
 mod pending;
@@ -97,7 +98,7 @@ pub use membership::{ConfStateError, Configuration};
 pub use pending::{Pending, WriteFailure};
 #[cfg(any(test, feature = "testing"))]
 pub use raft::invariants::Violation;
-pub use raw_node::{Inspect, NodeBuilder, RawNode};
+pub use raw_node::{Inspect, Interop, NodeBuilder, RawNode};
 pub use ready::Ready;
 pub use report::{
     ConfChangeError, ConfChangeProposal, ConfChangeRefusal, Counters, DataLoss, DroppedRead, Proposal,

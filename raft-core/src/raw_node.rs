@@ -3,6 +3,7 @@
 
 mod builder;
 mod inspect;
+mod interop;
 mod requests;
 #[cfg(any(test, feature = "testing"))]
 mod testing;
@@ -10,11 +11,11 @@ mod testing;
 use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 
-use raft_proto::{ConfChangeV2, ConfState, Index, LogPosition, Message, NodeId, Term};
+use raft_proto::{ConfChangeV2, ConfState, Index, Message, NodeId, Term};
 
 use crate::config::{Config, ConfigError};
 use crate::error::{
-    AckError, CampaignError, ForgetLeaderError, SnapshotRequestError, StartError, StepError, TransferError,
+    AckError, CampaignError, ForgetLeaderError, SnapshotRequestError, StepError, TransferError,
 };
 use crate::membership::Configuration;
 use crate::raft::Raft;
@@ -25,12 +26,13 @@ use crate::storage::Storage;
 
 pub use builder::NodeBuilder;
 pub use inspect::Inspect;
+pub use interop::Interop;
 
 /// A node of a Raft cluster: the entry point of this crate.
 ///
 /// A node does no IO. You tell it what happened, and it returns [`Ready`]s, which tell you what to send,
 /// store and apply. The [crate documentation](crate#the-loop) shows the complete loop. These are the methods
-/// that every program needs:
+/// of an event loop:
 ///
 /// | method | purpose |
 /// |---|---|
@@ -38,9 +40,13 @@ pub use inspect::Inspect;
 /// | [`tick`](RawNode::tick) | pass the time |
 /// | [`step`](RawNode::step) | deliver a message from another node |
 /// | [`propose`](RawNode::propose) | replicate a command |
+/// | [`propose_conf_change`](RawNode::propose_conf_change) | add or remove nodes |
 /// | [`read_index`](RawNode::read_index) | read without writing to the log |
 /// | [`has_ready`](RawNode::has_ready), [`ready`](RawNode::ready) | get the next batch of work |
+/// | [`storage_mut`](RawNode::storage_mut) | write the batch, or compact the log |
+/// | [`apply_conf_change`](RawNode::apply_conf_change) | apply a committed membership change |
 /// | [`advance`](RawNode::advance) | acknowledge that the work is done |
+/// | [`inspect`](RawNode::inspect) | ask about the log, the peers, or why something waits |
 ///
 /// No method panics. If a method returns an error, it has changed nothing.
 ///
@@ -57,23 +63,6 @@ impl<S: Storage> RawNode<S> {
     /// Begins to set up a node with these settings. Finish with [`start`](NodeBuilder::start).
     pub fn builder(config: Config) -> NodeBuilder<S> {
         NodeBuilder::new(config)
-    }
-
-    /// Starts a node. This is short for `RawNode::builder(config).start(storage)`.
-    ///
-    /// # Errors
-    /// Returns the errors of [`NodeBuilder::start`].
-    pub fn new(config: Config, storage: S) -> Result<RawNode<S>, StartError> {
-        RawNode::builder(config).start(storage)
-    }
-
-    /// Starts a node with a [logger](NodeBuilder::logger). Requires the feature `slog`.
-    ///
-    /// # Errors
-    /// Returns the errors of [`NodeBuilder::start`].
-    #[cfg(feature = "slog")]
-    pub fn with_logger(config: Config, storage: S, logger: &slog::Logger) -> Result<RawNode<S>, StartError> {
-        RawNode::builder(config).logger(logger).start(storage)
     }
 
     /// Checks whether anything is due. Calls after which a node may come to rest end with this, so that
@@ -237,19 +226,6 @@ impl<S: Storage> RawNode<S> {
     pub fn vouch_for_storage(&mut self) {
         self.raft_mut().common.vouch();
     }
-
-    /// Tells this node that every other node [vouches for its storage](RawNode::vouch_for_storage) at each
-    /// start, as plain Raft assumes. Such nodes never have to catch up. So as a leader, it no longer refuses
-    /// a change of the voters with [`VotersCatchingUp`](crate::ConfChangeRefusal::VotersCatchingUp), and
-    /// doesn't wait for both of two voters before it applies the change to them. **A lost disk can then lose
-    /// writes.**
-    ///
-    /// That suits programs that come from etcd's library or from raft-rs, and add one voter right after the
-    /// other. As there, the cluster then stalls if a majority of the new voters doesn't run. The effect ends
-    /// with a restart.
-    pub fn vouch_for_peers(&mut self) {
-        self.raft.common.election.trusts_peers = true;
-    }
 }
 
 /// # Reports from the transport, the storage and the state machine
@@ -269,18 +245,6 @@ impl<S: Storage> RawNode<S> {
     /// no effect if no snapshot is in flight to `peer`.
     pub fn report_snapshot(&mut self, peer: NodeId, status: SnapshotStatus) {
         self.raft_mut().report_snapshot(peer, status);
-    }
-
-    /// Reports that another node knows the entry at `position` to be committed. The nodes of raft-rs say so
-    /// in their requests for votes, for example.
-    ///
-    /// If this commits a membership change in its log, a node that doesn't lead applies it without waiting
-    /// for a leader. So a promoted learner can campaign. Otherwise the call has no effect.
-    ///
-    /// Call it only if this node's term is at least that of the other node, or becomes so with the next
-    /// input. A candidate could otherwise win its term with the voters of a later one.
-    pub fn report_committed(&mut self, position: LogPosition) {
-        self.raft_mut().report_committed(position);
     }
 
     /// Requests a snapshot from the leader, because the state machine can't continue from its own state. Its
@@ -436,7 +400,7 @@ impl<S: Storage> RawNode<S> {
     ///     node.storage_mut().persist(&ready)?;
     ///     node.advance(&ready)?;
     /// }
-    /// # assert_eq!(node.commit_index(), node.last_index());
+    /// # assert_eq!(node.commit_index(), node.inspect().last_index());
     /// # Ok(())
     /// # }
     /// ```
@@ -572,5 +536,13 @@ impl<S: Storage> RawNode<S> {
     /// up to [`compaction_index`](Inspect::compaction_index).
     pub fn storage_mut(&mut self) -> &mut S {
         self.raft.common.log.storage_mut()
+    }
+}
+
+/// # Beside other libraries
+impl<S: Storage> RawNode<S> {
+    /// Returns the calls that only programs beside raft-rs or etcd's library need.
+    pub fn interop(&mut self) -> Interop<'_, S> {
+        Interop { node: self }
     }
 }

@@ -63,7 +63,7 @@
 //! [`sync_changes`]: crate::NodeBuilder::sync_changes
 //! [`tick`]: crate::RawNode::tick
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
-//! [`vouch_for_peers`]: crate::RawNode::vouch_for_peers
+//! [`vouch_for_peers`]: crate::Interop::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [full standing]: super::glossary#full-standing
 //! [more assumptions]: super::network#mixed-clusters

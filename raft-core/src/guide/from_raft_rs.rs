@@ -48,7 +48,7 @@
 //! [`read_index(context, mode)`]: crate::RawNode::read_index
 //! [`ready()`]: crate::RawNode::ready
 //! [`reconfigure`]: crate::RawNode::reconfigure
-//! [`report_committed`]: crate::RawNode::report_committed
+//! [`report_committed`]: crate::Interop::report_committed
 //! [`report_snapshot`]: crate::RawNode::report_snapshot
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
 //! [`request_covering_snapshot()`]: crate::RawNode::request_covering_snapshot

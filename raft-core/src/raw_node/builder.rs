@@ -54,9 +54,7 @@ impl<S: Storage> NodeBuilder<S> {
             vouch_for_peers: false,
             ignore_gray_failures: false,
             skip_commit_replies: false,
-            sync_changes: config.check_quorum_each_tick
-                || config.batch_messages
-                || config.step_down_on_removal,
+            sync_changes: !config.is_like_etcd(),
             verify_storage: false,
             commit_groups: None,
             storage: PhantomData,
@@ -80,7 +78,7 @@ impl<S: Storage> NodeBuilder<S> {
     }
 
     /// Sets whether the node assumes that all others vouch for their storage at each start, as in plain Raft.
-    /// Default false. See [`RawNode::vouch_for_peers`].
+    /// Default false. See [`Interop::vouch_for_peers`](crate::Interop::vouch_for_peers).
     pub fn vouch_for_peers(self, vouch: bool) -> Self {
         NodeBuilder { vouch_for_peers: vouch, ..self }
     }
@@ -111,9 +109,9 @@ impl<S: Storage> NodeBuilder<S> {
     /// a crash can't undo it on this node. With [`Config::async_writes`], the change is delivered once that
     /// write is acknowledged.
     ///
-    /// Default true, unless all three settings that [`Config::like_etcd`] turns off are off. Without it, sync
-    /// the commit index or the new configuration yourself. Otherwise a node can restart with the earlier
-    /// voters, and wait forever for one that was removed.
+    /// Default true, unless the node [imitates etcd](Config::is_like_etcd). Without it, sync the commit index
+    /// or the new configuration yourself. Otherwise a node can restart with the earlier voters, and wait
+    /// forever for one that was removed.
     pub fn sync_changes(self, sync: bool) -> Self {
         NodeBuilder { sync_changes: sync, ..self }
     }

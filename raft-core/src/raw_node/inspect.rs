@@ -195,39 +195,3 @@ impl<'a, S: Storage> Inspect<'a, S> {
         status::why_read_waits(self.raft, context)
     }
 }
-
-/// Lets programs ask the node itself, too.
-macro_rules! forward {
-    ($($question:ident($($name:ident: $type:ty)?) -> $answer:ty;)+) => {
-        impl<S: Storage> RawNode<S> {$(
-            #[doc(hidden)]
-            pub fn $question(&self $(, $name: $type)?) -> $answer {
-                self.inspect().$question($($name)?)
-            }
-        )+}
-    };
-}
-
-forward! {
-    last_index() -> Index;
-    conf_state() -> ConfState;
-    last_position() -> LogPosition;
-    term_at(index: Index) -> Option<Term>;
-    config() -> &Config;
-    hard_state() -> HardState;
-    has_committed_in_term() -> bool;
-    has_applied_in_term() -> bool;
-    is_group_consistent() -> Option<bool>;
-    holds_lease() -> bool;
-    transferee() -> Option<NodeId>;
-    uncommitted_bytes() -> u64;
-    pending_reads() -> usize;
-    peer(id: NodeId) -> Option<PeerStatus>;
-    progress() -> Vec<PeerStatus>;
-    basic_status() -> BasicStatus;
-    late_messages() -> u64;
-    why_not_leader() -> Option<WhyNotLeader>;
-    why_not_committed(index: Index) -> Option<WhyNotCommitted>;
-    why_paused(peer: NodeId) -> Option<WhyPaused>;
-    why_read_waits(context: &[u8]) -> Option<WhyReadWaits>;
-}

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use bytes::Bytes;
-use raft_proto::{ConfChange, ConfChangeV2, Entry, Payload};
+use raft_proto::{ConfChangeV2, Entry, Payload};
 
 use super::RawNode;
 use crate::error::ProposeError;
@@ -116,17 +116,7 @@ impl<S: Storage> RawNode<S> {
         self.propose_change(Payload::ConfChangeV2(Arc::new(change)))
     }
 
-    /// Proposes a membership change in the older format, which changes one node. See
-    /// [`propose_conf_change`](RawNode::propose_conf_change).
-    ///
-    /// # Errors
-    /// Returns the same errors as [`propose`](RawNode::propose).
-    #[doc(hidden)]
-    pub fn propose_conf_change_v1(&mut self, change: ConfChange) -> Result<ConfChangeProposal, ProposeError> {
-        self.propose_change(Payload::ConfChange(Arc::new(change)))
-    }
-
-    fn propose_change(&mut self, payload: Payload) -> Result<ConfChangeProposal, ProposeError> {
+    pub(super) fn propose_change(&mut self, payload: Payload) -> Result<ConfChangeProposal, ProposeError> {
         let entry = Entry { payload, ..Entry::default() };
         let me = self.id();
         let result = self.raft_mut().propose(me, &mut alloc::vec![entry]);
