@@ -25,7 +25,8 @@ mod script;
 mod setup;
 mod tears;
 mod trail;
-mod triggers;
+mod trigger;
+mod triggered_faults;
 mod world;
 
 pub use self::action::MessageId;

@@ -5,7 +5,7 @@ use raft_core::{ConfChangeKind, ConfChangeTransition};
 use super::action::{Action, Change, Limits};
 use super::driver::{Driver, Due};
 use super::random::AnyIndex;
-use super::triggers::Trigger;
+use super::trigger::Trigger;
 use super::world::World;
 use crate::members::Set;
 use crate::oracle::Request;

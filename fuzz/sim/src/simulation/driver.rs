@@ -10,7 +10,7 @@ use super::delays::{Archive, Defect, Holds};
 use super::fault::Fault;
 use super::random::AnyIndex;
 use super::setup::{Ending, Plan};
-use super::triggers::Trigger;
+use super::trigger::Trigger;
 use super::world::World;
 use crate::coverage::Mark;
 use crate::invariant::Invariant;

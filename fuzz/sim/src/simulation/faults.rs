@@ -4,7 +4,7 @@ use super::action::Action;
 use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
-use super::triggers::Trigger;
+use super::trigger::Trigger;
 use super::world::World;
 use crate::cluster::{CrashPoint, Occasion};
 use crate::coverage::Mark;

@@ -1,13 +1,12 @@
 //! Faults that wait for an event, because they matter most just after it: a node loses its disk when it has
 //! voted, or a leader's links fail when it has sent a membership change. The seed decides the details.
 
-use raft_core::{AppendEntriesReply, Body, VoteReply};
-
-use super::action::{Action, MessageId, Sent};
+use super::action::{Action, MessageId};
 use super::delays::{ALL, Hold, of_kind, only};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
 use super::random::AnyIndex;
+use super::trigger::Trigger;
 use super::world::World;
 use crate::members::Members;
 use crate::network::Kind;
@@ -18,52 +17,6 @@ use crate::violation::Check;
 /// index or more entries.
 const FATES: [(u32, bool); 8] =
     [(1, true), (1, true), (1, true), (2, false), (2, false), (2, false), (1, false), (2, true)];
-
-/// An event, and the fault that follows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Trigger {
-    /// A node loses its disk after it has granted a vote.
-    WipeAfterVote,
-    /// A node loses its disk after it has acknowledged entries that aren't committed.
-    WipeAfterAcknowledgement,
-    /// A node stops for a long time after it has acknowledged entries.
-    StopAfterAcknowledgement,
-    /// A leader's links fail one by one after it has sent a change of the voters.
-    FadeAfterChange,
-    /// The acknowledgements for a new leader are held back, so that it commits nothing for a while.
-    StallAfterElection,
-    /// The faults end after the first entry has reached a follower.
-    EndAfterFirstEntry,
-    /// The faults end after the first write of a client is applied.
-    EndAfterWrite,
-}
-
-impl Trigger {
-    /// Returns whether an outgoing message shows that the event has happened.
-    pub(super) fn is_due<P: Parts>(self, world: &World<P>, sent: &Sent) -> bool {
-        match (self, &sent.message.body) {
-            (Trigger::WipeAfterVote, Body::RequestVoteReply(reply)) => {
-                matches!(reply, VoteReply::Granted | VoteReply::Provisional)
-            }
-            (
-                Trigger::WipeAfterAcknowledgement | Trigger::StopAfterAcknowledgement,
-                Body::AppendEntriesReply(AppendEntriesReply::Accepted { index }),
-            ) => *index > world.oracle.committed(),
-            (Trigger::FadeAfterChange, Body::AppendEntries(append)) => {
-                let new = append.entries.iter().filter(|entry| entry.index > world.oracle.committed());
-                let members = world.oracle.newest_members();
-                let mut after = new.filter_map(|entry| members.after(&entry.payload.as_conf_change()?));
-                after.any(|after| (after.voters, after.outgoing) != (members.voters, members.outgoing))
-            }
-            (Trigger::StallAfterElection, Body::AppendEntries(_)) => {
-                world.nodes[sent.id.from].raw.as_ref().is_some_and(|raw| !raw.has_committed_in_term())
-            }
-            (Trigger::EndAfterFirstEntry, Body::AppendEntriesReply(_)) => true,
-            (Trigger::EndAfterWrite, _) => world.nodes[sent.id.from].machine.register != 0,
-            _ => false,
-        }
-    }
-}
 
 impl Driver {
     /// Lets a fault wait for its event.
