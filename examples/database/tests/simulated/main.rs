@@ -5,6 +5,8 @@ mod late_commit;
 #[cfg(feature = "redb")]
 mod redb_glue;
 mod storage;
+#[cfg(feature = "redb")]
+mod volatile_redb;
 
 use raft_sim::program::{EventLoop, Plan, Summary};
 

@@ -108,6 +108,9 @@ impl<L: EventLoop> Turn<'_, L> {
             {
                 return neglect.blame(Duty::Sync).note("Its `Storage` has the data, but nothing was synced");
             }
+            Some(Duty::StoreMembers) if (self.is_in_database)() => {
+                return neglect.note("If they are in a database, its commit must be durable");
+            }
             Some(Duty::StoreMembers) => Duty::StoreMembers,
             _ if files.any(Contents::has_torn_append) => Duty::DropTornWrite,
             // The last compaction has removed a file, which the synced directory has hidden so far.
@@ -142,9 +145,9 @@ impl<L: EventLoop> Turn<'_, L> {
         let duty = match neglect.cause {
             _ if self.has_inherited_changes => Duty::SyncAtStart,
             Cause::StateBehind if !self.has_received_snapshot && !is_replacing => Duty::CompactSafely,
-
             Cause::StateAhead if !is_replacing => Duty::ApplyAfterWrite,
             Cause::Check | Cause::Core if is_mixed && !self.has_received_snapshot => Duty::ApplyAtomically,
+            Cause::Check if neglect.duty == Some(Duty::RestoreAtStart) && !is_replacing => Duty::RestoreSnapshot,
             _ => Duty::Sync,
         };
         neglect.blame(duty)
