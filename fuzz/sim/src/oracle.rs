@@ -252,9 +252,10 @@ impl Oracle {
         self.logs[at] = LogModel::default();
     }
 
-    /// Notes that a crash may have cost a node entries that it had acknowledged.
-    pub(crate) fn on_entries_lost(&mut self, id: NodeId) {
-        if let Some(proof) = &mut self.proof {
+    /// Notes that a crash may have cost a node entries that it had acknowledged. If a founder
+    /// `is_intact` and knows no commit, it has lost only its standing, which is a `restart` in the proof.
+    pub(crate) fn on_entries_lost(&mut self, id: NodeId, is_intact: bool) {
+        if let Some(proof) = self.proof.as_mut().filter(|proof| !(is_intact && proof.is_founding(id))) {
             proof.on_torn(id);
         }
     }

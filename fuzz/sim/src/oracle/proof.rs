@@ -153,6 +153,11 @@ impl Proof {
         self.on_loss(id);
     }
 
+    /// Returns whether a node is an initial member that has lost nothing.
+    pub(crate) fn is_founding(&self, id: NodeId) -> bool {
+        self.past(id).is_founding
+    }
+
     fn on_loss(&mut self, id: NodeId) {
         self.on_start(id);
         let tips: Vec<_> = self.terms.branches.iter().map(|(term, branch)| (*term, branch.last)).collect();

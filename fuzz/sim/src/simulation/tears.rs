@@ -60,7 +60,8 @@ impl<P: Parts> World<P> {
         // The entries after a requested snapshot may be gone, which is safe only if the node knows it.
         if rewrites && node.disk.synced().catching_up {
             node.disks += 1;
-            self.oracle.on_entries_lost(node.id);
+            let keeps_log = matches!(written, [Piece::Step(step)] if step.hard_state.is_some());
+            self.oracle.on_entries_lost(node.id, keeps_log && node.disk.synced().commit.is_zero());
         }
         self.torn = Some(at);
         self.crash(at, 0, false)?;
