@@ -159,7 +159,7 @@ pub struct Config {
     /// are durable on this node. They are already durable on a quorum.
     ///
     /// Default 0. Raise it only if the state machine starts empty after a crash. A state machine that
-    /// survives could be ahead of the log, and [`RawNode::new`](crate::RawNode::new) would return an error.
+    /// survives could be ahead of the log, and [`start`](crate::NodeBuilder::start) would return an error.
     pub max_apply_ahead: u32,
 
     // -- Limits

@@ -11,7 +11,7 @@ use crate::config::ConfigError;
 use crate::membership::ConfStateError;
 use crate::storage::StorageError;
 
-/// The reason why [`RawNode::new`](crate::RawNode::new) can't start a node.
+/// The reason why [`NodeBuilder::start`](crate::NodeBuilder::start) can't start a node.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum StartError {

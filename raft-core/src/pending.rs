@@ -25,7 +25,7 @@ const READ_TAG: &[u8] = b"\0pnd";
 /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let id = NodeId::try_from(1)?;
-/// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+/// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
 /// # node.campaign()?;
 /// # while node.has_ready() {
 /// #     let ready = node.ready();

@@ -110,7 +110,7 @@ impl<S: Storage> RawNode<S> {
     /// # use raft_core::{Config, MemoryStorage, Message, NodeId, RawNode};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// # let (_network, messages) = mpsc::channel::<Message>();
     /// const TICK: Duration = Duration::from_millis(1);
     ///
@@ -389,7 +389,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// # node.campaign()?;
     /// # while node.leader().is_none() {
     /// #     let vote = node.ready();
@@ -435,7 +435,7 @@ impl<S: Storage> RawNode<S> {
     /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// node.reconfigure(|config| config.max_inflight_messages = 64)?;
     /// # Ok(())
     /// # }
@@ -448,7 +448,7 @@ impl<S: Storage> RawNode<S> {
     /// Returns a [`ConfigError`] if the new settings are invalid, or [`ConfigError::FixedAtStart`] if one of
     /// them can't change while the node runs. Then no setting changes.
     pub fn reconfigure(&mut self, change: impl FnOnce(&mut Config)) -> Result<(), ConfigError> {
-        let mut config = self.config().clone();
+        let mut config = self.inspect().config().clone();
         change(&mut config);
         self.raft_mut().reconfigure(config)
     }

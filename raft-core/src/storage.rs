@@ -56,7 +56,7 @@ pub struct InitialState {
 ///
 /// To check an implementation, pass it to `storage_suite::check` in the crate `raft-sim` of this repository.
 pub trait Storage {
-    /// Returns the state from which the node starts. Called once, by [`RawNode::new`](crate::RawNode::new),
+    /// Returns the state from which the node starts. Called once, by [`start`](crate::NodeBuilder::start),
     /// unless you set [`verify_storage`](crate::NodeBuilder::verify_storage).
     fn initial_state(&self) -> Result<InitialState, StorageError>;
 

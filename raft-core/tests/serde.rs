@@ -7,7 +7,7 @@ use raft_core::{Config, MemoryStorage, NodeId, RawNode, RoleKind, Status};
 #[test]
 fn a_status_survives_serialisation() {
     let id = NodeId::new(1).unwrap();
-    let mut node = RawNode::new(Config::new(id, 0), MemoryStorage::new_cluster([id])).unwrap();
+    let mut node = RawNode::builder(Config::new(id, 0)).start(MemoryStorage::new_cluster([id])).unwrap();
     node.campaign().unwrap();
     while node.has_ready() {
         let ready = node.ready();

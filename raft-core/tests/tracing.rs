@@ -84,7 +84,7 @@ fn events(inputs: impl FnOnce(&mut RawNode<MemoryStorage>)) -> Vec<Recorded> {
     tracing::subscriber::with_default(recorder.clone(), || {
         let ids = (1..=3).filter_map(NodeId::new);
         let config = Config { pre_vote: false, ..Config::new(id(2), 0) };
-        let mut node = RawNode::new(config, MemoryStorage::new_cluster(ids)).unwrap();
+        let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster(ids)).unwrap();
         node.vouch_for_storage();
         inputs(&mut node);
         while node.has_ready() {

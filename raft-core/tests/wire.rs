@@ -13,7 +13,8 @@ fn the_encoding_is_available_through_the_core() {
     let mut frame = Vec::new();
     wire::encode_message_into(&request, &mut frame).unwrap();
 
-    let mut node = RawNode::new(Config::new(two, 0), MemoryStorage::new_cluster([one, two])).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(two, 0)).start(MemoryStorage::new_cluster([one, two])).unwrap();
     node.step(wire::decode_message(frame.into()).unwrap()).unwrap();
     assert_eq!(node.term(), Term::new(4), "the node campaigned at once");
 }

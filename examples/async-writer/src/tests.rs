@@ -119,7 +119,7 @@ fn a_torn_tail_is_cut_off() {
             drop(open(directory.path(), &mut storage));
             assert_eq!(storage.last_index().unwrap(), Index::new(whole as u64), "cut at {length}");
             assert_eq!(std::fs::metadata(&path).unwrap().len(), ends[whole]);
-            RawNode::new(Config::new(node(2), 0), storage).unwrap();
+            RawNode::builder(Config::new(node(2), 0)).start(storage).unwrap();
         }
     }
 }

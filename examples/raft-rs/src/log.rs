@@ -138,12 +138,12 @@ impl<T: Storage> RaftLog<T> {
 
     /// Returns the index of the last entry, stored or not.
     pub fn last_index(&self) -> u64 {
-        self.core().last_index().get()
+        self.core().inspect().last_index().get()
     }
 
     /// Returns the term of the last entry, stored or not.
     pub fn last_term(&self) -> u64 {
-        self.core().last_position().term.get()
+        self.core().inspect().last_position().term.get()
     }
 
     /// Returns the term of an entry, stored or not. It is zero outside the log.
@@ -151,7 +151,7 @@ impl<T: Storage> RaftLog<T> {
     /// # Errors
     /// Returns the error of the storage.
     pub fn term(&self, index: u64) -> Result<u64> {
-        match self.core().term_at(Index::new(index)) {
+        match self.core().inspect().term_at(Index::new(index)) {
             Some(term) => Ok(term.get()),
             None if index > self.last_index() || index.saturating_add(1) < self.store.first_index()? => Ok(0),
             // It is before a snapshot that isn't stored yet.
@@ -173,11 +173,11 @@ impl<T: Storage> message::Sender for RaftLog<T> {
     }
 
     fn term_at(&self, index: Index) -> Term {
-        self.core().term_at(index).unwrap_or_default()
+        self.core().inspect().term_at(index).unwrap_or_default()
     }
 
     fn last(&self) -> LogPosition {
-        self.core().last_position()
+        self.core().inspect().last_position()
     }
 }
 

@@ -169,7 +169,7 @@ impl<T: Storage> Raft<T> {
         self.check_leader();
         if let Some(timeouts) = &mut self.timeouts {
             let core = self.r.raft_log.core_mut();
-            core.set_election_timeout(timeouts.instead_of(core.basic_status().election_timeout));
+            core.set_election_timeout(timeouts.instead_of(core.inspect().basic_status().election_timeout));
         }
         if self.request != Request::Ended {
             self.review_request();
@@ -234,7 +234,7 @@ impl<T: Storage> Raft<T> {
             _ => {}
         }
         let core = self.core();
-        let (joins, has_leases) = (self.raft_log.joins, core.config().lease_reads);
+        let (joins, has_leases) = (self.raft_log.joins, core.inspect().config().lease_reads);
         let message =
             message::to_core(kind, m, Receiver { id: core.id(), term: core.term(), joins, has_leases })?;
         let Some(error) = self.try_with(|core| core.step(message)) else {
@@ -263,7 +263,7 @@ impl<T: Storage> Raft<T> {
     }
 
     pub(crate) fn read_index(&mut self, context: bytes::Bytes) {
-        let leases = self.core().config().lease_reads;
+        let leases = self.core().inspect().config().lease_reads;
         let mode = if leases { raft_core::ReadMode::Lease } else { raft_core::ReadMode::Quorum };
         if let Err(why) = self.core_mut().read_index(context, mode) {
             warn!(self.logger, "read dropped"; "node" => self.id, "why" => %why);
@@ -282,7 +282,7 @@ impl<T: Storage> Raft<T> {
 
     /// Returns the term, the vote and the commit index, stored or not.
     pub fn hard_state(&self) -> HardState {
-        convert::hard_state_from_core(self.core().hard_state())
+        convert::hard_state_from_core(self.core().inspect().hard_state())
     }
 
     /// Returns the role and the leader.
@@ -293,7 +293,9 @@ impl<T: Storage> Raft<T> {
     /// Returns the members, and on a leader the progress of each.
     pub fn prs(&self) -> &ProgressTracker {
         let core = self.core();
-        self.tracker.get_or_init(|| Box::new(ProgressTracker::new(core.conf_state(), &core.progress())))
+        self.tracker.get_or_init(|| {
+            Box::new(ProgressTracker::new(core.inspect().conf_state(), &core.inspect().progress()))
+        })
     }
 
     /// Returns whether this node is a voter.
@@ -318,12 +320,12 @@ impl<T: Storage> Raft<T> {
 
     /// Returns the number of reads that wait for confirmation.
     pub fn pending_read_count(&self) -> usize {
-        self.core().pending_reads()
+        self.core().inspect().pending_reads()
     }
 
     /// Returns the bytes that this leader has appended and not yet applied.
     pub fn uncommitted_size(&self) -> usize {
-        usize::try_from(self.core().uncommitted_bytes()).unwrap_or(usize::MAX)
+        usize::try_from(self.core().inspect().uncommitted_bytes()).unwrap_or(usize::MAX)
     }
 
     /// Returns the program's storage.

@@ -171,7 +171,7 @@ impl Machine {
             ready.hard_state.iter_mut().for_each(|state| state.catching_up = true);
         }
         if let Some(replica) = self.replicas.get_mut(&group)
-            && replica.node.basic_status().standing == Standing::Full
+            && replica.node.inspect().basic_status().standing == Standing::Full
         {
             replica.is_recovering = false;
             let mut ready = Ready::default();
@@ -193,7 +193,7 @@ impl Machine {
             return self.open(new, MemoryStorage::joining()).map(|()| None);
         }
         let leads = replica.node.role() == RoleKind::Leader;
-        let first = first_write(replica.node.conf_state(), state)?;
+        let first = first_write(replica.node.inspect().conf_state(), state)?;
         let mut storage = MemoryStorage::joining();
         storage.persist(&first)?;
         self.open(new, storage)?;
@@ -239,7 +239,7 @@ impl Machine {
         if new < LOG_LENGTH && !(is_needed && new > 0) {
             return Ok(None);
         }
-        let snapshot = Snapshot::new(*applied, node.conf_state(), serde_json::to_vec(state)?);
+        let snapshot = Snapshot::new(*applied, node.inspect().conf_state(), serde_json::to_vec(state)?);
         // The entries that a peer still needs stay in memory.
         let unneeded = node.inspect().compaction_index(applied.index, MAX_LAG);
         let storage = node.storage_mut();

@@ -199,7 +199,7 @@ impl Environment {
                 return Err("v1 conf change can only have one operation and no transition".to_owned());
             };
             let change = ConfChange { kind: single.kind, node: single.node, ..ConfChange::default() };
-            node.call(|raw| raw.propose_conf_change_v1(change))
+            node.call(|raw| raw.interop().propose_conf_change_v1(change))
         } else {
             let change = ConfChangeV2 { transition, changes, context: Bytes::new() };
             node.call(|raw| raw.propose_conf_change(change))
@@ -479,6 +479,6 @@ fn start(config: Config, store: Store) -> Result<RawNode<Store>, CommandError> {
     let mut raw =
         RawNode::builder(config).sync_changes(false).start(store).map_err(|error| error.to_string())?;
     raw.vouch_for_storage();
-    raw.vouch_for_peers();
+    raw.interop().vouch_for_peers();
     Ok(raw)
 }

@@ -371,7 +371,11 @@ impl Batch {
             responses.push(Wire::Appended {
                 to: node.id,
                 term: node.raw.term(),
-                last: if unstable { node.raw.last_position() } else { raft_core::LogPosition::ZERO },
+                last: if unstable {
+                    node.raw.inspect().last_position()
+                } else {
+                    raft_core::LogPosition::ZERO
+                },
                 snapshot: ready.snapshot.clone(),
                 write: ready.number,
             });

@@ -58,7 +58,7 @@ impl Environment {
             voters.is_empty() || there > voters.len() / 2
         };
         self.nodes.iter().all(|node| {
-            let conf = node.raw.conf_state();
+            let conf = node.raw.inspect().conf_state();
             present(&conf.voters) && present(&conf.voters_outgoing)
         }) && !self.nodes.is_empty()
     }

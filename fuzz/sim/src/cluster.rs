@@ -231,7 +231,7 @@ impl<P: Parts> Node<P> {
         if self.vouched {
             raw.vouch_for_storage();
         }
-        self.last_hard_state = raw.hard_state();
+        self.last_hard_state = raw.inspect().hard_state();
         self.raw = Some(raw);
         Ok(())
     }
@@ -365,8 +365,9 @@ impl<P: Parts> Node<P> {
         self.damaged = false;
         self.to_apply.clear();
         let Some(half) = self.disk.crash(survive, torn)? else { return Ok(false) };
-        match RawNode::new(self.options.config.clone(), half)
-            .map(|raw| (raw.hard_state(), raw.last_position()))
+        match RawNode::builder(self.options.config.clone())
+            .start(half)
+            .map(|raw| (raw.inspect().hard_state(), raw.inspect().last_position()))
         {
             Err(StartError::TermBelowLog { .. }) => Ok(true),
             other => broken(

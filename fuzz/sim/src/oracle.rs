@@ -89,10 +89,10 @@ pub struct Seen {
 impl Seen {
     fn of(raw: &RawNode<impl Storage>) -> Seen {
         Seen {
-            hard: raw.hard_state(),
+            hard: raw.inspect().hard_state(),
             role: Some(raw.role()),
             applied: raw.applied_index(),
-            standing: Some(raw.basic_status().standing),
+            standing: Some(raw.inspect().basic_status().standing),
         }
     }
 }
@@ -100,10 +100,10 @@ impl Seen {
 fn memory_of(raw: &RawNode<impl Storage>) -> proof::Memory {
     let role = raw.role();
     proof::Memory {
-        hard: raw.hard_state(),
-        log: raw.last_position(),
+        hard: raw.inspect().hard_state(),
+        log: raw.inspect().last_position(),
         role,
-        is_full: raw.basic_status().standing == Standing::Full,
+        is_full: raw.inspect().basic_status().standing == Standing::Full,
         members: (role != RoleKind::Follower).then(|| Members::of(raw.membership())),
     }
 }
@@ -252,11 +252,10 @@ impl Oracle {
         self.logs[at] = LogModel::default();
     }
 
-    /// Notes that a crash may have cost a node entries that it had acknowledged. If a founder
-    /// `is_intact` and knows no commit, it has lost only its standing, which is a `restart` in the proof.
+    /// Notes that a crash may have cost a node entries that it had acknowledged.
     pub(crate) fn on_entries_lost(&mut self, id: NodeId, is_intact: bool) {
-        if let Some(proof) = self.proof.as_mut().filter(|proof| !(is_intact && proof.is_founding(id))) {
-            proof.on_torn(id);
+        if let Some(proof) = &mut self.proof {
+            proof.on_torn(id, is_intact);
         }
     }
 
@@ -295,7 +294,7 @@ impl Oracle {
         }
         let last = self.logs[cx.at].last();
         // A leader with a busy caller may have new entries that it hasn't handed out yet.
-        let own = LogPosition::new(raw.term(), raw.last_index());
+        let own = LogPosition::new(raw.term(), raw.inspect().last_index());
         let last = if own.index > last.index { own } else { last };
         self.before_step = self.elections.before_step(cx, raw, message, last);
     }

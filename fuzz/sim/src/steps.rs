@@ -46,7 +46,7 @@ impl Recorder {
         };
         self.nodes.resize(moment.nodes.len(), Seen::default());
         for (node, seen) in moment.nodes.iter().zip(&mut self.nodes) {
-            let Some(now) = node.raw.as_ref().map(|raw| raw.basic_status()) else { continue };
+            let Some(now) = node.raw.as_ref().map(|raw| raw.inspect().basic_status()) else { continue };
             let (role, is_catching_up) = (Some((now.role, now.term)), now.standing == Standing::CatchingUp);
             let leads = now.role == RoleKind::Leader;
             let actions = [

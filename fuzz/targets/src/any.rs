@@ -24,7 +24,11 @@ pub(super) struct Near {
 
 impl Near {
     pub(super) fn of<S: Storage>(node: &RawNode<S>) -> Near {
-        Near { term: node.term().get(), last: node.last_index().get(), commit: node.commit_index().get() }
+        Near {
+            term: node.term().get(),
+            last: node.inspect().last_index().get(),
+            commit: node.commit_index().get(),
+        }
     }
 }
 

@@ -148,7 +148,7 @@ fn client_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         }
         4 => {
             let change = any::conf_change(dice);
-            Box::new(|node| node.try_call(|node| node.propose_conf_change_v1(change)))
+            Box::new(|node| node.try_call(|node| node.interop().propose_conf_change_v1(change)))
         }
         _ => {
             let (context, lease) = (any::context(dice), dice.one_in(2));
@@ -182,9 +182,9 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         15 => Box::new(|node| node.try_call(|node| node.request_snapshot())),
         16 => Box::new(|node| node.call(|node| node.cancel_snapshot_request())),
         _ if peer.get() == 2 => {
-            Box::new(|node| node.call(|node| node.report_committed(node.last_position())))
+            Box::new(|node| node.call(|node| node.interop().report_committed(node.inspect().last_position())))
         }
-        _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.vouch_for_peers())),
+        _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.interop().vouch_for_peers())),
         _ => Box::new(|node| node.call(|node| node.vouch_for_storage())),
     }
 }
@@ -287,19 +287,39 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
         let node = watched.node();
         let values = (
             (node.id(), node.term(), node.role(), node.leader(), node.commit_index(), node.applied_index()),
-            (node.last_index(), node.last_position(), node.hard_state(), node.conf_state(), node.progress()),
-            (node.has_committed_in_term(), node.is_group_consistent(), node.holds_lease(), node.transferee()),
             (
-                node.uncommitted_bytes(),
-                (node.pending_reads(), node.inspect().confirmed_reads()),
-                node.peer(peer),
-                node.status(),
-                node.basic_status(),
+                node.inspect().last_index(),
+                node.inspect().last_position(),
+                node.inspect().hard_state(),
+                node.inspect().conf_state(),
+                node.inspect().progress(),
             ),
-            (node.why_not_leader(), node.why_not_committed(index), node.why_paused(peer)),
+            (
+                node.inspect().has_committed_in_term(),
+                node.inspect().is_group_consistent(),
+                node.inspect().holds_lease(),
+                node.inspect().transferee(),
+            ),
+            (
+                node.inspect().uncommitted_bytes(),
+                (node.inspect().pending_reads(), node.inspect().confirmed_reads()),
+                node.inspect().peer(peer),
+                node.status(),
+                node.inspect().basic_status(),
+            ),
+            (
+                node.inspect().why_not_leader(),
+                node.inspect().why_not_committed(index),
+                node.inspect().why_paused(peer),
+            ),
             (node.inspect().has_pending_conf_change(), node.inspect().compaction_index(index, peer.get())),
-            (node.why_read_waits(&context), node.self_acks(index.get()).count(), node.membership()),
-            (node.has_applied_in_term(), node.term_at(index), node.ticks_until_due(), node.late_messages()),
+            (node.inspect().why_read_waits(&context), node.self_acks(index.get()).count(), node.membership()),
+            (
+                node.inspect().has_applied_in_term(),
+                node.inspect().term_at(index),
+                node.ticks_until_due(),
+                node.inspect().late_messages(),
+            ),
             (node.inspect().config(), node.storage().first_index().map(Index::prev).ok()),
         );
         assert!(!format!("{values:?} {}", state_hash(node)).is_empty());

@@ -21,7 +21,9 @@ pub fn lying_storage(data: &[u8]) {
     let dice = Rc::new(RefCell::new(Dice::new(data)));
     let disk = any_disk(&mut dice.borrow_mut());
     let config = any_config(&mut dice.borrow_mut());
-    let Ok(raw) = RawNode::new(config, LyingStorage { disk, dice: Rc::clone(&dice) }) else { return };
+    let Ok(raw) = RawNode::builder(config).start(LyingStorage { disk, dice: Rc::clone(&dice) }) else {
+        return;
+    };
     let mut node = Watched::new(raw, Default::default());
     while !dice.borrow().is_spent() {
         let (near, id) = (Near::of(node.node()), node.node().id());

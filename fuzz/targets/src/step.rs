@@ -34,7 +34,7 @@ fn honest_node(dice: &mut Dice) -> RawNode<MemoryStorage> {
     config.pre_vote = dice.one_in(2);
     config.async_writes = dice.one_in(2);
     let storage = MemoryStorage::new_cluster([1, 2, 3].map(id));
-    let mut node = RawNode::new(config, storage).expect("the settings are valid");
+    let mut node = RawNode::builder(config).start(storage).expect("the settings are valid");
     node.vouch_for_storage();
     for _ in 0..dice.below(6) {
         match dice.below(4) {
@@ -60,7 +60,7 @@ fn honest_node(dice: &mut Dice) -> RawNode<MemoryStorage> {
 
 /// Lets a peer lead the next term, and send its first entry.
 fn follow(node: &mut RawNode<MemoryStorage>, leader: NodeId) {
-    let (prev, term) = (node.last_position(), node.term().next());
+    let (prev, term) = (node.inspect().last_position(), node.term().next());
     let entries = Entries::from([Entry::normal(term, prev.index.next(), "x".into())]);
     let body = Body::AppendEntries(AppendEntries { prev, entries, commit: node.commit_index() });
     node.step(Message { from: leader, to: node.id(), term, body }).expect("an honest message is valid");

@@ -59,8 +59,14 @@ fn any_calls_covers_every_public_method_and_every_setting() {
     let core = package().join("../../raft-core/src");
     let targets = package().join("src");
     let calls = [read(&targets.join("calls.rs")), read(&targets.join("watched.rs"))].concat();
-    let node = ["raw_node.rs", "raw_node/builder.rs", "raw_node/requests.rs", "raw_node/inspect.rs", "raw_node/interop.rs"]
-        .map(|file| read(&core.join(file)));
+    let node = [
+        "raw_node.rs",
+        "raw_node/builder.rs",
+        "raw_node/requests.rs",
+        "raw_node/inspect.rs",
+        "raw_node/interop.rs",
+    ]
+    .map(|file| read(&core.join(file)));
     let node = node.concat();
     let methods = node.lines().filter_map(|line| line.strip_prefix("    pub fn "));
     let methods: BTreeSet<&str> = methods.filter_map(|rest| rest.split(['(', '<']).next()).collect();

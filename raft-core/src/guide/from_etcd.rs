@@ -7,7 +7,7 @@
 //! [`MemoryStorage::new_cluster(voters)`]: crate::MemoryStorage::new_cluster
 //! [`Payload::ConfChangeV2`]: crate::Payload::ConfChangeV2
 //! [`ProposeError`]: crate::ProposeError
-//! [`RawNode::new`]: crate::RawNode::new
+//! [`NodeBuilder::start`]: crate::NodeBuilder::start
 //! [`RawNode`]: crate::RawNode
 //! [`ReadMode`]: crate::ReadMode
 //! [`Ready::committed_entries`]: crate::Ready::committed_entries

@@ -3,7 +3,7 @@
 //! [`Config::applied`]: crate::Config::applied
 //! [`InitialState`]: crate::InitialState
 //! [`MemoryStorage`]: crate::MemoryStorage
-//! [`RawNode::new`]: crate::RawNode::new
+//! [`NodeBuilder::start`]: crate::NodeBuilder::start
 //! [`Ready::steps`]: crate::Ready::steps
 //! [`Ready`]: crate::Ready
 //! [`SnapshotTemporarilyUnavailable`]: crate::StorageError::SnapshotTemporarilyUnavailable

@@ -151,7 +151,7 @@ impl<S: Storage> NodeBuilder<S> {
             node.vouch_for_storage();
         }
         if self.vouch_for_peers {
-            node.vouch_for_peers();
+            node.interop().vouch_for_peers();
         }
         if self.sync_changes {
             node.raft.common.log.sync_changes();

@@ -4,13 +4,12 @@ use alloc::vec::Vec;
 
 use raft_proto::{ConfState, HardState, Index, LogPosition, NodeId, Term};
 
-use super::RawNode;
 use crate::config::Config;
 use crate::raft::Raft;
 use crate::status::{self, BasicStatus, PeerStatus, WhyNotCommitted, WhyNotLeader, WhyPaused, WhyReadWaits};
 use crate::storage::Storage;
 
-/// Answers questions about a node. [`RawNode::inspect`] returns it.
+/// Answers questions about a node. [`RawNode::inspect`](crate::RawNode::inspect) returns it.
 ///
 /// New versions report new facts here, because a new field of [`Status`](crate::Status) would break programs.
 ///
@@ -20,7 +19,7 @@ use crate::storage::Storage;
 /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-/// # let node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+/// # let node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
 /// if let Some(why) = node.inspect().why_not_leader() {
 ///     println!("{why}"); // no leader is known; this node campaigns in 17 ticks
 /// }
@@ -55,7 +54,7 @@ impl<'a, S: Storage> Inspect<'a, S> {
     }
 
     /// Returns the settings of this node. For the members of the cluster, see
-    /// [`membership`](RawNode::membership).
+    /// [`membership`](crate::RawNode::membership).
     pub fn config(&self) -> &'a Config {
         &self.raft.common.config
     }
@@ -87,7 +86,7 @@ impl<'a, S: Storage> Inspect<'a, S> {
     /// joint configuration, both halves need such a quorum.
     ///
     /// Returns `None` if this node doesn't lead, has applied no entry of its own term yet, or uses no [commit
-    /// groups](RawNode::set_commit_groups).
+    /// groups](crate::RawNode::set_commit_groups).
     pub fn is_group_consistent(&self) -> Option<bool> {
         self.raft.is_group_consistent()
     }
@@ -158,7 +157,7 @@ impl<'a, S: Storage> Inspect<'a, S> {
         status::compaction_index(self.raft, snapshot, max_lag)
     }
 
-    /// Returns the fixed-size part of [`status`](RawNode::status). Doesn't allocate.
+    /// Returns the fixed-size part of [`status`](crate::RawNode::status). Doesn't allocate.
     pub fn basic_status(&self) -> BasicStatus {
         BasicStatus::of(self.raft)
     }
@@ -169,7 +168,7 @@ impl<'a, S: Storage> Inspect<'a, S> {
     ///
     /// A few are normal after a network failure. If the number keeps growing, this node's clock ticks too
     /// fast, or the network or the disk needs longer than an election timeout. Such a node can raise the term
-    /// again and again without winning. Check how often it calls [`tick`](RawNode::tick), or raise
+    /// again and again without winning. Check how often it calls [`tick`](crate::RawNode::tick), or raise
     /// [`Config::election_ticks`].
     pub fn late_messages(&self) -> u64 {
         self.raft.common.late_messages()

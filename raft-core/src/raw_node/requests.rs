@@ -23,7 +23,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// # node.campaign()?;
     /// # while node.has_ready() {
     /// #     let ready = node.ready();
@@ -77,7 +77,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// # node.campaign()?;
     /// # while node.has_ready() {
     /// #     let ready = node.ready();
@@ -144,7 +144,7 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
-    /// # let mut node = RawNode::new(Config::new(id, 42), MemoryStorage::new_cluster([id]))?;
+    /// # let mut node = RawNode::builder(Config::new(id, 42)).start(MemoryStorage::new_cluster([id]))?;
     /// # node.campaign()?;
     /// # while node.has_ready() {
     /// #     let ready = node.ready();

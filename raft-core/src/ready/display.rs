@@ -15,7 +15,7 @@ use crate::report::{DataLoss, SoftState, TransferOutcome};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let id = NodeId::new(1).ok_or("node ids start at 1")?;
 /// # let config = Config { pre_vote: false, ..Config::new(id, 42) };
-/// # let mut node = RawNode::new(config, MemoryStorage::new_cluster([id]))?;
+/// # let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([id]))?;
 /// node.campaign()?;
 /// let ready = node.ready();
 /// assert_eq!(ready.to_string(), "Ready 1: candidate, hard_state: term 1 vote 1 commit 0, must_sync");

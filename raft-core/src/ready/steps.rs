@@ -18,7 +18,8 @@ impl Ready {
     /// # use raft_core::{Config, MemoryStorage, NodeId, RawNode};
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let (id, random_number) = (NodeId::try_from(1)?, 42);
-    /// # let mut node = RawNode::new(Config::new(id, random_number), MemoryStorage::new_cluster([id]))?;
+    /// # let config = Config::new(id, random_number);
+    /// # let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([id]))?;
     /// # node.campaign()?;
     /// let ready = node.ready();
     /// for step in ready.steps() {

@@ -343,8 +343,8 @@ proptest! {
 #[test]
 fn pointers_to_a_storage_are_storages() {
     fn starts(storage: impl Storage) {
-        let node = RawNode::new(Config::new(id(1), 0), storage).unwrap();
-        assert_eq!((node.last_index(), node.term()), (at(6), Term::new(6)));
+        let node = RawNode::builder(Config::new(id(1), 0)).start(storage).unwrap();
+        assert_eq!((node.inspect().last_index(), node.term()), (at(6), Term::new(6)));
         let storage = node.storage();
         assert_eq!(storage.first_index().unwrap(), at(1));
         assert_eq!(storage.entries(at(2)..at(4), u64::MAX).unwrap().len(), 2);

@@ -25,7 +25,7 @@ fn sleeping_until_a_timer_is_due_misses_nothing() {
                 wakes += 1;
                 let messages = finish_all(&mut node);
                 if now <= TICKS && !messages.is_empty() {
-                    events.push((now, node.role(), node.pending_reads(), messages));
+                    events.push((now, node.role(), node.inspect().pending_reads(), messages));
                 }
             }
             (events, wakes)
@@ -44,7 +44,7 @@ fn a_clock_that_runs_too_fast_is_noticed_on_its_node() {
         let voters = [1, 2, 3].map(id);
         let start = |me| {
             let config = Config { pre_vote, ..Config::new(me, 7) };
-            RawNode::new(config, MemoryStorage::new_cluster(voters)).unwrap()
+            RawNode::builder(config).start(MemoryStorage::new_cluster(voters)).unwrap()
         };
         let mut nodes = voters.map(start);
         let mut network: Vec<Message> = Vec::new();
@@ -62,7 +62,7 @@ fn a_clock_that_runs_too_fast_is_noticed_on_its_node() {
                 network.extend(finish_all(node));
             }
         }
-        let late = nodes.each_ref().map(RawNode::late_messages);
+        let late = nodes.each_ref().map(|node| node.inspect().late_messages());
         assert!(nodes[0].term() > term(10) && nodes.iter().all(|node| node.leader().is_none()));
         assert!(late[0] > 20 && late[1..] == [0, 0], "{late:?}");
     }
@@ -78,7 +78,7 @@ fn no_message_is_late_if_the_caller_campaigns() {
     assert_eq!(cluster.node(2).role(), RoleKind::PreCandidate);
     cluster.rounds(5);
     assert_eq!((cluster.leader(), cluster.node(2).leader()), (Some(1), Some(id(1))));
-    assert_eq!(cluster.node(2).late_messages(), 0);
+    assert_eq!(cluster.node(2).inspect().late_messages(), 0);
 }
 
 /// Votes that arrive after the election is decided are normal.
@@ -94,5 +94,5 @@ fn no_message_is_late_if_a_leader_fails() {
         cluster.rounds(100);
         assert_ne!(cluster.leader(), Some(leader));
     }
-    assert!(cluster.numbers().iter().all(|n| cluster.node(*n).late_messages() == 0));
+    assert!(cluster.numbers().iter().all(|n| cluster.node(*n).inspect().late_messages() == 0));
 }

@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     pub fn last(&self, n: u64) -> u64 {
-        self.node(n).last_index().get()
+        self.node(n).inspect().last_index().get()
     }
 
     /// The leader `n`'s view of `peer`.
@@ -408,7 +408,7 @@ impl Cluster {
             slot.durable.set_conf_state(conf_state);
         }
         let storage = slot.durable.clone();
-        let mut node = RawNode::new(slot.config.clone(), storage).unwrap();
+        let mut node = RawNode::builder(slot.config.clone()).start(storage).unwrap();
         if !slot.is_new {
             node.vouch_for_storage();
         }

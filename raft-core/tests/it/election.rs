@@ -59,7 +59,7 @@ fn nodes_with_the_same_seed_draw_different_timeouts() {
     let draws = |n| {
         let mut config = Config::new(id(n), 0);
         figure_2(&mut config);
-        let mut node = RawNode::new(config, MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+        let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
         let draw = |_| {
             let term = node.term();
             while node.term() == term {
@@ -113,7 +113,7 @@ fn a_candidate_increments_its_term_votes_for_itself_and_requests_votes() {
     let mut cluster = Cluster::with_logs(&[&[1, 1, 2], &[], &[]], figure_2);
     cluster.node_mut(1).campaign().unwrap();
     cluster.pump(1);
-    let BasicStatus { term: now, vote, role, leader, .. } = cluster.node(1).basic_status();
+    let BasicStatus { term: now, vote, role, leader, .. } = cluster.node(1).inspect().basic_status();
     assert_eq!((now, vote, role, leader), (term(3), Some(id(1)), RoleKind::Candidate, None));
     let request = RequestVote { last: at(2, 3), by_transfer: false, priority: 0 };
     assert_eq!(requests(&cluster.take_all()), [(2, 3, request), (3, 3, request)]);
@@ -479,7 +479,7 @@ fn a_node_does_not_campaign_before_it_applies_a_committed_membership_change() {
         disk.append(&[Entry { term: term(1), index: index(2), payload }, entry(1, 3)].into()).unwrap();
         let mut config = Config::new(id(1), 0);
         figure_2(&mut config);
-        let mut node = RawNode::new(config, disk).unwrap();
+        let mut node = RawNode::builder(config).start(disk).unwrap();
         assert!(matches!(node.campaign(), Err(CampaignError::UnappliedConfChange)));
         let ready = node.ready();
         assert_eq!(ready.committed_entries.len(), 2);

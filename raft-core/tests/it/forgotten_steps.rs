@@ -26,11 +26,11 @@ fn starting_on_a_compacted_log_without_an_applied_index_is_refused() {
     let mut disk = disk_with(&[1], &[1, 1, 1, 1], 4);
     disk.set_snapshot(snapshot(at(1, 3), conf_state(&[1], &[])));
     disk.compact(index(3)).unwrap();
-    let error = RawNode::new(Config::new(id(1), 0), disk.clone()).map(|_| ()).unwrap_err();
+    let error = RawNode::builder(Config::new(id(1), 0)).start(disk.clone()).map(|_| ()).unwrap_err();
     assert!(matches!(error, StartError::AppliedOutsideLog { .. }));
     assert!(error.to_string().contains("set Config::applied"), "{error}");
     let config = Config { applied: index(3), ..Config::new(id(1), 0) };
-    let mut node = RawNode::new(config, disk).unwrap();
+    let mut node = RawNode::builder(config).start(disk).unwrap();
     assert_eq!(node.ready().committed_entries.len(), 1, "the entry after the snapshot");
 }
 
@@ -45,7 +45,7 @@ fn starting_with_the_membership_of_the_past_is_refused() {
     }
     let start = |disk: &MemoryStorage, applied| {
         let config = Config { applied: index(applied), ..Config::new(id(1), 0) };
-        RawNode::new(config, disk.clone()).map(|_| ())
+        RawNode::builder(config).start(disk.clone()).map(|_| ())
     };
     start(&disk, 1).unwrap();
     let error = start(&disk, 3).unwrap_err();
@@ -61,7 +61,7 @@ fn starting_with_the_membership_of_the_past_is_refused() {
 fn a_loop_without_advance_is_explained() {
     for voters in [&[1][..], &[1, 2, 3]] {
         let disk = MemoryStorage::new_cluster(ids(voters));
-        let mut node = RawNode::new(Config::new(id(1), 1), disk).unwrap();
+        let mut node = RawNode::builder(Config::new(id(1), 1)).start(disk).unwrap();
         while node.role() == RoleKind::Follower {
             node.tick();
         }
@@ -70,7 +70,7 @@ fn a_loop_without_advance_is_explained() {
                 let ready = node.ready();
                 node.storage_mut().persist(&ready).unwrap();
             }
-            let why = node.why_not_leader().unwrap().to_string();
+            let why = node.inspect().why_not_leader().unwrap().to_string();
             assert!(why.contains("acknowledged with `advance` or `on_persisted`"), "{why}");
             node.tick();
         }
@@ -80,7 +80,7 @@ fn a_loop_without_advance_is_explained() {
 #[test]
 fn a_ready_that_was_dropped_cannot_be_skipped() {
     let mut node = proposed();
-    while node.commit_index() < node.last_index() {
+    while node.commit_index() < node.inspect().last_index() {
         let ready = node.ready();
         node.storage_mut().persist(&ready).unwrap();
         node.on_persisted(ready.number).unwrap();
@@ -140,7 +140,7 @@ fn a_repeated_write_changes_nothing() {
         node.storage_mut().persist(&ready).unwrap();
         node.on_persisted(ready.number).unwrap();
     }
-    assert_eq!((node.commit_index(), node.last_index()), (index(2), index(2)));
+    assert_eq!((node.commit_index(), node.inspect().last_index()), (index(2), index(2)));
 }
 
 // -- step 6: apply
@@ -166,7 +166,7 @@ fn an_unapplied_membership_change_cannot_be_acknowledged() {
     let added = committed[1].payload.as_conf_change().unwrap();
     node.apply_conf_change(&added).unwrap();
     node.on_applied(index(3)).unwrap();
-    assert_eq!(node.conf_state(), conf_state(&[1], &[2]));
+    assert_eq!(node.inspect().conf_state(), conf_state(&[1], &[2]));
     // Applying it again could undo later changes.
     assert_eq!(node.apply_conf_change(&added), Err(ConfChangeError::NotCommitted));
 }

@@ -36,14 +36,15 @@ fn a_committed_but_unapplied_change_blocks_the_next() {
 /// useless.
 #[test]
 fn a_snapshot_between_applied_and_committed_is_not_needed() {
-    let mut node = RawNode::new(Config::new(id(2), 0), MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(id(2), 0)).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
     node.vouch_for_storage();
     node.step(message(1, 2, 1, append(at(0, 0), entries(1, &[1; 9]), 9))).unwrap();
     let _ = persist(&mut node);
     node.on_applied(index(6)).unwrap();
 
     node.step(message(1, 2, 1, install(snapshot(at(1, 7), conf_state(&[1, 2, 3], &[]))))).unwrap();
-    assert_eq!((node.commit_index(), node.last_index()), (index(9), index(9)));
+    assert_eq!((node.commit_index(), node.inspect().last_index()), (index(9), index(9)));
     let ready = node.ready();
     assert!(ready.snapshot.is_none());
     assert_eq!(ready.persisted_messages, [message(2, 1, 1, accepted(9))]);
@@ -89,7 +90,7 @@ fn a_followers_read_waits_for_the_first_commit_of_the_term() {
 fn the_read_index_is_the_commit_index_even_if_it_is_not_applied() {
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
-    let mut node = RawNode::new(config, MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+    let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
     node.vouch_for_storage();
     node.campaign().unwrap();
     let _ = persist(&mut node);
@@ -129,7 +130,7 @@ fn a_leader_that_became_a_learner_steps_down_without_a_quorum() {
 #[test]
 fn a_late_vote_does_not_count_as_a_pre_vote() {
     let config = Config { pre_vote: true, ..Config::new(id(1), 0) };
-    let mut node = RawNode::new(config, MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+    let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
     node.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
     let _ = persist(&mut node);
     assert_eq!((node.role(), node.term()), (RoleKind::Candidate, term(2)));
@@ -174,7 +175,7 @@ fn a_node_that_cannot_campaign_replies_to_candidates_once_its_leader_is_gone() {
     disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
     let config = Config::new(id(1), 0);
     let timeout = config.election_ticks;
-    let mut node = RawNode::new(config, disk).unwrap();
+    let mut node = RawNode::builder(config).start(disk).unwrap();
     node.step(message(2, 1, 1, heartbeat(2))).unwrap();
     node.set_election_timeout(timeout);
     // The test never applies the membership change that this `Ready` delivers, so node 1 can't campaign.

@@ -9,7 +9,7 @@ use crate::node::finish_all;
 
 fn node() -> RawNode<MemoryStorage> {
     let config = Config { pre_vote: false, check_quorum: false, ..Config::new(id(1), 0) };
-    let mut node = RawNode::new(config, MemoryStorage::new_cluster([1, 2, 3].map(id))).unwrap();
+    let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([1, 2, 3].map(id))).unwrap();
     node.vouch_for_storage();
     node
 }

@@ -231,7 +231,7 @@ fn lost_calls_are_repeated_and_the_candidate_names_who_is_missing() {
     cluster.node_mut(1).campaign().unwrap();
     cluster.settle_without(is_roll_call);
     assert_eq!(
-        cluster.node(1).why_not_leader().unwrap().to_string(),
+        cluster.node(1).inspect().why_not_leader().unwrap().to_string(),
         "this node is asking for votes: granted by [1], refused by [], no answer from [2, 3]"
     );
     assert_eq!(cluster.status(2).leader, None);

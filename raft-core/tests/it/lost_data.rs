@@ -101,7 +101,8 @@ fn a_loss_is_remembered_across_restarts_until_it_is_repaired() {
 
 #[test]
 fn a_loss_is_reported_once_and_stored_in_the_hard_state() {
-    let mut node = RawNode::new(Config::new(id(3), 0), MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(id(3), 0)).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
     let report = |node: &mut RawNode<MemoryStorage>| {
         let ready = node.ready();
         let catches_up = ready.hard_state.map(|hard_state| hard_state.catching_up);
@@ -128,7 +129,7 @@ fn a_loss_is_reported_once_and_stored_in_the_hard_state() {
     node.storage_mut().persist(&ready).unwrap();
     node.advance(ready).unwrap();
     node.step(message(2, 3, 3, Body::ReadIndexReply(answer))).unwrap();
-    assert_eq!(node.basic_status().standing, Standing::CatchingUp, "index 5 is missing");
+    assert_eq!(node.inspect().basic_status().standing, Standing::CatchingUp, "index 5 is missing");
     node.step(message(2, 3, 3, append(at(2, 4), entries(5, &[3]), 5))).unwrap();
     assert_eq!(report(&mut node), (None, Some(false)));
 }
@@ -138,8 +139,9 @@ fn a_loss_is_reported_once_and_stored_in_the_hard_state() {
 #[test]
 fn a_heartbeat_without_a_known_match_term_commits_nothing() {
     for (match_position, commit) in [(at(0, 2), 0), (at(1, 2), 2), (at(0, 0), 2)] {
-        let mut node =
-            RawNode::new(Config::new(id(3), 0), MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
+        let mut node = RawNode::builder(Config::new(id(3), 0))
+            .start(MemoryStorage::new_cluster(ids(&[1, 2, 3])))
+            .unwrap();
         node.step(message(1, 3, 1, append(at(0, 0), entries(1, &[1, 1]), 0))).unwrap();
         let heartbeat = Heartbeat { commit: index(2), match_position, ..Heartbeat::default() };
         node.step(message(2, 3, 2, Body::Heartbeat(heartbeat))).unwrap();

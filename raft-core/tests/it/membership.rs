@@ -69,7 +69,7 @@ fn an_added_voter_counts_for_the_quorum() {
 fn changes_in_the_older_format_work() {
     let mut cluster = elected(&[1], &[2]);
     let learner = ConfChange { kind: AddLearner, node: Some(id(2)), ..ConfChange::default() };
-    assert_eq!(cluster.node_mut(1).propose_conf_change_v1(learner), appended(2));
+    assert_eq!(cluster.node_mut(1).interop().propose_conf_change_v1(learner), appended(2));
     cluster.settle();
     assert_eq!(cluster.conf_state(2), conf_state(&[1], &[2]));
 }
@@ -290,7 +290,8 @@ fn a_leader_without_a_vote_recomputes_the_commit_index() {
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
     config.step_down_on_removal = false;
-    let mut node = RawNode::new(config, MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
+    let mut node =
+        RawNode::builder(config).start(MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
     node.vouch_for_storage();
     node.campaign().unwrap();
     let _ = persist(&mut node);
@@ -331,7 +332,8 @@ fn heartbeats_due_before_a_leader_applies_its_removal_are_still_sent() {
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
     asynchronous(&mut config);
-    let mut node = RawNode::new(config, MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
+    let mut node =
+        RawNode::builder(config).start(MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
     let write = |node: &mut RawNode<MemoryStorage>| {
         let mut committed = Vec::new();
         while node.has_ready() {
@@ -485,9 +487,9 @@ fn a_learner_that_is_told_of_its_committed_promotion_applies_it() {
     cluster.change_and_settle(1, change(&[(AddLearner, 3)]));
     cluster.propose_change(1, change(&[(AddVoter, 3)]));
     cluster.deliver_if(|message| message.to == id(3));
-    let promotion = cluster.node(3).last_position();
+    let promotion = cluster.node(3).inspect().last_position();
     let mut report = |position| {
-        cluster.node_mut(3).report_committed(position);
+        cluster.node_mut(3).interop().report_committed(position);
         cluster.pump(3);
         cluster.node(3).membership().is_voter(id(3))
     };
@@ -544,7 +546,7 @@ fn a_change_applied_during_a_snapshot_updates_the_previous_configuration() {
     disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
     let mut config = Config::new(id(1), 0);
     asynchronous(&mut config);
-    let mut node = RawNode::new(config, disk).unwrap();
+    let mut node = RawNode::builder(config).start(disk).unwrap();
     let committed = node.ready().committed_entries;
     assert_eq!(committed.len(), 2);
     // Another snapshot that arrives before the first is written makes no difference.

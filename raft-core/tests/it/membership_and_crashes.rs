@@ -11,7 +11,7 @@ fn follower(config: Config) -> RawNode<MemoryStorage> {
     let mut disk = disk_with(&[1, 2, 3], &[1, 1], 1);
     let payload = Payload::ConfChangeV2(ConfChangeV2::remove(id(3)).into());
     disk.append(&vec![Entry { payload, ..entry(1, 3) }].into()).unwrap();
-    let mut node = RawNode::new(Config { applied: index(1), ..config }, disk).unwrap();
+    let mut node = RawNode::builder(Config { applied: index(1), ..config }).start(disk).unwrap();
     node.step(message(2, 1, 1, heartbeat(3))).unwrap();
     node
 }
@@ -55,7 +55,7 @@ fn with_async_writes_a_change_waits_for_its_commit_index_but_not_again_after_a_r
     node.storage_mut().persist(&ready).unwrap();
     node.on_persisted(ready.number).unwrap();
 
-    let restarted = RawNode::new(node.config().clone(), node.storage().clone()).unwrap();
+    let restarted = RawNode::builder(node.inspect().config().clone()).start(node.storage().clone()).unwrap();
     for mut node in [node, restarted] {
         let ready = node.ready();
         assert!(ready.committed_entries.has_conf_change() && !ready.must_sync);

@@ -23,7 +23,7 @@ fn no_node_campaigns_while_a_committed_change_is_unapplied() {
         let mut disk = MemoryStorage::with_conf_state(conf_state(&[1, 2, 3], &[]));
         disk.append(&[entry(1, 1), Entry { term: term(1), index: index(2), payload }].into()).unwrap();
         disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
-        let mut node = RawNode::new(Config::new(id(1), 0), disk).unwrap();
+        let mut node = RawNode::builder(Config::new(id(1), 0)).start(disk).unwrap();
         assert!(matches!(node.campaign(), Err(CampaignError::UnappliedConfChange)));
         for _ in 0..40 {
             node.tick();

@@ -281,7 +281,7 @@ fn a_new_cluster_waits_for_a_missing_voter_unless_the_caller_vouches() {
     cluster.crash(3);
     cluster.rounds(60);
     assert_eq!(cluster.leader(), None, "node 3 may have committed entries");
-    let why = cluster.node(1).why_not_leader().unwrap().to_string();
+    let why = cluster.node(1).inspect().why_not_leader().unwrap().to_string();
     assert!(why.contains("provisionally by") || why.contains("campaigns in"), "{why}");
     for n in [1, 2] {
         cluster.node_mut(n).vouch_for_storage();
@@ -546,7 +546,7 @@ fn a_leader_that_vouches_for_its_peers_adds_one_voter_right_after_the_other() {
     assert_voters_are_catching_up(&mut cluster, 1, &third);
     assert!(!cluster.node(1).inspect().has_pending_conf_change());
 
-    cluster.node_mut(1).vouch_for_peers();
+    cluster.node_mut(1).interop().vouch_for_peers();
     cluster.propose_change(1, third);
     assert!(cluster.node(1).inspect().has_pending_conf_change());
 }

@@ -33,7 +33,8 @@ pub fn finish_all(node: &mut RawNode<MemoryStorage>) -> Vec<Message> {
 
 /// Returns the leader of a cluster of one node.
 pub fn single_leader() -> RawNode<MemoryStorage> {
-    let mut node = RawNode::new(Config::new(id(1), 0), MemoryStorage::new_cluster([id(1)])).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(id(1), 0)).start(MemoryStorage::new_cluster([id(1)])).unwrap();
     node.campaign().unwrap();
     finish_all(&mut node);
     node

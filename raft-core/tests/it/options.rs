@@ -51,7 +51,7 @@ fn with_commit_groups_an_entry_must_be_in_two_of_them() {
     let mut cluster = Cluster::with(3, figure_2);
     cluster.elect(1);
     cluster.settle();
-    assert_eq!(cluster.node(1).is_group_consistent(), None);
+    assert_eq!(cluster.node(1).inspect().is_group_consistent(), None);
     cluster.node_mut(1).set_commit_groups(zones(&[(1, 1), (2, 1), (3, 2)]));
     cluster.isolate(3);
     cluster.propose(1, "x").unwrap();
@@ -60,7 +60,7 @@ fn with_commit_groups_an_entry_must_be_in_two_of_them() {
     cluster.heal();
     cluster.rounds(2);
     assert_eq!(cluster.commit(1), 2);
-    assert_eq!(cluster.node(1).is_group_consistent(), Some(true));
+    assert_eq!(cluster.node(1).inspect().is_group_consistent(), Some(true));
 
     cluster.isolate(3);
     cluster.propose(1, "y").unwrap();
@@ -85,10 +85,10 @@ fn the_log_is_group_consistent_if_a_quorum_spans_two_groups() {
     ];
     for (groups, expected) in cases {
         cluster.node_mut(1).set_commit_groups(zones(groups));
-        assert_eq!(cluster.node(1).is_group_consistent(), Some(expected), "{groups:?}");
+        assert_eq!(cluster.node(1).inspect().is_group_consistent(), Some(expected), "{groups:?}");
     }
     cluster.node_mut(1).set_commit_groups(None);
-    assert_eq!(cluster.node(1).is_group_consistent(), None, "there are no groups");
+    assert_eq!(cluster.node(1).inspect().is_group_consistent(), None, "there are no groups");
 }
 
 #[test]
@@ -104,11 +104,15 @@ fn an_entry_in_one_group_is_inconsistent_with_groups_set_later() {
     for n in [1, 2] {
         cluster.node_mut(n).set_commit_groups(groups.clone());
     }
-    assert_eq!(cluster.node(1).is_group_consistent(), Some(false), "the other zone lacks the entry");
-    assert_eq!(cluster.node(2).is_group_consistent(), None, "node 2 isn't the leader");
+    assert_eq!(
+        cluster.node(1).inspect().is_group_consistent(),
+        Some(false),
+        "the other zone lacks the entry"
+    );
+    assert_eq!(cluster.node(2).inspect().is_group_consistent(), None, "node 2 isn't the leader");
     cluster.heal();
     cluster.rounds(2);
-    assert_eq!(cluster.node(1).is_group_consistent(), Some(true));
+    assert_eq!(cluster.node(1).inspect().is_group_consistent(), Some(true));
 }
 
 #[test]
@@ -120,7 +124,11 @@ fn group_consistency_is_known_after_an_entry_of_the_term_is_applied() {
     cluster.pump(1);
     let knows = |cluster: &Cluster| {
         let node = cluster.node(1);
-        (node.has_committed_in_term(), node.has_applied_in_term(), node.is_group_consistent())
+        (
+            node.inspect().has_committed_in_term(),
+            node.inspect().has_applied_in_term(),
+            node.inspect().is_group_consistent(),
+        )
     };
     let mut seen = vec![knows(&cluster)];
     for _ in 0..5 {
@@ -321,7 +329,7 @@ fn lowering_the_window_pauses_sending_until_it_has_drained() {
         }
         assert_eq!(seen[..3], [3, 2, 2], "{seen:?}: two acknowledgements are needed before the next message");
         cluster.settle();
-        assert_eq!(cluster.peer(1, 2).match_index, cluster.node(1).last_index());
+        assert_eq!(cluster.peer(1, 2).match_index, cluster.node(1).inspect().last_index());
     }
 }
 
@@ -356,7 +364,7 @@ fn only_some_settings_can_change_at_run_time() {
     let mut cluster = Cluster::with(3, figure_2);
     let node = cluster.node_mut(1);
     node.reconfigure(|config| config.priority = 7).unwrap();
-    assert_eq!(node.config().priority, 7);
+    assert_eq!(node.inspect().config().priority, 7);
     assert_eq!(node.reconfigure(|config| config.max_committed_bytes = 0), Err(ConfigError::NothingCommitted));
     for change in [
         (|config| config.id = id(2)) as fn(&mut Config),
@@ -366,19 +374,19 @@ fn only_some_settings_can_change_at_run_time() {
     ] {
         assert_eq!(node.reconfigure(change), Err(ConfigError::FixedAtStart));
     }
-    assert_eq!(node.config().priority, 7, "a refused change has no effect");
+    assert_eq!(node.inspect().config().priority, 7, "a refused change has no effect");
 }
 
 #[test]
 fn has_committed_in_term_is_true_only_on_a_leader_after_its_first_commit() {
     let mut cluster = Cluster::with(3, figure_2);
-    assert!(!cluster.node(1).has_committed_in_term());
+    assert!(!cluster.node(1).inspect().has_committed_in_term());
     cluster.elect(1);
     cluster.settle();
-    assert!(cluster.node(1).has_committed_in_term());
-    assert!(!cluster.node(2).has_committed_in_term());
-    assert_eq!(cluster.node(1).progress().len(), 3);
-    assert!(cluster.node(2).progress().is_empty());
+    assert!(cluster.node(1).inspect().has_committed_in_term());
+    assert!(!cluster.node(2).inspect().has_committed_in_term());
+    assert_eq!(cluster.node(1).inspect().progress().len(), 3);
+    assert!(cluster.node(2).inspect().progress().is_empty());
 }
 
 // -- refused votes report the commit index

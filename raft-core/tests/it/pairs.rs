@@ -39,7 +39,7 @@ fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {
         propose_change(cluster.node_mut(1), change(&[step]));
         cluster.node_mut(1).propose("x".into()).unwrap();
         let waits = WhyNotCommitted::NotOnQuorum { have: Vec::new(), lack: ids(&[1, 2]) };
-        assert_eq!(cluster.node(1).why_not_committed(index(3)), Some(waits));
+        assert_eq!(cluster.node(1).inspect().why_not_committed(index(3)), Some(waits));
         cluster.pump(1);
         cluster.settle();
         assert_eq!((cluster.conf_state(1), cluster.commit(1)), (conf_state(&[1, 2], &[]), 2));
@@ -92,7 +92,7 @@ fn the_exception_ends_with_the_next_change_in_the_log() {
     cluster.restart(1);
     cluster.node_mut(1).campaign().unwrap();
     cluster.settle();
-    let why = cluster.node(1).why_not_leader().unwrap();
+    let why = cluster.node(1).inspect().why_not_leader().unwrap();
     assert!(matches!(why, WhyNotLeader::ChangeInDoubt { .. }), "{why}");
     assert!(why.to_string().starts_with("[2] lost data during the membership change at index 2"), "{why}");
 }

@@ -13,7 +13,7 @@ use crate::node::{persist, single_leader};
 /// Returns a follower of node 2.
 fn follower(forward_proposals: bool) -> RawNode<MemoryStorage> {
     let config = Config { forward_proposals, ..Config::new(id(1), 0) };
-    let mut node = RawNode::new(config, disk_with(&[1, 2, 3], &[1], 1)).unwrap();
+    let mut node = RawNode::builder(config).start(disk_with(&[1, 2, 3], &[1], 1)).unwrap();
     node.step(message(2, 1, 1, heartbeat(1))).unwrap();
     node
 }

@@ -120,11 +120,11 @@ fn a_full_log_refuses_proposals() {
     let mut config = raft_core::Config::new(id(1), 0);
     figure_2(&mut config);
     config.applied = before_last.index;
-    let mut node = raft_core::RawNode::new(config, disk).unwrap();
+    let mut node = raft_core::RawNode::builder(config).start(disk).unwrap();
     node.campaign().unwrap();
     finish_all(&mut node);
     let last = Index::LIMIT;
-    assert_eq!((node.role(), node.last_index()), (RoleKind::Leader, last.prev()));
+    assert_eq!((node.role(), node.inspect().last_index()), (RoleKind::Leader, last.prev()));
     let two = ["x", "y"].map(|data| Bytes::from_static(data.as_bytes()));
     assert_eq!(
         node.propose_batch(two),

@@ -16,7 +16,7 @@ fn node_on(disk: MemoryStorage, configure: impl Fn(&mut Config)) -> RawNode<Memo
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
     configure(&mut config);
-    let mut node = RawNode::new(config, disk).unwrap();
+    let mut node = RawNode::builder(config).start(disk).unwrap();
     node.vouch_for_storage();
     node
 }
@@ -444,7 +444,7 @@ fn each_start_error_is_reported() {
     let start = |disk: MemoryStorage, configure: &dyn Fn(&mut Config)| {
         let mut config = Config::new(id(1), 0);
         configure(&mut config);
-        RawNode::new(config, disk).map(|node| node.status()).unwrap_err()
+        RawNode::builder(config).start(disk).map(|node| node.status()).unwrap_err()
     };
     let voters = || MemoryStorage::new_cluster(ids(&[1, 2, 3]));
     let hard_state = |t, commit| {
@@ -474,7 +474,8 @@ fn a_node_starts_with_its_stored_state() {
     let mut disk = disk_with(&[1, 2, 3], &[1, 1, 2], 2);
     disk.set_hard_state(HardState { term: term(5), vote: Some(id(3)), commit: index(2), catching_up: false });
     let node = node_on(disk.clone(), |_| {});
-    let BasicStatus { term: t, vote, commit, last, durable, applied, role, leader, .. } = node.basic_status();
+    let BasicStatus { term: t, vote, commit, last, durable, applied, role, leader, .. } =
+        node.inspect().basic_status();
     assert_eq!((t, vote, commit, last, durable), (term(5), Some(id(3)), index(2), index(3), index(3)));
     assert_eq!((applied, role, leader), (Index::ZERO, RoleKind::Follower, None));
     assert_eq!(node.storage().last_index().unwrap(), index(3));

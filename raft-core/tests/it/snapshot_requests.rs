@@ -197,10 +197,11 @@ fn a_node_that_waits_for_a_snapshot_does_not_campaign() {
     cluster.ticks(3, 100);
     assert_eq!(cluster.role(3), RoleKind::Follower);
     assert!(matches!(cluster.node_mut(3).campaign(), Err(CampaignError::SnapshotWanted)));
-    let why = RawNode::new(Config::new(id(3), 0), disk_with(&[1, 2, 3], &[1], 1)).map(|mut node| {
-        node.request_snapshot().unwrap();
-        node.why_not_leader()
-    });
+    let why =
+        RawNode::builder(Config::new(id(3), 0)).start(disk_with(&[1, 2, 3], &[1], 1)).map(|mut node| {
+            node.request_snapshot().unwrap();
+            node.inspect().why_not_leader()
+        });
     assert!(matches!(
         why.unwrap(),
         Some(WhyNotLeader::CannotCampaign { reason: CampaignError::SnapshotWanted })
@@ -220,7 +221,7 @@ fn only_followers_can_request_a_snapshot() {
     cluster.node_mut(2).campaign().unwrap();
     assert_eq!(cluster.node_mut(2).request_snapshot(), Err(SnapshotRequestError::NotAFollower));
     let storage = MemoryStorage::new_cluster(ids(&[1, 2]));
-    let mut node = RawNode::new(Config::new(id(1), 0), storage).unwrap();
+    let mut node = RawNode::builder(Config::new(id(1), 0)).start(storage).unwrap();
     assert_eq!(node.request_snapshot(), Ok(()), "the request waits for a leader");
     assert!(!node.has_ready());
     node.step(message(2, 1, 1, heartbeat(0))).unwrap();

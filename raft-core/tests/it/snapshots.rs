@@ -432,7 +432,8 @@ fn after_a_restart_no_snapshot_older_than_the_applied_index_is_sent() {
     disk.set_snapshot(snapshot(at(1, 3), conf_state(&[1], &[])));
     disk.compact(index(3)).unwrap();
     disk.set_conf_state(conf_state(&[1], &[2]));
-    let mut node = RawNode::new(Config { applied: index(5), ..Config::new(id(1), 0) }, disk).unwrap();
+    let mut node =
+        RawNode::builder(Config { applied: index(5), ..Config::new(id(1), 0) }).start(disk).unwrap();
     let (mut messages, mut needed) = (Vec::new(), None);
     node.campaign().unwrap();
     for answer in [None, Some(rejected(5, at(0, 0)))] {

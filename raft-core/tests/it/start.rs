@@ -48,7 +48,7 @@ fn a_start_and_a_campaign_read_as_much_of_a_long_log_as_of_a_short_one() {
     let reads = [100, 100_000].map(|length| {
         let disk = disk_with(&[1, 2, 3], &vec![1; length], length as u64);
         let config = Config { applied: index(length as u64 - 5), ..Config::new(id(1), 0) };
-        let mut node = RawNode::new(config, Counting(disk, Cell::new(0))).unwrap();
+        let mut node = RawNode::builder(config).start(Counting(disk, Cell::new(0))).unwrap();
         node.campaign().unwrap();
         node.storage().1.get()
     });

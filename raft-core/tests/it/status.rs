@@ -13,14 +13,17 @@ fn the_basic_status_does_not_allocate() {
     for n in [1, 2] {
         let node = cluster.node(n);
         let mut basic = None;
-        let used = allocation_counter::measure(|| basic = Some(node.basic_status()));
+        let used = allocation_counter::measure(|| basic = Some(node.inspect().basic_status()));
         assert_eq!(used.count_total, 0, "node {n}");
         let status = node.status();
         assert_eq!(basic, Some(status.basic));
-        assert_eq!((status.conf_state, status.progress), (node.conf_state(), node.progress()));
+        assert_eq!(
+            (status.conf_state, status.progress),
+            (node.inspect().conf_state(), node.inspect().progress())
+        );
     }
-    assert_eq!(cluster.node(1).progress().len(), 4);
-    assert!(cluster.node(2).progress().is_empty());
+    assert_eq!(cluster.node(1).inspect().progress().len(), 4);
+    assert!(cluster.node(2).inspect().progress().is_empty());
 }
 
 #[test]
@@ -41,7 +44,7 @@ fn entries_are_in_memory_until_they_are_durable_and_delivered() {
             config.max_inflight_bytes = limit;
         });
         cluster.elect(1);
-        let in_memory = |cluster: &Cluster| cluster.node(1).basic_status().log_bytes_in_memory;
+        let in_memory = |cluster: &Cluster| cluster.node(1).inspect().basic_status().log_bytes_in_memory;
         assert_eq!(in_memory(&cluster), 0);
         cluster.set_disk(1, Disk::Held);
         for command in ["first", "second", "third"] {

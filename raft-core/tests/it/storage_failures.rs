@@ -125,7 +125,7 @@ impl Nodes {
             let mut config = Config::new(id(n), 0);
             config.applied = disk.first_index().unwrap().prev();
             figure_2(&mut config);
-            (n, RawNode::new(config, FlakyStorage::new(disk, fault)).unwrap())
+            (n, RawNode::builder(config).start(FlakyStorage::new(disk, fault)).unwrap())
         };
         let nodes: BTreeMap<u64, RawNode<FlakyStorage>> = (1..).zip(&logs).map(start).collect();
         let mut applied = BTreeMap::from([(1, vec![]), (2, vec![]), (3, vec![])]);
@@ -207,9 +207,12 @@ impl Nodes {
             self.round();
         }
         let leader = self.nodes.values().find(|node| node.leader() == Some(node.id())).expect("a leader");
-        let last = leader.last_index();
+        let last = leader.inspect().last_index();
         for (n, node) in &self.nodes {
-            assert_eq!((node.commit_index(), node.applied_index(), node.last_index()), (last, last, last));
+            assert_eq!(
+                (node.commit_index(), node.applied_index(), node.inspect().last_index()),
+                (last, last, last)
+            );
             let applied = &self.applied[n];
             let positions: Vec<u64> = applied.iter().map(|entry| entry.index.get()).collect();
             assert_eq!(positions, (1..=last.get()).collect::<Vec<_>>(), "node {n}");
@@ -262,7 +265,8 @@ fn unreadable_committed_entries_are_read_again_at_the_next_tick() {
         (Fault::Empty, "no entries for a range"),
     ];
     for (fault, text) in expected {
-        let mut node = RawNode::new(Config::new(id(1), 0), FlakyStorage::new(disk.clone(), fault)).unwrap();
+        let mut node =
+            RawNode::builder(Config::new(id(1), 0)).start(FlakyStorage::new(disk.clone(), fault)).unwrap();
         // From now on the clock sleeps until a timer is due.
         node.tick();
         node.storage_mut().calls.set(0);
@@ -283,7 +287,7 @@ fn decreasing_terms_from_the_storage_are_detected() {
     let mut disk = MemoryStorage::new_cluster(ids(&[1, 2, 3]));
     disk.append(&[entry(2, 1), entry(1, 2), entry(2, 3)].into()).unwrap();
     disk.set_hard_state(HardState { term: term(2), vote: None, commit: index(3), catching_up: false });
-    let mut node = RawNode::new(Config::new(id(1), 0), disk).unwrap();
+    let mut node = RawNode::builder(Config::new(id(1), 0)).start(disk).unwrap();
     let error = node.ready().storage_error;
     assert!(matches!(error, Some(StorageError::Inconsistent(Inconsistency::TermsOutOfOrder))));
 }
@@ -293,7 +297,8 @@ fn a_campaign_that_needs_a_failed_read_does_not_start() {
     let mut disk = disk_with(&[1, 2, 3], &[1], 2);
     let change = Entry { term: term(1), index: index(2), payload: Payload::ConfChange(Default::default()) };
     disk.append(&[change].into()).unwrap();
-    let mut node = RawNode::new(Config::new(id(1), 0), FlakyStorage::new(disk, Fault::Fails)).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(id(1), 0)).start(FlakyStorage::new(disk, Fault::Fails)).unwrap();
     node.storage_mut().calls.set(0);
     node.storage_mut().plan.set(Some((0, u64::MAX)));
     let before = without_counters(&node);
@@ -306,7 +311,7 @@ fn fetched_entries_are_delivered_at_once() {
     let disk = disk_with(&[1, 2, 3], &[1, 1, 1], 3);
     let mut config = Config::new(id(1), 0);
     config.applied = index(1);
-    let mut node = RawNode::new(config, FlakyStorage::new(disk, Fault::Fetching)).unwrap();
+    let mut node = RawNode::builder(config).start(FlakyStorage::new(disk, Fault::Fetching)).unwrap();
     node.storage().plan.set(Some((0, 1)));
     let ready = node.ready();
     assert!(matches!(ready.storage_error, Some(StorageError::Fetching)));
@@ -338,9 +343,9 @@ fn drive(node: &mut RawNode<FlakyStorage>) -> Vec<Message> {
 fn fetched_entries_are_sent_to_a_peer_at_once() {
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);
-    let mut node =
-        RawNode::new(config, FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 3), Fault::Fetching))
-            .unwrap();
+    let mut node = RawNode::builder(config)
+        .start(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 3), Fault::Fetching))
+        .unwrap();
     node.vouch_for_storage();
     drive(&mut node);
     node.campaign().unwrap();
@@ -371,7 +376,7 @@ fn fetched_entries_are_sent_to_a_peer_at_once() {
 #[test]
 fn the_search_for_membership_changes_reads_the_log_in_pages() {
     let disk = FlakyStorage::new(disk_with(&[1], &[1; 10], 10), Fault::Fails);
-    let mut node = RawNode::new(Config::new(id(1), 0), disk).unwrap();
+    let mut node = RawNode::builder(Config::new(id(1), 0)).start(disk).unwrap();
     node.campaign().unwrap();
     let max_bytes = node.storage().max_bytes.get();
     assert!((1..=1 << 20).contains(&max_bytes), "{max_bytes}");
@@ -383,7 +388,8 @@ fn entries_that_stay_unreadable_are_reported_and_replaced_by_a_snapshot() {
     let mut disk = disk_with(&[1], &[1, 1, 1], 3);
     disk.set_conf_state(conf_state(&[1], &[2]));
     disk.set_snapshot(snapshot(at(1, 1), conf_state(&[1], &[2])));
-    let mut node = RawNode::new(Config::new(id(1), 0), FlakyStorage::new(disk, Fault::Gap)).unwrap();
+    let mut node =
+        RawNode::builder(Config::new(id(1), 0)).start(FlakyStorage::new(disk, Fault::Gap)).unwrap();
     let run = |node: &mut RawNode<FlakyStorage>, ticks| {
         let (mut errors, mut needed, mut snapshots) = (0, None, 0);
         for _ in 0..ticks {
@@ -404,10 +410,10 @@ fn entries_that_stay_unreadable_are_reported_and_replaced_by_a_snapshot() {
     run(&mut node, 1);
     node.storage().plan.set(Some((0, 1)));
     node.step(message(2, 1, 2, rejected(3, at(1, 1)))).unwrap();
-    assert_eq!(node.why_paused(id(2)), Some(WhyPaused::EntriesUnreadable { next: index(2) }));
+    assert_eq!(node.inspect().why_paused(id(2)), Some(WhyPaused::EntriesUnreadable { next: index(2) }));
     assert_eq!(run(&mut node, 15), (0, None, 0), "the failure may pass");
     assert_eq!(run(&mut node, 20), (2, Some(index(2)), 0), "one report per election timeout");
     node.storage_mut().disk.set_snapshot(snapshot(at(2, 4), conf_state(&[1], &[2])));
     assert_eq!(run(&mut node, 2).2, 1);
-    assert_eq!(node.why_paused(id(2)), Some(WhyPaused::SnapshotOnItsWay { pending: index(4) }));
+    assert_eq!(node.inspect().why_paused(id(2)), Some(WhyPaused::SnapshotOnItsWay { pending: index(4) }));
 }

@@ -91,7 +91,7 @@ fn leader(configure: impl Fn(&mut Config)) -> RawNode<TestStorage> {
     figure_2(&mut config);
     config.applied = index(10);
     configure(&mut config);
-    let mut node = RawNode::new(config, storage).unwrap();
+    let mut node = RawNode::builder(config).start(storage).unwrap();
     node.vouch_for_storage();
     node.campaign().unwrap();
     drive_and_apply(&mut node);
@@ -135,18 +135,18 @@ fn a_useless_snapshot_is_not_sent_and_counts_as_a_failure() {
 fn why_paused_names_a_missing_snapshot() {
     let mut node = leader(|_| {});
     assert_eq!(snapshots_for_an_empty_peer(&mut node), 0);
-    let why = node.why_paused(id(3)).unwrap();
+    let why = node.inspect().why_paused(id(3)).unwrap();
     assert_eq!(why, WhyPaused::SnapshotNeeded { at_least: index(10) });
     assert!(why.to_string().contains("snapshot_needed"), "{why}");
-    assert_eq!(node.why_paused(id(2)), None);
+    assert_eq!(node.inspect().why_paused(id(2)), None);
     // A program that stores no members makes snapshots with the first ones.
     *node.storage().snapshot.borrow_mut() = Some(snapshot(at(1, 10), conf_state(&[1, 3], &[])));
     assert_eq!(snapshots_for_an_empty_peer(&mut node), 0);
     let reason = Inconsistency::SnapshotOfOtherMembers;
-    assert_eq!(node.why_paused(id(3)), Some(WhyPaused::SnapshotRefused { reason }));
+    assert_eq!(node.inspect().why_paused(id(3)), Some(WhyPaused::SnapshotRefused { reason }));
     *node.storage().snapshot.borrow_mut() = Some(snapshot(at(1, 10), conf_state(&[1, 2, 3], &[])));
     assert_eq!(snapshots_for_an_empty_peer(&mut node), 1);
-    assert_eq!(node.why_paused(id(3)), Some(WhyPaused::SnapshotOnItsWay { pending: index(10) }));
+    assert_eq!(node.inspect().why_paused(id(3)), Some(WhyPaused::SnapshotOnItsWay { pending: index(10) }));
 }
 
 #[test]
@@ -188,5 +188,5 @@ fn a_snapshot_from_before_the_last_change_goes_to_the_peers_that_it_contains() {
     node.step(message(4, 1, 2, rejected(11, at(0, 0)))).unwrap();
     assert!(!drive_and_apply(&mut node).iter().any(is_snapshot));
     let reason = Inconsistency::SnapshotTooOld;
-    assert_eq!(node.why_paused(id(4)), Some(WhyPaused::SnapshotRefused { reason }));
+    assert_eq!(node.inspect().why_paused(id(4)), Some(WhyPaused::SnapshotRefused { reason }));
 }

@@ -358,10 +358,10 @@ fn a_follower_can_cancel_a_transfer() {
     let mut cluster = elected(|_| {});
     cluster.cut_link(1, 3);
     transfer(&mut cluster, 1, 3).unwrap();
-    assert_eq!(cluster.node(1).transferee(), Some(id(3)));
+    assert_eq!(cluster.node(1).inspect().transferee(), Some(id(3)));
     let body = Body::TransferLeader(TransferLeader { transferee: id(1) });
     cluster.step(message(1, 1, 1, body)).unwrap();
-    assert_eq!(cluster.node(1).transferee(), None);
+    assert_eq!(cluster.node(1).inspect().transferee(), None);
 }
 
 #[test]

@@ -220,7 +220,7 @@ fn the_reason_for_waiting_names_the_voter_that_catches_up() {
     cluster.propose(1, "x").unwrap();
     cluster.rounds(2);
     let (full, catching_up, silent) = (ids(&[1]), ids(&[2]), ids(&[3]));
-    let why = cluster.node(1).why_read_waits(b"r").unwrap();
+    let why = cluster.node(1).inspect().why_read_waits(b"r").unwrap();
     let condition = "which counts once it has caught up; no answer from [3]: start all voters";
     assert_eq!(why.to_string(), format!("heartbeats answered by [1], and by [2], {condition}"));
     let expected = WhyReadWaits::VotersCatchingUp {
@@ -230,12 +230,15 @@ fn the_reason_for_waiting_names_the_voter_that_catches_up() {
     };
     assert_eq!(why, expected);
     let last = cluster.status(1).last;
-    let why = cluster.node(1).why_not_committed(last).unwrap();
+    let why = cluster.node(1).inspect().why_not_committed(last).unwrap();
     assert_eq!(why, WhyNotCommitted::VotersCatchingUp { have: full, catching_up, lack: silent });
     assert_eq!(why.to_string(), format!("durable on [1], and on [2], {condition}"));
     cluster.restart(3);
     cluster.rounds(10);
-    assert_eq!((cluster.node(1).why_read_waits(b"r"), cluster.node(1).why_not_committed(last)), (None, None));
+    assert_eq!(
+        (cluster.node(1).inspect().why_read_waits(b"r"), cluster.node(1).inspect().why_not_committed(last)),
+        (None, None)
+    );
 }
 
 #[test]
@@ -247,7 +250,7 @@ fn a_candidate_says_that_a_provisional_vote_is_not_enough() {
     cluster.node_mut(1).campaign().unwrap();
     cluster.settle();
     assert_eq!(
-        cluster.node(1).why_not_leader().unwrap().to_string(),
+        cluster.node(1).inspect().why_not_leader().unwrap().to_string(),
         "this node is asking for pre-votes: granted by [1], provisionally by [2] (can't replace a missing vote), \
          refused by [], no answer from [3]"
     );
@@ -270,10 +273,10 @@ fn a_new_cluster_names_the_founder_that_it_needs() {
     cluster.rounds(5);
     let waits =
         WhyNotCommitted::VotersCatchingUp { have: ids(&[1]), catching_up: ids(&[2]), lack: ids(&[3]) };
-    assert_eq!(cluster.node(1).why_not_committed(index(1)), Some(waits));
+    assert_eq!(cluster.node(1).inspect().why_not_committed(index(1)), Some(waits));
     cluster.restart(3);
     cluster.rounds(10);
-    assert_eq!(cluster.node(1).why_not_committed(index(1)), None);
+    assert_eq!(cluster.node(1).inspect().why_not_committed(index(1)), None);
 }
 
 /// The node would refuse to campaign, and the leader would have given up its lease for the rest of its term.

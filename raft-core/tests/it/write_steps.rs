@@ -11,7 +11,7 @@ use crate::node::{finish, finish_all};
 
 fn start(disk: MemoryStorage) -> RawNode<MemoryStorage> {
     let config = Config { applied: disk.first_index().unwrap().prev(), ..Config::new(id(1), 7) };
-    RawNode::new(config, disk).unwrap()
+    RawNode::builder(config).start(disk).unwrap()
 }
 
 fn follower(terms: &[u64], commit: u64) -> RawNode<MemoryStorage> {

@@ -69,7 +69,7 @@ impl<M: Machine> Host<M> {
     /// Returns the progress of a member, or `None` if it isn't one yet.
     pub(super) async fn catch_up_here(&self, id: NodeId) -> Result<Option<CatchUp>, AdminError> {
         let seen = self.query(move |driver| {
-            (driver.raft().peer(id), driver.raft().commit_index(), driver.prepares_snapshot())
+            (driver.raft().inspect().peer(id), driver.raft().commit_index(), driver.prepares_snapshot())
         });
         let (peer, commit, is_prepared) = seen.await.ok_or(AdminError::NotLeader)?;
         let transfers = self.node.transport.transfers(self.group.id, id);

@@ -114,7 +114,11 @@ impl<M: Machine> Group<M> {
             transport.add_founders(founders);
         }
         let raft = self.driver.raft();
-        let new = (self.driver.view(), raft.has_applied_in_term(), raft.basic_status().standing);
+        let new = (
+            self.driver.view(),
+            raft.inspect().has_applied_in_term(),
+            raft.inspect().basic_status().standing,
+        );
         if std::mem::replace(&mut self.published, new) != new || members.is_some() {
             self.shared.published.send_modify(|now| {
                 now.set_view(new.0);

@@ -366,8 +366,8 @@ impl Leader {
             self.driver().tick();
             self.turn(vec![]);
             let raft = self.driver().raft();
-            resigns |= raft.transferee().is_some();
-            let last = raft.basic_status().last.get();
+            resigns |= raft.inspect().transferee().is_some();
+            let last = raft.inspect().basic_status().last.get();
             for peer in [2, 3] {
                 self.acknowledge(peer, last);
             }

@@ -98,15 +98,15 @@ impl Status {
                 elapsed: status.election_elapsed,
                 timeout: status.election_timeout,
             }),
-            why_not_leader: raft.why_not_leader().map(|why| why.to_string()),
-            why_not_committed: raft.why_not_committed(status.last).map(|why| why.to_string()),
+            why_not_leader: raft.inspect().why_not_leader().map(|why| why.to_string()),
+            why_not_committed: raft.inspect().why_not_committed(status.last).map(|why| why.to_string()),
             why_read_waits: None,
             standing: status.standing.to_string(),
             lost: status.lost.map(Lost::of),
             transferee: status.transferee.map(NodeId::get),
             waiting_writes: 0,
             waiting_reads: 0,
-            progress: progress.map(|peer| Progress::of(peer, raft.why_paused(peer.id))).collect(),
+            progress: progress.map(|peer| Progress::of(peer, raft.inspect().why_paused(peer.id))).collect(),
         }
     }
 }
@@ -114,13 +114,13 @@ impl Status {
 /// Returns the newest runs of entries with the same term. Terms never decrease along a log, so a binary
 /// search finds the start of each run.
 fn terms<S: Storage>(raft: &RawNode<S>, first: Index) -> Vec<(u64, u64)> {
-    let (mut runs, mut last) = (Vec::new(), raft.last_index());
+    let (mut runs, mut last) = (Vec::new(), raft.inspect().last_index());
     while last >= first && last > Index::ZERO && runs.len() < RUNS {
-        let Some(term) = raft.term_at(last) else { break };
+        let Some(term) = raft.inspect().term_at(last) else { break };
         let (mut start, mut end) = (first.get(), last.get());
         while start < end {
             let middle = start.midpoint(end);
-            if raft.term_at(Index::new(middle)) < Some(term) {
+            if raft.inspect().term_at(Index::new(middle)) < Some(term) {
                 start = middle.saturating_add(1);
             } else {
                 end = middle;
@@ -267,9 +267,10 @@ mod tests {
         let commit = Index::new(compacted);
         storage.compact(commit).unwrap();
         storage.set_hard_state(HardState { term: Term::new(99), commit, ..HardState::default() });
-        let mut node = RawNode::new(Config { applied: commit, ..Config::new(id(1), 1) }, storage).unwrap();
+        let mut node =
+            RawNode::builder(Config { applied: commit, ..Config::new(id(1), 1) }).start(storage).unwrap();
         let prev = Index::new(late.0);
-        let prev = LogPosition::new(node.term_at(prev).unwrap(), prev);
+        let prev = LogPosition::new(node.inspect().term_at(prev).unwrap(), prev);
         let entries: Vec<_> =
             late.1.iter().zip(late.0 + 1..).map(|(term, index)| entry(*term, index)).collect();
         let append = AppendEntries { prev, entries: entries.into(), commit: prev.index };

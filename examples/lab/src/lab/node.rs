@@ -309,7 +309,7 @@ impl Node {
         // An entry can be applied before it is on this disk.
         let durable = raw.storage().term(applied.index).is_ok_and(|term| term == applied.term);
         if every > 0 && applied.index.next().since(first) >= every && durable {
-            let snapshot = self.machine.snapshot(raw.conf_state());
+            let snapshot = self.machine.snapshot(raw.inspect().conf_state());
             raw.storage_mut().set_snapshot(snapshot);
             // The entry is stored, so it can be removed.
             let _ = raw.storage_mut().compact(applied.index);

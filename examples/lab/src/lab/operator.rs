@@ -42,7 +42,7 @@ impl Operator {
         let pending = self
             .proposed
             .is_some_and(|(term, index)| term == leader.term() && index > leader.applied_index());
-        if pending || !leader.has_applied_in_term() || leader.membership().voters().is_joint() {
+        if pending || !leader.inspect().has_applied_in_term() || leader.membership().voters().is_joint() {
             return None;
         }
         match task.next(leader) {
@@ -68,7 +68,7 @@ impl Operator {
 impl Task {
     fn next(self, leader: &RawNode<MemoryStorage>) -> Step {
         let members = leader.membership();
-        let caught_up = |id| leader.peer(id).is_some_and(|peer| peer.caught_up);
+        let caught_up = |id| leader.inspect().peer(id).is_some_and(|peer| peer.caught_up);
         match self {
             Task::AddLearner(id) if members.contains(id) => Step::Done,
             Task::Add(id) if members.is_voter(id) => Step::Done,

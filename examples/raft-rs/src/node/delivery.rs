@@ -86,7 +86,7 @@ impl<T: Storage> Raft<T> {
         self.skip_compacted();
         if self.delivery.is_due() {
             let (first, end) = (self.delivery.delivered + 1, self.delivery.page_end() + 1);
-            let limit = self.core().config().max_committed_bytes;
+            let limit = self.core().inspect().config().max_committed_bytes;
             match self.store().entries(first, end, limit, GetEntriesContext::empty(false)) {
                 Ok(entries) => ready.committed_entries = entries,
                 Err(why) => {
@@ -141,7 +141,7 @@ impl<T: Storage> Raft<T> {
 
     /// Makes all committed entries that weren't delivered a backlog, to learn the changes among them.
     fn read_ahead(&mut self) {
-        let limit = self.core().config().max_committed_bytes;
+        let limit = self.core().inspect().config().max_committed_bytes;
         self.reconfigure(|config| config.max_committed_bytes = u64::MAX);
         let mut before = None;
         while self.delivery.handed < self.raft_log.committed && before != Some(self.delivery.handed) {

@@ -82,7 +82,7 @@ impl<T: Storage> Raft<T> {
     pub(super) fn learn_commit(&mut self, from: NodeId, term: Term, commit: LogPosition) {
         self.with(|core| {
             let (to, known) = (core.id(), core.commit_index());
-            core.report_committed(commit);
+            core.interop().report_committed(commit);
             if core.commit_index() > known && term > core.term() {
                 // Any node may send this message, and a follower takes nothing from it but its term.
                 let body = Body::TransferLeader(TransferLeader { transferee: from });

@@ -37,7 +37,7 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new<T: Storage>(core: &Core<T>) -> Output {
-        let state = core.hard_state();
+        let state = core.inspect().hard_state();
         let pending = core.storage().repaired.is_some().then(|| {
             Box::new(Work {
                 hs: Some(convert::hard_state_from_core(state)),
@@ -135,7 +135,7 @@ impl<T: Storage> Raft<T> {
 
     #[cold]
     fn count_own_vote(&mut self) {
-        let status = self.core().basic_status();
+        let status = self.core().inspect().basic_status();
         if status.durable < status.last || !self.is_alone() {
             return;
         }

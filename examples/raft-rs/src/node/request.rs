@@ -33,7 +33,7 @@ impl<T: Storage> Raft<T> {
     }
 
     fn waits_for_snapshot(&self) -> bool {
-        self.core().basic_status().snapshot_wanted.is_some()
+        self.core().inspect().basic_status().snapshot_wanted.is_some()
     }
 
     /// Allows a campaign.
@@ -48,7 +48,7 @@ impl<T: Storage> Raft<T> {
     /// Suspends, repeats or ends the request, before a tick.
     #[cold]
     pub(super) fn review_request(&mut self) {
-        let status = self.core().basic_status();
+        let status = self.core().inspect().basic_status();
         let is_due = status.election_elapsed.saturating_add(1) >= status.election_timeout;
         match self.request {
             Request::Made if !self.waits_for_snapshot() => self.request = Request::Ended,

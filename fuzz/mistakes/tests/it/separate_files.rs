@@ -148,8 +148,8 @@ impl<const CHECKSUMS: bool> EventLoop for Server<CHECKSUMS> {
             io.rename("new", &name)?;
             io.sync_directory()?;
         }
-        let node =
-            RawNode::new(Config { applied: applied.index, ..Config::new(io.id(), io.seed()) }, storage)?;
+        let node = RawNode::builder(Config { applied: applied.index, ..Config::new(io.id(), io.seed()) })
+            .start(storage)?;
         Ok(Server { io, node, sum, applied, saved: applied.index })
     }
 

@@ -16,7 +16,7 @@ pub(super) fn step(before: &Node, node: &Node, led: Option<Term>, needs_snapshot
     let id = node.id;
     let consistent = node.raw.check_invariants();
     consistent.or_else(|why| broken(Invariant::InternalConsistency, format!("node {id}: {why}")))?;
-    let (now, last) = (node.raw.basic_status(), node.raw.last_position());
+    let (now, last) = (node.raw.inspect().basic_status(), node.raw.inspect().last_position());
     let log = node.log();
     if log.len() != position(last.index.get()) || log.last().is_some_and(|cell| cell.term != last.term) {
         return broken(Invariant::ContiguousLog, format!("the writes of node {id} don't add up to its log"));
@@ -31,7 +31,8 @@ pub(super) fn step(before: &Node, node: &Node, led: Option<Term>, needs_snapshot
             format!("node {id} believes that its log is durable up to {durable}, but it isn't"),
         );
     }
-    if now.counters.storage_failures > before.raw.basic_status().counters.storage_failures && !needs_snapshot
+    if now.counters.storage_failures > before.raw.inspect().basic_status().counters.storage_failures
+        && !needs_snapshot
     {
         return broken(
             Invariant::ContiguousLog,
@@ -46,7 +47,7 @@ pub(super) fn step(before: &Node, node: &Node, led: Option<Term>, needs_snapshot
 
 /// Checks that a pre-vote changed nothing since the status `before`.
 pub(super) fn pre_vote(node: &Node, before: &Status) -> Check {
-    let now = node.raw.basic_status();
+    let now = node.raw.inspect().basic_status();
     let state = (now.term, now.vote, now.role, now.commit, now.last);
     if state != (before.term, before.vote, before.role, before.commit, before.last) {
         return broken(Invariant::PreVotePurity, format!("a pre-vote changes node {}", node.id));

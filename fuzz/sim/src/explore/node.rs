@@ -157,7 +157,7 @@ impl Node {
             .sync_changes(setup.bounds.mistake != Some(Mistake::ForgetCommit))
             .start(storage)
             .or_else(|error| broken(Invariant::FaithfulRestart, format!("node {id} can't start: {error}")))?;
-        if setup.vouches() && raw.last_position().index.is_zero() {
+        if setup.vouches() && raw.inspect().last_position().index.is_zero() {
             raw.vouch_for_storage();
         }
         raw.set_election_timeout(ELECTION_TICKS);

@@ -314,7 +314,7 @@ impl<'a> Running<'a> {
     /// Makes a snapshot if a node may need one: to join the cluster, or because the log is compacted.
     fn make_snapshot(&mut self) -> Check {
         let Setup { wipes, compact, .. } = *self.setup;
-        let conf_state = self.node.raw.conf_state();
+        let conf_state = self.node.raw.inspect().conf_state();
         let snapshot =
             snapshot::make(&self.node.applied, conf_state.clone()).filter(|_| wipes > 0 || compact);
         let storage = self.raw().storage_mut();

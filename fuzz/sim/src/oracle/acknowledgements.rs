@@ -50,7 +50,7 @@ impl Vouched {
 
 /// Checks that the entries that the core considers durable are on the disk (`PersistBeforeSend`).
 pub(super) fn check_durable<P: Parts>(cx: &Context<P>, raw: &Raw<P>, log: &LogModel) -> Check {
-    let (node, durable) = (cx.node(), raw.basic_status().durable);
+    let (node, durable) = (cx.node(), raw.inspect().basic_status().durable);
     let there = log.term(durable);
     if durable > log.before() && !there.is_some_and(|there| node.disk.holds(durable, there)) {
         let held = node.disk.term_at(durable);
@@ -106,7 +106,7 @@ pub(super) fn on_heartbeat(raw: &RawNode<impl Storage>, message: &Message, heart
     if raw.role() != RoleKind::Leader || raw.term() != message.term {
         return Ok(());
     }
-    let known = raw.peer(message.to).map_or(Index::ZERO, |peer| peer.match_index);
+    let known = raw.inspect().peer(message.to).map_or(Index::ZERO, |peer| peer.match_index);
     let told = heartbeat.commit.max(heartbeat.match_position.index);
     if told > known {
         return broken(
@@ -133,7 +133,7 @@ pub(super) fn check_row<P: Parts>(
     if raw.role() != RoleKind::Leader || term != elections.newest_term() {
         return Ok(());
     }
-    let Some(peer) = raw.peer(id) else { return Ok(()) };
+    let Some(peer) = raw.inspect().peer(id) else { return Ok(()) };
     let Some(node) = cx.nodes.iter().find(|node| node.id == id) else { return Ok(()) };
     let index = peer.match_index;
     let there = elections.term_in_log_of(term, index, history);

@@ -50,8 +50,9 @@ pub(super) fn on_new<P: Parts>(
         let nodes = cx.nodes.iter().filter(|node| voters.contains(node.id) && holds(node));
         nodes.fold(Set::EMPTY, |set, node| set.with(node.id))
     };
-    let has_acknowledged =
-        |node: &Node<P>| is_alone || raw.peer(node.id).is_some_and(|peer| peer.match_index >= commit);
+    let has_acknowledged = |node: &Node<P>| {
+        is_alone || raw.inspect().peer(node.id).is_some_and(|peer| peer.match_index >= commit)
+    };
     // The leader may count an acknowledgement whose entries were lost since. Such a node can't help to elect
     // a leader that lacks them.
     let durable =

@@ -158,7 +158,7 @@ impl Configurations {
             );
         }
         if let Some(raw) = cx.raw().filter(|raw| raw.role() == RoleKind::Leader) {
-            self.unconfirmed = Some((expected, raw.last_position()));
+            self.unconfirmed = Some((expected, raw.inspect().last_position()));
         }
         if expected.made { self.check_renewed(cx, index, change) } else { Ok(()) }
     }
@@ -170,7 +170,7 @@ impl Configurations {
         let Some(raw) = cx.raw().filter(|raw| raw.role() == RoleKind::Leader) else { return Ok(()) };
         for id in renewed.iter().filter(|id| *id != raw.id()) {
             cx.hit(Mark::Renewed);
-            if let Some(peer) = raw.peer(id).filter(|peer| !peer.match_index.is_zero()) {
+            if let Some(peer) = raw.inspect().peer(id).filter(|peer| !peer.match_index.is_zero()) {
                 return broken(
                     Invariant::MatchAccuracy,
                     format!(
@@ -199,7 +199,7 @@ impl Configurations {
                 format!("node {} uses the configuration {acts_by}, but at {index} it is {expected}", node.id),
             );
         }
-        let leads = raw.role() == RoleKind::Leader && raw.config().step_down_on_removal;
+        let leads = raw.role() == RoleKind::Leader && raw.inspect().config().step_down_on_removal;
         if leads && !acts_by.is_voter(node.id) {
             return broken(
                 Invariant::VotingLeader,

@@ -31,14 +31,14 @@ pub(super) fn check_monotonic<P: Parts>(cx: &Context<P>, before: &Seen, now: &Se
 /// Checks the state of a node that has just started (`FaithfulRestart`).
 pub(super) fn check_start<P: Parts>(cx: &Context<P>, raw: &Raw<P>, log: &LogModel) -> Check {
     let node = cx.node();
-    let (hard, synced) = (raw.hard_state(), node.disk.synced());
+    let (hard, synced) = (raw.inspect().hard_state(), node.disk.synced());
     if (hard.term, hard.vote) != (synced.term, synced.vote) || hard.commit < synced.commit {
         return broken(
             Invariant::FaithfulRestart,
             format!("node {} starts with {hard:?}, but its disk holds {synced:?}", node.id),
         );
     }
-    let last = raw.last_position();
+    let last = raw.inspect().last_position();
     if last != log.last() && !(last == LogPosition::ZERO && log.last_index() == Index::ZERO) {
         return broken(
             Invariant::FaithfulRestart,

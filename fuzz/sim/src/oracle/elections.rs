@@ -190,7 +190,8 @@ impl Elections {
             Body::PreVote(request) => (*request, true),
             _ => return None,
         };
-        let (config, campaigner, hard) = (raw.config(), &self.campaigners[cx.at], raw.hard_state());
+        let (config, campaigner, hard) =
+            (raw.inspect().config(), &self.campaigners[cx.at], raw.inspect().hard_state());
         let led_at = campaigner.led_at.filter(|_| raw.leader().is_some());
         let hears = led_at.is_some_and(|at| campaigner.ticks - at < u64::from(config.election_ticks));
         let leads = raw.role() == RoleKind::Leader;
@@ -212,7 +213,7 @@ impl Elections {
         summary: &Summary,
         before: BeforeStep,
     ) -> Check {
-        let (id, hard) = (cx.node().id, raw.hard_state());
+        let (id, hard) = (cx.node().id, raw.inspect().hard_state());
         if let Some(mut whole) = before.whole {
             let now = raw.status();
             whole.basic.counters = now.basic.counters;
@@ -235,14 +236,16 @@ impl Elections {
         let granted = voted && (hard.term, hard.vote) != (before.hard.term, before.hard.vote);
         // Without full standing a node doesn't compare logs. But it refuses an empty one if it knows a
         // committed entry.
-        let may = match raw.basic_status().standing {
+        let may = match raw.inspect().basic_status().standing {
             Standing::Full => before.request.last >= before.last,
             Standing::Blank | Standing::CatchingUp => {
                 raw.commit_index().is_zero() || !before.request.last.index.is_zero()
             }
         };
         let Campaigner { ticks, quiet_since, deferred_since, .. } = &mut self.campaigners[cx.at];
-        if granted && *ticks - *deferred_since < MAX_DEFERRAL * u64::from(raw.config().election_ticks) {
+        if granted
+            && *ticks - *deferred_since < MAX_DEFERRAL * u64::from(raw.inspect().config().election_ticks)
+        {
             *quiet_since = *ticks;
         }
         if granted && !may {
@@ -300,7 +303,8 @@ impl Elections {
                 let again = before.role == Some(RoleKind::Candidate);
                 cx.coverage.hit_if(again, Mark::CandidateTriesAgain);
                 // The request to campaign may be the first message of its term that a wiped node receives.
-                let is_first = cause == Cause::Message(Kind::TimeoutNow) && raw.last_index().is_zero();
+                let is_first =
+                    cause == Cause::Message(Kind::TimeoutNow) && raw.inspect().last_index().is_zero();
                 if term != before.hard.term.next() && !(is_first && term > before.hard.term) {
                     return broken(
                         Invariant::CampaignRules,
@@ -334,7 +338,7 @@ impl Elections {
                 if higher && is_refused || has_won {
                     // It only missed the term, or can't lead yet, so it needn't wait for another timeout.
                     let campaigner = &mut self.campaigners[cx.at];
-                    let least = u64::from(raw.config().election_ticks);
+                    let least = u64::from(raw.inspect().config().election_ticks);
                     campaigner.quiet_since = campaigner.ticks.wrapping_sub(least);
                 }
                 let by_leader =
@@ -361,7 +365,7 @@ impl Elections {
     ) -> Check {
         let (id, campaigner) = (cx.node().id, &mut self.campaigners[cx.at]);
         campaigner.deferred_since = campaigner.ticks;
-        let least = raw.config().election_ticks;
+        let least = raw.inspect().config().election_ticks;
         let least = campaigner.set_timeout.map_or(least, |set_timeout| set_timeout.min(least));
         let members = Members::of(raw.membership());
         if !members.is_voter(id) {
@@ -398,7 +402,7 @@ impl Elections {
     /// leader transfers its leadership (`PreVotePurity`).
     fn check_asked<P: Parts>(&self, cx: &Context<P>, raw: &Raw<P>, cause: Cause) -> Check {
         let id = cx.node().id;
-        if !raw.config().pre_vote || cause == Cause::Message(Kind::TimeoutNow) {
+        if !raw.inspect().config().pre_vote || cause == Cause::Message(Kind::TimeoutNow) {
             return Ok(());
         }
         let would = self.campaigners[cx.at].pre_grants.with(id);
@@ -496,7 +500,7 @@ impl Elections {
 
     /// Checks that with check-quorum enabled a leader steps down if no quorum answers (`CheckQuorum`).
     pub(super) fn check_quorum<P: Parts>(&self, cx: &Context<P>, raw: &Raw<P>) -> Check {
-        let config = raw.config();
+        let config = raw.inspect().config();
         if !config.check_quorum {
             return Ok(());
         }

@@ -112,7 +112,7 @@ impl Flow {
     pub(super) fn on_elected<P: Parts>(&mut self, cx: &Context<P>, raw: &Raw<P>, log: &LogModel) -> Check {
         self.on_start(cx.at);
         self.0[cx.at].exact = log.after(raw.applied_index()).all(|(_, record)| record.payload == 0);
-        match raw.uncommitted_bytes() {
+        match raw.inspect().uncommitted_bytes() {
             0 => Ok(()),
             bytes => broken(
                 Invariant::UncommittedBytes,
@@ -172,7 +172,7 @@ impl Flow {
         if append.entries.is_empty() {
             return Ok(());
         }
-        let peer = raw.peer(message.to);
+        let peer = raw.inspect().peer(message.to);
         cx.coverage.hit_if(peer.is_some_and(|peer| peer.window_full), Mark::WindowFull);
         let Some(unanswered) = self.0[cx.at].unanswered.get_mut(position(message.to)) else { return Ok(()) };
         *unanswered += 1;
@@ -190,8 +190,8 @@ impl Flow {
 
     /// Checks that the receiver of a `TimeoutNow` has the whole log.
     pub(super) fn on_timeout_now(&self, raw: &RawNode<impl Storage>, to: NodeId) -> Check {
-        let Some(peer) = raw.peer(to) else { return Ok(()) };
-        let last = raw.last_index();
+        let Some(peer) = raw.inspect().peer(to) else { return Ok(()) };
+        let last = raw.inspect().last_index();
         if peer.match_index != last {
             return broken(
                 Invariant::LeadershipTransfer,
@@ -206,7 +206,7 @@ impl Flow {
 
     /// Checks a leader's progress entry for a peer (`Monotonicity`, `InflightWindow`).
     pub(super) fn check_row<P: Parts>(&mut self, cx: &Context<P>, raw: &Raw<P>, id: NodeId) -> Check {
-        let Some(peer) = raw.peer(id) else { return Ok(()) };
+        let Some(peer) = raw.inspect().peer(id) else { return Ok(()) };
         let Some(matched) = self.0[cx.at].matched.get_mut(position(id)) else { return Ok(()) };
         let has_lost_log = || cx.nodes.iter().any(|node| node.id == id && node.disks > 0);
         if peer.match_index < *matched && !(peer.match_index.is_zero() && has_lost_log()) {
@@ -238,7 +238,7 @@ impl Flow {
         }
         let own = log.after(raw.applied_index()).filter(|(_, record)| record.term == term);
         let bytes: u64 = own.map(|(_, record)| u64::from(record.payload)).sum();
-        let counted = raw.uncommitted_bytes();
+        let counted = raw.inspect().uncommitted_bytes();
         let sender = &mut self.0[cx.at];
         if counted > bytes || (sender.exact && counted != bytes) {
             return broken(
@@ -246,12 +246,12 @@ impl Flow {
                 format!("node {id} counts {counted} uncommitted bytes, but there are {bytes}"),
             );
         }
-        let Some(to) = raw.transferee() else {
+        let Some(to) = raw.inspect().transferee() else {
             sender.transferring = 0;
             return Ok(());
         };
         sender.transferring += 1;
-        if !members.is_voter(to) || sender.transferring > raw.config().election_ticks + 1 {
+        if !members.is_voter(to) || sender.transferring > raw.inspect().config().election_ticks + 1 {
             return broken(
                 Invariant::LeadershipTransfer,
                 format!(
@@ -268,10 +268,10 @@ impl Flow {
     pub(super) fn check_admission(&self, raw: &RawNode<impl Storage>, bytes: u64) -> Check {
         let is_unresponsive = |to| {
             let Some(sender) = self.0.get(position(raw.id())) else { return false };
-            let limit = raw.config().heartbeat_ticks + sender.transferring;
-            raw.config().check_quorum_each_tick && sender.silent.get(position(to)) > Some(&limit)
+            let limit = raw.inspect().config().heartbeat_ticks + sender.transferring;
+            raw.inspect().config().check_quorum_each_tick && sender.silent.get(position(to)) > Some(&limit)
         };
-        if let Some(to) = raw.transferee().filter(|to| !is_unresponsive(*to)) {
+        if let Some(to) = raw.inspect().transferee().filter(|to| !is_unresponsive(*to)) {
             return broken(
                 Invariant::LeadershipTransfer,
                 format!(
@@ -280,10 +280,10 @@ impl Flow {
                 ),
             );
         }
-        let counted = raw.uncommitted_bytes();
+        let counted = raw.inspect().uncommitted_bytes();
         if raw.role() == RoleKind::Leader
             && bytes > 0
-            && counted > raw.config().max_uncommitted_bytes.max(bytes)
+            && counted > raw.inspect().config().max_uncommitted_bytes.max(bytes)
         {
             return broken(
                 Invariant::UncommittedBytes,
@@ -302,7 +302,9 @@ pub(super) fn check_report(
     before: PeerState,
     status: SnapshotStatus,
 ) -> Check {
-    let (PeerState::Snapshot { pending }, Some(now)) = (before, raw.peer(peer)) else { return Ok(()) };
+    let (PeerState::Snapshot { pending }, Some(now)) = (before, raw.inspect().peer(peer)) else {
+        return Ok(());
+    };
     let from = match status {
         SnapshotStatus::Finished => now.match_index.max(pending),
         SnapshotStatus::Failed => now.match_index,
@@ -329,5 +331,5 @@ pub(super) fn count_snapshot<P: Parts>(cx: &Context<P>, snapshot: &Snapshot, log
     cx.coverage.hit_if(members.is_joint(), Mark::SnapshotInJoint);
     let votes = Members::of(raw.membership()).is_voter(id);
     cx.coverage.hit_if(votes && members.contains(id) && !members.is_voter(id), Mark::SnapshotDemotes);
-    cx.coverage.hit_if(raw.last_index().is_zero(), Mark::SnapshotToNewcomer);
+    cx.coverage.hit_if(raw.inspect().last_index().is_zero(), Mark::SnapshotToNewcomer);
 }

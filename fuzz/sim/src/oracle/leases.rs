@@ -12,8 +12,9 @@ pub(super) fn check<P: Parts>(cx: &Context<P>) -> Check {
         return Ok(());
     }
     let up = cx.nodes.iter().filter_map(|node| node.raw.as_ref());
-    let mut holders =
-        up.filter(|raw| raw.holds_lease()).map(|raw| format!("{} of term {}", raw.id(), raw.term()));
+    let mut holders = up
+        .filter(|raw| raw.inspect().holds_lease())
+        .map(|raw| format!("{} of term {}", raw.id(), raw.term()));
     match (holders.next(), holders.next()) {
         (Some(one), Some(other)) => {
             broken(Invariant::LeaseExclusivity, format!("nodes {one} and {other} both hold a lease"))
@@ -28,7 +29,7 @@ pub(super) fn check_others<P: Parts>(cx: &Context<P>, does: &str, of_any_term: b
     let Some(leader) = cx.raw() else { return Ok(()) };
     let mut others = cx.nodes.iter().filter_map(|node| node.raw.as_ref());
     let counts = |raw: &Raw<P>| raw.id() != leader.id() && (of_any_term || raw.term() < leader.term());
-    match others.find(|raw| counts(raw) && raw.holds_lease()) {
+    match others.find(|raw| counts(raw) && raw.inspect().holds_lease()) {
         Some(holder) => broken(
             Invariant::LeaseExclusivity,
             format!(

@@ -89,8 +89,8 @@ pub(super) fn on_entries<P: Parts>(
 
 /// Checks that the entries handed out so far are exactly the core's log (`ContiguousLog`).
 pub(super) fn check_end<P: Parts>(cx: &Context<P>, raw: &Raw<P>, log: &LogModel) -> Check {
-    if raw.last_position() != log.last() {
-        let (id, last) = (cx.node().id, raw.last_position());
+    if raw.inspect().last_position() != log.last() {
+        let (id, last) = (cx.node().id, raw.inspect().last_position());
         return broken(
             Invariant::ContiguousLog,
             format!("the log of node {id} ends at {last}, but was handed out up to {}", log.last()),
@@ -129,7 +129,7 @@ pub(super) fn on_append_sent<P: Parts>(
     }
     if append.entries.len() > 1 {
         let bytes: u64 = append.entries.iter().map(Entry::encoded_len).sum();
-        if bytes > raw.config().max_message_bytes {
+        if bytes > raw.inspect().config().max_message_bytes {
             return broken(
                 Invariant::AppendContents,
                 format!("leader {id} sends {bytes} bytes in one message"),

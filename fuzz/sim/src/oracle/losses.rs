@@ -27,7 +27,7 @@ pub(super) fn missing(term: Term, heartbeat: &Heartbeat, log: &LogModel) -> Opti
 /// Checks that a node notices the loss when such a heartbeat arrives.
 pub(super) fn check_noticed<P: Parts>(cx: &Context<P>, raw: &Raw<P>, missing: Option<Missing>) -> Check {
     let Some(Missing(term, counted)) = missing else { return Ok(()) };
-    let lost = raw.basic_status().lost.map(|lost| lost.acknowledged);
+    let lost = raw.inspect().basic_status().lost.map(|lost| lost.acknowledged);
     if raw.term() != term || raw.role() != RoleKind::Follower || lost >= Some(counted) {
         return Ok(());
     }
@@ -52,7 +52,7 @@ pub(super) fn check_stillness<P: Parts>(cx: &Context<P>, raw: &Raw<P>, before: &
             Invariant::DataLoss,
             format!("node {id} changes from {before:?} to {now:?} while it catches up"),
         ),
-        Some(Standing::Full) if raw.last_index().is_zero() && raw.membership().is_empty() => {
+        Some(Standing::Full) if raw.inspect().last_index().is_zero() && raw.membership().is_empty() => {
             broken(Invariant::DataLoss, format!("node {id} has full standing with an empty log"))
         }
         _ => Ok(()),

@@ -147,15 +147,13 @@ impl Proof {
         self.on_loss(id);
     }
 
-    /// Records that a node has crashed while a requested snapshot rewrote its entries.
-    pub(crate) fn on_torn(&mut self, id: NodeId) {
-        self.past_mut(id).is_torn = true;
-        self.on_loss(id);
-    }
-
-    /// Returns whether a node is an initial member that has lost nothing.
-    pub(crate) fn is_founding(&self, id: NodeId) -> bool {
-        self.past(id).is_founding
+    /// Records that a node has crashed while a requested snapshot rewrote its entries. A founder whose log
+    /// `is_intact`, without a commit index, has lost only its standing, which is a `restart` in the proof.
+    pub(crate) fn on_torn(&mut self, id: NodeId, is_intact: bool) {
+        if !(is_intact && self.past(id).is_founding) {
+            self.past_mut(id).is_torn = true;
+            self.on_loss(id);
+        }
     }
 
     fn on_loss(&mut self, id: NodeId) {

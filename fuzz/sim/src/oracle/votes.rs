@@ -67,7 +67,7 @@ impl Votes {
                 format!("node {id} sends a message in the name of node {}", message.from),
             );
         }
-        let leased = raw.config().lease_reads;
+        let leased = raw.inspect().config().lease_reads;
         let waits = match &message.body {
             // These change nothing, carry no term, or carry the next one. A refused pre-vote carries the
             // node's own term.

@@ -399,7 +399,7 @@ impl Driver {
         let disk = &world.nodes[at].disk;
         let (queued, snapshot) = (disk.queued(), disk.queued_snapshot().is_some());
         let soon = world.now + 1_000;
-        let last_term = || world.nodes[at].raw.as_ref().map(|raw| raw.last_position().term);
+        let last_term = || world.nodes[at].raw.as_ref().map(|raw| raw.inspect().last_position().term);
         let writes_new_term = || last_term() > Some(disk.synced().term);
         if snapshot && self.rng.u32(0..8) == 0 {
             if self.rng.bool() {

@@ -32,7 +32,7 @@ impl<P: Parts> World<P> {
             self.ready = ready;
         }
         let node = &self.nodes[at];
-        if node.raw.as_ref().is_some_and(|raw| raw.hard_state() != node.last_hard_state) {
+        if node.raw.as_ref().is_some_and(|raw| raw.inspect().hard_state() != node.last_hard_state) {
             return broken(
                 Invariant::ReadyContract,
                 format!("node {} has changed its hard state without handing it out", node.id),
@@ -51,7 +51,7 @@ impl<P: Parts> World<P> {
     pub(super) fn drain_unless_busy(&mut self, at: usize, cause: Cause) -> Check {
         let node = &mut self.nodes[at];
         let busy = std::mem::take(&mut node.busy);
-        let waits = |raw: &Raw<P>| raw.role() == RoleKind::Leader && raw.config().batch_messages;
+        let waits = |raw: &Raw<P>| raw.role() == RoleKind::Leader && raw.inspect().config().batch_messages;
         if busy && node.raw.as_ref().is_some_and(waits) {
             self.coverage.hit(Mark::CallerBusy);
             return self.check_call(at, cause);
@@ -226,7 +226,8 @@ impl<P: Parts> World<P> {
         let snapshot = node.disk.with_state(snapshot)?;
         node.restore(&snapshot)?;
         // The state machine may have been damaged again since the snapshot arrived.
-        node.damaged = node.raw.as_ref().is_some_and(|raw| raw.basic_status().snapshot_wanted.is_some());
+        node.damaged =
+            node.raw.as_ref().is_some_and(|raw| raw.inspect().basic_status().snapshot_wanted.is_some());
         self.oracle.on_restored(node.id, node.machine.index(), node.tested.digest())?;
         self.coverage.hit(Mark::SnapshotRestored);
         self.coverage.hit_if(!node.to_apply.is_empty(), Mark::SnapshotWhileApplying);

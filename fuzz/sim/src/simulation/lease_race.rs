@@ -102,7 +102,7 @@ impl Driver {
         if !self.chaos || world.leader() != Some(at) {
             return Ok(());
         }
-        let holds = world.nodes[at].raw.as_ref().is_some_and(|raw| raw.holds_lease());
+        let holds = world.nodes[at].raw.as_ref().is_some_and(|raw| raw.inspect().holds_lease());
         world.coverage.hit_if(holds, Mark::LeaseRace);
         self.conditions = NetworkConditions::reliable();
         self.links.mend();

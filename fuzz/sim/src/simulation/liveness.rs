@@ -62,7 +62,7 @@ impl Driver {
     fn report_snapshots<P: Parts>(&mut self, world: &World<P>) {
         for (at, node) in world.nodes.iter().enumerate() {
             let Some(raw) = &node.raw else { continue };
-            for peer in raw.progress() {
+            for peer in raw.inspect().progress() {
                 let Some(to) = world.nodes.iter().position(|node| node.id == peer.id) else { continue };
                 if !matches!(peer.state, PeerState::Snapshot { .. }) && !world.nodes[to].damaged {
                     continue;
@@ -422,17 +422,17 @@ impl Driver {
         let members = world.oracle.newest_members();
         let Some(raw) = &world.nodes[leader].raw else { return Ok(true) };
         let fit = |(at, node): &(usize, &Node<P>)| {
-            let last = raw.last_position();
+            let last = raw.inspect().last_position();
             *at != leader
                 && members.voters.contains(node.id)
-                && node
-                    .raw
-                    .as_ref()
-                    .is_some_and(|raw| raw.last_position() == last && raw.membership().contains(node.id))
+                && node.raw.as_ref().is_some_and(|raw| {
+                    raw.inspect().last_position() == last && raw.membership().contains(node.id)
+                })
         };
         let Some((to, _)) = world.nodes.iter().enumerate().find(fit) else { return Ok(true) };
         // A voter with a higher priority may refuse to vote for the target.
-        let priority = |at: usize| world.nodes[at].raw.as_ref().map_or(0, |raw| raw.config().priority);
+        let priority =
+            |at: usize| world.nodes[at].raw.as_ref().map_or(0, |raw| raw.inspect().config().priority);
         let highest = (0..world.nodes.len()).map(priority).max();
         if highest.is_some_and(|highest| priority(to) < highest) {
             return Ok(true);
@@ -469,7 +469,7 @@ impl Driver {
             let change = if joint { Change::LEAVE } else { Change::of(ConfChangeKind::Remove, corrupt.id) };
             return self.perform(world, Action::Change { at, change, old_format: false });
         }
-        let applied = raw.applied_index() == raw.last_index();
+        let applied = raw.applied_index() == raw.inspect().last_index();
         let knows = |id: NodeId| {
             let raw = world.nodes.iter().find(|node| node.id == id).and_then(|node| node.raw.as_ref());
             raw.is_none_or(|raw| Members::of(raw.membership()) == members)

@@ -133,9 +133,9 @@ impl Driver {
                 return Ok(true);
             }
             if raw.role() == RoleKind::Leader && raw.term() != entry.term {
-                let next = LogPosition::new(raw.term(), raw.last_index().next());
+                let next = LogPosition::new(raw.term(), raw.inspect().last_index().next());
                 self.perform(world, Action::Propose { at, count: 1, bytes: Defect::LARGE })?;
-                if world.nodes[at].raw.as_ref().is_some_and(|raw| raw.last_index() >= next.index) {
+                if world.nodes[at].raw.as_ref().is_some_and(|raw| raw.inspect().last_index() >= next.index) {
                     *entry = next;
                 }
             }

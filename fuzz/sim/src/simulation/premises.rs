@@ -51,7 +51,9 @@ impl<P: Parts> World<P> {
         let is_founded = self.oracle.terms_led() > 0;
         self.nodes_that(|node| {
             let is_founder = is_founded && founders.contains(node.id) && node.incarnation == 1;
-            node.raw.as_ref().is_some_and(|raw| is_founder || raw.basic_status().standing == Standing::Full)
+            node.raw
+                .as_ref()
+                .is_some_and(|raw| is_founder || raw.inspect().basic_status().standing == Standing::Full)
         })
     }
 

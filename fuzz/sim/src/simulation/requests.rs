@@ -77,8 +77,8 @@ impl<P: Parts> World<P> {
         let committed = self.oracle.committed();
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
         let leads = raw.role() == RoleKind::Leader;
-        self.coverage.hit_if(leads && !raw.has_committed_in_term(), Mark::ReadEarly);
-        self.coverage.hit_if(lease && raw.holds_lease(), Mark::ReadByLease);
+        self.coverage.hit_if(leads && !raw.inspect().has_committed_in_term(), Mark::ReadEarly);
+        self.coverage.hit_if(lease && raw.inspect().holds_lease(), Mark::ReadByLease);
         let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
         if raw.read_index(self.oracle.clients.next_context(at), mode).is_ok() {
             self.oracle.clients.read(client, at, committed);
@@ -90,10 +90,11 @@ impl<P: Parts> World<P> {
     /// instead.
     pub(super) fn change(&mut self, at: usize, change: Change, old_format: bool) -> Check {
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
-        if raw.config().disable_conf_change_validation {
+        if raw.inspect().config().disable_conf_change_validation {
             let members = Members::of(raw.membership());
             // A change of an earlier leader may still be uncommitted.
-            let settled = raw.has_committed_in_term() && raw.applied_index() == raw.last_index();
+            let settled =
+                raw.inspect().has_committed_in_term() && raw.applied_index() == raw.inspect().last_index();
             // A change that is impossible in a joint configuration is rejected when it is applied, unless the
             // configuration is left before that.
             let leaves = change == Change::LEAVE;
@@ -102,9 +103,9 @@ impl<P: Parts> World<P> {
             }
         }
         let result = match (old_format, change.steps) {
-            (true, [Some((kind, id)), None, None, None]) => {
-                raw.propose_conf_change_v1(ConfChange { kind, node: Some(id), ..ConfChange::default() })
-            }
+            (true, [Some((kind, id)), None, None, None]) => raw
+                .interop()
+                .propose_conf_change_v1(ConfChange { kind, node: Some(id), ..ConfChange::default() }),
             _ => raw.propose_conf_change(change.to_v2()),
         };
         let refused = matches!(result, Ok(ConfChangeProposal::Refused { .. }));
@@ -119,7 +120,7 @@ impl<P: Parts> World<P> {
     pub(super) fn changes(&mut self, at: usize, from: usize, ahead: u32, changes: [Change; 2]) -> Check {
         let (from, to) = (self.nodes[from].id, self.nodes[at].id);
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
-        if raw.config().disable_conf_change_validation {
+        if raw.inspect().config().disable_conf_change_validation {
             return Ok(());
         }
         let plain = (0..ahead).map(|_| Payload::Normal(Bytes::from_static(&[0xff])));
@@ -133,12 +134,14 @@ impl<P: Parts> World<P> {
 
     /// Tells a node the commit index of a peer, unless that peer has a later term.
     pub(super) fn report_committed(&mut self, at: usize, peer: usize) -> Check {
-        let Some(known) = self.nodes[peer].raw.as_ref().map(|raw| raw.hard_state()) else { return Ok(()) };
+        let Some(known) = self.nodes[peer].raw.as_ref().map(|raw| raw.inspect().hard_state()) else {
+            return Ok(());
+        };
         let Some(raw) = self.nodes[at].raw.as_mut().filter(|raw| raw.term() >= known.term) else {
             return Ok(());
         };
         let term = self.oracle.log(peer).term(known.commit).unwrap_or_default();
-        raw.report_committed(LogPosition::new(term, known.commit));
+        raw.interop().report_committed(LogPosition::new(term, known.commit));
         self.drain(at, Cause::Other)
     }
 
@@ -151,7 +154,8 @@ impl<P: Parts> World<P> {
             None => raw.transfer_leader_to_best(),
         };
         self.oracle.on_transfer_asked(at);
-        let behind = |to| raw.peer(to).is_some_and(|peer| peer.match_index < raw.last_index());
+        let behind =
+            |to| raw.inspect().peer(to).is_some_and(|peer| peer.match_index < raw.inspect().last_index());
         self.coverage.hit_if(result.is_ok_and(behind), Mark::TransferWaits);
         self.drain(at, Cause::Other)
     }

@@ -80,7 +80,7 @@ impl<P: Parts> World<P> {
         };
         let is_met = |occasion: Occasion| occasion.is_met(node, ready);
         let is_founder = self.oracle.first_members().contains(node.id);
-        let has_lease = |node: &Node<P>| node.raw.as_ref().is_some_and(|raw| raw.holds_lease());
+        let has_lease = |node: &Node<P>| node.raw.as_ref().is_some_and(|raw| raw.inspect().holds_lease());
         let marks = [
             (true, point),
             (!node.is_async(), StepMark::Synchronous),

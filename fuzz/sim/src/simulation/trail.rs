@@ -55,18 +55,18 @@ impl Trail {
 /// Describes the state of a node in one line.
 pub(super) fn state_of<P: Parts>(node: &Node<P>) -> String {
     let Some(raw) = &node.raw else { return format!("{} is down", node.id) };
-    let hard = raw.hard_state();
+    let hard = raw.inspect().hard_state();
     let vote = hard.vote.map_or("none".to_owned(), |vote| vote.to_string());
     format!(
         "{} {:<13} term {:<3} vote {vote:<6} log {:<8} durable {:<4} commit {:<4} applied {:<4} {}",
         node.id,
         raw.role().to_string(),
         hard.term.get(),
-        raw.last_position().to_string(),
+        raw.inspect().last_position().to_string(),
         node.disk.last().get(),
         hard.commit.get(),
         raw.applied_index(),
-        raw.basic_status().standing
+        raw.inspect().basic_status().standing
     )
 }
 
@@ -77,7 +77,9 @@ pub(super) fn describe_cluster<P: Parts>(nodes: &[Node<P>]) -> String {
         text.push_str(&format!("\n    {}, {} disks lost", state_of(node), node.disks));
         let Some(raw) = &node.raw else { continue };
         text.push_str(&format!(", {}", Members::of(raw.membership())));
-        for peer in raw.progress().iter().filter(|peer| peer.match_index < raw.last_index()) {
+        for peer in
+            raw.inspect().progress().iter().filter(|peer| peer.match_index < raw.inspect().last_index())
+        {
             text.push_str(&format!("\n        {peer:?}"));
         }
     }

@@ -42,9 +42,10 @@ impl Trigger {
                 let mut after = new.filter_map(|entry| members.after(&entry.payload.as_conf_change()?));
                 after.any(|after| (after.voters, after.outgoing) != (members.voters, members.outgoing))
             }
-            (Trigger::StallAfterElection, Body::AppendEntries(_)) => {
-                world.nodes[sent.id.from].raw.as_ref().is_some_and(|raw| !raw.has_committed_in_term())
-            }
+            (Trigger::StallAfterElection, Body::AppendEntries(_)) => world.nodes[sent.id.from]
+                .raw
+                .as_ref()
+                .is_some_and(|raw| !raw.inspect().has_committed_in_term()),
             (Trigger::EndAfterFirstEntry, Body::AppendEntriesReply(_)) => true,
             (Trigger::EndAfterWrite, _) => world.nodes[sent.id.from].machine.register != 0,
             _ => false,

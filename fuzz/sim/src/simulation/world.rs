@@ -296,7 +296,7 @@ impl<P: Parts> World<P> {
         self.coverage.hit_if(torn && keep < queued, Mark::WriteTorn);
         let (stored, synced) = (node.disk.look(raft_core::MemoryStorage::hard_state), node.disk.synced());
         self.coverage.hit_if(stored != synced, Mark::CommitLost);
-        let promised = raw.hard_state();
+        let promised = raw.inspect().hard_state();
         for _ in 0..keep {
             self.nodes[at].disk.complete_one()?;
             let (oracle, cx) = self.look(at);
@@ -382,9 +382,9 @@ impl<P: Parts> World<P> {
     fn unreachable(&mut self, at: usize, peer: usize) -> Check {
         let id = self.nodes[peer].id;
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
-        let before = raw.peer(id);
+        let before = raw.inspect().peer(id);
         raw.report_unreachable(id);
-        if let (Some(before), Some(after)) = (before, raw.peer(id)) {
+        if let (Some(before), Some(after)) = (before, raw.inspect().peer(id)) {
             let ahead = after.next_index != after.match_index.next() || after.state != PeerState::Probe;
             if before.state == PeerState::Replicate && ahead && peer != at {
                 return broken(
@@ -403,7 +403,7 @@ impl<P: Parts> World<P> {
         let Some(raw) = &mut node.raw else { return Ok(()) };
         // Vouching at the next start would hide that a crash has lost the entries after the snapshot.
         let must_cover = node.writes_in_steps && node.vouched;
-        let covers = must_cover || raw.membership().is_empty() || raw.config().seed % 3 == 0;
+        let covers = must_cover || raw.membership().is_empty() || raw.inspect().config().seed % 3 == 0;
         let result = if covers { raw.request_covering_snapshot() } else { raw.request_snapshot() };
         if result.is_ok() {
             node.damaged = true;
@@ -416,7 +416,7 @@ impl<P: Parts> World<P> {
     fn report_snapshot(&mut self, at: usize, peer: usize, finished: bool) -> Check {
         let id = self.nodes[peer].id;
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
-        let before = raw.peer(id).map(|peer| peer.state);
+        let before = raw.inspect().peer(id).map(|peer| peer.state);
         let status = if finished { SnapshotStatus::Finished } else { SnapshotStatus::Failed };
         self.coverage.hit_if(!finished && raw.role() == RoleKind::Leader, Mark::SnapshotLost);
         raw.report_snapshot(id, status);
@@ -443,7 +443,7 @@ impl<P: Parts> World<P> {
                 format!("node {} rejects the settings {limits:?}: {error}", node.id),
             );
         }
-        let (messages, bytes) = windows_of(raw.config());
+        let (messages, bytes) = windows_of(raw.inspect().config());
         node.windows = (node.windows.0.max(messages), node.windows.1.max(bytes));
         self.coverage.hit(Mark::Reconfigured);
         self.drain(at, Cause::Other)

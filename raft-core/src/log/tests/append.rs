@@ -94,7 +94,7 @@ fn follow(entries: &[Entry]) -> (Index, Index, AppendEntriesReply) {
     let mut storage = MemoryStorage::new_cluster([id(1), id(2), id(3)]);
     storage.append(&entries_after(0, &[1; 9]).into()).unwrap();
     storage.set_hard_state(HardState { term: Term::new(1), vote: None, commit: at(2), catching_up: false });
-    let mut node = RawNode::new(config(), storage).unwrap();
+    let mut node = RawNode::builder(config()).start(storage).unwrap();
     let entries = entries.iter().cloned().collect();
     let append = AppendEntries { prev: position(1, 5), entries, commit: at(9) };
     let body = Body::AppendEntries(append);
@@ -102,7 +102,7 @@ fn follow(entries: &[Entry]) -> (Index, Index, AppendEntriesReply) {
     let ready = node.ready();
     match &ready.persisted_messages[..] {
         [Message { body: Body::AppendEntriesReply(reply), .. }] => {
-            (node.commit_index(), node.last_index(), *reply)
+            (node.commit_index(), node.inspect().last_index(), *reply)
         }
         other => panic!("{other:?}"),
     }

@@ -27,7 +27,7 @@ fn start(
 ) -> Result<RawNode<MemoryStorage>, StartError> {
     let mut storage = stored(before, terms);
     storage.set_hard_state(hard_state);
-    RawNode::new(Config { applied: at(applied), ..config() }, storage)
+    RawNode::builder(Config { applied: at(applied), ..config() }).start(storage)
 }
 
 fn refusal(before: LogPosition, terms: &[u64], hard_state: HardState, applied: u64) -> StartError {
@@ -40,7 +40,7 @@ fn refusal(before: LogPosition, terms: &[u64], hard_state: HardState, applied: u
 fn a_node_starts_from_its_stored_state() {
     let node = start(position(2, 3), &[2, 3], hard_state(4, 5), 4).unwrap();
     assert_eq!((node.term(), node.commit_index(), node.applied_index()), (Term::new(4), at(5), at(4)));
-    assert_eq!(node.last_index(), at(5));
+    assert_eq!(node.inspect().last_index(), at(5));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn applied_entries_count_as_committed() {
 #[test]
 fn an_invalid_stored_membership_is_refused() {
     let storage = MemoryStorage::with_conf_state(ConfState::of_voters([id(1), id(1)]));
-    let error = RawNode::new(config(), storage).map(|_| ()).unwrap_err();
+    let error = RawNode::builder(config()).start(storage).map(|_| ()).unwrap_err();
     assert!(matches!(error, StartError::ConfState(ConfStateError::Repeated(node)) if node == id(1)));
 }
 
@@ -124,7 +124,7 @@ impl Storage for Unreadable {
 
 #[test]
 fn a_storage_that_cannot_be_read_is_refused() {
-    let error = RawNode::new(config(), Unreadable).map(|_| ()).unwrap_err();
+    let error = RawNode::builder(config()).start(Unreadable).map(|_| ()).unwrap_err();
     assert!(matches!(error, StartError::Storage(StorageError::Other(_))));
 }
 
@@ -159,7 +159,8 @@ fn every_invalid_setting_is_refused() {
         let mut config = config();
         assert_eq!(config.validate(), Ok(()));
         change(&mut config);
-        let error = RawNode::new(config, MemoryStorage::new_cluster([id(1)])).map(|_| ()).unwrap_err();
+        let error =
+            RawNode::builder(config).start(MemoryStorage::new_cluster([id(1)])).map(|_| ()).unwrap_err();
         assert!(matches!(error, StartError::Config(error) if error == expected), "{expected:?}: {error:?}");
         assert!(!expected.to_string().is_empty());
     }

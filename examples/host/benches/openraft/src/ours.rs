@@ -92,7 +92,7 @@ impl Node {
                 let _ = own.send(Input::Applied);
             }
             if mailbox.claim() {
-                if self.driver.raft().last_index().since(self.driver.applied()) < LIGHT {
+                if self.driver.raft().inspect().last_index().since(self.driver.applied()) < LIGHT {
                     apply(&self.applier, &own);
                 } else {
                     wake.send(()).unwrap();

@@ -36,7 +36,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn start(config: Config, disk: DiskStorage, snapshot_every: u64) -> Result<Self> {
         let journal = disk.read_snapshot()?.map(|snapshot| snapshot.data.to_vec()).unwrap_or_default();
-        let node = RawNode::new(Config { applied: disk.snapshot_index(), ..config }, disk)?;
+        let node = RawNode::builder(Config { applied: disk.snapshot_index(), ..config }).start(disk)?;
         Ok(Server { node, journal, pending: Pending::new(), snapshot_every })
     }
 

@@ -35,7 +35,7 @@ const MAX_LAG: u64 = 1_000_000;
 ///
 /// let state = storage.read_snapshot()?.map(|snapshot| snapshot.data).unwrap_or_default();
 /// let config = Config { applied: storage.snapshot_index(), ..Config::new(id, seed) };
-/// let mut node = RawNode::new(config, storage)?;
+/// let mut node = RawNode::builder(config).start(storage)?;
 /// node.campaign()?;
 /// while node.has_ready() {
 ///     let ready = node.ready();

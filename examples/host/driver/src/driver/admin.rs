@@ -49,8 +49,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// time, and a later version of commands once all members know it.
     pub(super) fn complete_address_book(&mut self) {
         let term = self.raft.term();
-        let busy = self.is_change_pending() || self.raft.transferee().is_some();
-        if !self.raft.has_applied_in_term() || self.membership.is_book_complete(term) || busy {
+        let busy = self.is_change_pending() || self.raft.inspect().transferee().is_some();
+        if !self.raft.inspect().has_applied_in_term() || self.membership.is_book_complete(term) || busy {
             return;
         }
         let mut missing = AddressBook::default();
@@ -114,12 +114,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// progress.
     pub fn transfer(&mut self, transfer: Transfer) {
         self.wake();
-        let heartbeats = u64::from(self.raft.config().heartbeat_ticks.saturating_mul(2));
+        let heartbeats = u64::from(self.raft.inspect().config().heartbeat_ticks.saturating_mul(2));
         let pause = if self.is_change_pending() { self.raft.timeouts(1) } else { heartbeats };
         if self.membership.proposed_at() > Index::ZERO && self.membership.stable_for(self.ticks) <= pause {
             self.transfers.delay(transfer);
         } else {
-            let best = || self.leadership.best(self.followers(&self.raft.progress(), &self.peers).iter());
+            let best =
+                || self.leadership.best(self.followers(&self.raft.inspect().progress(), &self.peers).iter());
             let to = transfer.to.or_else(best);
             self.transfers.start(Transfer { to, ..transfer }, &mut self.raft);
         }
@@ -134,14 +135,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Starts a transfer if the policy decides on one. This node must lead.
     pub(super) fn transfer_if_due(&mut self, own: &Report) {
-        let peers = self.raft.progress();
+        let peers = self.raft.inspect().progress();
         let sends_snapshot = peers.iter().any(|peer| matches!(peer.state, PeerState::Snapshot { .. }));
         let situation = Situation {
             own,
-            durable: self.raft.basic_status().durable,
+            durable: self.raft.inspect().basic_status().durable,
             is_write_late: self.disk.wait(self.ticks) > self.raft.timeouts(1),
             applying: self.machine_health.applying(),
-            is_transferring: self.raft.transferee().is_some(),
+            is_transferring: self.raft.inspect().transferee().is_some(),
             is_occupied: sends_snapshot || self.has_admin_requests() || self.is_change_pending(),
             followers: self.followers(&peers, &self.peers),
         };

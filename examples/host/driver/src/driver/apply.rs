@@ -191,7 +191,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     #[doc(hidden)]
     pub fn awaited(&self) -> Option<Index> {
         let (handed, applied) = (self.delivery.handed(), self.delivery.applied());
-        let is_new_leader = self.raft.leads() && !self.raft.has_applied_in_term();
+        let is_new_leader = self.raft.leads() && !self.raft.inspect().has_applied_in_term();
         let waits = !self.delivery.committed().is_empty()
             || self.raft.commit_index() > handed.index
             || is_new_leader
@@ -224,7 +224,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
             Err(reason) => error!(self.log, "can't make a snapshot"; "reason" => reason),
         }
-        self.snapshots.end(made.ok(), self.ticks, self.raft.config().election_ticks);
+        self.snapshots.end(made.ok(), self.ticks, self.raft.inspect().config().election_ticks);
     }
 
     /// Returns the index after which the log must be kept when a new snapshot is recorded, because a peer

@@ -71,7 +71,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return Some(message);
         }
         self.wake();
-        self.divergence.hold(message, self.raft.last_index(), self.ticks, &mut self.outbox)
+        self.divergence.hold(message, self.raft.inspect().last_index(), self.ticks, &mut self.outbox)
     }
 
     pub(super) fn on_digest_wanted(&mut self, index: Index) {

@@ -114,7 +114,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn founders(&self) -> Option<impl Iterator<Item = NodeId>> {
         let is_founding = self.roster.book().cluster.is_none()
             && !self.roster.conf_state().voters.is_empty()
-            && !self.raft.basic_status().last.is_zero();
+            && !self.raft.inspect().basic_status().last.is_zero();
         // After the loss of a disk, the leader may be a member that this node doesn't know yet.
         is_founding.then(|| self.roster.members().chain(self.raft.leader()))
     }

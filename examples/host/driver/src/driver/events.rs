@@ -59,7 +59,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// end before it counts a vote that a node has since forgotten with its disk. Other nodes count only one,
     /// because campaigning late is better than overlooking a leader whose messages are still waiting.
     pub fn max_missed_ticks(&self) -> u32 {
-        let timeout = self.raft.config().election_ticks;
+        let timeout = self.raft.inspect().config().election_ticks;
         match self.raft.role() {
             // Every timeout has passed after this many.
             RoleKind::Leader | RoleKind::Candidate => timeout.saturating_mul(3),
@@ -130,7 +130,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             Relay::Appended { id, first } => self.on_appended(from, id, first, Vec::new()),
             Relay::Screened { id, first, refused } => self.on_appended(from, id, first, refused),
             Relay::Refused { id, reason } => self.forwarding.on_refused(from, id, reason),
-            Relay::Call { id, request } if self.raft.leads() && self.raft.peer(from).is_some() => {
+            Relay::Call { id, request } if self.raft.leads() && self.raft.inspect().peer(from).is_some() => {
                 self.forwarding.on_call(from, id, request);
             }
             Relay::Groups(facts) => self.listing.on_groups(from, *facts, &self.raft),

@@ -65,7 +65,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let first = FirstGroup::new(&self.raft, &self.roster, &self.peers, self.delivery.applied());
         self.listing.tick(&first, &self.raft, self.ticks, &mut self.outbox);
         let is_busy = self.is_change_pending() || self.transfers.has_delayed();
-        if !self.raft.leads() || !self.raft.has_applied_in_term() || is_busy {
+        if !self.raft.leads() || !self.raft.inspect().has_applied_in_term() || is_busy {
             return;
         }
         // The pause lets a follower compare the lists too, and send its own.
@@ -105,7 +105,7 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         log.set_bootstrap(voters.clone());
         // The old core has handled no message, and has stored nothing.
         let storage = Offering::new(log.clone(), M::IS_ON_DISK.then_some(self.delivery.applied()));
-        self.raft = start_core(self.raft.config().clone(), storage, &self.log)
+        self.raft = start_core(self.raft.inspect().config().clone(), storage, &self.log)
             .inspect_err(|_| log.set_bootstrap(ConfState::default()))?;
         self.roster.bootstrap(voters);
         self.succession.plan_first_campaign(self.raft.id(), self.group, &self.roster, self.ticks);
@@ -123,7 +123,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if !self.clock.is_due(&self.raft, self.ticks) {
             return None;
         }
-        let owes_digests = self.divergence.is_enabled() && self.digests.owes_round(self.raft.last_index());
+        let owes_digests =
+            self.divergence.is_enabled() && self.digests.owes_round(self.raft.inspect().last_index());
         if self.membership.is_book_complete(self.raft.term())
             && !owes_digests
             && self.is_settled()
@@ -139,7 +140,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles a tick, after the leader policy has seen the reports.
     pub(super) fn notice_disuse(&mut self) {
-        let (term, last) = (self.raft.term(), self.raft.last_index());
+        let (term, last) = (self.raft.term(), self.raft.inspect().last_index());
         let has_started = |id| {
             let report =
                 if id == self.raft.id() { Some(self.reporting.sent()) } else { self.peers.report(id) };
@@ -173,7 +174,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns whether nothing is left to do until the next message or request.
     fn is_settled(&self) -> bool {
-        let last = self.raft.last_index();
+        let last = self.raft.inspect().last_index();
         let waiting = self.waiting() > 0 || self.has_admin_requests() || self.screening.is_busy();
         self.delivery.applied() == last
             && self.disk.is_idle()
@@ -182,7 +183,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             && self.listing.is_idle()
             && !self.leadership.is_waiting()
             && !self.transfers.has_delayed()
-            && self.raft.transferee().is_none()
+            && self.raft.inspect().transferee().is_none()
     }
 
     /// Returns whether the group's clock has stopped, so that it needs no ticks.

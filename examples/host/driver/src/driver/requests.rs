@@ -60,7 +60,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Appends commands to this leader's log. Returns the position of the first.
     pub(super) fn append(&mut self, commands: Vec<Bytes>) -> Result<LogPosition, WriteError> {
-        if self.disk.is_full() && self.raft.leads() && self.raft.transferee().is_none() {
+        if self.disk.is_full() && self.raft.leads() && self.raft.inspect().transferee().is_none() {
             return Err(WriteError::DiskFull);
         }
         if !self.identify_term() {
@@ -98,7 +98,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 WriteError::NotProposed(ProposeError::OverUncommittedLimit { .. }) => Refusal::Overloaded,
                 _ => Refusal::NotLeader,
             })?;
-            self.forwarding.on_proposed(follower, self.raft.last_index());
+            self.forwarding.on_proposed(follower, self.raft.inspect().last_index());
             Ok(first.index)
         });
         self.outbox.push((follower, reply));
@@ -121,7 +121,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn read(&mut self, reads: Vec<Read>) {
         self.wake();
         let mut by_mode = BTreeMap::new();
-        let leases = self.raft.config().lease_reads;
+        let leases = self.raft.inspect().config().lease_reads;
         for read in reads {
             let lease = leases && read.mode == ReadMode::Lease;
             by_mode.entry(lease).or_insert_with(Vec::new).push(read.answer);

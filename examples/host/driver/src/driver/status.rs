@@ -156,7 +156,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if let Some(index) = self.callers.awaited_index() {
             return Some(format!("confirmed, but index {index} isn't applied on this node yet"));
         }
-        self.raft.why_read_waits(&self.callers.oldest_unconfirmed()?).map(|why| why.to_string())
+        self.raft.inspect().why_read_waits(&self.callers.oldest_unconfirmed()?).map(|why| why.to_string())
     }
 
     /// Returns the node's status. `disk_writes` is the number of writes to the data directory.

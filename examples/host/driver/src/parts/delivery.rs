@@ -98,7 +98,7 @@ impl Delivery {
     /// too long. The leader sends them again, and slows down if it needs this node for a majority.
     pub(crate) fn exceeds_backlog(&self, message: &Message, raft: &RawNode<impl Storage>) -> bool {
         // Twice the leader's own limit, so that a node which keeps up with the leader never gets here.
-        self.backlog_bytes > raft.config().max_uncommitted_bytes.saturating_mul(2)
+        self.backlog_bytes > raft.inspect().config().max_uncommitted_bytes.saturating_mul(2)
             && raft.commit_index() > self.applied
             && matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty())
     }

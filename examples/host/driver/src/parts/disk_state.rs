@@ -40,7 +40,7 @@ impl DiskState {
 
     /// Returns the node's standing, as far as it is durable.
     pub(crate) fn standing(&self, raft: &RawNode<impl Storage>) -> Standing {
-        if self.catch_up.is_over() { raft.basic_status().standing } else { Standing::CatchingUp }
+        if self.catch_up.is_over() { raft.inspect().basic_status().standing } else { Standing::CatchingUp }
     }
 
     pub(crate) fn is_idle(&self) -> bool {

@@ -232,7 +232,7 @@ pub(crate) fn term_id(entry: &Entry) -> Option<u64> {
 }
 
 fn own_term_id(raft: &RawNode<impl Storage>) -> u64 {
-    xxh3_64_with_seed(&raft.term().get().to_le_bytes(), raft.config().seed)
+    xxh3_64_with_seed(&raft.term().get().to_le_bytes(), raft.inspect().config().seed)
 }
 
 /// Returns the timeline to send, if this node leads. It has the term's id even before the log does.
@@ -244,7 +244,7 @@ pub(crate) fn leader_timeline(
     let (mut timeline, last) = raft.leads().then(|| timeline(raft, roster, handed))?;
     timeline.identify(raft.term(), own_term_id(raft));
     let step = Step::Timeline(raft.term().get(), raft.commit_index().get(), timeline);
-    (last == raft.last_index()).then_some(step)
+    (last == raft.inspect().last_index()).then_some(step)
 }
 
 /// Returns the timeline of the log, and the index up to which it holds. That is the last index, unless

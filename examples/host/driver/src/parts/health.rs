@@ -64,7 +64,7 @@ impl<S: Storage> Diagnosis<'_, S> {
             behind: Vec::new(),
         };
         for member in members(state) {
-            let peer = self.raft.peer(member);
+            let peer = self.raft.inspect().peer(member);
             let catches_up = peer.as_ref().filter(|peer| !peer.caught_up).map(|_| ProblemKind::Lagging);
             let verdict = self.stages.verdict_on(member, self.raft, self.peers, self.now);
             view.behind.extend(verdict.or(catches_up).map(|kind| (member, kind)));
@@ -167,14 +167,14 @@ impl<S: Storage> Diagnosis<'_, S> {
             } else {
                 self.lacks_commits().then_some((ProblemKind::NoCommit, "leads, but can't commit"))?
             };
-            let why = self.raft.why_not_committed(self.raft.last_index())?;
+            let why = self.raft.inspect().why_not_committed(self.raft.inspect().last_index())?;
             return Some(Problem::new(kind, format!("node {id} {what}: {why}")));
         }
         let why = match self.raft.leader() {
             Some(_) if self.raft.active_leader().is_some() => return None,
             Some(leader) => format!("node {leader} no longer sends heartbeats"),
             None => why_not_begun(self.raft, self.roster, self.peers)
-                .or_else(|| Some(self.raft.why_not_leader()?.to_string()))
+                .or_else(|| Some(self.raft.inspect().why_not_leader()?.to_string()))
                 .unwrap_or_default(),
         };
         let mut detail = format!("no leader is known to node {id} ({}): {why}", role_name(role));

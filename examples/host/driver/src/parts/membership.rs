@@ -165,7 +165,7 @@ impl Membership {
                 book: roster.book(),
                 applied,
                 commit: raft.commit_index(),
-                peer: raft.peer(request.id()),
+                peer: raft.inspect().peer(request.id()),
             };
             match request.step(&situation) {
                 steps::Step::Wait => self.members.push(request),

@@ -26,7 +26,7 @@ impl<S: Storage> RaftExt for RawNode<S> {
     }
 
     fn timeouts(&self, count: u64) -> u64 {
-        u64::from(self.config().election_ticks).saturating_mul(count)
+        u64::from(self.inspect().config().election_ticks).saturating_mul(count)
     }
 
     fn other_leader(&self) -> Option<NodeId> {
@@ -34,7 +34,7 @@ impl<S: Storage> RaftExt for RawNode<S> {
     }
 
     fn active_leader(&self) -> Option<NodeId> {
-        let silence = || u64::from(self.basic_status().election_elapsed);
+        let silence = || u64::from(self.inspect().basic_status().election_elapsed);
         self.leader().filter(|id| *id == self.id() || silence() <= self.timeouts(SILENT_TIMEOUTS))
     }
 }

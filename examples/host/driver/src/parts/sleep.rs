@@ -80,23 +80,23 @@ impl Sleep {
         peers: &Peers,
         is_healthy: impl Fn(NodeId) -> bool,
     ) -> Option<Sleep> {
-        let (term, last) = (raft.term(), raft.last_index());
+        let (term, last) = (raft.term(), raft.inspect().last_index());
         let has_all = |&PeerStatus { id, match_index, .. }: &PeerStatus| {
             id == raft.id() || !peers.is_connected(id) || (match_index == last && is_healthy(id))
         };
-        raft.progress().iter().all(has_all).then_some(Sleep { term, last })
+        raft.inspect().progress().iter().all(has_all).then_some(Sleep { term, last })
     }
 
     /// Returns whether this notice is from the node's leader, and describes the node's log.
     pub(crate) fn is_current(self, from: NodeId, raft: &RawNode<impl Storage>, peers: &Peers) -> bool {
         let is_led = raft.leader() == Some(from) && peers.is_connected(from);
-        is_led && self == Sleep { term: raft.term(), last: raft.last_index() }
+        is_led && self == Sleep { term: raft.term(), last: raft.inspect().last_index() }
     }
 }
 
 /// Returns a leader that may have fallen asleep without this learner. A voter wakes it by campaigning.
 pub(crate) fn leader_to_wake(raft: &RawNode<impl Storage>, peers: &Peers) -> Option<NodeId> {
     let leader = raft.other_leader().filter(|_| raft.membership().is_learner(raft.id()))?;
-    let silence = u64::from(raft.basic_status().election_elapsed);
+    let silence = u64::from(raft.inspect().basic_status().election_elapsed);
     (peers.is_connected(leader) && silence > 0 && silence.is_multiple_of(raft.timeouts(1))).then_some(leader)
 }

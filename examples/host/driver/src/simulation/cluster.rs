@@ -165,7 +165,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     pub(super) fn settled_voters(&self, group: usize) -> Option<Vec<NodeId>> {
         let leader = self.replica(self.leader(group)?)?;
         let (raft, state) = (leader.driver.raft(), leader.conf_state());
-        let is_settled = raft.has_applied_in_term()
+        let is_settled = raft.inspect().has_applied_in_term()
             && raft.commit_index() >= self.groups[group].reference.last()
             && !raft.inspect().has_pending_conf_change()
             && state.voters_outgoing.is_empty();

@@ -58,8 +58,9 @@ fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
     }
     let members = cluster.members();
     for at in &members {
-        let seen =
-            cluster.leader(at.group).and_then(|leader| cluster.replica(leader)?.driver.raft().peer(at.id));
+        let seen = cluster
+            .leader(at.group)
+            .and_then(|leader| cluster.replica(leader)?.driver.raft().inspect().peer(at.id));
         let catches_up = cluster.node(at.id).health().is_some_and(|it| it.has(ProblemKind::CatchingUp));
         if catches_up || seen.is_none_or(|peer| !peer.caught_up) || !has_recovered(cluster, at.id, false)? {
             return Ok(false);

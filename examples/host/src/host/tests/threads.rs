@@ -32,7 +32,7 @@ fn an_idle_node_stores_its_commit_index() {
     let mut leader = Leader::elected();
     leader.propose(1);
     leader.write();
-    let last = leader.driver().raft().last_index().get();
+    let last = leader.driver().raft().inspect().last_index().get();
     leader.acknowledge(2, last);
     leader.write();
     let (flushes, log) = (leader.flushes(), leader.event_loop.reader.clone());
@@ -61,7 +61,7 @@ impl Takeover {
     fn begin(mut leader: Leader, command: Bytes) -> (Takeover, Answer) {
         let (answer, answered) = oneshot::channel();
         leader.turn(vec![write(Write { number: 1, command, answer })]);
-        let last = leader.driver().raft().last_index().get();
+        let last = leader.driver().raft().inspect().last_index().get();
         leader.acknowledge(2, last);
         leader.acknowledge(3, last);
 

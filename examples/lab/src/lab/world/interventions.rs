@@ -132,7 +132,7 @@ impl World {
     /// Sets all election timeouts, so that they expire together or one after the other.
     fn set_timers(&mut self, spread: bool) {
         let timers = self.nodes.iter().filter_map(|(id, node)| {
-            let status = node.raw.as_ref()?.basic_status();
+            let status = node.raw.as_ref()?.inspect().basic_status();
             // A leader's next heartbeat restarts the timer.
             let elapsed = if status.leader.is_some() { 0 } else { status.election_elapsed };
             Some((*id, elapsed))

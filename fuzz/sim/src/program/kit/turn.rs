@@ -147,7 +147,9 @@ impl<L: EventLoop> Turn<'_, L> {
             Cause::StateBehind if !self.has_received_snapshot && !is_replacing => Duty::CompactSafely,
             Cause::StateAhead if !is_replacing => Duty::ApplyAfterWrite,
             Cause::Check | Cause::Core if is_mixed && !self.has_received_snapshot => Duty::ApplyAtomically,
-            Cause::Check if neglect.duty == Some(Duty::RestoreAtStart) && !is_replacing => Duty::RestoreSnapshot,
+            Cause::Check if neglect.duty == Some(Duty::RestoreAtStart) && !is_replacing => {
+                Duty::RestoreSnapshot
+            }
             _ => Duty::Sync,
         };
         neglect.blame(duty)

@@ -141,7 +141,7 @@ fn append_two_changes(f: &mut Forge) -> Check {
 /// Lets node 3 restart with two changes, but without its commit index. The leader then appends entry 5.
 fn tear_with_two_changes(f: &mut Forge) -> Check {
     append_two_changes(f).and(f.copy(1, 1, at(1, 4)))?;
-    f.proof.on_torn(id(3));
+    f.proof.on_torn(id(3), false);
     f.write(3, |disk| (disk.hard.catching_up, disk.log) = (true, at(1, 4)))?;
     f.proof.on_start(id(3));
     f.append(1)

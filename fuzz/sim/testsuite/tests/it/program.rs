@@ -86,7 +86,7 @@ impl Program for Server {
 
     fn start(id: NodeId, (disk, mistake): &Self::Disk, seed: u64) -> Result<Server, String> {
         let config = Config { async_writes: true, ..Config::new(id, seed) };
-        let raft = RawNode::new(config, disk.clone()).map_err(|error| error.to_string())?;
+        let raft = RawNode::builder(config).start(disk.clone()).map_err(|error| error.to_string())?;
         let (queue, requests) = (Queue::default(), BTreeMap::new());
         Ok(Server { raft, queue, requests, answers: Vec::new(), mistake: *mistake })
     }

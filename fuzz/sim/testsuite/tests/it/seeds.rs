@@ -114,3 +114,12 @@ fn a_failure_is_reduced_to_a_short_schedule() {
     assert_eq!(read.to_string(), short.to_string());
     assert_eq!(replay(&read).unwrap_err().violation.invariant, Invariant::VoteOnce);
 }
+
+/// These runs are too rare for a short search: a candidate with outdated members, a reply that the leader
+/// refuses before a transfer, and a founder that crashes before it rewrites its entries.
+#[test]
+fn rare_runs_violate_no_invariant() {
+    for seed in [1_100_522_114, 1_100_538_213, 1_300_078_075] {
+        run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}

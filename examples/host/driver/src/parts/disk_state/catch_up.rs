@@ -53,7 +53,7 @@ mod tests {
     fn a_catch_up_is_over_once_that_is_on_disk() {
         let [me, leader] = [1, 2].map(|number| NodeId::new(number).unwrap());
         let config = Config { async_writes: true, ..Config::new(me, 1) };
-        let mut node = RawNode::new(config, MemoryStorage::new_cluster([me, leader])).unwrap();
+        let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster([me, leader])).unwrap();
         let mut catch_up = CatchUp::new(false);
         let mut receive = |node: &mut RawNode<MemoryStorage>, body| {
             node.step(Message { from: leader, to: me, term: Term::new(1), body }).unwrap();
@@ -72,7 +72,7 @@ mod tests {
         let asked = asked.expect("the node asks whether it has caught up");
         let reply = ReadIndexReply { id: asked.id, context: asked.context, index: Index::new(1) };
         let caught_up = receive(&mut node, Body::ReadIndexReply(reply));
-        assert_eq!(node.basic_status().standing, Standing::Full);
+        assert_eq!(node.inspect().basic_status().standing, Standing::Full);
         assert!(!catch_up.is_over());
         catch_up.on_persisted(appended.number);
         assert!(!catch_up.is_over());

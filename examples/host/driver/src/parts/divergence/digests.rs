@@ -81,7 +81,7 @@ impl Digests {
         peers: &Peers,
         now: u64,
     ) -> Option<Index> {
-        let (timeout, last) = (raft.timeouts(1), raft.last_index());
+        let (timeout, last) = (raft.timeouts(1), raft.inspect().last_index());
         let sleeps_soon = self.requested != last && is_quiet;
         if (now < self.next && !sleeps_soon) || now < self.rested || self.is_running() {
             return None;
@@ -89,7 +89,7 @@ impl Digests {
         // A round before the leader's own first entries would have to be repeated.
         if roster.book().cluster.is_none()
             || raft.inspect().has_pending_conf_change()
-            || !raft.has_applied_in_term()
+            || !raft.inspect().has_applied_in_term()
         {
             return None;
         }

@@ -35,7 +35,7 @@ impl Forwarded {
     /// Returns whether this node leads the sender in the request's term. A node that was removed would never
     /// learn the outcome.
     pub(crate) fn is_for(&self, raft: &RawNode<impl Storage>) -> bool {
-        raft.leads() && raft.peer(self.from).is_some() && raft.term() == self.term
+        raft.leads() && raft.inspect().peer(self.from).is_some() && raft.term() == self.term
     }
 
     /// Proposes the commands that aren't refused. Returns the reply for a sender with this protocol.

@@ -35,7 +35,7 @@ pub(crate) fn log_why_not_begun(
 /// Returns the reason why this node has no leader, if it has no committed entry yet: it waits to be
 /// added, or its cluster is new and waits for all voters.
 pub(crate) fn why_not_begun(raft: &RawNode<impl Storage>, roster: &Roster, peers: &Peers) -> Option<String> {
-    let vouched = raft.basic_status().standing == Standing::Full;
+    let vouched = raft.inspect().basic_status().standing == Standing::Full;
     if !raft.commit_index().is_zero() || raft.leader().is_some() || vouched {
         return None;
     }

@@ -77,9 +77,9 @@ impl Stages {
             (self.committed, self.followers) = Default::default();
             return;
         }
-        self.committed.tick(commit, raft.last_index().get(), limit);
+        self.committed.tick(commit, raft.inspect().last_index().get(), limit);
         self.followers.retain(|id, _| raft.membership().contains(*id));
-        for peer in raft.progress().into_iter().filter(|peer| peer.id != raft.id()) {
+        for peer in raft.inspect().progress().into_iter().filter(|peer| peer.id != raft.id()) {
             let new = Follower { stored: Stage::default(), active_at: now };
             let follower = self.followers.entry(peer.id).or_insert(new);
             follower.stored.tick(peer.match_index.get(), commit, limit);
@@ -103,7 +103,7 @@ impl Stages {
         peers: &Peers,
         now: u64,
     ) -> Option<ProblemKind> {
-        let (follower, peer) = (self.followers.get(&id)?, raft.peer(id)?);
+        let (follower, peer) = (self.followers.get(&id)?, raft.inspect().peer(id)?);
         let commit = raft.commit_index();
         let is_silent = now.saturating_sub(follower.active_at) > raft.timeouts(SILENT_TIMEOUTS);
         if is_silent || !peers.is_connected(id) {
@@ -142,13 +142,13 @@ impl Stages {
 
     /// Returns whether this node leads, and its entries wait too long for their commit.
     fn are_commits_late(&self, raft: &RawNode<impl Storage>) -> bool {
-        self.committed.is_late && raft.commit_index() < raft.last_index()
+        self.committed.is_late && raft.commit_index() < raft.inspect().last_index()
     }
 
     /// Returns whether commits are late, or haven't begun in this term. Leaders that can't commit may replace
     /// each other before any of them is late, unless there is only one voter.
     pub(crate) fn lacks_commits(&self, raft: &RawNode<impl Storage>, roster: &Roster) -> bool {
-        let is_earlier = raft.term_at(raft.commit_index()) != Some(raft.term());
+        let is_earlier = raft.inspect().term_at(raft.commit_index()) != Some(raft.term());
         self.are_commits_late(raft) || (is_earlier && roster.conf_state().voters != [raft.id()])
     }
 }

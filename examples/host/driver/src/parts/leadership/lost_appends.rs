@@ -38,12 +38,13 @@ impl LostAppends {
     ) {
         let commit = raft.commit_index();
         // Leaders that never commit are left to the core, which backs off.
-        let waits = raft.leads() && commit < raft.last_index() && raft.inspect().has_committed_in_term();
+        let waits =
+            raft.leads() && commit < raft.inspect().last_index() && raft.inspect().has_committed_in_term();
         if !waits {
             *self = LostAppends::default();
             return;
         }
-        let mut peers = raft.progress();
+        let mut peers = raft.inspect().progress();
         peers.retain(|it| it.id != raft.id() && !matches!(it.state, PeerState::Snapshot { .. }));
         let matched = peers.iter().map(|it| it.match_index.get()).fold(0, u64::wrapping_add);
         let waited = if matched == self.matched { self.waited + 1 } else { 0 };
@@ -62,7 +63,7 @@ impl LostAppends {
             && message.term == raft.term()
             && match message.body {
                 Body::AppendEntriesReply(AppendEntriesReply::Accepted { index }) => {
-                    raft.peer(message.from).is_some_and(|peer| index <= peer.match_index)
+                    raft.inspect().peer(message.from).is_some_and(|peer| index <= peer.match_index)
                 }
                 Body::AppendEntriesReply(_) | Body::HeartbeatReply(_) => true,
                 _ => false,

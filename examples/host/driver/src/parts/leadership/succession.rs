@@ -71,7 +71,7 @@ impl Succession {
         now: u64,
     ) {
         // Without pre-votes, a mistake would depose a leader that works.
-        if !raft.config().pre_vote {
+        if !raft.inspect().config().pre_vote {
             return;
         }
         let heirs: Vec<_> = heirs(roster, leader).map(|id| (id, report(id))).collect();

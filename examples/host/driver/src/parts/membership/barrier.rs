@@ -28,7 +28,7 @@ impl Barrier {
         let Ok(next) = now.apply(&change) else { return true };
         let has_barrier = |id| {
             self.position(raft.term())
-                .zip(raft.peer(id))
+                .zip(raft.inspect().peer(id))
                 .is_some_and(|(it, peer)| peer.match_index >= it.index)
         };
         // The core delivers a change only when its commit index is durable on this node.

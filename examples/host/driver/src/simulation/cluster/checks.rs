@@ -29,7 +29,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         if raft.commit_index() <= known {
             return Ok(());
         }
-        let end = raft.commit_index().min(raft.basic_status().durable);
+        let end = raft.commit_index().min(raft.inspect().basic_status().durable);
         let entries = self.node(at.id).histories[at.group].up_to(end);
         let new = entries.get(known.get() as usize..).unwrap_or_default().to_vec();
         for entry in &new {
@@ -47,7 +47,8 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     /// Checks that all members know the version of a command that is committed now.
     fn check_version(&mut self, at: Place, version: u32) -> Check {
         // A follower may still have an earlier configuration.
-        let current = self.replica(at).filter(|replica| replica.driver.raft().has_applied_in_term());
+        let current =
+            self.replica(at).filter(|replica| replica.driver.raft().inspect().has_applied_in_term());
         let members = self.settings.ids().filter(|id| current.is_some_and(|it| it.has_member(*id)));
         let Some((known, id)) = members.map(|id| (self.node(id).commands, id)).min() else { return Ok(()) };
         if known < version {

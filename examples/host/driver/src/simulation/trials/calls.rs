@@ -129,7 +129,7 @@ pub(super) fn fail_apply<M: Machine<Output: Debug>, V: Comparable>(
         true => |machine, batch| M::apply_batch(machine, batch).map(|()| resume_unwind(Box::new("a bug"))),
         false => |machine, batch| M::apply_batch(machine, batch).and(Err(Fatal::machine("apply")("a fault"))),
     };
-    let next = LogPosition::new(raft.term(), raft.last_index().next());
+    let next = LogPosition::new(raft.term(), raft.inspect().last_index().next());
     let names_entry = |error: &dyn ToString| error.to_string().contains(&format!("entry {}", next.index));
     if !applier.replay(next, command).is_err_and(|error| names_entry(&error)) {
         return Err(format!("{at} doesn't name the entry at which `apply` has failed"));

@@ -112,7 +112,8 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
     if !matches!(M::freeze_digest(&mut replica.applier.machine.write()), Ok(Some(_))) {
         return Ok(());
     }
-    let next = LogPosition::new(replica.driver.raft().term(), replica.driver.raft().last_index().next());
+    let next =
+        LogPosition::new(replica.driver.raft().term(), replica.driver.raft().inspect().last_index().next());
     replica.applier.replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
     requests.cluster.allow_divergence();
     requests.cluster.mark(Mark::OtherState, format_args!("{odd} applies another command at {next}"));

@@ -59,8 +59,8 @@ impl Program for Server {
             async_writes: true,
             ..Config::new(id, seed)
         };
-        let raft = RawNode::new(config, disk.clone()).map_err(|error| error.to_string())?;
-        let conf_state = raft.conf_state();
+        let raft = RawNode::builder(config).start(disk.clone()).map_err(|error| error.to_string())?;
+        let conf_state = raft.inspect().conf_state();
         Ok(Server { raft, disk: disk.clone(), conf_state, restored: snapshot, since_snapshot: 0 })
     }
 
