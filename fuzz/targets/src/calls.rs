@@ -181,9 +181,12 @@ fn caller_call<S: Disk>(dice: &mut Dice) -> Call<S> {
         15 if peer.get() == 2 => Box::new(|node| node.try_call(|node| node.request_covering_snapshot())),
         15 => Box::new(|node| node.try_call(|node| node.request_snapshot())),
         16 => Box::new(|node| node.call(|node| node.cancel_snapshot_request())),
-        _ if peer.get() == 2 => {
-            Box::new(|node| node.call(|node| node.interop().report_committed(node.inspect().last_position())))
-        }
+        _ if peer.get() == 2 => Box::new(|node| {
+            node.call(|node| {
+                let last = node.inspect().last_position();
+                node.interop().report_committed(last)
+            })
+        }),
         _ if peer.get() == 3 => Box::new(|node| node.call(|node| node.interop().vouch_for_peers())),
         _ => Box::new(|node| node.call(|node| node.vouch_for_storage())),
     }
