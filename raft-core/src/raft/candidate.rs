@@ -54,7 +54,8 @@ pub(crate) struct Candidate {
 }
 
 /// The further timeouts for which a candidate that has backed off waits for votes. It sends pre-votes
-/// meanwhile. Their replies follow the votes, so a reply without a vote shows that waiting is useless.
+/// meanwhile. Their replies follow the votes, so a reply without a vote shows that waiting is useless. So
+/// does a refusal.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct ExtraTime {
     timeouts: u32,
@@ -156,6 +157,7 @@ impl Candidate {
         let ExtraTime { timeouts, least, is_useless } =
             self.extra_time.as_deref().copied().unwrap_or_default();
         let timeouts = timeouts.saturating_add(1);
+        let is_useless = is_useless || self.votes.iter().any(|(_, vote)| *vote == Vote::Refused);
         if timeouts >= common.backoff_factor() || (timeouts > least && is_useless) {
             return false;
         }
@@ -199,7 +201,7 @@ impl Candidate {
             if ballot == Ballot::Vote {
                 common.on_late_message(from);
                 common.back_off();
-            } else if self.vote_of(from).is_none_or(|vote| vote == Vote::Refused) {
+            } else if self.vote_of(from).is_none() {
                 self.extra_time.iter_mut().for_each(|extra| extra.is_useless = true);
             }
             return Next::Stay;

@@ -187,3 +187,36 @@ fn an_outdated_candidate_leaves_the_next_term_to_a_rival_that_it_does_not_know()
     cluster.rounds(18);
     assert_eq!((cluster.leader(), cluster.term(2)), (Some(2), 3));
 }
+
+/// The candidate may be unable to win, for example because it doesn't know of a change.
+#[test]
+fn a_follower_with_the_longest_timeout_does_not_grant_votes_forever() {
+    for judges_progress in [true, false] {
+        let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], |config| {
+            figure_2(config);
+            config.check_quorum_each_tick = judges_progress;
+        });
+        cluster.node_mut(1).set_election_timeout(19);
+        let campaigns = (10..30).any(|term| {
+            cluster.step(message(2, 1, term, request_vote(at(1, 1)))).unwrap();
+            cluster.ticks(1, 18);
+            cluster.term(1) > term
+        });
+        assert!(campaigns, "check_quorum_each_tick is {judges_progress}");
+    }
+}
+
+/// A node that can't win would campaign during the extra time, and take the next term.
+#[test]
+fn a_candidate_that_has_backed_off_waits_no_longer_than_usual_after_a_refusal() {
+    let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], |config| config.pre_vote = false);
+    for _ in 0..2 {
+        cluster.node_mut(1).campaign().unwrap();
+        cluster.pump(1);
+    }
+    let term = cluster.term(1);
+    cluster.step(message(3, 1, term - 1, granted())).unwrap();
+    cluster.step(message(2, 1, term, refused())).unwrap();
+    cluster.ticks(1, 19);
+    assert_eq!(cluster.term(1), term + 1);
+}

@@ -120,8 +120,11 @@ impl<S: Storage> Common<S> {
         if self.election.defers_until == 0 {
             self.election.defers_until = now.saturating_add(limit);
         }
-        if now < self.election.defers_until || !self.judges_progress() {
+        if now < self.election.defers_until {
             self.clock.restart_election();
+        } else if !self.judges_progress() {
+            // As in etcd, the node gets its turn by drawing a shorter timeout than the candidate.
+            self.clock.restart(&mut self.rng);
         }
     }
 }
