@@ -22,6 +22,8 @@ enum Fault {
     Freeze,
     /// The next connection that has passed this many bytes to the node waits for the end of the fault.
     Hold(u64),
+    /// Like `Hold`, but then the connection closes, and the bytes in its buffers are lost.
+    Lose(u64),
     /// The next connection that has passed this many bytes to the node closes.
     Close(u64),
 }
@@ -96,9 +98,12 @@ impl Proxy {
             self.passed.fetch_add(read as u64, Ordering::Relaxed);
             let fault = *self.fault.borrow();
             match fault {
-                Fault::Hold(at) if total >= at => {
+                Fault::Hold(at) | Fault::Lose(at) if total >= at => {
                     self.met.send_replace(true);
                     self.fault.subscribe().wait_for(|fault| *fault == Fault::None).await.unwrap();
+                    if fault == Fault::Lose(at) {
+                        return;
+                    }
                 }
                 Fault::Close(at) if total >= at => {
                     self.fault.send_replace(Fault::None);
@@ -225,7 +230,7 @@ async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_continues_the_snapshot_transfer_of_one_that_failed() {
     let mut cluster = Proxied::start(3).await;
-    cluster.begin_transfer(Fault::Hold(SIZE * 3 / 4)).await;
+    cluster.begin_transfer(Fault::Lose(SIZE * 3 / 4)).await;
     // The next leader's connection replaces this one, with whatever is still in its buffers.
     let has_most = |file: &PathBuf| file.metadata().is_ok_and(|file| file.len() > SIZE * 9 / 16);
     until("most of the file", async || cluster.site.files(3, "snapshot-").iter().any(has_most)).await;
