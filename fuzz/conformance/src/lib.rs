@@ -79,7 +79,7 @@ impl fmt::Display for Difference {
 /// The start of the expected output where etcd panics. Only the last directive of a script does that.
 const PANIC: &str = "panic: ";
 
-/// Runs a script. `name` is the file name, which selects its entries in `DIVERGENCES.md`.
+/// Runs a script. `name` is the file name, which selects its entries in `divergences.txt`.
 ///
 /// A panic counts as a failure of this script only.
 pub fn run_text(name: &str, text: &str) -> Outcome {

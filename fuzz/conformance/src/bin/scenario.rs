@@ -16,7 +16,7 @@ struct Args {
     /// Scripts or schedules, or directories that contain them [default: fuzz/conformance/scripts, and the
     /// directory in RAFT_CONFORMANCE_DIR]
     paths: Vec<PathBuf>,
-    /// Print each difference as an entry for fuzz/conformance/DIVERGENCES.md, without the reason
+    /// Print each difference as an entry for fuzz/conformance/src/divergences.txt
     #[arg(long)]
     as_divergence: bool,
 }
