@@ -4,7 +4,6 @@
 //! [`ProposeError::NotLeader`]: crate::ProposeError::NotLeader
 //! [`Ready`]: crate::Ready
 //! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`propose`]: crate::RawNode::propose
 //! [`snapshot_needed`]: crate::Ready::snapshot_needed
 //! [full standing]: super::glossary#full-standing
 //! [how much it may remove]: super::storage#compaction

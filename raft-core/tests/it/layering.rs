@@ -14,13 +14,11 @@ fn crate_root() -> &'static Path {
 /// Reads the code map in `ARCHITECTURE.md`: the layer of each module.
 fn layers() -> BTreeMap<&'static str, usize> {
     let rows = include_str!("../../ARCHITECTURE.md").lines().filter_map(|line| {
-        let (layer, rest) = line.strip_prefix("| ")?.split_once(" | `src/")?;
-        let (module, _) = rest.split_once(".rs` |")?;
-        Some((module, layer))
+        let mut cells = line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ");
+        let layer = cells.next()?.parse().ok()?;
+        Some(cells.last()?.split(", ").map(move |module| (module.trim_matches('`'), layer)))
     });
-    rows.filter(|(module, _)| !matches!(*module, "lib" | "guide"))
-        .map(|(module, layer)| (module, layer.parse().unwrap()))
-        .collect()
+    rows.flatten().collect()
 }
 
 /// Returns the crate's sources by module path, without tests and comments.
