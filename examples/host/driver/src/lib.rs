@@ -26,6 +26,8 @@ pub mod backup;
 pub mod disk;
 pub mod driver;
 mod fatal;
+#[cfg(test)]
+mod fixtures;
 mod group;
 #[doc(hidden)]
 pub mod handshake;

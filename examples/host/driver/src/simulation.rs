@@ -145,6 +145,8 @@ mod remembered;
 mod replica;
 mod requests;
 mod script;
+#[cfg(test)]
+pub(crate) mod scripted;
 mod service;
 mod settings;
 mod slots;

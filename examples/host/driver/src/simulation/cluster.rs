@@ -89,9 +89,8 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         let mut rng = Rng::with_seed(settings.seed);
         let node = |id| {
             let is_old = subject.version.is_some() && M::KNOWN_COMMANDS > 1 && rng.bool();
-            let (files, bootstraps) =
-                (Files(root.join(format!("node-{id}"))), settings.voters().contains(&id));
-            Node::new(files, settings.setup.groups, bootstraps, M::KNOWN_COMMANDS - u32::from(is_old))
+            let files = Files(root.join(format!("node-{id}")));
+            Node::new(id, files, &settings, M::KNOWN_COMMANDS - u32::from(is_old))
         };
         let group = |group| {
             let directory = Files(root.join("reference")).machine(group).map_err(unusable)?;
@@ -142,7 +141,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     pub(super) fn replica_mut(&mut self, at: Place) -> Option<&mut Replica<M>> {
-        Some(&mut self.process(at.id)?.replicas[at.group])
+        self.process(at.id)?.replicas.get_mut(at.group)
     }
 
     /// Returns a group's running leader with the highest term.
@@ -204,20 +203,28 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     /// Lets time pass.
     pub(super) fn run_for(&mut self, micros: u64) -> Check {
         let end = self.now() + micros;
-        while let Some(event) = self.hardware.next_until(end) {
-            match event {
-                Event::Tick(id) => self.tick(id)?,
-                Event::Written(id) => self.finish_write(id)?,
-                Event::Arrival(flight) if flight.is_lost => {}
-                Event::Arrival(flight) => self.receive(flight.cargo)?,
-                Event::Timer((at, timer)) => self.fire(at, timer)?,
-            }
-        }
+        while self.step(end)? {}
         Ok(())
     }
 
+    /// Handles the next event. Returns false if there is none until `end`.
+    pub(super) fn step(&mut self, end: u64) -> Check<bool> {
+        let Some(event) = self.hardware.next_until(end) else { return Ok(false) };
+        match event {
+            Event::Tick(id) => self.tick(id)?,
+            Event::Written(id) => self.finish_write(id)?,
+            Event::Arrival(flight) if flight.is_lost => {}
+            Event::Arrival(flight) if self.network.withholds(&flight.cargo.packet) => {
+                self.network.withheld.push(flight.cargo)
+            }
+            Event::Arrival(flight) => self.receive(flight.cargo)?,
+            Event::Timer((at, timer)) => self.fire(at, timer)?,
+        }
+        Ok(true)
+    }
+
     fn tick(&mut self, id: NodeId) -> Check {
-        self.hardware.tick(id, TICK);
+        self.hardware.tick(id, self.settings.tick);
         let Some(process) = self.process(id) else { return self.await_majority(id) };
         process.ticks += 1;
         let first = process.replicas[0].driver.formats();

@@ -50,6 +50,8 @@ pub(super) struct Envelope {
     pub(super) packet: Packet,
 }
 
+type Filter = Box<dyn Fn(&Message) -> bool>;
+
 /// Decides the fate of each packet.
 pub(super) struct Network {
     pub(super) conditions: NetworkConditions,
@@ -57,12 +59,29 @@ pub(super) struct Network {
     cut: BTreeSet<(NodeId, NodeId)>,
     /// The nodes whose links lose all packets with commands or snapshots, as with a wrong MTU.
     pub(super) narrow: BTreeSet<NodeId>,
+    /// Chooses the messages that a scripted test withholds when they arrive.
+    pub(super) filter: Filter,
+    pub(super) withheld: Vec<Envelope>,
 }
 
 impl Network {
     /// Returns a network without faults.
     pub(super) fn reliable() -> Network {
-        Network { conditions: NetworkConditions::reliable(), cut: BTreeSet::new(), narrow: BTreeSet::new() }
+        Network {
+            conditions: NetworkConditions::reliable(),
+            cut: BTreeSet::new(),
+            narrow: BTreeSet::new(),
+            filter: Box::new(|_| false),
+            withheld: Vec::new(),
+        }
+    }
+
+    pub(super) fn withholds(&self, packet: &Packet) -> bool {
+        match packet {
+            Packet::Message(message) => (self.filter)(message),
+            Packet::Snapshot(transfer) => (self.filter)(&transfer.message),
+            Packet::Relay(_) | Packet::Sleep(_) => false,
+        }
     }
 
     pub(super) fn is_open(&self, from: NodeId, to: NodeId) -> bool {

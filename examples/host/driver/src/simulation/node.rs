@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
+use raft_proto::NodeId;
+
 use super::connections::Connections;
 use super::files::Files;
 use super::history::History;
 use super::log::Log;
 use super::replica::Replica;
-use super::settings::QUICK;
+use super::settings::{Program, QUICK, Settings};
 use crate::disk::Unusable;
 use crate::handshake::Identity;
 use crate::health::NodeHealth;
@@ -38,6 +40,7 @@ pub(super) enum State<M: Machine> {
 
 pub(super) struct Node<M: Machine> {
     pub(super) state: State<M>,
+    pub(super) program: Program,
     pub(super) files: Files,
     /// The log of each group, now and in the copy of the files.
     pub(super) histories: Vec<History>,
@@ -65,13 +68,14 @@ pub(super) struct Node<M: Machine> {
 }
 
 impl<M: Machine> Node<M> {
-    pub(super) fn new(files: Files, groups: usize, bootstraps: bool, commands: u32) -> Node<M> {
+    pub(super) fn new(id: NodeId, files: Files, settings: &Settings, commands: u32) -> Node<M> {
         Node {
             state: State::Down,
+            program: settings.program(id),
             files,
-            histories: vec![History::default(); groups],
+            histories: vec![History::default(); settings.setup.groups],
             copied: None,
-            bootstraps,
+            bootstraps: settings.voters().contains(&id),
             is_wiped: false,
             is_damaged: false,
             is_harmed: false,

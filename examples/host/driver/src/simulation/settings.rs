@@ -1,6 +1,7 @@
 //! The size and the settings of a simulated cluster.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use fastrand::Rng;
 use raft_core::Config;
@@ -10,7 +11,7 @@ use raft_sim::choices::Choices;
 use super::place::Place;
 use crate::address_book::Uid;
 use crate::disk;
-use crate::driver::DriverOptions;
+use crate::driver::{DriverOptions, LeaderPolicy};
 
 /// The time between two ticks. All times are in simulated microseconds.
 pub(super) const TICK: u64 = 50_000;
@@ -49,6 +50,15 @@ pub(super) struct Setup {
     pub(super) disabled: u32,
 }
 
+/// The release and the settings with which one node starts.
+#[derive(Clone, Copy)]
+pub(crate) struct Program {
+    /// Whether it knows only the first protocol, and keeps no timeline in its snapshots.
+    pub(crate) is_earlier: bool,
+    pub(crate) detects_divergence: bool,
+    pub(crate) policy: Option<LeaderPolicy>,
+}
+
 /// The settings that all nodes of a run share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
@@ -56,16 +66,17 @@ pub(super) struct Settings {
     /// The seed of all decisions that the input doesn't make, such as the delay of each message.
     pub(super) seed: u64,
     /// The number of voters at first.
-    voters: usize,
+    pub(super) voters: usize,
     /// The number of nodes, including those that may join.
     pub(super) nodes: usize,
     /// The node that should lead.
     pub(super) preferred: Option<NodeId>,
-    snapshot_every: u64,
+    pub(super) tick: u64,
+    pub(super) snapshot_every: u64,
     /// The number of entries before a snapshot that stay in the log.
     keep_entries: u64,
     /// Whether reads of the first group can use leases. All other groups fall asleep when they are idle.
-    leases: bool,
+    pub(super) leases: bool,
     max_committed_bytes: u64,
     max_uncommitted_bytes: u64,
 }
@@ -79,6 +90,7 @@ impl Settings {
             seed,
             voters: voters.max(setup.min_voters()),
             nodes,
+            tick: TICK,
             snapshot_every: choices.pick([10, 3, 30, 1_000]),
             keep_entries: choices.pick([0, 5]),
             leases: choices.flag(),
@@ -91,6 +103,17 @@ impl Settings {
     pub(super) fn has(&self, remedy: Remedy) -> bool {
         (self.setup.bad_machines || matches!(remedy, Remedy::Handshake))
             && self.setup.disabled & (1 << remedy as u32) == 0
+    }
+
+    pub(super) fn program(&self, id: NodeId) -> Program {
+        let policy = LeaderPolicy::new().priority(i32::from(self.preferred == Some(id)));
+        // The script's transfers must not suspend the preference for the rest of the run.
+        let policy = policy.respect_transfer_for(Duration::from_secs(5));
+        Program {
+            is_earlier: false,
+            detects_divergence: self.has(Remedy::DivergenceDetection),
+            policy: self.has(Remedy::LeaderPolicy).then_some(policy),
+        }
     }
 
     /// Returns the ids of all nodes, which count from 1.

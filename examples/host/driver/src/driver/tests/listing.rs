@@ -4,17 +4,14 @@ use super::*;
 
 #[test]
 fn a_list_that_an_earlier_release_has_dropped_returns() {
-    for keeper in 0..3 {
-        let mut cluster = Cluster::with(1, true);
-        cluster.programs = [Program::Undetecting; 3];
-        let is_listed = |cluster: &Cluster| {
-            cluster.nodes.iter().flat_map(|node| &node.driver).all(|it| it.groups().contains(GroupId(7)))
-        };
-        cluster.nodes[keeper].driver.as_mut().unwrap().on_group_begun(GroupId(7));
+    for keeper in 1..=3 {
+        let mut cluster = Cluster::start(Plan { leases: true, ..three(CURRENT) });
+        let is_listed = |it: &mut Cluster| (1..=3).all(|node| it.driver(node).groups().contains(GroupId(7)));
+        cluster.driver(keeper).on_group_begun(GroupId(7));
         cluster.until(is_listed);
-        for at in (0..3).filter(|at| *at != keeper) {
+        for node in (1..=3).filter(|node| *node != keeper) {
             // This is the effect of that release's snapshot.
-            let driver = cluster.nodes[at].driver.as_mut().unwrap();
+            let driver = cluster.driver(node);
             let book = AddressBook { groups: Default::default(), ..driver.roster.book().clone() };
             driver.roster.replace(driver.roster.conf_state().clone(), book, driver.delivery.handed());
             driver.on_book_changed(driver.applied());
@@ -25,10 +22,8 @@ fn a_list_that_an_earlier_release_has_dropped_returns() {
 
 #[test]
 fn an_earlier_leader_gives_no_consent_and_deletes_nothing() {
-    let mut cluster = Cluster::new(1);
-    cluster.settle();
-    let follower = (cluster.leader().unwrap() + 1) % 3;
-    let driver = cluster.nodes[follower].driver.as_mut().unwrap();
+    let (mut cluster, [_, follower, _]) = led(three(EARLIER));
+    let driver = cluster.driver(follower);
     let voters = vec![driver.raft.id()];
     driver.request_bootstrap(GroupId(7), voters.clone(), Consent::Required);
     driver.request_bootstrap(GroupId(8), voters.clone(), Consent::IfSupported);
@@ -42,12 +37,10 @@ fn an_earlier_leader_gives_no_consent_and_deletes_nothing() {
 
 #[test]
 fn many_groups_are_created_in_batches() {
-    let mut cluster = Cluster::with(1, true);
-    cluster.programs = [Program::Undetecting; 3];
-    let driver = cluster.nodes[0].driver.as_mut().unwrap();
+    let mut cluster = Cluster::start(Plan { leases: true, ..three(CURRENT) });
+    let driver = cluster.driver(1);
     (1..=1_290).for_each(|group| driver.request_bootstrap(GroupId(group), vec![id(1)], Consent::Required));
-    let listed = |cluster: &Cluster| cluster.nodes[0].driver.as_ref().unwrap().groups().iter().count();
     for count in [256, 1_280, 1_288, 1_290] {
-        cluster.until(|cluster| listed(cluster) == count);
+        cluster.until(|it| it.driver(1).groups().iter().count() == count);
     }
 }

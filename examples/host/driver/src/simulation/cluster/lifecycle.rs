@@ -10,7 +10,7 @@ use crate::applier::OpenError;
 use crate::disk::fs::system::simulated::{self, Fault, with_fault};
 use crate::disk::identity::new_uid;
 use crate::disk::{Disk, DiskError, Identity};
-use crate::driver::{Consent, Driver, LeaderPolicy};
+use crate::driver::{Consent, Driver};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
 use crate::repair::{Manifest, Repair};
@@ -107,7 +107,10 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             }
         }
         disk.reader.groups().into_iter().for_each(|group| replicas[0].driver.on_group_begun(group));
-        let connections = Connections::new(identity(id, disk.uid(), commands));
+        let mut connections = Connections::new(identity(id, disk.uid(), commands));
+        if self.node(id).program.is_earlier {
+            connections.own.protocol = 0;
+        }
         Ok(Process { replicas, log: Log::new(disk, heals), connections, manifest, ticks: 0 })
     }
 
@@ -140,16 +143,11 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         })?;
         driver.knows_commands(at.id, node.commands);
         driver.replace_lost_leaders();
-        if self.settings.has(Remedy::DivergenceDetection) {
+        if node.program.detects_divergence {
             driver.detect_divergence();
         }
-        if self.settings.has(Remedy::LeaderPolicy) {
-            let policy = LeaderPolicy::new().priority(i32::from(self.settings.preferred == Some(at.id)));
-            // The script's transfers must not suspend the preference for the rest of the run.
-            driver.set_leader_policy(
-                policy.respect_transfer_for(Duration::from_secs(5)),
-                Duration::from_micros(TICK),
-            );
+        if let Some(policy) = node.program.policy {
+            driver.set_leader_policy(policy, Duration::from_micros(self.settings.tick));
         }
         self.report.starts_ahead += u64::from(applier.applied() > commit);
         Ok(Replica { driver, applier, gate: InstallGate::default() })

@@ -115,8 +115,11 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     pub(super) fn write_snapshot(
         &mut self,
         at: Place,
-        SnapshotJob { metadata, book, write }: SnapshotJob,
+        SnapshotJob { metadata, mut book, write }: SnapshotJob,
     ) -> Check {
+        if self.node(at.id).program.is_earlier {
+            book.timeline = Default::default();
+        }
         let Some(Process { replicas, log, .. }) = self.process(at.id) else { return Ok(()) };
         let make = || -> Result<_, SnapshotError> {
             let mut file = log.disk.snapshots.group(at.group_id()).create(metadata, book.encode())?;

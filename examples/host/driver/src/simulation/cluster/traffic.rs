@@ -90,7 +90,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Opens a connection from a peer to a running node, if the link works and both admit each other.
-    fn connect(&mut self, id: NodeId, peer: NodeId) -> Check {
+    pub(in crate::simulation) fn connect(&mut self, id: NodeId, peer: NodeId) -> Check {
         let reached = self.connections(id).filter(|_| self.network.is_open(peer, id));
         let Some(welcome) = reached.map(|it| it.introduce(peer)) else { return Ok(()) };
         let hello = match &self.node(peer).state {
@@ -112,7 +112,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         self.tell_groups(id, |it| it.open(hello))
     }
 
-    pub(super) fn disconnect(&mut self, id: NodeId, peer: NodeId) -> Check {
+    pub(in crate::simulation) fn disconnect(&mut self, id: NodeId, peer: NodeId) -> Check {
         self.tell_groups(id, |it| it.close(peer))
     }
 
@@ -133,7 +133,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let Some(process) = self.process(id) else { return Ok(()) };
         let changes = event(&mut process.connections);
         // Only the remedies need reports.
-        let reports = self.settings.setup.bad_machines;
+        let reports = self.settings.setup.bad_machines && !self.node(id).program.is_earlier;
         for change in changes {
             self.with_all(id, |Replica { driver, .. }| match change {
                 Change::Connected(peer, directory, versions) => {
@@ -178,7 +178,10 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Delivers a packet if the receiver has admitted its sender. It may be that of an earlier process.
-    pub(super) fn receive(&mut self, Envelope { from, process, directory, to, packet }: Envelope) -> Check {
+    pub(in crate::simulation) fn receive(
+        &mut self,
+        Envelope { from, process, directory, to, packet }: Envelope,
+    ) -> Check {
         let Some(connections) = self.connections(to.id) else {
             self.receive_while_waiting(from, to, packet);
             return Ok(());

@@ -1,0 +1,124 @@
+//! A single follower, whose applier runs only when the test says so.
+
+use bytes::Bytes;
+use raft_core::{Config, Storage};
+use raft_proto::{AppendEntries, ConfState, Entry, Heartbeat, LogPosition, Snapshot};
+
+use super::*;
+use crate::disk::{self, Disk, Identity, LogReader, Need};
+use crate::fixtures::scratch;
+
+fn open_disk(dir: &tempfile::TempDir) -> Disk {
+    let options = disk::Options { bootstrap: ConfState::of_voters([1, 2, 3].map(id)), ..Default::default() };
+    Disk::open(dir, &Identity { node: id(1), cluster: String::new() }, options).unwrap()
+}
+
+fn open(disk: &Disk, config: Config) -> (Driver<Sum, Offering<LogReader>>, Applier<Sum>) {
+    Driver::open_storage(DriverOptions::new(config, Uid(1)), disk.reader.clone(), None, Sum(0)).unwrap()
+}
+
+fn from_leader(body: Body) -> Message {
+    Message { from: id(2), to: id(1), term: Term::new(1), body }
+}
+
+/// Offers the next command of eight bytes this many times, each with the commit of the previous one. Returns
+/// the last index.
+fn offer(driver: &mut Driver<Sum, impl Storage>, disk: &mut Disk, times: u32) -> u64 {
+    for _ in 0..times {
+        let (last, term) = (driver.raft.inspect().last_index(), Term::new(1));
+        let entries = vec![Entry::normal(term, last.next(), Bytes::from(vec![1; 8]))].into();
+        let prev = if last.is_zero() { LogPosition::ZERO } else { LogPosition::new(term, last) };
+        driver.step(from_leader(Body::AppendEntries(AppendEntries { prev, entries, commit: last })));
+        while let Some(work) = driver.work().unwrap() {
+            if let Some(write) = work.write {
+                disk.writer.write(&[write.batch], true).unwrap();
+                driver.written(write.number, None).unwrap();
+            }
+        }
+    }
+    driver.raft.inspect().last_index().get()
+}
+
+#[test]
+fn the_entries_that_wait_for_a_slow_machine_are_bounded() {
+    let dir = scratch();
+    let mut disk = open_disk(&dir);
+    let config = Config { max_uncommitted_bytes: 400, max_committed_bytes: 100, ..Config::new(id(1), 1) };
+    let (mut driver, mut applier) = open(&disk, config);
+    assert_eq!(offer(&mut driver, &mut disk, 500), 101, "the log stops growing after twice the limit");
+    while applier.run_next() {}
+    let applied = applier.machine.read().0;
+    assert!((1..=13).contains(&applied), "{applied} commands were in memory");
+    assert_eq!(offer(&mut driver, &mut disk, 500), 101 + applied);
+}
+
+#[test]
+fn a_lost_entry_takes_one_snapshot_if_it_is_applied_and_a_repair_otherwise() {
+    let dir = scratch();
+    let mut disk = open_disk(&dir);
+    let (mut driver, mut applier) = open(&disk, Config::new(id(1), 1));
+    offer(&mut driver, &mut disk, 2);
+    let [applied, open] = [1, 2].map(Index::new);
+    let need = |index| Need { group: GroupId::FIRST, index, is_snapshot: false };
+    let mut made = Vec::new();
+    for _ in 0..9 {
+        driver.heal(need(applied)).unwrap();
+        if let Some(job) = driver.due_snapshot() {
+            made.push(job.metadata.index);
+            driver.snapshot_made(Ok(&Snapshot { metadata: job.metadata, data: Bytes::new() }));
+        }
+        while applier.run_next() {}
+    }
+    assert_eq!(made, [applied]);
+
+    for _ in 0..2 * SECOND {
+        driver.heal(need(open)).unwrap();
+        driver.tick();
+    }
+    assert!(matches!(driver.heal(need(open)), Err(Fatal::Damaged { .. })));
+}
+
+#[test]
+fn a_message_can_not_end_all_elections() {
+    let dir = scratch();
+    let (mut driver, _) = open(&open_disk(&dir), Config::new(id(1), 1));
+    for (term, expected) in [(u64::MAX / 2, 0), (1 << 32, 1 << 32)] {
+        driver.step(Message { term: Term::new(term), ..from_leader(Body::Heartbeat(Heartbeat::default())) });
+        assert_eq!(driver.raft.term().get(), expected);
+    }
+}
+
+#[test]
+#[allow(deprecated)]
+fn a_legacy_driver_applies_commands_and_snapshots_itself() {
+    let dir = scratch();
+    let mut disk = open_disk(&dir);
+    let start = |disk: &Disk| {
+        let state = State::load(&disk.reader, &disk.snapshots, Sum(0)).unwrap();
+        let options =
+            DriverOptions { snapshot_every: 2, ..DriverOptions::new(Config::new(id(1), 1), Uid(1)) };
+        Driver::new(options, disk.reader.clone(), state).unwrap()
+    };
+    let mut driver = start(&disk);
+    offer(&mut driver, &mut disk, 4);
+    assert_eq!(driver.machine().read().0, 3);
+
+    // The state after two commands returns as the leader's snapshot of a later index.
+    let mut job = driver.due_snapshot().unwrap();
+    job.metadata.index = Index::new(9);
+    let mut file = disk.snapshots.create(job.metadata, job.book.encode()).unwrap();
+    (job.write)(&mut file).unwrap();
+    let snapshot = file.finish().unwrap();
+    let state = State::restore(&disk.snapshots, &snapshot).unwrap();
+    driver.step(from_leader(Body::InstallSnapshot(raft_proto::InstallSnapshot { snapshot }.into())));
+    let write = driver.work().unwrap().unwrap().write.unwrap();
+    assert_eq!(write.messages.len(), 1, "the acknowledgement waits for no applier");
+    disk.writer.write(&[write.batch], true).unwrap();
+    driver.persisted(write.number, Some(state)).unwrap();
+    assert_eq!((offer(&mut driver, &mut disk, 6), driver.machine().read().0), (15, 7));
+    assert_eq!(start(&disk).machine().read().0, 2);
+
+    let (answer, mut outcome) = oneshot::channel();
+    driver.write(vec![Write { number: 0, command: vec![1].into(), answer }]);
+    assert!(matches!(outcome.try_recv(), Ok(Err(WriteError::NotProposed(_)))), "it doesn't forward");
+}
