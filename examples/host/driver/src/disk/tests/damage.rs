@@ -1,74 +1,8 @@
 //! Damages the files of running and of stopped nodes.
 
-use std::fs;
-use std::io::Write;
-use std::path::PathBuf;
-
-use raft_proto::SnapshotMetadata;
-
+use super::harm::{Harm, contents, rot, spoil, used};
+use super::model::Model;
 use super::*;
-
-const OTHER: GroupId = GroupId(7);
-
-/// Creates a directory, in memory if possible, because these tests sync thousands of times.
-pub(super) fn scratch() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
-}
-
-pub(super) fn options() -> Options {
-    Options { log_file_bytes: FILE_BYTES, cache_bytes: 0, keep_entries: 4, ..Options::default() }
-}
-
-pub(super) fn snapshot(disk: &Disk, group: GroupId, at: LogPosition, book: Bytes) -> Snapshot {
-    let metadata = SnapshotMetadata { index: at.index, term: at.term, ..Default::default() };
-    let mut file = disk.snapshots.group(group).create(metadata, book).unwrap();
-    file.write_all(b"the state").unwrap();
-    file.finish().unwrap()
-}
-
-fn compact(disk: &mut Disk, group: GroupId, index: Index) {
-    let snapshot = snapshot(disk, group, LogPosition::new(Term::new(1), index), Bytes::new());
-    disk.writer.record_snapshot(group, &snapshot, None).unwrap();
-}
-
-pub(super) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
-    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
-}
-
-/// Returns the length without the zeros at the end, rounded up by less than 64 bytes.
-fn used(content: &[u8]) -> usize {
-    content.chunks(64).rposition(|chunk| chunk != [0; 64]).map_or(0, |at| at * 64 + 64).min(content.len())
-}
-
-/// Flips a bit in each copy of an entry.
-pub(super) fn rot(dir: &Path, index: u64, term: u64) {
-    let (text, mut found) = (format!(" {index} of {term} {index} of"), false);
-    for (path, mut content) in contents(dir) {
-        if let Some(at) = content[..used(&content)].windows(text.len()).position(|it| it == text.as_bytes()) {
-            content[at] ^= 1;
-            fs::write(path, content).unwrap();
-            found = true;
-        }
-    }
-    assert!(found, "{text}");
-}
-
-/// Flips a bit of any file, overwrites a part of it, truncates it, or deletes it.
-pub(super) fn spoil(dir: &Path, random: &mut Rng) {
-    let files =
-        contents(dir).into_iter().filter(|(path, content)| !path.ends_with("LOCK") && used(content) > 0);
-    let Some((path, mut content)) = random.choice(files.collect::<Vec<_>>()) else { return };
-    let at = random.usize(..used(&content));
-    match random.u8(..8) {
-        0 => return fs::remove_file(path).unwrap(),
-        1 => content.truncate(at),
-        2 => content.iter_mut().skip(at).take(512).for_each(|byte| *byte = 0),
-        3 => content.iter_mut().skip(at).take(40).for_each(|byte| *byte = random.u8(..)),
-        _ => content[at] ^= 1 << random.u8(..8),
-    }
-    fs::write(path, content).unwrap();
-}
 
 /// Writes two entries of an idle group, and 30 of the first one with a snapshot at index 20.
 fn filled(dir: &Path, options: Options) -> Disk {
@@ -77,7 +11,7 @@ fn filled(dir: &Path, options: Options) -> Disk {
     for first in (1..30).step_by(3) {
         disk.writer.write(&[batch(first..first + 3)], true).unwrap();
     }
-    compact(&mut disk, GroupId::FIRST, Index::new(20));
+    compact(&mut disk, GroupId::FIRST, at(1, 20));
     disk
 }
 
@@ -85,9 +19,8 @@ fn filled(dir: &Path, options: Options) -> Disk {
 fn assert_complete(disk: &Disk) {
     disk.verify_snapshots().unwrap();
     for (group, end) in [(GroupId::FIRST, 31), (OTHER, 3)] {
-        let (log, mut found) = (disk.reader.group(group, &ConfState::default()), Vec::new());
-        log.entries(log.first_index()..log.last_index().next(), u64::MAX, &mut found).unwrap();
-        assert_eq!(found, entries(1, log.first_index().get()..end));
+        let log = disk.reader.group(group, &members());
+        assert_eq!(read_all(&log), entries(1, log.first_index().get()..end));
     }
 }
 
@@ -97,7 +30,7 @@ fn heal(disk: &mut Disk) -> usize {
     assert!(verifier.verify(u64::MAX));
     for _ in 0..20 {
         for need in disk.writer.heal().unwrap() {
-            compact(disk, need.group, need.index);
+            compact(disk, need.group, at(1, need.index.get()));
             snapshots += 1;
         }
     }
@@ -117,7 +50,7 @@ fn a_running_node_heals_any_damage() {
         snapshots += heal(&mut disk);
         assert_complete(&disk);
         drop(disk);
-        assert_complete(&Disk::open(dir.path(), &identity(), options()).unwrap());
+        assert_complete(&open(dir.path()).unwrap());
     }
     assert!(snapshots > 20, "{snapshots}");
 }
@@ -129,7 +62,7 @@ fn an_entry_in_memory_is_healed_without_a_snapshot() {
     rot(dir.path(), 25, 1);
     assert_eq!(heal(&mut disk), 0);
     drop(disk);
-    assert_complete(&Disk::open(dir.path(), &identity(), options()).unwrap());
+    assert_complete(&open(dir.path()).unwrap());
 }
 
 #[test]
@@ -139,7 +72,8 @@ fn a_failed_read_is_reported_once() {
     let mut verifier = disk.writer.verifier();
     rot(dir.path(), 25, 1);
     for expected in [&["log entry 25 is damaged"][..], &[]] {
-        disk.reader.entries(Index::new(21)..Index::new(30), u64::MAX, &mut Vec::new()).unwrap_err();
+        let error = disk.reader.entries(index(21)..index(30), u64::MAX, &mut Vec::new()).unwrap_err();
+        assert!(error.to_string().contains("entry 25"), "{error}");
         assert_eq!(verifier.new_damage().into_iter().map(|it| it.reason).collect::<Vec<_>>(), expected);
     }
 }
@@ -166,7 +100,7 @@ fn files_that_the_writer_changes_or_removes_are_not_damaged() {
     for first in (31..600).step_by(10) {
         verifier.verify(20 << 10);
         disk.writer.write(&[batch(first..first + 10)], true).unwrap();
-        compact(&mut disk, GroupId::FIRST, Index::new(first));
+        compact(&mut disk, GroupId::FIRST, at(1, first));
     }
     assert_eq!(verifier.new_damage(), []);
 }
@@ -192,16 +126,14 @@ fn a_start_accepts_damaged_entries_only_if_the_snapshot_covers_them() {
 fn a_start_refuses_a_damaged_write_that_has_the_last_vote_of_a_group() {
     let dir = scratch();
     let mut disk = filled(dir.path(), Options::default());
-    let hard_state = Some(HardState { term: Term::new(2), vote: NodeId::new(2), ..HardState::default() });
     disk.writer
-        .write(&[batch(31..32), WriteBatch { group: OTHER, hard_state, ..batch(1..1) }], true)
+        .write(&[batch(31..32), WriteBatch { group: OTHER, ..voted(hard_state(2, 0)) }], true)
         .unwrap();
-    compact(&mut disk, OTHER, Index::new(2));
-    let hard_state = Some(HardState { term: Term::new(3), vote: NodeId::new(3), ..HardState::default() });
+    compact(&mut disk, OTHER, at(1, 2));
     disk.writer
-        .write(&[batch(32..33), WriteBatch { group: OTHER, hard_state, ..batch(1..1) }], true)
+        .write(&[batch(32..33), WriteBatch { group: OTHER, ..voted(hard_state(3, 0)) }], true)
         .unwrap();
-    compact(&mut disk, GroupId::FIRST, Index::new(32));
+    compact(&mut disk, GroupId::FIRST, at(1, 32));
     drop(disk);
     for (index, opens) in [(31, true), (32, false)] {
         rot(dir.path(), index, 1);
@@ -216,14 +148,13 @@ fn a_start_does_without_the_last_number_only_if_the_log_ends_cleanly() {
         let mut disk = filled(dir.path(), options());
         disk.writer.write(&[batch(31..32)], true).unwrap();
         drop(disk);
-        let number = |path: &Path| names::number_of(path.file_name()?.to_str()?);
-        let (last, content) = contents(dir.path()).into_iter().max_by_key(|(path, _)| number(path)).unwrap();
+        let last = log_files(dir.path()).pop().unwrap();
         fs::write(dir.path().join(ACKNOWLEDGED), []).unwrap();
         match case {
             "empty" => {}
             "missing" => fs::remove_file(dir.path().join(ACKNOWLEDGED)).unwrap(),
             "flipped" => rot(dir.path(), 31, 1),
-            "truncated" => fs::write(last, &content[..used(&content)]).unwrap(),
+            "truncated" => Harm::Truncated.apply(&last, used(&fs::read(&last).unwrap())),
             _ => fs::remove_file(last).unwrap(),
         }
         let opened = Disk::open_healing(dir.path(), &identity(), options());
@@ -240,7 +171,7 @@ fn a_flipped_bit_in_the_version_of_a_snapshot_is_damage() {
         contents(dir.path()).into_iter().find(|it| it.1.starts_with(b"RKVSNAP")).unwrap();
     content[8] ^= 2;
     fs::write(path, content).unwrap();
-    assert!(Disk::open(dir.path(), &identity(), options()).unwrap_err().is_damage());
+    assert!(open(dir.path()).unwrap_err().is_damage());
 }
 
 #[test]
@@ -250,12 +181,12 @@ fn a_deleted_group_frees_its_files_and_leaves_the_others_intact() {
     for first in (1..600).step_by(3) {
         disk.writer.write(&[WriteBatch { group, ..batch(first..first + 3) }], true).unwrap();
     }
-    compact(&mut disk, group, Index::new(2));
+    compact(&mut disk, group, at(1, 2));
     let before = contents(dir.path()).len();
     disk.writer.delete_groups(&[GroupId::FIRST, group]).unwrap();
     assert!(contents(dir.path()).len() < before / 2, "{:?}", contents(dir.path()).keys());
     drop(disk);
-    let disk = Disk::open(dir.path(), &identity(), options()).unwrap();
+    let disk = open(dir.path()).unwrap();
     assert_eq!(disk.reader.open_groups(), [GroupId::FIRST, OTHER]);
     assert_complete(&disk);
 }
@@ -284,4 +215,64 @@ fn the_newest_records_are_verified_on_the_disk() {
     assert!(disk.writer.verifier().verify(u64::MAX));
     // A file system in memory reads no blocks at all.
     assert_ne!(blocks_read() - before, 1, "only IDENTITY was read from the disk");
+}
+
+#[test]
+fn a_flipped_bit_or_a_truncation_anywhere_is_detected_or_harmless() {
+    let dir = scratch();
+    let disk = filled(dir.path(), options());
+    let logs = log_files(dir.path()).into_iter().map(|path| (path, 29));
+    for (path, stride) in logs.chain([(dir.path().join(IDENTITY), 1)]) {
+        let content = fs::read(&path).unwrap();
+        let flips = (0..used(&content)).step_by(stride).map(|at| (Harm::FlippedBit, at));
+        let cuts = [0, 1, 100, 512, 1_000, content.len() / 2, content.len() - 1];
+        for (harm, at) in flips.chain(cuts.map(|at| (Harm::Truncated, at))) {
+            match open(harm.apply_to_copy(&path, at).path()) {
+                Ok(found) => assert_eq!(Model::of(&found.reader), Model::of(&disk.reader), "{path:?}, {at}"),
+                // A single bit can change the format number.
+                Err(DiskError::Corrupt { .. } | DiskError::UnknownFormat { .. }) => {}
+                Err(error) => panic!("{harm:?} in {path:?} at byte {at}: {error:?}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_missing_log_file_is_detected() {
+    let (dir, _disk) = written(&[batch(1..30), batch(30..60), batch(60..61)]);
+    assert_eq!(log_files(dir.path()).len(), 3);
+    for path in log_files(dir.path()) {
+        let error = open(Harm::Missing.apply_to_copy(&path, 0).path()).unwrap_err();
+        assert!(matches!(error, DiskError::Corrupt { .. }), "{path:?}: {error}");
+    }
+}
+
+/// If the last record is damaged, it looks like an interrupted write. The file `ACKNOWLEDGED` tells whether
+/// it was one.
+#[test]
+fn a_damaged_last_write_is_rolled_back_only_if_it_was_never_acknowledged() {
+    let (dir, mut disk) = written(&[batch(1..6)]);
+    let log = log_files(dir.path()).remove(0);
+    let end = || fs::read(&log).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    let (start, unacknowledged) = (end() + 8, fs::read(dir.path().join(ACKNOWLEDGED)).unwrap());
+    disk.writer.write(&[batch(6..9)], true).unwrap();
+    for (at, harm) in (start..end()).step_by(7).zip([Harm::FlippedBit, Harm::Zeros].iter().cycle()) {
+        let copy = harm.apply_to_copy(&log, at);
+        let error = open(copy.path()).unwrap_err();
+        let lost = Corruption::AcknowledgedWriteLost { acknowledged: 3, found: 2 };
+        assert!(matches!(&error, DiskError::Corrupt { what, .. } if *what == lost), "byte {at}: {error}");
+        fs::write(copy.path().join(ACKNOWLEDGED), &unacknowledged).unwrap();
+        assert_eq!(read_all(&open(copy.path()).unwrap().reader), entries(1, 1..6));
+    }
+}
+
+#[test]
+fn one_intact_record_of_the_last_acknowledged_write_is_enough() {
+    let (dir, _disk) = written(&[batch(1..6), batch(6..10)]);
+    let flipped = |dir: &TempDir, at| Harm::FlippedBit.apply_to_copy(&dir.path().join(ACKNOWLEDGED), at);
+    for at in [3, 4096 + 9] {
+        assert_eq!(read_all(&open(flipped(&dir, at).path()).unwrap().reader), entries(1, 1..10));
+    }
+    let both = flipped(&flipped(&dir, 3), 4096 + 9);
+    assert!(matches!(open(both.path()), Err(DiskError::Corrupt { what: Corruption::Witness, .. })));
 }

@@ -1,8 +1,6 @@
 //! Writes random histories of Raft to three directories, damages them, and reads what is left.
 
-use tempfile::TempDir;
-
-use super::damage::{contents, options, rot, scratch, snapshot, spoil};
+use super::harm::{contents, rot, spoil};
 use super::*;
 use crate::address_book::AddressBook;
 
@@ -17,9 +15,8 @@ struct Node {
 
 impl Node {
     fn new() -> Node {
-        let dir = scratch();
-        let disk = Some(Disk::open(dir.path(), &identity(), options()).unwrap());
-        Node { dir, disk, log: Vec::new(), term: 0, commit: 0 }
+        let (dir, disk) = written(&[]);
+        Node { dir, disk: Some(disk), log: Vec::new(), term: 0, commit: 0 }
     }
 
     fn last(&self) -> Option<LogPosition> {
@@ -30,14 +27,13 @@ impl Node {
     fn accept(&mut self, group: GroupId, term: u64, log: &[Entry], commit: usize, as_snapshot: bool) {
         let same = self.log.iter().zip(log).take_while(|(own, new)| own == new).count();
         (self.term, self.commit) = (term, self.commit.max(commit.min(log.len())));
-        let state =
-            HardState { term: term.into(), commit: (self.commit as u64).into(), ..HardState::default() };
-        let mut batch = WriteBatch { group, hard_state: Some(state), ..WriteBatch::default() };
+        let mut batch = WriteBatch { group, ..voted(hard_state(term, self.commit as u64)) };
         let disk = self.disk.as_mut().unwrap();
         if same < log.len() {
             self.log = log.to_vec();
             if as_snapshot {
-                batch.snapshot = Some(snapshot(disk, group, log[log.len() - 1].position(), Bytes::new()));
+                batch.snapshot =
+                    Some(make_snapshot(&disk.snapshots.group(group), log[log.len() - 1].position(), b""));
             } else {
                 batch.entries = log[same..].to_vec().into();
             }
@@ -47,8 +43,8 @@ impl Node {
 
     fn compact(&mut self, group: GroupId, book: Bytes) {
         let (Some(disk), Some(last)) = (&mut self.disk, self.log[..self.commit].last()) else { return };
-        let snapshot = snapshot(disk, group, last.position(), book);
-        disk.writer.record_snapshot(group, &snapshot, None).unwrap();
+        let file = disk.snapshots.group(group).create(metadata(last.position()), book).unwrap();
+        disk.writer.record_snapshot(group, &file.finish().unwrap(), None).unwrap();
     }
 }
 
@@ -90,7 +86,8 @@ fn history(group: GroupId, random: &mut Rng) -> ([Node; 3], BTreeMap<u64, Vec<En
 fn remains(nodes: &mut [Node]) -> Vec<Remains> {
     nodes.iter_mut().for_each(|node| node.disk = None);
     let read = |node: &Node| match Remains::read(&node.dir) {
-        Err(DiskError::NoNode { .. }) => None,
+        // A single bit can change the format number.
+        Err(DiskError::NoNode { .. } | DiskError::UnknownFormat { .. }) => None,
         read => Some(read.unwrap()),
     };
     nodes.iter().filter_map(read).collect()
@@ -99,7 +96,7 @@ fn remains(nodes: &mut [Node]) -> Vec<Remains> {
 fn seeds() -> impl Iterator<Item = (Rng, GroupId)> {
     (0..SEEDS).map(|seed| {
         println!("seed {seed}");
-        (Rng::with_seed(seed), if seed % 2 == 0 { GroupId::FIRST } else { GroupId(7) })
+        (Rng::with_seed(seed), if seed % 2 == 0 { GroupId::FIRST } else { OTHER })
     })
 }
 
@@ -150,9 +147,8 @@ fn a_start_with_damage_fails_or_has_lost_nothing() {
             let Ok(disk) = opened.inspect_err(|error| assert!(error.is_damage(), "{error}")) else {
                 continue;
             };
-            let (log, mut found) = (disk.reader.group(group, &ConfState::default()), Vec::new());
-            log.entries(log.first_index()..log.last_index().next(), u64::MAX, &mut found).unwrap();
-            assert_eq!(found, node.log[log.first_index().get() as usize - 1..]);
+            let log = disk.reader.group(group, &members());
+            assert_eq!(read_all(&log), node.log[log.first_index().get() as usize - 1..]);
             assert_eq!(log.initial_state().0.term.get(), node.term);
             salvaged += log.damage().len();
         }

@@ -36,12 +36,13 @@ impl Cluster {
     /// Returns the next node that leads, if there is one in time.
     fn next_leader(&mut self, ticks: u64, load: Load) -> Option<u64> {
         let before = self.leader();
+        let next = |it: &Cluster| it.leader().filter(|next| Some(*next) != before);
         (0..ticks).find_map(|_| {
             if let Some(leader) = self.leader().filter(|_| load == Busy) {
                 self.write(leader);
             }
-            self.run(1);
-            self.leader().filter(|next| Some(*next) != before)
+            self.within(1, |it| next(it).is_some());
+            next(self)
         })
     }
 

@@ -1,16 +1,14 @@
 //! Creates, sends, receives and installs snapshot files, and checks that corrupt ones are rejected.
 
-use std::fs;
 use std::io::Read;
 
-use raft_host::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReceiver};
-use raft_host::disk::{Corruption, DiskError, ReadError, WriteBatch, WriteRefusal};
-
+use super::harm::Harm;
 use super::*;
+use crate::disk::snapshot::{SnapshotError, SnapshotReceiver};
 
 /// A state that is longer than any buffer, and whose length isn't a multiple of a buffer's.
 fn long_state() -> Vec<u8> {
-    (0..700_123_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()).collect()
+    (0..100_123_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_le_bytes()).collect()
 }
 
 fn snapshot_files(dir: &Path) -> Vec<String> {
@@ -31,39 +29,31 @@ fn transfer(from: &SnapshotStore, snapshot: &Snapshot, mut receiver: SnapshotRec
     receiver.finish().unwrap()
 }
 
-fn read_state(store: &SnapshotStore, descriptor: &SnapshotDescriptor) -> std::io::Result<Vec<u8>> {
+fn read_state(store: &SnapshotStore, descriptor: &SnapshotDescriptor) -> io::Result<Vec<u8>> {
     let mut state = Vec::new();
-    let mut file = store.open(descriptor).map_err(std::io::Error::other)?;
+    let mut file = store.open(descriptor).map_err(io::Error::other)?;
     file.read_to_end(&mut state).map(|_| state)
 }
 
 #[test]
 fn a_transferred_snapshot_replaces_the_receivers_log() {
-    let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut sender = open(here.path()).unwrap();
-    sender.writer.write(&[appended(2, 1..=30, 30)], true).unwrap();
+    let (_here, mut sender) = written(&[appended(2, 1..=30, 30)]);
     let snapshot = make_snapshot(&sender.snapshots, at(2, 25), &long_state());
     sender.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
     assert_eq!(sender.reader.first_index(), index(22));
-    assert_eq!(sender.reader.snapshot(index(25), node(2)).unwrap(), snapshot);
+    assert_eq!(sender.reader.snapshot(index(25), id(2)).unwrap(), snapshot);
 
-    let mut receiver = open(there.path()).unwrap();
-    receiver.writer.write(&[appended(1, 1..=40, 0)], true).unwrap();
+    let (there, mut receiver) = written(&[batch(1..41)]);
     let descriptor = SnapshotDescriptor::of(&snapshot).unwrap();
     assert!(!receiver.snapshots.has(&descriptor));
     let receiving = receiver.snapshots.receive(descriptor).unwrap();
     assert_eq!(transfer(&sender.snapshots, &snapshot, receiving), descriptor);
     assert!(receiver.snapshots.has(&descriptor));
 
-    let batch = WriteBatch {
-        group: GroupId::FIRST,
-        snapshot: Some(snapshot.clone()),
-        entries: entries(2, 26..=27).into(),
-        hard_state: Some(hard_state(2, 25)),
-    };
+    let batch = WriteBatch { snapshot: Some(snapshot.clone()), ..appended(2, 26..=27, 25) };
     receiver.writer.write(&[batch], true).unwrap();
     for _ in 0..2 {
-        assert_eq!(read_all(&receiver), entries(2, 26..=27));
+        assert_eq!(read_all(&receiver.reader), entries(2, 26..=27));
         assert_eq!(receiver.reader.latest_snapshot(), Some(snapshot.clone()));
         assert_eq!(receiver.reader.initial_state(), (hard_state(2, 25), members()));
         assert_eq!(read_state(&receiver.snapshots, &descriptor).unwrap(), long_state());
@@ -75,8 +65,7 @@ fn a_transferred_snapshot_replaces_the_receivers_log() {
 
 #[test]
 fn states_of_any_length_can_be_read_back() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (_dir, disk) = written(&[]);
     let chunk = 64 << 10;
     for len in [0, 1, chunk - 1, chunk, chunk + 1, 3 * chunk] {
         let state = &long_state()[..len];
@@ -88,8 +77,7 @@ fn states_of_any_length_can_be_read_back() {
 
 #[test]
 fn unfinished_snapshots_are_removed() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (dir, disk) = written(&[]);
     let snapshot = make_snapshot(&disk.snapshots, at(1, 1), b"whole");
     let descriptor = SnapshotDescriptor::of(&snapshot).unwrap();
     let before = snapshot_files(dir.path());
@@ -105,8 +93,7 @@ fn unfinished_snapshots_are_removed() {
 
 #[test]
 fn a_received_file_that_does_not_match_its_descriptor_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (dir, disk) = written(&[]);
     let snapshot = make_snapshot(&disk.snapshots, at(1, 1), &long_state()[..1000]);
     let descriptor = SnapshotDescriptor::of(&snapshot).unwrap();
     let name = snapshot_files(dir.path()).remove(0);
@@ -138,17 +125,14 @@ fn a_received_file_that_does_not_match_its_descriptor_is_rejected() {
 /// A reader never receives data from a corrupt chunk.
 #[test]
 fn a_corrupt_chunk_is_detected_when_it_is_read() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (dir, disk) = written(&[]);
     let snapshot = make_snapshot(&disk.snapshots, at(1, 1), &long_state());
     let descriptor = SnapshotDescriptor::of(&snapshot).unwrap();
     let path = dir.path().join(snapshot_files(dir.path()).remove(0));
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[300_000] ^= 1;
-    fs::write(&path, bytes).unwrap();
+    Harm::FlippedBit.apply(&path, 300_000);
     let mut seen = Vec::new();
     let error = disk.snapshots.open(&descriptor).unwrap().read_to_end(&mut seen).unwrap_err();
-    assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert!(seen.len() <= 300_000 && long_state().starts_with(&seen));
 
     let mut reader = disk.snapshots.send(&descriptor).unwrap();
@@ -159,21 +143,18 @@ fn a_corrupt_chunk_is_detected_when_it_is_read() {
 /// An intact file is rejected if its digest isn't the recorded one.
 #[test]
 fn another_snapshot_of_the_same_position_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (dir, disk) = written(&[]);
     let one = SnapshotDescriptor::of(&make_snapshot(&disk.snapshots, at(1, 1), b"one")).unwrap();
     let name_of_one = snapshot_files(dir.path()).remove(0);
     make_snapshot(&disk.snapshots, at(1, 1), b"two");
     let name_of_two = snapshot_files(dir.path()).into_iter().find(|name| *name != name_of_one).unwrap();
     fs::copy(dir.path().join(name_of_two), dir.path().join(name_of_one)).unwrap();
-    assert_eq!(read_state(&disk.snapshots, &one).unwrap_err().kind(), std::io::ErrorKind::InvalidData);
+    assert_eq!(read_state(&disk.snapshots, &one).unwrap_err().kind(), io::ErrorKind::InvalidData);
 }
 
 #[test]
 fn only_the_latest_snapshot_is_kept() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(1, 1..=30, 30)], true).unwrap();
+    let (dir, mut disk) = written(&[appended(1, 1..=30, 30)]);
     let [first, second] = [10, 20].map(|n| make_snapshot(&disk.snapshots, at(1, n), b"state"));
     disk.writer.record_snapshot(GroupId::FIRST, &second, None).unwrap();
     assert_eq!(snapshot_files(dir.path()).len(), 1);
@@ -202,19 +183,16 @@ fn only_the_latest_snapshot_is_kept() {
 
 #[test]
 fn a_missing_snapshot_is_requested_once() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (_dir, disk) = written(&[]);
     assert_eq!(disk.reader.wanted_snapshot(), None);
-    assert!(matches!(disk.reader.snapshot(index(5), node(2)), Err(ReadError::NoSnapshot)));
+    assert!(matches!(disk.reader.snapshot(index(5), id(2)), Err(ReadError::NoSnapshot)));
     assert_eq!(disk.reader.wanted_snapshot(), Some(index(5)));
     assert_eq!(disk.reader.wanted_snapshot(), None);
 }
 
 #[test]
 fn a_snapshot_outside_the_log_or_without_its_file_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(2, 1..=9, 9)], true).unwrap();
+    let (dir, mut disk) = written(&[appended(2, 1..=9, 9)]);
     for position in [at(1, 5), at(2, 12)] {
         let snapshot = make_snapshot(&disk.snapshots, position, b"state");
         let error = disk.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap_err();
@@ -237,36 +215,23 @@ fn a_snapshot_outside_the_log_or_without_its_file_is_rejected() {
 
 #[test]
 fn a_directory_with_a_missing_or_corrupt_snapshot_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(2, 1..=9, 9)], true).unwrap();
-    let snapshot = make_snapshot(&disk.snapshots, at(2, 9), b"state");
-    disk.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
+    let (dir, mut disk) = written(&[appended(2, 1..=9, 9)]);
+    compact(&mut disk, GroupId::FIRST, at(2, 9));
     drop(disk);
     let path = dir.path().join(snapshot_files(dir.path()).remove(0));
-    let whole = fs::read(&path).unwrap();
-    for damage in [Some(&whole[..whole.len() - 1]), Some(&[0; 80][..]), None] {
-        fs::remove_file(&path).unwrap();
-        if let Some(bytes) = damage {
-            fs::write(&path, bytes).unwrap();
-        }
-        let error = open(dir.path()).unwrap_err();
+    let last = fs::read(&path).unwrap().len() - 1;
+    for (harm, at) in [(Harm::Truncated, last), (Harm::Zeros, 0), (Harm::Missing, 0)] {
+        let error = open(harm.apply_to_copy(&path, at).path()).unwrap_err();
         assert!(matches!(error, DiskError::Corrupt { what: Corruption::Snapshot(_), .. }), "{error}");
-        if damage.is_none() {
-            fs::write(&path, &whole).unwrap();
-        }
     }
     open(dir.path()).unwrap();
 }
 
 #[test]
 fn a_snapshot_raises_a_lower_commit_index() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(2, 1..=9, 3)], true).unwrap();
-    let snapshot = make_snapshot(&disk.snapshots, at(2, 8), b"state");
-    disk.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
-    let late = WriteBatch { hard_state: Some(hard_state(3, 5)), ..WriteBatch::default() };
+    let (dir, mut disk) = written(&[appended(2, 1..=9, 3)]);
+    compact(&mut disk, GroupId::FIRST, at(2, 8));
+    let late = voted(hard_state(3, 5));
     disk.writer.write(&[late], true).unwrap();
     drop(disk);
     assert_eq!(open(dir.path()).unwrap().reader.initial_state().0, hard_state(3, 8));
@@ -275,15 +240,9 @@ fn a_snapshot_raises_a_lower_commit_index() {
 /// The leader's snapshot arrives while the node still writes its own, which is older.
 #[test]
 fn an_own_snapshot_may_be_overtaken_by_a_received_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(1, 1..=30, 30)], true).unwrap();
+    let (_dir, mut disk) = written(&[appended(1, 1..=30, 30)]);
     let [own, received] = [25, 40].map(|index| make_snapshot(&disk.snapshots, at(1, index), b"state"));
-    let batch = WriteBatch {
-        snapshot: Some(received.clone()),
-        hard_state: Some(hard_state(1, 40)),
-        ..WriteBatch::default()
-    };
+    let batch = WriteBatch { snapshot: Some(received.clone()), ..voted(hard_state(1, 40)) };
     disk.writer.write(&[batch], true).unwrap();
     disk.writer.record_snapshot(GroupId::FIRST, &own, None).unwrap();
     assert_eq!(disk.reader.latest_snapshot(), Some(received));
@@ -292,16 +251,9 @@ fn an_own_snapshot_may_be_overtaken_by_a_received_one() {
 /// The new file may have other bytes, for example because the state is written in another order.
 #[test]
 fn a_new_snapshot_replaces_a_damaged_one_of_the_same_position() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(1, 1..=30, 30)], true).unwrap();
-    let [damaged, new] = [b"ab", b"ba"].map(|state| make_snapshot(&disk.snapshots, at(1, 30), state));
-    disk.writer.record_snapshot(GroupId::FIRST, &damaged, None).unwrap();
-    let new = if disk.snapshots.has(&SnapshotDescriptor::of(&new).unwrap()) {
-        new
-    } else {
-        make_snapshot(&disk.snapshots, at(1, 30), b"ba")
-    };
+    let (_dir, mut disk) = written(&[appended(1, 1..=30, 30)]);
+    compact(&mut disk, GroupId::FIRST, at(1, 30));
+    let new = make_snapshot(&disk.snapshots, at(1, 30), b"taste");
     disk.writer.record_snapshot(GroupId::FIRST, &new, None).unwrap();
     assert_eq!(disk.reader.latest_snapshot(), Some(new.clone()));
     assert!(disk.snapshots.has(&SnapshotDescriptor::of(&new).unwrap()));

@@ -1,22 +1,16 @@
 //! Checks that unsuitable directories and invalid writes are rejected with the right error and change
 //! nothing.
 
-use std::fs;
-
-use raft_host::disk::{Corruption, DiskError, Identity, WriteBatch, WriteRefusal};
-
 use super::*;
 
 #[test]
 fn a_directory_of_another_node_or_cluster_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     drop(open(dir.path()).unwrap());
     let refused = |identity: Identity| Disk::open(dir.path(), &identity, options()).unwrap_err();
 
-    let other = refused(Identity { node: node(2), ..identity() });
-    assert!(
-        matches!(&other, DiskError::WrongNode { found, expected, .. } if (*found, *expected) == (node(1), node(2)))
-    );
+    let other = refused(Identity { node: id(2), ..identity() });
+    assert!(matches!(other, DiskError::WrongNode { .. }), "{other}");
     assert!(other.to_string().contains("belongs to node 1, not to node 2"), "{other}");
 
     let other = refused(Identity { cluster: "else\nwhere".to_owned(), ..identity() });
@@ -27,8 +21,8 @@ fn a_directory_of_another_node_or_cluster_is_rejected() {
 #[test]
 fn any_text_can_name_a_cluster() {
     for cluster in ["", "a\nb\nchecksum 0", "checksum x", "Ünïcode\u{0}"] {
-        let dir = tempfile::tempdir().unwrap();
-        let identity = Identity { node: node(7), cluster: cluster.to_owned() };
+        let dir = scratch();
+        let identity = Identity { node: id(7), cluster: cluster.to_owned() };
         drop(Disk::open(dir.path(), &identity, options()).unwrap());
         Disk::open(dir.path(), &identity, options()).unwrap();
     }
@@ -36,8 +30,7 @@ fn any_text_can_name_a_cluster() {
 
 #[test]
 fn a_directory_is_locked_until_all_parts_are_dropped() {
-    let dir = tempfile::tempdir().unwrap();
-    let disk = open(dir.path()).unwrap();
+    let (dir, disk) = written(&[]);
     let in_use = open(dir.path()).unwrap_err();
     let me = std::process::id();
     assert!(matches!(in_use, DiskError::Locked { holder: Some(pid), .. } if pid == me), "{in_use}");
@@ -50,7 +43,7 @@ fn a_directory_is_locked_until_all_parts_are_dropped() {
 
 #[test]
 fn a_directory_with_other_files_is_rejected_and_unchanged() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     fs::write(dir.path().join("thesis.txt"), "years of work").unwrap();
     let error = open(dir.path()).unwrap_err();
     assert!(matches!(&error, DiskError::NotADataDir { stranger, .. } if stranger == "thesis.txt"), "{error}");
@@ -59,7 +52,7 @@ fn a_directory_with_other_files_is_rejected_and_unchanged() {
 
 #[test]
 fn a_directory_with_a_later_format_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     drop(open(dir.path()).unwrap());
     let path = dir.path().join("IDENTITY");
     let text = fs::read_to_string(&path).unwrap();
@@ -72,9 +65,7 @@ fn a_directory_with_a_later_format_is_rejected() {
 #[test]
 fn a_directory_that_lost_a_file_is_not_taken_for_a_new_one() {
     for lost in ["IDENTITY", "log-1", "ACKNOWLEDGED"] {
-        let dir = tempfile::tempdir().unwrap();
-        let mut disk = open(dir.path()).unwrap();
-        disk.writer.write(&[appended(1, 1..=3, 3)], true).unwrap();
+        let (dir, disk) = written(&[appended(1, 1..=3, 3)]);
         drop(disk);
         fs::remove_file(dir.path().join(lost)).unwrap();
         let error = open(dir.path()).unwrap_err();
@@ -93,9 +84,9 @@ fn an_incompletely_created_directory_is_created_again() {
     for present in
         [&["LOCK"][..], &["LOCK", "log-1.tmp"], &["LOCK", "log-1"], &["LOCK", "log-1", "ACKNOWLEDGED"]]
     {
-        let whole = tempfile::tempdir().unwrap();
+        let whole = scratch();
         drop(open(whole.path()).unwrap());
-        let dir = tempfile::tempdir().unwrap();
+        let dir = scratch();
         for name in present {
             match *name {
                 "log-1.tmp" => fs::write(dir.path().join(name), [0; 100]).unwrap(),
@@ -109,7 +100,7 @@ fn an_incompletely_created_directory_is_created_again() {
 
 #[test]
 fn a_path_that_is_not_a_directory_causes_an_io_error() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = scratch();
     let file = dir.path().join("file");
     fs::write(&file, "").unwrap();
     assert!(matches!(open(&file), Err(DiskError::Io { .. })));
@@ -117,11 +108,8 @@ fn a_path_that_is_not_a_directory_causes_an_io_error() {
 
 #[test]
 fn an_invalid_write_changes_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(2, 1..=9, 9)], true).unwrap();
-    let snapshot = make_snapshot(&disk.snapshots, at(2, 9), b"state");
-    disk.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
+    let (dir, mut disk) = written(&[appended(2, 1..=9, 9)]);
+    let snapshot = compact(&mut disk, GroupId::FIRST, at(2, 9));
 
     let nowhere = Snapshot { metadata: metadata(at(2, 30)), data: Bytes::from_static(b"KVS1?") };
     let mut never_made = snapshot.clone();
@@ -131,16 +119,15 @@ fn an_invalid_write_changes_nothing() {
     gap.entries = all_but_one.collect::<Vec<_>>().into();
     let installs =
         |snapshot: &Snapshot| WriteBatch { snapshot: Some(snapshot.clone()), ..WriteBatch::default() };
-    let votes = |hard_state| WriteBatch { hard_state: Some(hard_state), ..WriteBatch::default() };
     let cases = [
         (appended(2, 12..=13, 9), WriteRefusal::Gap { last: index(10), first: index(12) }),
         (appended(2, 3..=12, 9), WriteRefusal::Compacted(index(3))),
         (gap, WriteRefusal::NotContiguous(index(12))),
         (appended(1, 10..=12, 9), WriteRefusal::TermDescends(index(10))),
         (appended(2, 10..=12, 13), WriteRefusal::CommitBeyondLog { commit: index(13), last: index(12) }),
-        (votes(hard_state(1, 9)), WriteRefusal::TermGoesBack { from: Term::new(2), to: Term::new(1) }),
+        (voted(hard_state(1, 9)), WriteRefusal::TermGoesBack { from: Term::new(2), to: Term::new(1) }),
         (
-            votes(HardState { vote: NodeId::new(3), ..hard_state(2, 9) }),
+            voted(HardState { vote: NodeId::new(3), ..hard_state(2, 9) }),
             WriteRefusal::SecondVote(Term::new(2)),
         ),
         (
@@ -155,20 +142,20 @@ fn an_invalid_write_changes_nothing() {
         let error = disk.writer.write(&[appended(2, 10..=10, 9), batch], true).unwrap_err();
         assert!(matches!(error, DiskError::Refused(why) if why == expected), "{error}, expected {expected}");
     }
-    assert_eq!(read_all(&disk), entries(2, 6..=9));
+    assert_eq!(read_all(&disk.reader), entries(2, 6..=9));
     disk.writer.write(&[appended(3, 10..=10, 10)], true).unwrap();
     drop(disk);
-    assert_eq!(read_all(&open(dir.path()).unwrap()).last(), Some(&entry(3, 10)));
+    assert_eq!(read_all(&open(dir.path()).unwrap().reader).last(), entries(3, [10]).last());
 }
 
 /// The operator deletes the directory of a running node, and starts another process there.
 #[test]
 fn writes_to_a_deleted_directory_fail() {
-    let parent = tempfile::tempdir().unwrap();
+    let parent = scratch();
     let dir = parent.path().join("data");
     let mut disk = open(&dir).unwrap();
     disk.writer.write(&[appended(1, 1..=3, 3)], true).unwrap();
-    std::fs::remove_dir_all(&dir).unwrap();
+    fs::remove_dir_all(&dir).unwrap();
     let _second = open(&dir).unwrap();
     let error = disk.writer.write(&[appended(1, 4..=5, 5)], true).unwrap_err();
     assert!(matches!(error, DiskError::Deleted { .. }), "{error}");
@@ -176,20 +163,18 @@ fn writes_to_a_deleted_directory_fail() {
 
 #[test]
 fn a_deleted_lock_file_costs_no_data() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut disk = open(dir.path()).unwrap();
-    disk.writer.write(&[appended(1, 1..=3, 3)], true).unwrap();
-    std::fs::remove_file(dir.path().join("LOCK")).unwrap();
+    let (dir, mut disk) = written(&[appended(1, 1..=3, 3)]);
+    fs::remove_file(dir.path().join("LOCK")).unwrap();
     let error = disk.writer.write(&[appended(1, 4..=5, 5)], true).unwrap_err();
     assert!(error.to_string().contains("leave any remaining files in place"), "{error}");
     drop(disk);
-    assert!(read_all(&open(dir.path()).unwrap()).contains(&entry(1, 3)));
+    assert!(read_all(&open(dir.path()).unwrap().reader).starts_with(&entries(1, 1..=3)));
 }
 
 /// The directory can't be examined for another reason, so its data must not be given up.
 #[test]
 fn a_directory_that_is_out_of_reach_is_not_taken_for_a_deleted_one() {
-    let parent = tempfile::tempdir().unwrap();
+    let parent = scratch();
     let dir = parent.path().join("data");
     let mut disk = open(&dir).unwrap();
     disk.writer.write(&[appended(1, 1..=3, 3)], true).unwrap();

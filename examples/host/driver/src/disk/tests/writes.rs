@@ -1,0 +1,120 @@
+//! The syncs and the files that writes need, and reads beside them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use raft_core::Storage;
+
+use super::*;
+
+#[test]
+fn all_batches_of_a_write_share_one_commit() {
+    let (dir, mut disk) = written(&[]);
+    let before = disk.writer.last_write();
+    let batches: Vec<_> = (0..50).map(|n| appended(1, n * 10 + 1..=n * 10 + 10, 0)).collect();
+    disk.writer.write(&batches, true).unwrap();
+    assert_eq!(disk.writer.last_write(), before + 1);
+    assert_eq!(read_all(&disk.reader).len(), 500);
+
+    // A commit index alone isn't synced, but is there after a clean shutdown.
+    let commit = voted(hard_state(1, 500));
+    disk.writer.write(&[commit], false).unwrap();
+    assert_eq!(disk.writer.last_write(), before + 1);
+    drop(disk);
+    assert_eq!(open(dir.path()).unwrap().reader.initial_state().0, hard_state(1, 500));
+}
+
+#[test]
+fn a_vote_and_the_catching_up_flag_are_durable() {
+    let dir = scratch();
+    for catching_up in [false, true, false] {
+        let mut disk = open(dir.path()).unwrap();
+        let before = disk.writer.last_write();
+        // It is synced even if the caller doesn't ask for it.
+        let changed = HardState { catching_up, ..hard_state(3, 0) };
+        disk.writer.write(&[voted(changed)], false).unwrap();
+        assert_eq!(disk.writer.last_write(), before + 1);
+        drop(disk);
+        let stored = Storage::initial_state(&open(dir.path()).unwrap().reader).unwrap().hard_state;
+        assert_eq!(stored.catching_up, catching_up);
+    }
+}
+
+/// The first record of a file is all that is left of a group that has written nothing since.
+#[test]
+fn a_new_log_file_keeps_the_hard_state_of_an_idle_group() {
+    let (dir, mut disk) = written(&[]);
+    let (idle, state) = (OTHER, HardState { catching_up: true, ..hard_state(3, 0) });
+    let batch = WriteBatch { group: idle, hard_state: Some(state), ..WriteBatch::default() };
+    disk.writer.write(&[batch], true).unwrap();
+    let first = log_files(dir.path()).remove(0);
+    for term in 1..1_000 {
+        if !first.exists() {
+            break;
+        }
+        let vote = voted(hard_state(term, 0));
+        disk.writer.write(&[vote], true).unwrap();
+    }
+    assert!(!first.exists(), "the file with the group's own write is still there");
+    drop(disk);
+    let reader = open(dir.path()).unwrap().reader.group(idle, &members());
+    assert_eq!(Storage::initial_state(&reader).unwrap().hard_state, state);
+}
+
+#[test]
+fn the_files_of_a_regularly_compacted_log_do_not_grow() {
+    let (dir, mut disk) = written(&[]);
+    let mut sizes = Vec::new();
+    for last in (1..=12).map(|round| round * 3_000) {
+        disk.writer.write(&[appended(1, last - 2_999..=last, last)], true).unwrap();
+        compact(&mut disk, GroupId::FIRST, at(1, last));
+        let log = log_files(dir.path()).into_iter();
+        sizes.push(log.map(|path| fs::metadata(path).unwrap().len()).sum::<u64>());
+    }
+    assert!(sizes[11] <= sizes[7], "{sizes:?}");
+    drop(disk);
+    assert_eq!(read_all(&open(dir.path()).unwrap().reader), entries(1, 35_997..=36_000));
+}
+
+/// While the writer overwrites and compacts the log, each read returns consecutive entries with correct
+/// contents.
+#[test]
+fn reads_during_writes_are_consistent() {
+    let dir = scratch();
+    let Disk { reader, mut writer, snapshots } =
+        Disk::open(&dir, &identity(), Options { cache_bytes: 1_000, ..options() }).unwrap();
+    let done = AtomicBool::new(false);
+    let reads = std::thread::scope(|scope| {
+        let reading = scope.spawn(|| {
+            let mut reads = 0;
+            while !done.load(Ordering::Relaxed) {
+                let (first, last) = (reader.first_index(), reader.last_index());
+                let mut got = Vec::new();
+                match reader.entries(first..last.next(), u64::MAX, &mut got) {
+                    Ok(()) => {
+                        let indexes: Vec<_> = got.iter().map(|entry| entry.index.get()).collect();
+                        assert_eq!(indexes, (first.get()..=last.get()).collect::<Vec<_>>());
+                        assert!(got.iter().all(|it| *it == entries(it.term.get(), [it.index.get()])[0]));
+                        reads += 1;
+                    }
+                    // The log changed between the two calls.
+                    Err(ReadError::Compacted | ReadError::Unavailable) => {}
+                    Err(error) => panic!("{error}"),
+                }
+            }
+            reads
+        });
+        for n in 1..=60 {
+            let last = reader.last_index().get();
+            writer.write(&[appended(2 * n, last + 1..=last + 20, last)], true).unwrap();
+            // Two entries replace the last 15.
+            writer.write(&[appended(2 * n + 1, last + 6..=last + 7, last + 5)], true).unwrap();
+            if n % 10 == 9 {
+                let snapshot = make_snapshot(&snapshots, at(2 * n, last + 5), b"state");
+                writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
+            }
+        }
+        done.store(true, Ordering::Relaxed);
+        reading.join().unwrap()
+    });
+    assert!(reads > 0);
+}
