@@ -118,7 +118,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.on_digest(self.raft.id(), index, digest);
     }
 
-    pub(super) fn on_digest(&mut self, from: NodeId, index: Index, digest: Option<Digest>) {
+    fn on_digest(&mut self, from: NodeId, index: Index, digest: Option<Digest>) {
         if self.digests.on_digest(from, index, digest) {
             self.judge_digests();
         }

@@ -284,3 +284,27 @@ fn end_of_term(raft: &RawNode<impl Storage>, index: Index) -> Option<LogPosition
     }
     Some(LogPosition::new(term, Index::new(low)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{core, id};
+
+    #[test]
+    fn the_last_messages_of_a_leader_wait_for_its_timeline_on_each_connection() {
+        let (mut part, mut peers, mut out) = (Divergence::default(), Peers::default(), Outbox::new());
+        let message = Message { from: id(2), to: id(1), term: Term::new(1), body: Body::TimeoutNow };
+        part.enable();
+        assert!(!part.is_unverified(&message, &peers), "an earlier release sends no timeline");
+        peers.set_protocol(id(2), 1);
+        for now in [1; MAX_HELD].into_iter().chain([2]) {
+            assert_eq!(part.hold(message.clone(), Index::new(1), now, &mut out), None);
+        }
+        assert_eq!(out.len(), 2, "it asks once in each tick");
+        let (other, own) = Default::default();
+        assert_eq!(part.on_timeline(id(2), message.term, Index::ZERO, &other, own, &core()).len(), MAX_HELD);
+        assert!(!part.is_unverified(&message, &peers));
+        part.on_disconnected(id(2));
+        assert!(part.is_unverified(&message, &peers));
+    }
+}

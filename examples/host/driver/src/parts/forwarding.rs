@@ -291,3 +291,56 @@ fn commands_between(log: &impl Storage, after: Index, before: Index) -> Option<B
     }
     Some(commands)
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::MemoryStorage;
+    use raft_proto::Entry;
+
+    use super::*;
+    use crate::fixtures::id;
+    use crate::request::write::Applied;
+
+    const TERM: Term = Term::new(1);
+
+    /// Forwards each byte as a command to node 2, in one batch.
+    fn forward(
+        part: &mut Forwarding<()>,
+        commands: &[u8],
+    ) -> Vec<oneshot::Receiver<Result<Applied<()>, WriteError>>> {
+        let write = |command: &u8| {
+            let (answer, outcome) = oneshot::channel();
+            (Write { number: 0, command: vec![*command].into(), answer }, outcome)
+        };
+        let (writes, outcomes) = commands.iter().map(write).unzip();
+        part.forward(id(2), TERM, Index::ZERO, writes, &mut Outbox::new());
+        outcomes
+    }
+
+    #[test]
+    fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
+        let (mut part, mut placed) = (Forwarding::new(0), Vec::new());
+        let [mut earlier, mut answered, _later] = [b"abc", b"def", b"ghi"].map(|it| forward(&mut part, it));
+        part.on_refused(id(3), 2, Refusal::DiskFull);
+        assert_eq!((part.len(), part.progress()), (9, (0, 3)), "node 3 wasn't asked");
+        let (first, refused) = (Index::new(5), vec![(1, String::new())]);
+        part.on_appended(id(2), 2, first, refused, first, |at, it| placed.push((at.index, it.command[0])));
+        assert!(matches!(earlier[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
+        assert!(matches!(answered[0].try_recv(), Ok(Err(WriteError::Unknown(_)))), "it is applied already");
+        assert!(matches!(answered[1].try_recv(), Ok(Err(WriteError::Refused(_)))));
+        assert_eq!((placed, part.progress(), part.unanswered_bytes), (vec![(first.next(), b'f')], (2, 3), 3));
+    }
+
+    #[test]
+    fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
+        let (mut part, mut log) = (Forwarding::new(0), MemoryStorage::new_cluster([id(1)]));
+        let mut outcomes = forward(&mut part, b"ab");
+        log.append(&vec![Entry::normal(TERM, Index::new(1), Bytes::from("a"))].into()).unwrap();
+        for (term, waiting) in [(1, 2), (2, 0)] {
+            part.outdated(LogPosition::new(Term::new(term), Index::new(2)), &log);
+            assert_eq!(part.len(), waiting);
+        }
+        assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
+        assert!(matches!(outcomes[1].try_recv(), Ok(Err(WriteError::Superseded { .. }))));
+    }
+}

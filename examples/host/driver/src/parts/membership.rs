@@ -283,3 +283,25 @@ pub(crate) fn describe(state: &ConfState) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_reported_as_not_done_only_if_another_entry_has_its_place() {
+        let replace: fn(&mut Membership, LogPosition) = |part, at| part.applied(at, None);
+        for (event, term, error) in [
+            (replace, 2, AdminError::NotDone(SUPERSEDED.to_owned())),
+            (Membership::covered, 1, AdminError::Unknown(COVERED)),
+            (Membership::unconfirmed, 1, AdminError::Unknown(UNCONFIRMED)),
+        ] {
+            let (mut part, (answer, mut outcome)) = (Membership::default(), oneshot::channel());
+            part.changes.add_write(LogPosition::new(Term::new(1), Index::new(5)), answer);
+            part.prune();
+            assert!(part.is_waiting());
+            event(&mut part, LogPosition::new(Term::new(term), Index::new(5)));
+            assert_eq!((outcome.try_recv(), part.is_waiting()), (Ok(Err(error)), false));
+        }
+    }
+}

@@ -170,10 +170,22 @@ pub(crate) fn check_applied_versions(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::address_book::Uid;
+    use crate::fixtures::id;
+
+    #[test]
+    fn a_member_that_has_ever_connected_is_not_absent() {
+        let (mut upgrades, mut roster) = (Upgrades::new(id(1), false), Roster::default());
+        upgrades.ignore_absent();
+        for (recorded, version) in [(1, 3), (2, 1)] {
+            let book = AddressBook { directories: [(recorded, Uid(1))].into(), ..AddressBook::default() };
+            roster.replace(raft_proto::ConfState::of_voters([1, 2].map(id)), book, Default::default());
+            assert_eq!(upgrades.common_formats(&roster, &Peers::new(id(1), Uid(1), 3)).commands, version);
+        }
+    }
 
     #[test]
     fn the_oldest_node_decides() {
-        let id = |id| NodeId::new(id).unwrap();
         let (mut upgrades, mut peers) = (Upgrades::new(id(1), false), Peers::default());
         assert_eq!(upgrades.common([], &peers), 1);
         assert!(peers.set_commands(id(1), 3));

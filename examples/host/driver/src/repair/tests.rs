@@ -2,13 +2,10 @@ use raft_proto::{ConfState, Heartbeat, Index, LogPosition, ReadIndexReply, Reque
 
 use super::*;
 use crate::address_book::AddressBook;
+use crate::fixtures::id;
 
 const FIRST: GroupId = GroupId::FIRST;
 const CLUSTER: Uid = Uid(7);
-
-fn id(id: u64) -> NodeId {
-    NodeId::new(id).unwrap()
-}
 
 /// Returns the manifest of node 1, given the voters of the groups 0, 1 and so on.
 fn manifest(groups: &[&[u64]]) -> Manifest {

@@ -227,10 +227,12 @@ fn a_flipped_bit_or_a_truncation_anywhere_is_detected_or_harmless() {
         let flips = (0..used(&content)).step_by(stride).map(|at| (Harm::FlippedBit, at));
         let cuts = [0, 1, 100, 512, 1_000, content.len() / 2, content.len() - 1];
         for (harm, at) in flips.chain(cuts.map(|at| (Harm::Truncated, at))) {
-            match open(harm.apply_to_copy(&path, at).path()) {
+            let copy = harm.apply_to_copy(&path, at);
+            match open(copy.path()) {
                 Ok(found) => assert_eq!(Model::of(&found.reader), Model::of(&disk.reader), "{path:?}, {at}"),
                 // A single bit can change the format number.
-                Err(DiskError::Corrupt { .. } | DiskError::UnknownFormat { .. }) => {}
+                Err(DiskError::UnknownFormat { .. }) => drop(Remains::read(&copy).unwrap()),
+                Err(DiskError::Corrupt { .. }) => {}
                 Err(error) => panic!("{harm:?} in {path:?} at byte {at}: {error:?}"),
             }
         }

@@ -182,3 +182,25 @@ impl Digests {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{core, id};
+
+    #[test]
+    fn digests_of_other_versions_and_indexes_are_not_compared() {
+        let (mut part, mut peers, own) = (Digests::default(), Peers::default(), Index::new(5));
+        let log = Logger::root(slog::Discard, slog::o!());
+        part.on_digest(id(1), own, Some((1, 7)));
+        for (index, version, stops) in [(own, 2, false), (own.next(), 1, false), (own, 1, true)] {
+            for peer in [2, 3].map(id) {
+                peers.set_connected(peer);
+                part.on_digest(peer, index, Some((version, 0)));
+            }
+            assert_eq!(part.judge(&core(), &peers, &log), stops.then_some(own));
+        }
+        part.on_restored(own.next());
+        assert_eq!(part.judge(&core(), &peers, &log), None, "a snapshot has replaced the state");
+    }
+}

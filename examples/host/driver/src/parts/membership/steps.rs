@@ -302,10 +302,7 @@ impl Unfinished {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn id(id: u64) -> NodeId {
-        NodeId::new(id).unwrap()
-    }
+    use crate::fixtures::id;
 
     fn member(number: u64, votes: bool, replaces: Option<u64>) -> Member {
         let addr = Some("ten:1".to_owned());
