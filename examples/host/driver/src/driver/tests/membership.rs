@@ -54,12 +54,12 @@ fn a_reported_removal_survives_a_crash_of_all_nodes() {
             let gone = voters.remove(voters.iter().position(|it| (*it == leader) == removes_leader).unwrap());
             let outcome = cluster.remove(leader, gone);
             let index = cluster.result_of(outcome).unwrap().index;
-            (1..=3).for_each(|node| cluster.kill(node));
-            voters.iter().for_each(|node| cluster.revive(*node));
             assert!(
                 voters.iter().any(|it| cluster.log(*it).initial_state().0.commit >= index),
                 "seed {seed}"
             );
+            (1..=3).for_each(|node| cluster.kill(node));
+            voters.iter().for_each(|node| cluster.revive(*node));
         }
         assert_eq!([cluster.settle()], voters[..], "seed {seed}");
     }

@@ -71,12 +71,14 @@ fn a_leader_that_works_survives_a_lost_connection() {
 #[test]
 fn a_transfer_succeeds_while_a_membership_change_is_in_progress() {
     for (mut cluster, [leader, next, _]) in clusters(false) {
-        cluster.write_many(leader, 1);
         cluster.set_sync_time(next, 0..=1);
+        cluster.write_many(leader, 1);
         let changes = vec![ConfChangeSingle { kind: ConfChangeKind::Update, node: Some(id(leader)) }];
         let change = cluster.change(leader, ConfChangeV2 { changes, ..ConfChangeV2::default() }, false);
         let transfer = cluster.transfer(leader, Some(next));
-        cluster.result_of(change).unwrap();
+        let index = cluster.result_of(change).unwrap().index;
+        cluster.until(|it| it.driver(leader).raft.inspect().transferee().is_some());
+        assert_eq!(cluster.driver(next).applied(), index, "the transfer begins too early");
         cluster.result_of(transfer).unwrap();
     }
 }
