@@ -1,5 +1,6 @@
 //! Runs whole nodes in this process, as a service would.
 
+mod log;
 mod site;
 mod waits;
 
@@ -14,6 +15,7 @@ mod groups;
 mod healing;
 mod health;
 mod histories;
+mod identity;
 mod leading;
 mod legacy;
 mod links;
@@ -21,6 +23,7 @@ mod members;
 mod on_disk;
 mod once;
 mod open_files;
+mod peers;
 mod reads;
 mod repair;
 mod slow;
@@ -37,5 +40,6 @@ use raft_host::{AdminError, GroupId, Host, Machine, Member, RoleKind, Settings, 
 
 use crate::LIMIT;
 use crate::machines::{Counter, Durable, InMemory, Kind, Place};
+use log::Log;
 use site::*;
 use waits::*;

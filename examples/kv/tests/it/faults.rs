@@ -127,6 +127,11 @@ fn links_can_be_cut_in_each_direction_and_delayed() {
     });
     assert!([503, 504].contains(&page.put(&format!("/node/{old}/kv/lost"), "500")));
     assert_eq!(page.put("/kv/kept", "20000"), 204);
+    for (consistency, status) in [("linearizable", 503), ("lease", 503), ("stale", 404)] {
+        let target = format!("/node/{old}/kv/kept?consistency={consistency}");
+        let read = request(page.addr, "GET", &target, &[("x-raft-timeout-ms", "500")], b"").unwrap();
+        assert_eq!(read.status, status, "{consistency}");
+    }
     page.frames.until("the minority lacks the write", |frame| {
         leader(frame).is_some_and(|node| node.status.commit > commit)
             && node(frame, old).status.commit == commit

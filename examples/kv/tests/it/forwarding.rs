@@ -6,13 +6,11 @@ use crate::harness::{Cluster, request, wait_until};
 
 #[test]
 fn every_node_accepts_every_request() {
-    let mut cluster = Cluster::start(3, &["--browser-writes"]);
-    let leader = cluster.leader();
-    let leader = cluster.nodes[leader].id;
+    let cluster = Cluster::steady(2, &["--browser-writes"]);
     for node in &cluster.nodes {
         let key = format!("/kv/from-{}%2F%FF", node.id);
         let put = node.put(&key, format!("by {}", node.id)).unwrap();
-        assert_eq!((put.status, put.number("x-raft-node")), (204, leader));
+        assert_eq!((put.status, put.number("x-raft-node")), (204, 1));
         for other in &cluster.nodes {
             for consistency in ["linearizable", "lease"] {
                 let read = other.get(&format!("{key}?consistency={consistency}")).unwrap();
@@ -42,14 +40,8 @@ fn every_node_accepts_every_request() {
 fn forwarding_needs_no_http_address_of_the_leader() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let advertised = silent.local_addr().unwrap().to_string();
-    let mut cluster = Cluster::new(3, &[]);
-    for node in &mut cluster.nodes {
-        node.set_argument("--advertise-http-addr", &advertised);
-        node.start();
-    }
-    cluster.leader();
-    let follower = cluster.followers()[0];
-    let follower = &cluster.nodes[follower];
+    let cluster = Cluster::steady(2, &["--advertise-http-addr", &advertised]);
+    let follower = &cluster.nodes[1];
     assert_eq!(follower.put("/kv/k", "v").unwrap().status, 204);
     assert_eq!(follower.get("/kv/k?consistency=lease").unwrap().text(), "v");
     assert_eq!(follower.status().unwrap()["leader_http_addr"].as_str(), Some(advertised.as_str()));
@@ -58,45 +50,17 @@ fn forwarding_needs_no_http_address_of_the_leader() {
 }
 
 #[test]
-fn a_follower_shows_the_writes_that_it_has_acknowledged() {
-    let mut cluster = Cluster::start(3, &[]);
-    let follower = cluster.followers()[0];
-    let follower = &cluster.nodes[follower];
-    for value in (0..50).map(|number| number.to_string()) {
-        assert_eq!(follower.put("/kv/k", &value).unwrap().status, 204);
-        assert_eq!(follower.get("/kv/k?consistency=stale").unwrap().text(), value);
-    }
-}
-
-#[test]
-fn a_write_that_the_lost_leader_never_got_goes_to_the_next_one() {
-    let mut cluster = Cluster::start(3, &[]);
-    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
-    cluster.nodes[leader].kill();
-    let put = request(cluster.nodes[follower].http, "PUT", "/kv/k", &[("x-raft-timeout-ms", "60000")], b"v");
-    assert_eq!(put.unwrap().status, 204);
-}
-
-#[test]
-fn a_follower_reports_its_own_removal() {
-    let mut cluster = Cluster::start(3, &[]);
-    let follower = cluster.followers()[0];
-    let follower = &cluster.nodes[follower];
-    assert_eq!(follower.delete(&format!("/members/{}", follower.id)).unwrap().status, 200);
-    wait_until("it names the reason", || follower.get("/kv/k").unwrap().text().contains("not a member"));
-}
-
-#[test]
 fn without_a_leader_a_request_waits_and_then_fails_with_the_reason() {
     let mut cluster = Cluster::new(3, &["--vouch"]);
     cluster.nodes[0].start();
     wait_until("the server answers", || cluster.nodes[0].get("/status").is_ok());
     let timeout = [("x-raft-timeout-ms", "300")];
-    let write = request(cluster.nodes[0].http, "PUT", "/kv/k", &timeout, b"v").unwrap();
+    let write = request(cluster.nodes[0].http, "PUT", "/kv/refused", &timeout, b"v").unwrap();
     assert_eq!((write.status, write.json()["outcome"].as_str()), (503, Some("none")));
     assert!(write.json()["error"].as_str().unwrap().contains("no leader is known"));
-    let read = request(cluster.nodes[0].http, "GET", "/kv/k", &timeout, b"").unwrap();
-    assert_eq!(read.status, 503);
+    for target in ["/kv/k", "/kv/k?consistency=lease"] {
+        assert_eq!(request(cluster.nodes[0].http, "GET", target, &timeout, b"").unwrap().status, 503);
+    }
     let stale = cluster.nodes[0].get("/kv/k?consistency=stale").unwrap();
     assert_eq!(stale.status, 404);
 
@@ -108,4 +72,5 @@ fn without_a_leader_a_request_waits_and_then_fails_with_the_reason() {
     cluster.nodes[1].start();
     assert_eq!(patient.join().unwrap().status, 204);
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "v");
+    assert_eq!(cluster.nodes[0].get("/kv/refused").unwrap().status, 404);
 }

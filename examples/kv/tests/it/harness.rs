@@ -12,9 +12,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use raft_live::cluster as live;
+use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::proxy::Network;
 
 /// The timeout for any condition that must eventually be met. It is generous, because the machine may be
 /// busy.
@@ -103,7 +102,7 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    pub(crate) fn json(&self) -> serde_json::Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
@@ -298,9 +297,14 @@ impl Node {
         request(self.http, "DELETE", target, &[], b"")
     }
 
-    pub(crate) fn status(&self) -> Option<serde_json::Value> {
+    pub(crate) fn status(&self) -> Option<Value> {
         let response = self.get("/status").ok()?;
         (response.status == 200).then(|| response.json())
+    }
+
+    /// Waits until the node's status meets a condition, and returns that status.
+    pub(crate) fn wait_status(&self, what: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+        wait_for(what, || self.status().filter(&is_met))
     }
 
     pub(crate) fn role(&self) -> Option<String> {
@@ -308,7 +312,7 @@ impl Node {
     }
 
     /// Returns all complete lines of the server's log.
-    pub(crate) fn log(&self) -> Vec<serde_json::Value> {
+    pub(crate) fn log(&self) -> Vec<Value> {
         let text = std::fs::read_to_string(self.dir.join("log.jsonl")).unwrap_or_default();
         text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
@@ -334,8 +338,7 @@ pub(crate) fn can_mount() -> bool {
 /// The servers of a cluster.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
-    /// The proxies between the nodes; empty unless the cluster was started with [`Cluster::start_proxied`].
-    pub(crate) network: Network,
+
     flags: Vec<String>,
     // The last field, so that the directory is removed after the processes have ended.
     dir: TempDir,
@@ -344,16 +347,6 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Prepares addresses and data directories for `count` nodes, without starting them.
     pub(crate) fn new(count: u64, flags: &[&str]) -> Cluster {
-        Cluster::build(count, flags, |_, _, addr| addr)
-    }
-
-    /// `route(from, to, addr)` returns the address at which node `from` reaches node `to`, which listens at
-    /// `addr`. If both are the same node, it is the address that this node tells the others.
-    fn build(
-        count: u64,
-        flags: &[&str],
-        mut route: impl FnMut(u64, u64, SocketAddr) -> SocketAddr,
-    ) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
         let mut flags = flags.to_vec();
         if !flags.contains(&"--tick-ms") {
@@ -363,15 +356,14 @@ impl Cluster {
             flags.extend(pace.split(' '));
         }
         let mut cluster = live::Cluster::new((1..=count).map(|id| place(id, dir.path())));
-        for id in 1..=count {
-            let members: Vec<String> =
-                (1..=count).map(|to| format!("{to}/{}", route(id, to, cluster[to].raft))).collect();
-            cluster[id].use_raft_kv(Some(PROGRAM.as_ref()), &members, &flags);
+        let members: Vec<String> = cluster.nodes.iter().map(live::Node::member).collect();
+        for node in &mut cluster.nodes {
+            node.use_raft_kv(Some(PROGRAM.as_ref()), &members, &flags);
         }
         cluster.bootstrap().unwrap();
         let nodes = cluster.nodes.into_iter().map(|server| Node { server, is_paused: false }).collect();
         let flags = flags.iter().map(|flag| (*flag).to_string()).collect();
-        Cluster { nodes, network: Network::default(), flags, dir }
+        Cluster { nodes, flags, dir }
     }
 
     /// Starts a cluster and waits for a leader.
@@ -382,23 +374,23 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a cluster whose network can be cut, and waits for a leader.
-    pub(crate) fn start_proxied(count: u64, flags: &[&str]) -> Cluster {
-        let mut network = Network::default();
-        // Nodes that can't connect through their proxy try the address that the peer told them. No node
-        // listens at this one, so they can't avoid the proxy.
-        let nowhere = SocketAddr::from(([127, 0, 0, 1], 1));
-        let mut cluster =
-            Cluster::build(
-                count,
-                flags,
-                |from, to, addr| {
-                    if from == to { nowhere } else { network.add(from, to, addr) }
-                },
-            );
-        cluster.network = network;
+    /// Starts a cluster that its first node leads. The election timeout outlasts every test, so that a busy
+    /// machine can't cause an election.
+    pub(crate) fn steady(count: u64, flags: &[&str]) -> Cluster {
+        let pace = ["--tick-ms", "80", "--election-ticks", "1000"];
+        let mut cluster = Cluster::new(count, &[flags, &pace].concat());
         cluster.start_all();
-        cluster.leader();
+        for node in &cluster.nodes {
+            node.wait_status("the node is connected", |status| {
+                status["peers"].as_array().unwrap().iter().all(|peer| peer["connected"] == true)
+            });
+        }
+        cluster.nodes[0].inject(r#""timeout""#);
+        for node in &cluster.nodes {
+            node.wait_status("the node has caught up", |it| {
+                it["standing"] == "full" && it["cluster_uid"].is_string()
+            });
+        }
         cluster
     }
 
@@ -441,6 +433,12 @@ impl Cluster {
     pub(crate) fn followers(&mut self) -> Vec<usize> {
         let leader = self.leader();
         (0..self.nodes.len()).filter(|place| *place != leader).collect()
+    }
+
+    /// Returns the positions of the leader of three nodes, and then of its followers.
+    pub(crate) fn roles(&mut self) -> [usize; 3] {
+        let leader = self.leader();
+        [leader, (leader + 1) % 3, (leader + 2) % 3]
     }
 
     /// Waits until all running nodes have the same applied index, which must be at least `index`.

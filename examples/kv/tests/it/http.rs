@@ -16,11 +16,8 @@ fn keys_and_values_can_contain_any_bytes() {
     let all_bytes: Vec<u8> = (0..=255).collect();
     let percent: String = all_bytes.iter().map(|byte| format!("%{byte:02X}")).collect();
     let keys =
-        ["plain", "with/slash", "with%20space", "+", "%2B%2b", "%00", "%FF%FE", "a//b", "a/", "%", &percent];
+        ["plain", "with/slash", "with%20space", "+", "%2B%2b", "%00", "%FF%FE", "a//b", "a/", &percent];
     for (number, key) in keys.iter().enumerate() {
-        if *key == "%" {
-            continue;
-        }
         let value = [&all_bytes[..], number.to_string().as_bytes()].concat();
         assert_eq!(node.put(&format!("/kv/{key}"), &value).unwrap().status, 204, "{key}");
         let response = node.get(&format!("/kv/{key}")).unwrap();
@@ -42,7 +39,7 @@ fn keys_and_values_can_contain_any_bytes() {
 
 #[test]
 fn keys_are_listed_in_pages() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     let keys = ["b/%00", "b/1", "b/2+", "b/2%2F", "b0"];
     for (number, key) in keys.iter().enumerate() {
         let node = &cluster.nodes[number % 3];
@@ -296,12 +293,11 @@ fn a_node_reports_its_status_and_health() {
 
 #[test]
 fn the_metrics_describe_the_node_and_its_peers() {
-    let mut cluster = Cluster::start(3, &[]);
-    let leader = cluster.leader();
+    let cluster = Cluster::steady(3, &[]);
     for number in 0..10 {
-        assert_eq!(cluster.nodes[leader].put(&format!("/kv/{number}"), "v").unwrap().status, 204);
+        assert_eq!(cluster.nodes[0].put(&format!("/kv/{number}"), "v").unwrap().status, 204);
     }
-    let metrics = cluster.nodes[leader].get("/metrics").unwrap();
+    let metrics = cluster.nodes[0].get("/metrics").unwrap();
     assert_eq!(metrics.headers["content-type"], "text/plain; version=0.0.4; charset=utf-8");
     let value = |name: &str| {
         let line = metrics.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -311,38 +307,9 @@ fn the_metrics_describe_the_node_and_its_peers() {
     assert_eq!(value("etcd_server_leader_changes_seen_total"), 1.0);
     assert_eq!(value("raft_write_duration_seconds_count"), 10.0);
     assert!(value("etcd_disk_wal_fsync_duration_seconds_count") >= 10.0);
-    for peer in (1..=3).filter(|id| *id != cluster.nodes[leader].id) {
+    for peer in [2, 3] {
         assert_eq!(value(&format!("raft_peer_connected{{peer=\"{peer}\"}}")), 1.0);
     }
-}
-
-#[test]
-fn the_leader_reports_the_progress_of_each_peer() {
-    let mut cluster = Cluster::start(3, &[]);
-    let leader = cluster.leader();
-    let last = cluster.nodes[leader].put("/kv/k", "v").unwrap().number("x-raft-index");
-    let others: Vec<u64> =
-        cluster.nodes.iter().map(|node| node.id).filter(|id| *id != cluster.nodes[leader].id).collect();
-    wait_until("both followers have acknowledged the write", || {
-        let status = cluster.nodes[leader].status().unwrap();
-        let peers = status["progress"].as_array().unwrap();
-        assert_eq!(peers.iter().map(|peer| peer["id"].as_u64().unwrap()).collect::<Vec<_>>(), others);
-        // The cluster may have appended entries of its own since.
-        peers.iter().all(|peer| {
-            let matched = peer["match"].as_u64().unwrap();
-            matched >= last && peer["next"] == matched + 1 && peer["state"] == "replicate"
-        })
-    });
-    let follower = cluster.followers()[0];
-    let status = cluster.nodes[follower].status().unwrap();
-    assert_eq!(status["progress"].as_array().unwrap().len(), 0, "only a leader reports progress");
-    assert_eq!(status["leader"], cluster.nodes[leader].id);
-    assert_eq!(status["why_not_leader"], format!("node {} leads", cluster.nodes[leader].id));
-    wait_until("everything is committed", || {
-        let leading = cluster.nodes[leader].status().unwrap();
-        leading["why_not_leader"].is_null() && leading["why_not_committed"].is_null()
-    });
-    assert_eq!(status["leader_http_addr"], cluster.nodes[leader].http.to_string());
 }
 
 #[test]

@@ -5,7 +5,6 @@
 
 mod access;
 mod authorities;
-mod batching;
 mod bench;
 mod certificates;
 mod cli;
@@ -32,9 +31,6 @@ mod leading;
 mod limits;
 mod members;
 mod messages;
-mod partitions;
-mod peers;
-mod proxy;
 mod readme;
 mod recover;
 mod reload;
@@ -50,4 +46,3 @@ mod status;
 mod talk;
 mod torture;
 mod watch;
-mod why;

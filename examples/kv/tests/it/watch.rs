@@ -70,8 +70,8 @@ pub(crate) fn state(frame: &Frame, id: u64) -> Option<NodeState> {
 
 #[test]
 fn frames_describe_the_whole_cluster() {
-    let mut cluster = Cluster::start(3, &[]);
-    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let mut cluster = Cluster::steady(3, &[]);
+    let (leader, follower) = (0, 1);
     let leads = cluster.nodes[leader].id;
     let start = Instant::now();
     let mut frames = Frames::of(cluster.nodes[follower].http);
@@ -125,8 +125,8 @@ fn frames_describe_the_whole_cluster() {
 
 #[test]
 fn frames_show_crashes_elections_and_transfers() {
-    let mut cluster = Cluster::start(3, &["--snapshot-every", "20"]);
-    let (leader, followers) = (cluster.leader(), cluster.followers());
+    let mut cluster = Cluster::steady(3, &["--snapshot-every", "20"]);
+    let (leader, followers) = (0, [1, 2]);
     let [killed, next] = [leader, followers[0]].map(|place| cluster.nodes[place].id);
     let mut frames = Frames::of(cluster.nodes[followers[1]].http);
     frames.until("all run", |frame| frame.nodes.iter().all(|node| node.state == NodeState::Running));

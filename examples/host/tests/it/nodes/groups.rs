@@ -25,10 +25,6 @@ pub(super) async fn lists<M: Kind>(node: &Host<M>, groups: &[u64]) {
     until("the list", async || node.groups().await.is_ok_and(|list| list.iter().eq(expected()))).await;
 }
 
-async fn has_voters<M: Kind>(group: &Host<M>, voters: &[u64]) {
-    until("the voters", async || status(group).await.conf_state.voters == voters).await;
-}
-
 /// Checks that node 1 doesn't bootstrap its group again when `restart` starts it without its disk.
 pub(super) async fn lose_initial_voter(
     site: &Site,
@@ -112,10 +108,7 @@ async fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
     let refusal = async || nodes[0].remove(id(3)).await.unwrap_err().to_string();
     until("the reason", async || refusal().await.contains("group 8 (it has no other voter")).await;
     until("the deletion", async || nodes[0].delete_group(GroupId(8)).await.is_ok()).await;
-    until("the removal", async || {
-        nodes[0].remove(id(3)).await.is_ok() || status(&nodes[0]).await.conf_state.voters == [1, 2]
-    })
-    .await;
+    remove_voter(&nodes[0], 3).await;
     nodes[2].stop().await.unwrap();
     count_to(&shared[0], 2).await;
 }

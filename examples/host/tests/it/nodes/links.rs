@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raft_host::WriteOptions;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -26,6 +27,8 @@ enum Fault {
     Lose(u64),
     /// The next connection that has passed this many bytes to the node closes.
     Close(u64),
+    /// Each connection passes this many bytes per second to the node.
+    Slow(u32),
 }
 
 /// Accepts the connections for a node.
@@ -110,6 +113,7 @@ impl Proxy {
                     self.met.send_replace(true);
                     return;
                 }
+                Fault::Slow(rate) => tokio::time::sleep(Duration::from_secs(read as u64) / rate).await,
                 _ => {}
             }
         }
@@ -125,6 +129,10 @@ struct Proxied {
 
 impl Proxied {
     async fn start(voters: usize) -> Proxied {
+        Proxied::with_tick(voters, Duration::from_millis(100)).await
+    }
+
+    async fn with_tick(voters: usize, tick: Duration) -> Proxied {
         let (site, mut members, mut proxies) = (Site::new(voters).await, Vec::new(), Vec::new());
         for number in 1..=voters {
             let (proxy, addr) = Proxy::start(site.addr(number)).await;
@@ -134,20 +142,14 @@ impl Proxied {
         site.places.iter().for_each(|place| place.zeros.store(SIZE as usize, SeqCst));
         let site = site.with(move |it| {
             it.members.extend(members.clone());
-            (it.tick, it.election_ticks) = (Duration::from_millis(100), 5);
+            (it.tick, it.election_ticks) = (tick, 5);
             (it.snapshot_every, it.timeout) = (SNAPSHOT_EVERY, Duration::from_secs(2));
         });
         Proxied { nodes: site.start_voters().await, site, proxies }
     }
 
     async fn write(&self) {
-        until("a write", async || self.nodes[self.leader().await].write("+1").await.is_ok()).await;
-    }
-
-    /// Waits until a node leads, and returns its position in `nodes`.
-    async fn leader(&self) -> usize {
-        let leads = |node: &Host<InMemory>| node.view().role == RoleKind::Leader;
-        found("a leader", async || self.nodes.iter().position(leads)).await
+        until("a write", async || self.nodes[leader(&self.nodes).await].write("+1").await.is_ok()).await;
     }
 
     /// Stops the last node, and writes until it needs a snapshot. Then starts it again, behind a proxy with
@@ -163,7 +165,7 @@ impl Proxied {
         last.stop().await.unwrap();
         // The leader keeps the log for a node that was active recently.
         until("an inactive node", async || {
-            let leader = &self.nodes[self.leader().await];
+            let leader = &self.nodes[leader(&self.nodes).await];
             let progress = status(leader).await.progress;
             progress.iter().any(|peer| peer.id == 3 && !peer.recently_active)
         })
@@ -216,7 +218,7 @@ async fn a_snapshot_transfer_continues_on_the_next_connection() {
 async fn a_leader_that_is_replaced_finishes_its_snapshot_transfer() {
     let mut cluster = Proxied::start(3).await;
     cluster.begin_transfer(Fault::Hold(SIZE / 2)).await;
-    let old = cluster.leader().await;
+    let old = leader(&cluster.nodes).await;
     let next = Some(id(2 - old));
     until("the next leader", async || {
         // Fails once the other node leads, or if an election interferes.
@@ -234,7 +236,30 @@ async fn the_next_leader_continues_the_snapshot_transfer_of_one_that_failed() {
     // The next leader's connection replaces this one, with whatever is still in its buffers.
     let has_most = |file: &PathBuf| file.metadata().is_ok_and(|file| file.len() > SIZE * 9 / 16);
     until("most of the file", async || cluster.site.files(3, "snapshot-").iter().any(has_most)).await;
-    let at = cluster.leader().await;
+    let at = leader(&cluster.nodes).await;
     cluster.nodes.remove(at).stop().await.unwrap();
     cluster.end_transfer().await;
+}
+
+/// It takes several election timeouts to send this command, and heartbeats don't wait for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_command_does_not_unseat_the_leader_on_a_slow_network() {
+    // A busy machine causes elections too, but only a bug causes one at every pace.
+    for slower in [1, 3, 9] {
+        let cluster = Proxied::with_tick(3, Duration::from_millis(80) * slower).await;
+        cluster.write().await;
+        let leader = &cluster.nodes[leader(&cluster.nodes).await];
+        let before = leader.view();
+        for proxy in &cluster.proxies {
+            proxy.fault.send_replace(Fault::Slow((1 << 20) / slower));
+        }
+        let (command, started) = ([&b"+1 "[..], &vec![0; 4 << 20]].concat(), Instant::now());
+        let written = leader.write_with(command, WriteOptions::new().deadline(deadline())).await;
+        if leader.view() == before {
+            written.unwrap();
+            assert!(started.elapsed() > Duration::from_secs(3), "the command has bypassed the proxies");
+            return;
+        }
+    }
+    panic!("the leader was deposed at every pace");
 }

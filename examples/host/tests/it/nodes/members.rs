@@ -1,7 +1,7 @@
 //! Changes who is a member: what the first lines of a program do, and what an operator gets wrong.
 
-use raft_host::ProposeError;
 use raft_host::admin::Request;
+use raft_host::{ProposeError, WriteOptions};
 
 use super::*;
 use crate::machines::POISON;
@@ -108,4 +108,79 @@ async fn an_address_that_can_not_be_right_is_refused() {
         let refused = nodes[0].add_voter(id(4), addr).await.unwrap_err();
         assert!(matches!(&refused, AdminError::Refused(why) if why.contains(addr)), "{addr}: {refused:?}");
     }
+}
+
+/// Carries out the request of an operator, and returns the response as text.
+async fn administer(node: &Host<InMemory>, request: Request) -> String {
+    soon(node.administer(request).into_future()).await.unwrap().to_string()
+}
+
+#[tokio::test]
+async fn a_demoted_voter_does_not_count_until_it_is_promoted() {
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    let role = |number, votes| Request::SetMember(Member::new(id(number), votes));
+    let demoted = administer(&nodes[2], role(2, false)).await;
+    assert_eq!(demoted, "node 2 is now a learner and no longer votes; voters: [1, 3]");
+    stop(nodes.pop()).await;
+    let hasty = WriteOptions::new().deadline((Instant::now() + Duration::from_millis(300)).into());
+    assert!(nodes[0].write_with("+1", hasty).await.is_err());
+    nodes.push(site.start(3).await);
+    count_to(&nodes[2], 1).await;
+    assert_eq!(administer(&nodes[1], role(2, true)).await, "node 2 is a voter now; voters: [1, 2, 3]");
+}
+
+#[tokio::test]
+async fn a_leader_can_be_demoted_or_removed_but_not_the_last_voter() {
+    let site = Site::new(3).await.with(electing);
+    let mut nodes = site.start_voters::<InMemory>().await;
+    let demoted = nodes.remove(leader(&nodes).await);
+    let learner = Member::new(id(status(&demoted).await.id as usize), false);
+    until("the demotion", async || nodes[0].set_member_with(learner.clone(), |_| ()).await.is_ok()).await;
+    let removed = nodes.remove(leader(&nodes).await);
+    count_to(&demoted, 1).await;
+    remove_voter(&nodes[0], status(&removed).await.id).await;
+    count_to(&nodes[0], 2).await;
+    let last = Request::Remove { id: id(status(&nodes[0]).await.id as usize), force: false };
+    let refusal = nodes[0].administer(last).deadline(deadline()).await.unwrap_err();
+    assert_eq!(refusal.to_string(), "the change would leave no voters");
+}
+
+#[tokio::test]
+async fn a_dead_node_and_a_leader_are_replaced_in_one_joint_change_each() {
+    let site = Site::new(3).await.with(electing);
+    let mut nodes = site.start_voters::<InMemory>().await;
+    soon(nodes[0].ready()).await.unwrap();
+    stop(nodes.pop()).await;
+    let (mut voters, mut old) = (vec![1, 2, 3], 3);
+    for new in [4, 5] {
+        nodes.push(site.start(new).await);
+        let mut member = site.member(new, true);
+        member.replaces = Some(id(old as usize));
+        until("the replacement", async || {
+            nodes[leader(&nodes).await].administer(Request::SetMember(member.clone())).await.is_ok()
+        })
+        .await;
+        voters.retain(|voter| *voter != old);
+        voters.push(new as u64);
+        has_voters(&nodes[new - 2], &voters).await;
+        count_to(&nodes[new - 2], 1).await;
+        old = status(&nodes[leader(&nodes).await]).await.id;
+    }
+}
+
+#[tokio::test]
+async fn a_returning_node_follows_a_leader_that_it_does_not_know() {
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    stop(nodes.pop()).await;
+    let new = site.start::<InMemory>(4).await;
+    administer(&nodes[0], Request::SetMember(site.member(4, true))).await;
+    // The new node campaigns only after it has applied its promotion.
+    has_voters(&new, &[1, 2, 3, 4]).await;
+    administer(&nodes[0], Request::Transfer(Some(id(4)))).await;
+    remove_voter(&new, 2).await;
+    // The only running node is now one that node 3 doesn't know, and a majority needs both.
+    stop(nodes).await;
+    let returned = site.start::<InMemory>(3).await;
+    count_to(&returned, 1).await;
+    has_voters(&returned, &[1, 3, 4]).await;
 }

@@ -175,10 +175,7 @@ async fn a_group_that_has_removed_the_node_does_not_block_its_repair() {
     let (mut nodes, mut groups) = run_two_groups(&site).await;
     groups.pop();
     stop(nodes.pop()).await;
-    until("the removal", async || {
-        groups[0].remove(id(3)).await.is_ok() || status(&groups[0]).await.conf_state.voters == [1, 2]
-    })
-    .await;
+    remove_voter(&groups[0], 3).await;
     damage(&site, 3, "log-", remove);
     caught_up(&site.start::<InMemory>(3).await).await;
 }
@@ -297,7 +294,7 @@ async fn a_replaced_directory_is_repaired_but_not_beside_its_replacement() {
     let site = Site::new(3).await.with(electing);
     let mut nodes = run(&site).await;
     stop(nodes.pop()).await;
-    nodes.push(site.start_with(4, |it| (it.id, it.advertise) = (3, Some(site.addr(4).to_owned()))).await);
+    nodes.push(site.start_twin(3).await);
     caught_up(&nodes[2]).await;
     // The change of its address also records its directory.
     until("the record", async || nodes[0].add_voter(id(3), site.addr(4)).await.is_ok()).await;

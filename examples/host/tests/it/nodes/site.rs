@@ -9,7 +9,7 @@ use raft_host::{Host, Member, NodeId, Settings, StartError};
 use tempfile::TempDir;
 
 use super::waits::{elect, soon, until};
-use crate::machines::{Kind, Place};
+use crate::machines::{InMemory, Kind, Place};
 use crate::{LIMIT, addresses};
 
 pub(super) fn id(number: usize) -> NodeId {
@@ -119,6 +119,11 @@ impl Site {
         let mut settings = self.settings(number);
         adjust(&mut settings);
         soon(settings.start(M::source(&self.places[number - 1]))).await.unwrap()
+    }
+
+    /// Starts a process with the id of a member, but with the directory and the address of node 4.
+    pub(super) async fn start_twin(&self, number: usize) -> Host<InMemory> {
+        self.start_with(4, |it| (it.id, it.advertise) = (number as u64, Some(self.addr(4).to_owned()))).await
     }
 
     pub(super) async fn start_voters<M: Kind>(&self) -> Vec<Host<M>> {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use raft_host::{Host, Machine, PeerLink, RoleKind, Status};
+use raft_host::{Host, Machine, NodeId, PeerLink, RoleKind, Status};
 
 use crate::LIMIT;
 use crate::machines::Kind;
@@ -46,6 +46,22 @@ pub(super) async fn has_count<M: Kind>(node: &Host<M>, count: u64) {
 
 pub(super) async fn has_leader<M: Machine>(node: &Host<M>) {
     until("a leader", async || node.view().leader.is_some()).await;
+}
+
+pub(super) async fn has_voters<M: Kind>(group: &Host<M>, voters: &[u64]) {
+    until("the voters", async || status(group).await.conf_state.voters == voters).await;
+}
+
+/// Waits until a node leads, and returns its position.
+pub(super) async fn leader<M: Machine>(nodes: &[Host<M>]) -> usize {
+    found("a leader", async || nodes.iter().position(|node| node.view().role == RoleKind::Leader)).await
+}
+
+/// Removes a voter, even if elections or other changes interfere.
+pub(super) async fn remove_voter<M: Machine>(node: &Host<M>, id: u64) {
+    let is_gone = async || !status(node).await.conf_state.voters.contains(&id);
+    until("the removal", async || node.remove(NodeId::new(id).unwrap()).await.is_ok() || is_gone().await)
+        .await;
 }
 
 /// Writes at least once, and until the count is at least so high.

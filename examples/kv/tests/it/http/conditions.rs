@@ -8,7 +8,7 @@ fn send(node: &Node, method: &str, target: &str, headers: &[(&str, &str)], value
 
 #[test]
 fn a_write_can_depend_on_the_tag_of_the_current_value() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     for node in &cluster.nodes {
         let key = format!("/kv/{}", node.id);
         let put = |name, tag: &str, value| send(node, "PUT", &key, &[(name, tag)], value);
@@ -44,7 +44,7 @@ fn a_write_can_depend_on_the_tag_of_the_current_value() {
 
 #[test]
 fn a_read_can_depend_on_the_tag_of_the_value() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     cluster.nodes[0].put("/kv/k", "v").unwrap();
     for node in &cluster.nodes {
         for consistency in ["linearizable", "lease"] {
@@ -67,7 +67,7 @@ fn a_read_can_depend_on_the_tag_of_the_value() {
 
 #[test]
 fn a_retry_of_a_conditional_write_gets_the_first_outcome() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     let put = |number: usize, serial: &str, tag: &str, value: &str| {
         let headers = [("x-client-id", "me"), ("x-serial", serial), ("if-match", tag)];
         send(&cluster.nodes[number], "PUT", "/kv/k", &headers, value)
@@ -88,7 +88,7 @@ fn a_retry_of_a_conditional_write_gets_the_first_outcome() {
 
 #[test]
 fn no_increment_is_lost_if_all_clients_use_tags() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     cluster.nodes[0].put("/kv/n", "0").unwrap();
     std::thread::scope(|scope| {
         for client in 0..6 {

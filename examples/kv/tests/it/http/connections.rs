@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::time::Duration;
 
 use crate::harness::{Cluster, LONG, exchange, request, wait_until};
 
@@ -141,4 +142,32 @@ fn every_response_has_the_headers_that_http_demands() {
     let large = b"PUT /kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 99999999\r\n\r\n";
     let answer = String::from_utf8(exchange(node.http, large).unwrap()).unwrap();
     assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("\r\nconnection: close\r\n"), "{answer}");
+}
+
+/// Clients hold more connections than the server may have open files.
+#[test]
+fn idle_clients_do_not_keep_the_other_nodes_out() {
+    let mut cluster = Cluster::new(3, &[]);
+    cluster.nodes.iter_mut().for_each(|node| node.limit_files(300));
+    cluster.start_all();
+    let leader = cluster.leader();
+    let follower = cluster.followers()[0];
+    let address = cluster.nodes[leader].http;
+    // Until the system's queue is full, too.
+    let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
+    let clients: Vec<TcpStream> = (0..400).map_while(connect).collect();
+    assert!(clients.len() > 100, "{}", clients.len());
+    cluster.nodes[follower].kill();
+    cluster.nodes[follower].start();
+    let id = cluster.nodes[follower].id;
+    wait_until("the restarted node is connected", || {
+        cluster.nodes[leader]
+            .log()
+            .iter()
+            .rev()
+            .any(|line| line["msg"] == "connected to a peer" && line["peer"] == id)
+            && cluster.nodes[follower].status().is_some_and(|status| !status["leader"].is_null())
+    });
+    drop(clients);
+    assert_eq!(cluster.nodes[leader].put("/kv/k", "v").unwrap().status, 204);
 }
