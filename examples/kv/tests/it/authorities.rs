@@ -4,22 +4,19 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::sync::Arc;
 
-use raft_host::crypto_provider;
-use raft_host::files::{read_certificates, read_private_key};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, free_addr, program, signal, wait_until};
+use crate::harness::{Cluster, free_addr, program, signal, wait_until};
+use crate::output::Run;
+use crate::tls::{certify, encrypt};
 
 /// Returns a directory with the files of nodes 1 and 2, and those of the clients' authority `etcd`.
 fn certificates() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let made = program().arg("certificates").arg(dir.path()).args(["1", "2", "--client", "admin"]).output();
-    assert!(made.unwrap().status.success());
+    certify(dir.path(), "1 2 --client admin");
     let issue = |name: &str, issuer: Option<&Issuer<'_, KeyPair>>, change: fn(&mut CertificateParams)| {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         params.distinguished_name.push(DnType::CommonName, name);
@@ -55,22 +52,9 @@ fn exchange<const BYTES: usize>(
     client: Option<&str>,
     sent: &str,
 ) -> String {
-    let chain = |name: &str| read_certificates(&dir.join(format!("{name}.pem"))).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(chain(ca));
-    let config = ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
-    let config = config.unwrap().with_root_certificates(roots);
-    let config = match client {
-        None => config.with_no_client_auth(),
-        Some(name) => {
-            let key = read_private_key(&dir.join(format!("{name}-key.pem"))).unwrap();
-            config.with_client_auth_cert(chain(name), key).unwrap()
-        }
-    };
-    let encrypted = ClientConnection::new(Arc::new(config), name.to_owned().try_into().unwrap()).unwrap();
     let mut start = [0; BYTES];
     let exchanged = TcpStream::connect(addr).and_then(|stream| {
-        let mut stream = StreamOwned::new(encrypted, stream);
+        let mut stream = encrypt(stream, dir, [ca, name], client);
         stream.write_all(sent.as_bytes()).and_then(|()| stream.read_exact(&mut start))
     });
     exchanged.map_or_else(|error| error.to_string(), |()| String::from_utf8_lossy(&start).into_owned())
@@ -81,12 +65,6 @@ fn status(dir: &Path, addr: SocketAddr, client: Option<&str>, request: &str) -> 
     let sent =
         format!("{request} HTTP/1.1\r\nhost: etcd.example\r\ncontent-length: 14\r\n\r\n{{\"key\":\"aw==\"}}");
     exchange::<12>(dir, addr, ["etcd", "etcd.example"], client, &sent).strip_prefix("HTTP/1.1 ")?.parse().ok()
-}
-
-fn wait_for_log(node: &Node, message: &str, reason: &str) {
-    wait_until(message, || {
-        node.log().iter().any(|line| line["msg"] == message && line["reason"].to_string().contains(reason))
-    });
 }
 
 #[test]
@@ -109,20 +87,20 @@ fn common_names_get_rights_and_the_two_authorities_stay_apart() {
     for addr in addrs {
         wait_until("the client writes", || status(dir, addr, Some("apiserver"), put) == Some(200));
     }
-    wait_for_log(first, "connections are encrypted, but any client has all rights", "--tokens");
+    first.wait_log(&["connections are encrypted, but any client has all rights", "--tokens"]);
     let watch = "GET /watch/node HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     let stream = exchange::<600>(dir, first.http, ["ca", "node-1.raft"], None, watch);
     assert!(stream.contains("data: "), "the HTTP port needs no certificate: {stream}");
     assert_eq!(status(dir, addrs[0], Some("other"), range), Some(403));
-    wait_for_log(first, "refused a client's certificate", "--etcd-client 'write:other'");
+    first.wait_log(&["refused a client's certificate", "--etcd-client 'write:other'"]);
     assert_eq!(status(dir, addrs[0], None, range), Some(400));
     assert_eq!(status(dir, addrs[0], None, "GET /version"), Some(200));
     for of_nodes in ["node-1", "client-admin"] {
         assert_eq!(status(dir, addrs[1], Some(of_nodes), range), None);
     }
-    wait_for_log(second, "refused a client's certificate", "UnknownIssuer");
+    second.wait_log(&["refused a client's certificate", "UnknownIssuer"]);
     exchange::<12>(dir, first.raft, ["ca", "node-1.raft"], Some("impostor"), "hello");
-    wait_for_log(first, "refused a connection", "UnknownIssuer");
+    first.wait_log(&["refused a connection", "UnknownIssuer"]);
 
     // Whichever node leads, it doesn't know the other's token, which forwarding must not need.
     for (node, addr) in cluster.nodes.iter().zip(addrs) {
@@ -167,8 +145,6 @@ fn the_check_names_what_is_wrong_with_the_certificates() {
         (format!("{of_node} --etcd-require-cert"), 0, "reaches 127.0.0.1:1 can read"),
     ] {
         let line = format!("{start} {options}");
-        let output = program().args(line.split(' ')).current_dir(&dir).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(code) && said.contains(expected), "{options}: {said}");
+        program().args(line.split(' ')).current_dir(&dir).reports(code, expected);
     }
 }

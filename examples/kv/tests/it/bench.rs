@@ -3,7 +3,8 @@
 use std::io::Read;
 use std::process::Stdio;
 
-use crate::harness::{Cluster, program, signal, wait_until};
+use crate::harness::{Cluster, program, signal};
+use crate::output::Run;
 
 /// Returns the words of the line that starts with `begin`.
 fn words<'a>(text: &'a str, begin: &str) -> Vec<&'a str> {
@@ -18,14 +19,11 @@ fn number(words: &[&str], place: usize) -> u64 {
 #[test]
 fn it_starts_its_own_cluster_and_removes_it_afterwards() {
     let dir = tempfile::tempdir().unwrap();
-    let output = program()
+    let text = program()
         .args(["bench", "--writes", "200", "--reads", "50", "--clients", "16", "--election-ticks", "30"])
         .arg("--temp-dir")
         .arg(dir.path())
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+        .succeeds();
     assert_eq!(text.contains("the servers aren't optimised"), env!("RAFT_KV_OPT_LEVEL") == "0", "{text}");
     let writes = words(&text, "writes");
     assert_eq!((number(&writes, 1), number(&writes, 3)), (200, 0), "{text}");
@@ -41,19 +39,16 @@ fn it_starts_its_own_cluster_and_removes_it_afterwards() {
 
 #[test]
 fn it_prints_its_report_even_if_interrupted() {
-    let mut cluster = Cluster::start(1, &[]);
-    let leader = cluster.leader();
-    let url = format!("http://{}", cluster.nodes[leader].http);
-    let mut bench = program()
-        .args(["bench", "--for", "1440m", "--clients", "4", "--url", &url])
+    let cluster = Cluster::start(1, &[]);
+    let node = &cluster.nodes[0];
+    let mut bench = node
+        .command(&["bench", "--for", "1440m", "--clients", "4"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let before = cluster.nodes[leader].status().unwrap()["last"].as_u64().unwrap();
-    wait_until("it writes", || {
-        cluster.nodes[leader].status().is_some_and(|status| status["last"].as_u64().unwrap() >= before + 20)
-    });
+    let before = node.status().unwrap()["last"].as_u64().unwrap();
+    node.wait_status("it writes", |status| status["last"].as_u64().unwrap() >= before + 20);
     signal("INT", bench.id());
     let mut text = String::new();
     bench.stdout.take().unwrap().read_to_string(&mut text).unwrap();

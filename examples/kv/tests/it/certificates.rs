@@ -3,7 +3,7 @@
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{
@@ -12,12 +12,8 @@ use rcgen::{
 use tempfile::TempDir;
 
 use crate::harness::{Cluster, Node, program, signal, wait_until};
-
-/// Creates certificates for node 1, and an authority unless the directory has one.
-fn certify(dir: &Path) {
-    let made = program().arg("certificates").arg(dir).arg("1").output().unwrap();
-    assert!(made.status.success(), "{made:?}");
-}
+use crate::output::Run;
+use crate::tls::certify;
 
 /// Verifies the certificate of node 1 with OpenSSL. Returns the complaints, or `None` if OpenSSL is missing.
 fn verify(dir: &Path, flags: &[&str]) -> Option<String> {
@@ -37,7 +33,7 @@ fn der(path: &Path) -> Vec<u8> {
 #[test]
 fn strict_clients_accept_the_certificates() {
     let dir = tempfile::tempdir().unwrap();
-    certify(dir.path());
+    certify(dir.path(), "1");
     if let Some(complaints) = verify(dir.path(), &["-x509_strict", "-purpose", "sslserver"]) {
         assert_eq!(complaints, "");
         assert_eq!(verify(dir.path(), &["-x509_strict", "-purpose", "sslclient"]).unwrap(), "");
@@ -67,7 +63,7 @@ fn any_authority_signs_new_nodes() {
         let key = KeyPair::generate().unwrap();
         fs::write(dir.path().join("ca-key.pem"), key.serialize_pem()).unwrap();
         fs::write(dir.path().join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-        certify(dir.path());
+        certify(dir.path(), "1");
         assert_eq!(verify(dir.path(), &[]).unwrap_or_default(), "");
         if let KeyIdMethod::PreSpecified(id) = key_id {
             assert!(der(&dir.path().join("node-1.pem")).windows(id.len()).any(|bytes| bytes == id));
@@ -87,7 +83,7 @@ fn the_key_chooses_its_authority_whose_name_may_repeat_attributes() {
     fs::write(dir.path().join("ca.pem"), &old).unwrap();
     assert!(!program().arg("certificates").arg(dir.path()).arg("1").output().unwrap().status.success());
     fs::write(dir.path().join("ca.pem"), old + &new).unwrap();
-    certify(dir.path());
+    certify(dir.path(), "1");
     assert_eq!(raft_host::TlsFiles::of_node(dir.path(), 1).check("node-1.raft"), Ok(()));
     assert_eq!(verify(dir.path(), &[]).unwrap_or_default(), "");
 }
@@ -142,38 +138,30 @@ impl Files {
 /// A note about a file that openssl can't read.
 const MARKED: &str = "the file begins with a byte order mark";
 
-/// Runs `start` with the node's options, and expects it to end. Returns whether it succeeded, and its output.
-fn serve(node: &Node, more: &[&str]) -> (bool, String) {
-    let output = program().args(&node.arguments).args(more).stdin(Stdio::null()).output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(text).unwrap())
-}
-
 #[test]
 fn a_check_refuses_certificates_that_other_nodes_refuse() {
     let (files, mut cluster) = (Files::new(), Cluster::new(1, &["--https"]));
     files.use_for(&mut cluster.nodes[0]);
-    let check = || serve(&cluster.nodes[0], &["--check"]);
+    let mut check = program();
+    check.args(&cluster.nodes[0].arguments).arg("--check");
     files.sign(1, -1..1);
-    let (valid, text) = check();
-    assert!(valid && !text.contains(MARKED), "{text}");
+    let output = check.run();
+    assert!(output.code == 0 && !output.text().contains(MARKED), "{output:?}");
     for (node, days, why) in [
         (1, -9..-3, "expired 3 days ago"),
         (1, 3..9, "isn't valid yet"),
         (2, -1..1, "valid for node-2.raft, cluster.raft, but not for node-1.raft"),
     ] {
         files.sign(node, days);
-        let (valid, text) = check();
-        assert!(!valid && text.contains(why), "{text}");
+        check.reports(2, why);
     }
     files.sign(1, -1..1);
     files.mark_authority();
-    let (valid, text) = check();
-    assert!(valid && text.contains(&format!("ca.pem: {MARKED}")), "{text}");
+    check.reports(0, &format!("ca.pem: {MARKED}"));
     fs::copy(Files::new().path("ca"), files.path("ca")).unwrap();
-    assert!(check().1.contains("didn't sign this certificate"), "{}", check().1);
+    check.reports(2, "didn't sign this certificate");
     fs::write(files.path("ca"), "").unwrap();
-    assert!(check().1.contains("ca.pem: the file is empty"), "{}", check().1);
+    check.reports(2, "ca.pem: the file is empty");
 }
 
 #[test]
@@ -182,16 +170,13 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     let node = &mut cluster.nodes[0];
     files.use_for(node);
     files.sign(2, -1..1);
-    let (started, text) = serve(node, &[]);
-    assert!(!started && text.contains("not for node-1.raft"), "{text}");
+    program().args(&node.arguments).reports(2, "not for node-1.raft");
 
     files.sign(1, -9..-3);
     files.mark_authority();
     node.start();
-    let refused = "other nodes refuse this node's certificate";
-    let logged = |node: &Node, message: &str| node.log().iter().any(|line| line["msg"] == message);
-    wait_until("the log names the problem", || logged(node, refused));
-    assert!(node.log().iter().any(|line| line["msg"].as_str().unwrap().starts_with(MARKED)));
+    node.wait_log(&["other nodes refuse this node's certificate"]);
+    node.wait_log(&[MARKED]);
     wait_until("the metrics have the date", || {
         let metrics = node.get("/metrics").map(|response| response.text().to_owned());
         metrics.is_ok_and(|text| text.contains("\nraft_certificate_expires_timestamp_seconds "))
@@ -200,10 +185,10 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     // A renewal counts at once. After that, no mistake can replace the certificate.
     files.sign(1, -1..20);
     signal("HUP", node.pid());
-    wait_until("the log warns before the end", || logged(node, "this node's certificate expires soon"));
+    node.wait_log(&["this node's certificate expires soon"]);
     files.sign(2, -1..20);
     signal("HUP", node.pid());
-    wait_until("the mistake is refused", || logged(node, "settings not reloaded, the old ones stay"));
+    node.wait_log(&["settings not reloaded, the old ones stay"]);
 }
 
 #[test]
@@ -222,7 +207,7 @@ fn the_earliest_expiry_in_the_chain_of_each_port_is_announced() {
     }
     node.start();
     for warning in ["this node's certificate expires soon", "the etcd port's certificate expires soon"] {
-        wait_until(warning, || node.log().iter().any(|line| line["msg"] == warning));
+        node.wait_log(&[warning]);
     }
     let metric = "\nraft_kv_etcd_certificate_expires_timestamp_seconds ";
     wait_until(metric, || node.get("/metrics").is_ok_and(|response| response.text().contains(metric)));

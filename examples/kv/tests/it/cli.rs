@@ -2,40 +2,27 @@
 
 use std::net::TcpListener;
 
-use crate::harness::{Cluster, free_addr, program};
+use crate::harness::{Cluster, Node, free_addr, program};
+use crate::output::Run;
 
-fn refused(arguments: &[&str]) -> String {
-    let output = program().args(arguments).stdin(std::process::Stdio::null()).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{arguments:?}: {text}");
-    text
-}
-
-fn serve<'a>(changed: &[(&'a str, &'a str)]) -> Vec<&'a str> {
-    let mut options = vec![
-        ("--id", "1"),
-        ("--http-addr", "127.0.0.1:1"),
-        ("--raft-addr", "127.0.0.1:2"),
-        ("--cluster", "1/127.0.0.1:2,2/127.0.0.1:3"),
-        ("--data-dir", "/nonexistent/raft-kv"),
-    ];
-    for (name, value) in changed {
-        match options.iter_mut().find(|(known, _)| known == name) {
-            Some(option) => option.1 = value,
-            None => options.push((name, value)),
-        }
-    }
-    let mut arguments = vec!["serve"];
-    arguments.extend(options.into_iter().flat_map(|(name, value)| [name, value]));
-    arguments
+/// Checks that the node refuses to start if this option is changed or added.
+#[track_caller]
+fn refuses(node: &mut Node, (name, value): (&str, &str), reason: &str) {
+    let before = node.arguments.clone();
+    node.set_argument(name, value);
+    program().args(std::mem::replace(&mut node.arguments, before)).reports(2, reason);
 }
 
 #[test]
 fn invalid_server_options_are_rejected() {
-    assert!(refused(&[]).contains("Usage"));
-    assert!(refused(&["serve", "--idd", "1"]).contains("--idd"));
-    assert!(refused(&["dance"]).contains("dance"));
-    assert!(refused(&["serve", "--id", "1"]).contains("--http-addr"));
+    program().reports(2, "Usage");
+    program().args(["serve", "--idd", "1"]).reports(2, "--idd");
+    program().args(["dance"]).reports(2, "dance");
+    program().args(["serve", "--id", "1"]).reports(2, "--http-addr");
+    let mut cluster = Cluster::new(2, &[]);
+    let node = &mut cluster.nodes[0];
+    node.use_serve();
+    let raft = node.raft.to_string();
     for (changed, reason) in [
         (("--id", "3"), "--id 3 is not among the nodes of --cluster: 1, 2"),
         (("--id", "0"), "at least 1"),
@@ -46,7 +33,7 @@ fn invalid_server_options_are_rejected() {
         (("--cluster", "1/nowhere"), "node 1: `nowhere` is not of the form HOST:PORT"),
         (("--cluster", "1/127.0.0.1:0"), "node 1: `127.0.0.1:0` is not of the form HOST:PORT"),
         (("--http-addr", "127.0.0.1:0"), "--http-addr 127.0.0.1:0 has no port"),
-        (("--http-addr", "127.0.0.1:2"), "--http-addr and --raft-addr are both 127.0.0.1:2"),
+        (("--http-addr", &raft), "--http-addr and --raft-addr are both 127."),
         (("--raft-addr", "0.0.0.0:0"), "give it certificates with --raft-ca, or use --plain-text"),
         (("--raft-ca", "ca.pem"), "--raft-cert"),
         (("--http-addr", "localhost"), "localhost"),
@@ -60,20 +47,14 @@ fn invalid_server_options_are_rejected() {
         (("--snapshot-every", "0"), "--snapshot-every"),
         (("--log-level", "loud"), "loud"),
     ] {
-        let text = refused(&serve(&[changed]));
-        assert!(text.contains(reason), "{changed:?}: {text}");
+        refuses(node, changed, reason);
     }
 }
 
 #[test]
-fn a_shell_can_complete_the_commands() {
-    let output = program().args(["completions", "bash"]).output().unwrap();
-    assert!(String::from_utf8(output.stdout).unwrap().contains("raft__kv,backup)"));
-}
-
-#[test]
 fn invalid_benchmark_options_are_rejected() {
-    let url = "http://127.0.0.1:1";
+    let addr = free_addr();
+    let url = &format!("http://{addr}");
     for (arguments, reason) in [
         (&["--for", "ten"][..], "`ten` is not of the form 10s, 500ms or 2m"),
         (&["--for", "0s"], "greater than zero"),
@@ -99,83 +80,45 @@ fn invalid_benchmark_options_are_rejected() {
         (&["--url", url, "--temp-dir", "/tmp"], "--temp-dir"),
         (&["--url", url, "--tick-ms", "10"], "--tick-ms"),
     ] {
-        let text = refused(&[&["bench"], arguments].concat());
-        assert!(text.contains(reason), "{arguments:?}: {text}");
+        program().arg("bench").args(arguments).reports(2, reason);
     }
-    let unreachable = program().args(["bench", "--url", url]).output().unwrap();
-    let text = String::from_utf8(unreachable.stderr).unwrap();
-    assert_eq!(unreachable.status.code(), Some(4), "{text}");
-    assert!(text.contains("127.0.0.1:1 can't be reached"), "{text}");
+    program().args(["bench", "--url", url]).reports(4, &format!("{addr} can't be reached"));
 }
 
 #[test]
 fn a_port_in_use_is_rejected() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (taken_addr, free) = (taken.local_addr().unwrap().to_string(), free_addr().to_string());
-    let dir = tempfile::tempdir().unwrap();
-    let dir = dir.path().join("data");
-    let members = format!("1/{free}");
-    let common = [
-        ("--raft-addr", free.as_str()),
-        ("--cluster", members.as_str()),
-        ("--data-dir", dir.to_str().unwrap()),
-    ];
-    let text = refused(&serve(&[&common[..], &[("--http-addr", &taken_addr)]].concat()));
-    assert!(text.contains(&format!("can't listen on {taken_addr} (--http-addr)")), "{text}");
-    let members = format!("1/{taken_addr}");
-    let options =
-        [("--raft-addr", taken_addr.as_str()), ("--cluster", &members), ("--http-addr", &free), common[2]];
-    let text = refused(&serve(&options));
-    assert!(text.contains(&format!("can't listen on {taken_addr} (--raft-addr)")), "{text}");
-    assert!(!dir.exists(), "the data directory must not be created");
+    let (taken, mut cluster) = (TcpListener::bind("127.0.0.1:0").unwrap(), Cluster::new(1, &[]));
+    let (addr, node) = (taken.local_addr().unwrap().to_string(), &mut cluster.nodes[0]);
+    node.wipe();
+    node.use_serve();
+    for name in ["--http-addr", "--raft-addr"] {
+        refuses(node, (name, &addr), &format!("can't listen on {addr} ({name})"));
+    }
+    assert!(!node.dir.exists(), "the data directory must not be created");
 }
 
 #[test]
-fn a_data_directory_of_another_node_is_rejected() {
+fn a_directory_of_another_node_or_with_other_files_is_rejected() {
     let mut cluster = Cluster::start(2, &[]);
-    assert_eq!(cluster.nodes[0].put("/kv/k", "v").unwrap().status, 204);
-    let dir = cluster.nodes[0].dir.display().to_string();
-    let (http, first, second) = (free_addr().to_string(), free_addr().to_string(), free_addr().to_string());
-    let two = format!("1/{first},2/{second}");
-    let base =
-        [("--http-addr", http.as_str()), ("--raft-addr", &first), ("--cluster", &two), ("--data-dir", &dir)];
-    let refused = |more: &[(&'static str, &str)]| {
-        let changed: Vec<(&str, &str)> = base
-            .iter()
-            .filter(|(name, _)| more.iter().all(|(other, _)| other != name))
-            .chain(more)
-            .copied()
-            .collect();
-        refused(&serve(&changed))
-    };
-
-    let text = refused(&[]);
-    assert!(text.contains("is in use by another process"), "{text}");
-    assert!(cluster.nodes[0].stop().success());
-    let text = refused(&[("--cluster-id", "another")]);
-    assert!(text.contains("belongs to a node of the cluster"), "{text}");
-    let text = refused(&[("--id", "2"), ("--raft-addr", &second)]);
-    assert!(text.contains("belongs to node 1, not to node 2"), "{text}");
+    let [first, second] = &mut cluster.nodes[..] else { panic!("two nodes") };
+    first.write("/kv/k", "v");
+    let dir = first.dir.display().to_string();
+    assert!(second.stop().success());
+    refuses(second, ("--data-dir", &dir), "is in use by another process");
+    assert!(first.stop().success());
+    refuses(second, ("--data-dir", &dir), "belongs to node 1, not to node 2");
+    refuses(first, ("--cluster-id", "another"), "belongs to a node of the cluster");
+    let other = tempfile::tempdir().unwrap();
+    std::fs::write(other.path().join("thesis.tex"), "…").unwrap();
+    refuses(
+        first,
+        ("--data-dir", other.path().to_str().unwrap()),
+        "is not the data directory of a Raft node",
+    );
     // The rejected attempts did no harm.
-    cluster.nodes[0].start();
-    cluster.leader();
-    assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "v");
-}
-
-#[test]
-fn a_directory_with_other_files_is_rejected() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("thesis.tex"), "…").unwrap();
-    let (http, raft) = (free_addr().to_string(), free_addr().to_string());
-    let members = format!("1/{raft}");
-    let options = [
-        ("--http-addr", http.as_str()),
-        ("--raft-addr", &raft),
-        ("--cluster", &members),
-        ("--data-dir", dir.path().to_str().unwrap()),
-    ];
-    let text = refused(&serve(&options));
-    assert!(text.contains("is not the data directory of a Raft node"), "{text}");
+    cluster.start_all();
+    let leader = cluster.leader();
+    assert_eq!(cluster.nodes[leader].get("/kv/k").unwrap().text(), "v");
 }
 
 #[test]
@@ -189,19 +132,7 @@ fn a_corrupt_data_directory_is_rejected() {
     let mut bytes = std::fs::read(&log).unwrap();
     bytes[100_000..150_000].fill(0xa5);
     std::fs::write(&log, bytes).unwrap();
-    let addr = |addr: std::net::SocketAddr| addr.to_string();
-    let (http, raft) = (addr(cluster.nodes[0].http), addr(cluster.nodes[0].raft));
-    let (members, dir) = (format!("1/{raft}"), cluster.nodes[0].dir.display().to_string());
-    let options = [
-        ("--http-addr", http.as_str()),
-        ("--raft-addr", &raft),
-        ("--cluster", &members),
-        ("--data-dir", &dir),
-    ];
-    let output = program().args(serve(&options)).stdin(std::process::Stdio::null()).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("is corrupt"), "{text}");
+    program().args(&cluster.nodes[0].arguments).reports(1, "is corrupt");
 }
 
 /// Bash passes the words to the function that the script registers, like after a press of the tabulator key.
@@ -216,9 +147,7 @@ fn bash_completes_more_than_the_first_word() {
             "${function#-F }" raft-kv "${words[last]}" "${words[last - 1]}"
             echo "${COMPREPLY[@]}""#;
         let mut bash = std::process::Command::new("bash");
-        bash.arg("-c").arg(script).arg(program().get_program()).arg(line);
-        let output = bash.output().expect("bash is installed");
-        String::from_utf8(output.stdout).unwrap()
+        bash.arg("-c").arg(script).arg(program().get_program()).arg(line).run().stdout
     };
     for (line, expected) in [
         ("raft-kv fau", "fault"),
@@ -237,23 +166,18 @@ fn bash_completes_more_than_the_first_word() {
 #[test]
 fn options_are_accepted_as_people_type_them() {
     // No server runs at these addresses, so a command fails once it has accepted its options.
-    let run = |arguments: &[&str], variable: &str| {
-        let output = program().args(arguments).env(variable, "").output().unwrap();
-        (output.status.code(), String::from_utf8(output.stderr).unwrap())
-    };
+    let [one, two] = [(); 2].map(|()| free_addr());
+    let urls = &format!("http://{one}, http://{two},");
     // An empty variable is none.
     for variable in ["RAFT_KV_TOKEN_FILE", "RAFT_KV_CA", "RAFT_KV_URL"] {
-        let (code, text) = run(&["get", "k", "--url", "http://127.0.0.1:1, http://127.0.0.1:2,"], variable);
-        assert!(code == Some(4) && text.contains("127.0.0.1:1, 127.0.0.1:2 can't be reached"), "{text}");
+        let reason = format!("{one}, {two} can't be reached");
+        program().args(["get", "k", "--url", urls]).env(variable, "").reports(4, &reason);
     }
-    let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
-    let (code, text) = run(&["bench", "--for", "10", "--url", urls], "RAFT_KV_URL");
-    assert!(code == Some(4) && text.contains("127.0.0.1:1 can't be reached"), "{text}");
-    let (_, text) = run(&["fault", "delay", "--ms", "200ms", "--url", urls], "RAFT_KV_URL");
-    assert!(text.contains("can't be reached"), "{text}");
-    let shown = |command| program().args([command, "--help"]).output().unwrap().stdout;
+    program().args(["bench", "--for", "10", "--url", urls]).reports(4, &format!("{one} can't be reached"));
+    program().args(["fault", "delay", "--ms", "200ms", "--url", urls]).reports(4, "can't be reached");
+
     for (command, has) in [("get", true), ("status", true), ("cluster", false), ("lab", false)] {
-        assert_eq!(String::from_utf8_lossy(&shown(command)).contains("--token-file"), has, "{command}");
+        assert_eq!(program().args([command, "--help"]).succeeds().contains("--token-file"), has, "{command}");
     }
 }
 

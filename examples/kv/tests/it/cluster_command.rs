@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 
 use crate::curl::Curl;
 use crate::harness::{LONG, program, request, signal, wait_for, wait_until};
+use crate::output::Run;
 
 /// The running command and its output.
 pub(crate) struct Command {
@@ -138,11 +139,8 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
     assert_eq!(request(nodes[0].1, "PUT", "/kv/k", &[], b"v").unwrap().status, 204);
 
     // A second cluster on the same data directory is rejected, even though its ports would differ.
-    let second = program().args(["cluster", "--data-dir"]).arg(dir.path()).output().unwrap();
-    assert_eq!(second.status.code(), Some(2));
-    assert!(
-        String::from_utf8_lossy(&second.stderr).contains("another cluster is running on the data directory")
-    );
+    let reason = "another cluster is running on the data directory";
+    program().args(["cluster", "--data-dir"]).arg(dir.path()).reports(2, reason);
 
     signal("KILL", nodes[2].2);
     let line = command.wait_for_line("node 3 was killed by signal 9");
@@ -157,9 +155,8 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
     assert!(status.success());
     wait_until_stopped(&nodes);
 
-    let five = program().args(["cluster", "--nodes", "5", "--data-dir"]).arg(dir.path()).output().unwrap();
-    assert_eq!(five.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&five.stderr).contains("of a cluster of 3 nodes, not 5"));
+    let reason = "of a cluster of 3 nodes, not 5";
+    program().args(["cluster", "--nodes", "5", "--data-dir"]).arg(dir.path()).reports(2, reason);
 
     let command = Command::start(dir.path());
     let again = command.nodes();
@@ -189,32 +186,31 @@ fn commands_find_it_whichever_nodes_are_down() {
     let dir = tempfile::tempdir().unwrap();
     let [home, first, second] = ["home", "first", "second"].map(|name| dir.path().join(name));
     let run = |arguments: &[&str]| {
-        let output = program().env("XDG_STATE_HOME", &home).args(arguments).output().unwrap();
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.code(), String::from_utf8(text).unwrap())
+        let output = program().env("XDG_STATE_HOME", &home).args(arguments).run();
+        (output.code, output.text())
     };
-    let done = |text: &str| (Some(0), text.to_owned());
+    let done = |text: &str| (0, text.to_owned());
     let command = Command::of_user(&home, &first);
     assert_eq!(run(&["put", "k", "one"]), done(""));
 
     // Any node can be missing, and all of them can be.
     for id in ["1", "2", "3"] {
         for (order, back) in [("kill", "restart"), ("pause", "resume")] {
-            assert_eq!(run(&["fault", order, "--node", id]).0, Some(0));
-            wait_until("a write succeeds", || run(&["put", "k", id]).0 == Some(0));
+            assert_eq!(run(&["fault", order, "--node", id]).0, 0);
+            wait_until("a write succeeds", || run(&["put", "k", id]).0 == 0);
             assert_eq!(run(&["get", "k"]), done(id));
             assert!(run(&["status"]).1.contains("leader"));
-            assert_eq!(run(&["fault", back, "--node", id]).0, Some(0));
+            assert_eq!(run(&["fault", back, "--node", id]).0, 0);
         }
     }
     for id in ["1", "2", "3"] {
-        assert_eq!(run(&["fault", "kill", "--node", id]).0, Some(0));
+        assert_eq!(run(&["fault", "kill", "--node", id]).0, 0);
     }
     let (code, text) = run(&["get", "k"]);
     let addrs: Vec<String> = command.nodes().iter().map(|node| node.1.to_string()).collect();
-    assert!(code == Some(4) && text.contains(&addrs.join(", ")), "{code:?}: {text}");
+    assert!(code == 4 && text.contains(&addrs.join(", ")), "{code:?}: {text}");
     for id in ["1", "2", "3"] {
-        assert_eq!(run(&["fault", "restart", "--node", id]).0, Some(0));
+        assert_eq!(run(&["fault", "restart", "--node", id]).0, 0);
     }
     assert_eq!(run(&["get", "k"]), done("3"));
     // The order doesn't go to the node that it kills.

@@ -11,53 +11,31 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, free_addr, program, wait_until};
-
-/// Runs a command. Returns its standard output, or the exit code and the error message if it fails.
-fn run(cluster: &Cluster, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, (i32, String)> {
-    let url = format!("http://{}", cluster.nodes[0].http);
-    let mut process = program()
-        .args(arguments)
-        .args(["--url", &url])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // The program may end without reading its input.
-    let _ = process.stdin.take().unwrap().write_all(input);
-    let output = process.wait_with_output().unwrap();
-    match output.status.code() {
-        Some(0) => Ok(output.stdout),
-        code => Err((code.unwrap(), String::from_utf8(output.stderr).unwrap())),
-    }
-}
+use crate::output::Run;
 
 #[test]
 fn data_is_written_read_and_listed_from_the_command_line() {
     let cluster = Cluster::start(1, &[]);
-    let run = |arguments: &[&str], input: &[u8]| run(&cluster, arguments, input);
-    let refused = |arguments: &[&str]| run(arguments, b"").unwrap_err();
-    let done = || Ok(Vec::new());
-    assert_eq!(run(&["put", "a b/ü?", "two words"], b""), done());
-    assert_eq!(run(&["get", "a b/ü?"], b""), Ok(b"two words".to_vec()));
+    let node = &cluster.nodes[0];
+    let run = |arguments: &[&str]| node.command(arguments).succeeds();
+    assert_eq!(run(&["put", "a b/ü?", "two words"]), "");
+    assert_eq!(run(&["get", "a b/ü?"]), "two words");
     // A value from standard input can have any bytes, and a program gets exactly these.
-    assert_eq!(run(&["put", "raw"], b"\0\xff\n"), done());
-    assert_eq!(run(&["get", "raw", "--consistency", "stale"], b""), Ok(b"\0\xff\n".to_vec()));
+    let mut put = node.command(&["put", "raw"]).stdin(Stdio::piped()).spawn().unwrap();
+    put.stdin.take().unwrap().write_all(b"\0\xff\n").unwrap();
+    assert!(put.wait().unwrap().success());
+    assert_eq!(node.command(&["get", "raw", "--consistency", "stale"]).output().unwrap().stdout, b"\0\xff\n");
 
-    for arguments in [&["put", "raw", "1", "--expect-absent"], &["delete", "raw", "--expect", "1"]] {
-        let (code, text) = refused(arguments);
-        assert!(code == 3 && text.contains("expected state"), "{code}: {text}");
-    }
-    assert_eq!(run(&["put", "new", "1", "--expect-absent"], b""), done());
-    assert_eq!(run(&["put", "new", "2", "--expect", "1"], b""), done());
+    node.command(&["put", "raw", "1", "--expect-absent"]).reports(3, "expected state");
+    node.command(&["delete", "raw", "--expect", "1"]).reports(3, "expected state");
+    assert_eq!(run(&["put", "new", "1", "--expect-absent"]), "");
+    assert_eq!(run(&["put", "new", "2", "--expect", "1"]), "");
+    assert_eq!(run(&["list"]), "a b/ü?\nnew\nraw\n");
+    assert_eq!(run(&["list", "a b"]), "a b/ü?\n");
 
-    assert_eq!(run(&["list"], b""), Ok("a b/ü?\nnew\nraw\n".into()));
-    assert_eq!(run(&["list", "a b"], b""), Ok("a b/ü?\n".into()));
-    assert_eq!(run(&["delete", "raw"], b""), done());
-    for arguments in [["delete", "raw"], ["get", "raw"]] {
-        let (code, text) = refused(&arguments);
-        assert!(code == 3 && text.contains("there is no such key"), "{code}: {text}");
-    }
+    assert_eq!(run(&["delete", "raw"]), "");
+    node.command(&["delete", "raw"]).reports(3, "there is no such key");
+    node.command(&["get", "raw"]).reports(3, "there is no such key");
 }
 
 #[test]
@@ -66,9 +44,8 @@ fn programs_get_one_json_object_from_each_command() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("backup").to_str().unwrap().to_owned();
     let json = |arguments: &[&str]| {
-        let url = format!("http://{}", cluster.nodes[0].http);
-        let output = program().args(arguments).args(["--json", "--url", &url]).output().unwrap();
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
+        let output = cluster.nodes[0].command(arguments).arg("--json").run();
+        serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}"))
     };
     let put: Value = json(&["put", "key", "value"]);
     assert_eq!(json(&["get", "key"]), json!({ "key": "key", "value": "value", "modified": put["index"] }));
@@ -99,31 +76,29 @@ fn a_backup_moves_all_data_to_another_cluster() {
     let mut old = Cluster::start(3, &[]);
     let keys: Vec<String> = (0..200).map(|number| format!("{number:03}/%00%FF")).collect();
     for key in &keys {
-        assert_eq!(old.nodes[0].put(&format!("/kv/{key}"), key.repeat(100)).unwrap().status, 204);
+        old.nodes[0].write(&format!("/kv/{key}"), key.repeat(100));
     }
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let (first, last) = (file("first"), file("last"));
-    let saved = String::from_utf8(run(&old, &["backup", &first], b"").unwrap()).unwrap();
+    let saved = old.nodes[0].command(&["backup", &first]).succeeds();
     assert!(saved.starts_with("saved 200 keys"), "{saved}");
 
     let new = Cluster::start(1, &[]);
-    let listed =
-        |cluster: &Cluster| cluster.nodes[0].get("/kv").unwrap().json()["keys"].as_array().unwrap().len();
-    assert_eq!(run(&new, &["restore", &first], b""), Ok(b"restored 200 keys\n".to_vec()));
+
+    assert_eq!(new.nodes[0].command(&["restore", &first]).succeeds(), "restored 200 keys\n");
     for key in &keys {
         assert_eq!(new.nodes[0].get(&format!("/kv/{key}")).unwrap().text(), key.repeat(100));
     }
-    assert_eq!(listed(&new), 200);
+    assert_eq!(new.nodes[0].get("/kv").unwrap().json()["keys"].as_array().unwrap().len(), 200);
 
     old.nodes[1].kill();
     old.nodes[2].kill();
     wait_until("the last node has noticed", || old.nodes[0].get("/health").unwrap().status == 503);
-    let (code, text) = run(&old, &["backup", &last], b"").unwrap_err();
-    assert!(code == 4 && text.contains("can't be served"), "{code}: {text}");
-    let saved = String::from_utf8(run(&old, &["backup", &last, "--stale"], b"").unwrap()).unwrap();
+    old.nodes[0].command(&["backup", &last]).reports(4, "can't be served");
+    let saved = old.nodes[0].command(&["backup", &last, "--stale"]).succeeds();
     assert!(saved.contains("Acknowledged writes can be missing"), "{saved}");
-    assert_eq!(run(&new, &["restore", &last, "--overwrite"], b""), Ok(b"restored 200 keys\n".to_vec()));
+    assert_eq!(new.nodes[0].command(&["restore", &last, "--overwrite"]).succeeds(), "restored 200 keys\n");
 }
 
 /// Starts a server that says that it is healthy, and has this answer to anything else. Returns its address
@@ -156,19 +131,16 @@ fn mock(answer: &'static str) -> (SocketAddr, Receiver<String>) {
 
 #[test]
 fn a_frozen_server_does_not_stop_a_client_that_knows_others() {
-    let mut cluster = Cluster::start(3, &[]);
-    let frozen = cluster.followers()[0];
-    let leader = cluster.leader();
-    let live = cluster.nodes[leader].http;
+    let mut cluster = Cluster::steady(3, &[]);
+    let (live, frozen) = (cluster.nodes[0].http, 1);
     cluster.nodes[frozen].pause();
     let urls = format!("http://{}, http://{}, http://{live},", free_addr(), cluster.nodes[frozen].http);
     let run = |arguments: &[&str]| {
         let start = Instant::now();
-        let output = program().env("RAFT_KV_URL", &urls).args(arguments).output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        let output = program().env("RAFT_KV_URL", &urls).args(arguments).succeeds();
         // Less than the time that the client gives a single server.
         assert!(start.elapsed().as_secs() < 8, "{arguments:?}");
-        String::from_utf8(output.stdout).unwrap()
+        output
     };
     run(&["put", "k", "v"]);
     assert_eq!(run(&["get", "k"]), "v");
@@ -181,16 +153,13 @@ fn a_change_of_unknown_outcome_is_not_repeated() {
     let cluster = Cluster::start(1, &[]);
     let (mute, requests) = mock("");
     let urls = format!("http://{mute},http://{}", cluster.nodes[0].http);
-    let output = program().args(["put", "k", "v", "--url", &urls]).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.code() == Some(5) && text.contains("may have taken effect"), "{text}");
+    program().args(["put", "k", "v", "--url", &urls]).reports(5, "may have taken effect");
     assert_eq!(requests.try_iter().filter(|line| line.starts_with("PUT")).count(), 1);
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().status, 404);
 
     // A read has no effect, so it is.
     cluster.nodes[0].put("/kv/k", "v").unwrap();
-    let output = program().args(["get", "k", "--url", &urls]).output().unwrap();
-    assert_eq!((output.status.code(), output.stdout), (Some(0), b"v".to_vec()));
+    assert_eq!(program().args(["get", "k", "--url", &urls]).succeeds(), "v");
     assert!(requests.try_iter().any(|line| line.starts_with("GET /kv/k")));
 }
 
@@ -205,21 +174,17 @@ fn an_answer_of_a_proxy_does_not_tell_the_outcome() {
         let (proxy, _requests) = mock(answer);
         let url = format!("http://{proxy}");
         for (arguments, code) in [&["put", "k", "v"][..], &["get", "k"]].into_iter().zip(codes) {
-            let output = program().args(arguments).args(["--url", &url]).output().unwrap();
-            let text = String::from_utf8(output.stderr).unwrap();
-            assert!(output.status.code() == Some(code) && text.contains("from a proxy"), "{answer}: {text}");
+            program().args(arguments).args(["--url", &url]).reports(code, "from a proxy");
         }
     }
     // Another server can answer a read.
     let (proxy, _first) = mock("HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n");
     let (node, _second) = mock("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\nv");
-    let output = program().args(["get", "k", "--url", &format!("{proxy},{node}")]).output().unwrap();
-    assert_eq!((output.status.code(), output.stdout), (Some(0), b"v".to_vec()));
+    assert_eq!(program().args(["get", "k", "--url", &format!("{proxy},{node}")]).succeeds(), "v");
     // A node that has too many clients tells the outcome, so another one can carry out the change.
     let busy = "HTTP/1.1 503 Service Unavailable\r\nx-raft-outcome: none\r\ncontent-length: 0\r\n\r\n";
     let (busy, _third) = mock(busy);
-    let output = program().args(["put", "k", "v", "--url", &format!("{busy},{node}")]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    program().args(["put", "k", "v", "--url", &format!("{busy},{node}")]).succeeds();
 }
 
 #[test]
@@ -227,9 +192,7 @@ fn a_request_that_no_server_accepts_is_not_sent() {
     let (server, requests) = mock("");
     let long = "x".repeat(70_000);
     for arguments in [&["put", "k", "v", "--expect", &long][..], &["get", &long]] {
-        let output = program().args(arguments).args(["--url", &server.to_string()]).output().unwrap();
-        let text = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.code() == Some(2) && text.contains("too long"), "{text}");
+        program().args(arguments).args(["--url", &server.to_string()]).reports(2, "too long");
     }
     assert!(requests.try_iter().next().is_none());
 }
@@ -239,12 +202,7 @@ fn a_port_for_other_nodes_is_recognised() {
     let cluster = Cluster::start(1, &[]);
     let url = format!("http://{}", cluster.nodes[0].raft);
     for arguments in [&["get", "k"][..], &["put", "k", "v"], &["status"]] {
-        let output = program().args(arguments).args(["--url", &url]).output().unwrap();
-        let text = String::from_utf8(output.stderr).unwrap();
-        assert!(
-            output.status.code() == Some(4) && text.contains("Is this the HTTP address of a node"),
-            "{text}"
-        );
+        program().args(arguments).args(["--url", &url]).reports(4, "Is this the HTTP address of a node");
     }
 }
 

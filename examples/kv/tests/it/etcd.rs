@@ -1,7 +1,7 @@
 //! Uses servers as clients of etcd do. The tests in this file speak the JSON form of its protocol, and those
 //! in the modules mostly gRPC.
 
-mod calls;
+pub(crate) mod calls;
 mod client;
 mod leaderless;
 mod leases;
@@ -21,14 +21,14 @@ mod uptime;
 mod watches;
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raft_kv::command::import::{Begin, Import, Step};
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, LONG, Response, exchange, request, wait_for, wait_until};
+use crate::harness::{Cluster, Response, connect, exchange, request, wait_for, wait_until};
 
 /// Starts servers that have addresses for etcd's clients.
 fn start(count: u64, flags: &[&str]) -> (Cluster, Vec<SocketAddr>) {
@@ -102,8 +102,7 @@ fn a_watch_reports_events_from_its_start_on() {
     let (mut cluster, addrs) = start(3, &[]);
     let follower = addrs[cluster.followers()[0]];
     call(follower, "kv/put", &json!({ "key": text("a"), "value": text("1") }));
-    let mut stream = TcpStream::connect(follower).unwrap();
-    stream.set_read_timeout(Some(LONG)).unwrap();
+    let mut stream = connect(follower);
     let watch = json!({ "create_request": { "key": text("a"), "start_revision": 2, "prev_kv": true } });
     let watch = watch.to_string();
     let head =

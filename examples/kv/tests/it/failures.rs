@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, LONG, request, wait_for, wait_until};
+use crate::harness::{Cluster, LONG, request};
 
 #[test]
 fn a_retried_write_is_applied_once_across_leaders_and_restarts() {
@@ -28,7 +28,7 @@ fn a_retried_write_is_applied_once_across_leaders_and_restarts() {
     // condition would fail.
     let retry = attempt(cluster.nodes[followers[0]].http, "30000").unwrap();
     assert_eq!(retry.status, 204, "{}", retry.text());
-    assert_eq!(cluster.nodes[followers[1]].put("/kv/k", "another's").unwrap().status, 204);
+    cluster.nodes[followers[1]].write("/kv/k", "another's");
     cluster.nodes[leader].start();
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.start_all();
@@ -61,11 +61,11 @@ fn a_suspended_follower_does_not_block_writes() {
 fn a_resumed_leader_serves_no_stale_reads() {
     let mut cluster = Cluster::start(3, &[]);
     let old = cluster.leader();
-    assert_eq!(cluster.nodes[old].put("/kv/k", "old").unwrap().status, 204);
+    cluster.nodes[old].write("/kv/k", "old");
     cluster.nodes[old].pause();
     let new = cluster.leader();
     assert_ne!(new, old);
-    assert_eq!(cluster.nodes[new].put("/kv/k", "new").unwrap().status, 204);
+    cluster.nodes[new].write("/kv/k", "new");
     cluster.nodes[old].resume();
     // The old leader's lease has expired, so it must not return the old value.
     for consistency in ["lease", "linearizable", "lease", "linearizable"] {
@@ -80,7 +80,7 @@ fn a_resumed_leader_serves_no_stale_reads() {
 fn reads_and_writes_with_a_serial_are_retried_if_the_leader_hangs() {
     let mut cluster = Cluster::start(3, &[]);
     let [old, other, _] = cluster.roles();
-    assert_eq!(cluster.nodes[other].put("/kv/k", "v").unwrap().status, 204);
+    cluster.nodes[other].write("/kv/k", "v");
     cluster.nodes[old].pause();
     // The follower forwards both requests to the suspended leader first, and then to its successor.
     let addr = cluster.nodes[other].http;
@@ -105,9 +105,8 @@ fn a_server_shuts_down_even_if_a_request_is_pending() {
     let addr = cluster.nodes[leader].http;
     let pending =
         std::thread::spawn(move || request(addr, "PUT", "/kv/k", &[("x-raft-timeout-ms", "60000")], b"v"));
-    wait_until("the write waits", || {
-        cluster.nodes[leader].status().is_some_and(|status| status["waiting_writes"].as_u64() >= Some(1))
-    });
+    cluster.nodes[leader]
+        .wait_status("the write waits", |status| status["waiting_writes"].as_u64() >= Some(1));
     let started = Instant::now();
     assert!(cluster.nodes[leader].stop().success());
     assert!(started.elapsed() < Duration::from_secs(20));

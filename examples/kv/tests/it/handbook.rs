@@ -9,7 +9,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::harness::{program, random, signal};
+use crate::harness::{free_network, program, signal};
+use crate::output::Run;
 
 /// Starts and stops the server of a machine. `$ROOT` is the machine's directory.
 const SYSTEMCTL: &str = r#"#!/bin/sh
@@ -97,8 +98,7 @@ impl Machines {
         let hold = dir.path().join("hold");
         assert!(Command::new("mkfifo").arg(&hold).status().unwrap().success());
         let hold = OpenOptions::new().read(true).write(true).open(hold).unwrap();
-        let [a, b, ..] = random().to_le_bytes();
-        Machines { dir, network: format!("127.{}.{b}.", 3 + a % 250), _hold: hold }
+        Machines { dir, network: free_network(), _hold: hold }
     }
 
     fn root(&self, machine: u8) -> PathBuf {
@@ -135,10 +135,9 @@ impl Machines {
             .env("ROOT", &root)
             .env("ALL", self.dir.path())
             .env("HOLD", self.dir.path().join("hold"))
-            .output()
-            .unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.success(), "on machine {machine}:\n{script}\n{text}");
+            .run();
+        let text = output.text();
+        assert_eq!(output.code, 0, "on machine {machine}:\n{script}\n{text}");
         text
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::hash::{BuildHasher, Hasher, RandomState};
+
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::{Deref, DerefMut};
@@ -66,10 +66,6 @@ pub(crate) fn wait_until(what: &str, mut is_met: impl FnMut() -> bool) {
     wait_for(what, || is_met().then_some(()));
 }
 
-pub(crate) fn random() -> u64 {
-    RandomState::new().build_hasher().finish()
-}
-
 /// Returns a free address. Each call returns another one, outside the usual range of ephemeral ports.
 ///
 /// Uses a random loopback address where the system has several of them (Linux has all of 127.0.0.0/8). This
@@ -80,17 +76,20 @@ pub(crate) fn free_addr() -> SocketAddr {
     let mut attempt = 0;
     wait_for("a free port", || {
         attempt += 1;
-        let port = 10_000 + (random() % 20_000) as u16;
-        let [a, b, ..] = random().to_le_bytes();
-        let host = |net| {
-            if attempt < 20 { Ipv4Addr::new(127, net, a, b.clamp(1, 254)) } else { Ipv4Addr::LOCALHOST }
-        };
+        let port = fastrand::u16(10_000..30_000);
+        let (a, b) = (fastrand::u8(..), fastrand::u8(1..255));
+        let host = |net| if attempt < 20 { Ipv4Addr::new(127, net, a, b) } else { Ipv4Addr::LOCALHOST };
         // Tries the port on another address, because a starting child process has a copy of the socket.
         TcpListener::bind((host(1), port)).ok()?;
         let addr = SocketAddr::from((host(2), port));
         let fresh = RETURNED.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).insert(addr);
         fresh.then_some(addr)
     })
+}
+
+/// Returns the first three numbers of random loopback addresses, which [`free_addr`] never uses.
+pub(crate) fn free_network() -> String {
+    format!("127.{}.{}.", fastrand::u8(3..253), fastrand::u8(..))
 }
 
 /// An HTTP response.
@@ -113,6 +112,13 @@ impl Response {
     pub(crate) fn number(&self, header: &str) -> u64 {
         self.headers[header].parse().unwrap()
     }
+}
+
+/// Opens a connection whose reads time out after [`LONG`].
+pub(crate) fn connect(addr: SocketAddr) -> TcpStream {
+    let stream = TcpStream::connect_timeout(&addr, LONG).unwrap();
+    stream.set_read_timeout(Some(LONG)).unwrap();
+    stream
 }
 
 /// Sends raw bytes and reads the answer until the connection is closed.
@@ -309,6 +315,24 @@ impl Node {
 
     pub(crate) fn role(&self) -> Option<String> {
         Some(self.status()?["role"].as_str()?.to_string())
+    }
+
+    /// Returns a command of the program that talks to this node.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = program();
+        command.args(arguments).args(["--url", &format!("http://{}", self.http)]);
+        command
+    }
+
+    /// Returns the number of log lines with this message.
+    pub(crate) fn logged(&self, message: &str) -> usize {
+        self.log().iter().filter(|line| line["msg"] == message).count()
+    }
+
+    /// Waits for a log line that contains all of these texts.
+    pub(crate) fn wait_log(&self, texts: &[&str]) {
+        let has_all = |line: String| texts.iter().all(|text| line.contains(text));
+        wait_until(&texts.join(" "), || self.log().iter().map(Value::to_string).any(has_all));
     }
 
     /// Returns all complete lines of the server's log.

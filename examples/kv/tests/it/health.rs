@@ -1,20 +1,13 @@
 //! The probes and commands that show the health of a node and of its cluster.
 
 use crate::harness::{Cluster, Node, program, wait_for, wait_until};
-
-/// Returns the exit code of a command, and all that it prints.
-fn run(nodes: &[&Node], line: &str) -> (i32, String) {
-    let urls: Vec<String> = nodes.iter().map(|node| format!("http://{}", node.http)).collect();
-    let output = program().args(line.split(' ')).args(["--url", &urls.join(",")]).output().unwrap();
-    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-}
+use crate::output::Run;
 
 /// Repeats a command until it ends with this code and prints these words.
 fn expect(node: &Node, line: &str, code: i32, words: &str) -> String {
     wait_for(&format!("`{line}` says: {words}"), || {
-        Some(run(&[node], line))
-            .filter(|found| found.0 == code && found.1.contains(words))
-            .map(|found| found.1)
+        let output = node.command(&Vec::from_iter(line.split(' '))).run();
+        Some(output.text()).filter(|text| output.code == code && text.contains(words))
     })
 }
 
@@ -40,9 +33,10 @@ fn a_dead_voter_is_shown_after_the_others_have_restarted() {
 #[test]
 fn status_refuses_the_nodes_of_two_clusters() {
     let clusters = [(); 2].map(|()| Cluster::start(1, &[]));
-    let nodes = clusters.each_ref().map(|cluster| &cluster.nodes[0]);
+    let urls = clusters.each_ref().map(|cluster| format!("http://{}", cluster.nodes[0].http)).join(",");
     for line in ["status", "status --json"] {
-        let text = wait_for("a refusal", || Some(run(&nodes, line)).filter(|(code, _)| *code == 1)).1;
+        let run = || program().args(line.split(' ')).args(["--url", &urls]).run();
+        let text = wait_for("a refusal", || Some(run()).filter(|output| output.code == 1)).text();
         assert!(text.contains("different clusters"), "{text}");
     }
 }
@@ -51,8 +45,7 @@ fn status_refuses_the_nodes_of_two_clusters() {
 fn every_node_names_the_way_out_after_two_of_three_disks_are_lost() {
     let mut cluster = Cluster::start(3, &[]);
     expect(&cluster.nodes[0], "health --cluster", 0, "survives 1 more failure");
-    let has_identity = || cluster.nodes[0].status().is_some_and(|it| it["cluster_uid"].is_string());
-    wait_until("the directories are recorded", has_identity);
+    cluster.nodes[0].wait_status("the directories are recorded", |it| it["cluster_uid"].is_string());
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     expect(&cluster.nodes[0], "health", 4, "no leader is known");
     for node in &mut cluster.nodes[1..] {
@@ -68,11 +61,11 @@ fn monitoring_responds_while_the_state_machine_hangs() {
     let mut cluster = Cluster::start(1, &["--request-timeout-ms", "1000"]);
     let node = &mut cluster.nodes[0];
     node.write("/kv/a", "1");
-    wait_until("the key counts", || node.status().is_some_and(|status| status["keys"] == 1));
+    node.wait_status("the key counts", |status| status["keys"] == 1);
     node.inject(r#"{"hang": 600000}"#);
     wait_until("a write fails", || node.put("/kv/a", "2").unwrap().status >= 500);
     // The leader's clock for leases has been waiting for the store meanwhile.
-    wait_until("the status", || node.status().is_some_and(|status| status["keys"] == 1));
+    node.wait_status("the status", |status| status["keys"] == 1);
     wait_until("the metrics", || node.get("/metrics").unwrap().text().contains("\nraft_kv_keys 1\n"));
 }
 
@@ -84,15 +77,14 @@ fn an_upgrade_is_held_until_it_is_confirmed() {
     expect(node, "upgrade hold", 0, "held back");
     expect(node, "status", 0, "until `raft-kv upgrade confirm`");
     expect(node, "upgrade confirm", 0, "confirmed");
-    wait_until("the hold ends", || node.status().is_some_and(|status| status["upgrade_held"] == false));
+    node.wait_status("the hold ends", |status| status["upgrade_held"] == false);
 }
 
 #[test]
 fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
     let bootstrap = |node: &Node, code, words| {
-        let output = program().arg("bootstrap").args(&node.arguments[1..]).output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.code() == Some(code) && text.contains(words), "{text}");
+        let output = program().arg("bootstrap").args(&node.arguments[1..]).run();
+        assert!(output.code == code && output.text().contains(words), "{output:?}");
     };
     let mut cluster = Cluster::new(3, &[]);
     cluster.nodes.iter().for_each(Node::wipe);
@@ -108,7 +100,7 @@ fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
     cluster.leader();
     cluster.nodes[0].write("/kv/k", "kept");
     expect(&cluster.nodes[0], "health --cluster", 0, "survives 1 more failure");
-    wait_until("the identity", || cluster.nodes[1].status().is_some_and(|it| it["cluster_uid"].is_string()));
+    cluster.nodes[1].wait_status("the identity", |it| it["cluster_uid"].is_string());
 
     let node = &mut cluster.nodes[0];
     node.kill();

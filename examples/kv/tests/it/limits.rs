@@ -12,10 +12,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use raft_etcd::Code;
-use raft_etcd::messages::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, Request, RequestOp, TxnRequest, TxnResponse,
-};
+use raft_etcd::messages::{PutRequest, PutResponse, RangeRequest, RangeResponse, Request, TxnResponse};
 
+use crate::etcd::calls::txn;
 use crate::grpc::{Grpc, Status};
 use crate::harness::{Cluster, wait_for};
 
@@ -75,11 +74,6 @@ impl Capped {
         let value = metrics.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("{name} is missing")).parse().unwrap()
     }
-
-    /// Returns the number of lines with this message in the first server's log.
-    fn logged(&self, message: &str) -> usize {
-        self.cluster.nodes[0].log().iter().filter(|line| line["msg"] == message).count()
-    }
 }
 
 /// Repeats a call for as long as the cluster is unavailable, which a busy machine can cause.
@@ -120,9 +114,4 @@ fn list() -> RangeRequest {
 fn exists(client: &Grpc, key: &str) -> bool {
     let read = RangeRequest { key: key.to_owned().into(), keys_only: true, ..RangeRequest::default() };
     retry(|| client.call::<RangeResponse>("KV/Range", &read)).count > 0
-}
-
-fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
-    let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
-    TxnRequest { success, ..TxnRequest::default() }
 }

@@ -2,9 +2,12 @@
 
 mod adding;
 
+use std::process::Stdio;
+
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, Response, free_addr, program, request, signal, wait_for, wait_until};
+use crate::harness::{Cluster, Node, Response, request, signal, wait_until};
+use crate::output::Run;
 
 const PATIENT: [(&str, &str); 2] =
     [("x-raft-timeout-ms", "50000"), ("content-type", "application/json; charset=utf-8")];
@@ -21,12 +24,8 @@ fn add(by: &Node, new: &Node, role: &str) {
 
 /// Waits until this node has applied a configuration with these voters and learners.
 fn wait_members(node: &Node, voters: &[u64], learners: &[u64]) {
-    let expected = (json!(voters), json!(learners));
-    wait_until("the node has applied the membership change", || {
-        node.status().is_some_and(|status| {
-            let conf = &status["conf_state"];
-            (&conf["voters"], &conf["learners"]) == (&expected.0, &expected.1)
-        })
+    node.wait_status("the node has applied the membership change", |status| {
+        status["conf_state"]["voters"] == json!(voters) && status["conf_state"]["learners"] == json!(learners)
     });
 }
 
@@ -71,19 +70,15 @@ fn a_removal_that_would_stop_the_cluster_is_refused() {
     let mut cluster = Cluster::steady(3, &[]);
     let [leader, dead, healthy] = [0, 1, 2];
     // Even by force, the leader removes no voter before the others have caught up.
-    wait_until("both followers have caught up", || {
-        let status = cluster.nodes[leader].status().unwrap_or_default();
-        let peers = status["progress"].as_array();
-        peers.is_some_and(|peers| peers.len() == 2 && peers.iter().all(|peer| peer["caught_up"] == true))
+    cluster.nodes[leader].wait_status("both followers have caught up", |status| {
+        status["progress"].as_array().unwrap().iter().all(|peer| peer["caught_up"] == true)
     });
     cluster.nodes[dead].kill();
     let target = format!("/members/{}", cluster.nodes[healthy].id);
     let remove = |query: &str| {
         request(cluster.nodes[leader].http, "DELETE", &format!("{target}{query}"), &PATIENT, b"").unwrap()
     };
-    wait_until("the leader notices", || {
-        connection_error(&cluster.nodes[leader], cluster.nodes[dead].id).is_some()
-    });
+    cluster.nodes[leader].wait_status("the leader notices", |status| status["peers"][0]["error"].is_string());
     let refused = remove("");
     assert_eq!(refused.status, 409);
     assert!(refused.text().contains("the cluster would stop"), "{refused:?}");
@@ -93,57 +88,31 @@ fn a_removal_that_would_stop_the_cluster_is_refused() {
     assert_eq!(removed.status, 200, "{removed:?}");
 }
 
-/// Returns the reason why this node can't connect to another one.
-fn connection_error(node: &Node, id: u64) -> Option<String> {
-    let status = node.status()?;
-    let peer = status["peers"].as_array()?.iter().find(|peer| peer["id"] == id)?;
-    Some(peer["error"].as_str()?.to_owned())
-}
-
-/// Runs the program. Returns whether it succeeded, and its output.
-fn run(arguments: &[&str]) -> (bool, String) {
-    let output = program().args(arguments).stdin(std::process::Stdio::null()).output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(text).unwrap())
-}
-
 #[test]
 fn the_command_line_manages_the_cluster_through_any_node() {
     let mut cluster = Cluster::steady(3, &[]);
-    let (follower, place) = (1, cluster.join(4));
-    let url = format!("http://{}", cluster.nodes[follower].http);
-    let raft = cluster.nodes[place].raft.to_string();
-    let (well, text) = run(&["member", "add", "--url", &url, "--id", "4", "--raft-addr", &raft]);
-    assert!(well && text == "node 4 is a voter now; voters [1,2,3,4], learners []\n", "{text}");
-    wait_members(&cluster.nodes[follower], &[1, 2, 3, 4], &[]);
-    let (well, text) = run(&["member", "list", "--url", &url]);
-    assert!(well && text.lines().count() == 4, "{text}");
-    assert!(text.contains(&format!("raft {raft}")) && text.contains("leader"), "{text}");
+    cluster.join(4);
+    let (node, new) = (&cluster.nodes[1], &cluster.nodes[3]);
+    let run = |arguments: &[&str]| node.command(arguments).succeeds();
 
-    // Clients learn the address of the new node from any other.
-    wait_until("the address for clients is listed", || {
-        let list = cluster.nodes[follower].get("/members").unwrap().json();
-        list["members"][3]["http_addr"] == cluster.nodes[place].http.to_string()
+    let added = run(&["member", "add", "--id", "4", "--raft-addr", &new.raft.to_string()]);
+    assert_eq!(added, "node 4 is a voter now; voters [1,2,3,4], learners []\n");
+    wait_members(node, &[1, 2, 3, 4], &[]);
+    let list = run(&["member", "list"]);
+    assert_eq!(list.lines().count(), 4, "{list}");
+    assert!(list.contains(&format!("raft {}", new.raft)) && list.contains("leader"), "{list}");
+    wait_until("clients learn the address of the new node", || {
+        node.get("/members").unwrap().json()["members"][3]["http_addr"] == new.http.to_string()
     });
 
-    let (well, text) = run(&["transfer", "--url", &url, "--to", "2"]);
-    assert!(well && text == "leadership was transferred to node 2\n", "{text}");
-    assert_eq!(cluster.leader(), follower);
-    let (well, text) = run(&["transfer", "--url", &url, "--to", "7"]);
-    assert!(!well && text == "raft-kv: node 7 is not a member of the cluster\n", "{text}");
+    assert_eq!(run(&["transfer", "--to", "2"]), "leadership was transferred to node 2\n");
+    node.command(&["transfer", "--to", "7"]).reports(1, "raft-kv: node 7 is not a member of the cluster\n");
+    assert_eq!(run(&["member", "remove", "--id", "4"]), "node 4 is removed; voters [1,2,3], learners []\n");
 
-    let (well, text) = run(&["member", "remove", "--url", &url, "--id", "4"]);
-    assert!(well && text == "node 4 is removed; voters [1,2,3], learners []\n", "{text}");
-    let (well, text) = run(&["status", "--url", &url]);
-    assert!(well && text.lines().count() >= 3 && text.contains("leader"), "{text}");
-    assert!(!run(&["status", "--url", &free_addr().to_string()]).0);
-
-    let mut watch = program()
-        .args(["status", "--watch", "--every-ms", "20", "--url", &url])
-        .stdin(std::process::Stdio::null())
-        .stdout(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
+    let table = run(&["status"]);
+    assert!(table.lines().count() >= 3 && table.contains("leader"), "{table}");
+    let mut watch =
+        node.command(&["status", "--watch", "--every-ms", "20"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watch.stdout.take().unwrap()));
     for _ in 0..20 {
         let line = lines.next().unwrap().unwrap();
@@ -164,13 +133,9 @@ fn a_joint_change_continues_after_a_restart_of_all_nodes() {
     let new = cluster.join(4);
     add(&cluster.nodes[leader], &cluster.nodes[new], "learner");
     cluster.nodes[stopped].kill();
-    wait_until("the learner has caught up", || {
-        cluster.nodes[leader].status().is_some_and(|status| {
-            let peers = status["progress"].as_array().unwrap();
-            peers
-                .iter()
-                .any(|peer| peer["id"] == 4 && peer["caught_up"] == true && peer["match"] == status["last"])
-        })
+    cluster.nodes[leader].wait_status("the learner has caught up", |status| {
+        let learner = &status["progress"][2];
+        learner["caught_up"] == true && learner["match"] == status["last"]
     });
     cluster.nodes[new].pause();
     let body = json!({ "id": 4, "role": "voter", "replaces": cluster.nodes[replaced].id });
@@ -178,9 +143,7 @@ fn a_joint_change_continues_after_a_restart_of_all_nodes() {
     let answer = request(addr, "POST", "/members", &soon, body.to_string().as_bytes()).unwrap();
     assert_eq!(answer.status, 504, "{answer:?}");
     for place in [leader, replaced] {
-        wait_until("the change has started", || {
-            cluster.nodes[place].status().is_some_and(|status| is_joint(&status))
-        });
+        cluster.nodes[place].wait_status("the change has started", is_joint);
     }
 
     for place in [leader, replaced, new] {
@@ -197,9 +160,7 @@ fn a_joint_change_continues_after_a_restart_of_all_nodes() {
 
     for place in [leader, stopped, new] {
         wait_members(&cluster.nodes[place], &[1, 2, 4], &[]);
-        wait_until("the change is completed", || {
-            cluster.nodes[place].status().is_some_and(|status| !is_joint(&status))
-        });
+        cluster.nodes[place].wait_status("the change is completed", |status| !is_joint(status));
     }
     // The replaced node isn't needed any more.
     cluster.nodes[replaced].kill();

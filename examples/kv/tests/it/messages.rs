@@ -11,11 +11,11 @@ const FATAL: [&str; 3] = ["DiskError", "StartError", "Fatal"];
 /// The reasons for which nodes refuse each other.
 const REFUSAL: &str = "Refusal";
 
-/// Adds the source files of a directory, without tests and the simulator's page.
+/// Adds the source files of a directory, without tests.
 fn add_sources(dir: &Path, sources: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.is_dir() && !path.ends_with("src/lab") {
+        if path.is_dir() {
             add_sources(&path, sources);
         } else if path.extension().is_some_and(|end| end == "rs") && !path.ends_with("tests.rs") {
             sources.push(path);
@@ -68,12 +68,9 @@ fn the_troubleshooting_page_explains_every_message() {
             let display = display.and_then(|(_, rest)| rest.split_once("\n}\n"));
             messages.extend(display.iter().flat_map(|(body, _)| literals(body)));
         }
-        if let Some((_, rest)) = code.split_once("\nfn trouble(") {
-            let reasons = literals(rest.split_once("\n}\n").unwrap().0);
-            messages.extend(reasons.into_iter().filter(|reason| reason.contains("{id}")));
-        }
+
         for (file, call) in
-            [("src/serve.rs", "Exit::failed("), ("http/monitoring.rs", "Failure::unavailable(")]
+            [("src/server.rs", "Exit::failed("), ("http/monitoring.rs", "Failure::unavailable(")]
         {
             let reasons = code.split(call).skip(1).filter(|_| path.ends_with(file));
             let reasons = reasons.map(|rest| rest.trim_start_matches("format!("));

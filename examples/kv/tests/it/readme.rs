@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::curl::Curl;
 use crate::harness::{Cluster, program};
+use crate::output::Run;
 
 fn pages() -> String {
     let read = |page| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
@@ -12,7 +13,7 @@ fn pages() -> String {
 
 #[test]
 fn the_curl_commands_work_in_order() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::steady(3, &[]);
     let text = pages();
     let curls: Vec<Curl> = text.lines().filter_map(Curl::parse).collect();
     assert!(curls.len() >= 7, "{curls:?}");
@@ -38,8 +39,7 @@ fn the_raft_kv_commands_are_valid() {
     let mut count = 0;
     for arguments in arguments {
         count += 1;
-        let output = program().args(arguments.split(' ')).arg("--help").output().unwrap();
-        assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+        program().args(arguments.split(' ')).arg("--help").succeeds();
     }
     assert_eq!(count, 10);
 }

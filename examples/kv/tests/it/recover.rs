@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use crate::harness::{Cluster, program, request, wait_for, wait_until};
+use crate::output::Run;
 
-/// Runs `raft-kv recover`. Returns the exit code and all output.
-fn recover(arguments: &[&Path]) -> (i32, String) {
-    let output = program().arg("recover").args(arguments).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (output.status.code().unwrap(), text)
+/// Checks that `raft-kv recover` ends with this code and prints these texts.
+#[track_caller]
+fn recover(arguments: &[&Path], code: i32, texts: &[&str]) {
+    let output = program().arg("recover").args(arguments).run();
+    assert!(output.code == code && texts.iter().all(|text| output.text().contains(text)), "{output:?}");
 }
 
 #[test]
@@ -25,7 +26,7 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
     };
     let [old_id, _] = header(0);
     for number in 0..50 {
-        assert_eq!(cluster.nodes[0].put(&format!("/kv/{number}"), number.to_string()).unwrap().status, 204);
+        cluster.nodes[0].write(&format!("/kv/{number}"), number.to_string());
     }
     let old: Vec<_> = cluster.nodes.iter().map(|node| node.dir.clone()).collect();
     let new = old[2].with_file_name("recovered");
@@ -35,19 +36,14 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
 
-    let (code, text) = recover(&[&old[2]]);
-    assert!(code == 1 && text.contains("is in use by another process"), "{text}");
+    recover(&[&old[2]], 1, &["is in use by another process"]);
     cluster.nodes[2].stop();
-    let (code, text) = recover(&[&old[0], &old[2], to, &new, yes]);
-    assert!(code == 2 && text.contains("nothing is lost"), "{text}");
-    let (code, text) = recover(&[&old[2]]);
-    assert!(code == 0 && text.contains("ACKNOWLEDGED WRITES CAN BE MISSING"), "{text}");
-    let (code, text) = recover(&[&old[2], to, &new]);
-    assert!(code == 2 && text.contains("nothing was changed; add --yes") && !new.exists(), "{text}");
-    let (code, text) = recover(&[&old[2], to, &new, yes]);
-    assert!(code == 0 && text.contains("with 50 keys"), "{text}");
-    let (code, text) = recover(&[&old[2], to, &new, yes]);
-    assert!(code == 1 && text.contains("exists"), "{text}");
+    recover(&[&old[0], &old[2], to, &new, yes], 2, &["nothing is lost"]);
+    recover(&[&old[2]], 0, &["ACKNOWLEDGED WRITES CAN BE MISSING"]);
+    recover(&[&old[2], to, &new], 2, &["nothing was changed; add --yes"]);
+    assert!(!new.exists());
+    recover(&[&old[2], to, &new, yes], 0, &["with 50 keys"]);
+    recover(&[&old[2], to, &new, yes], 1, &["exists"]);
 
     cluster.nodes[2].use_dir(&new);
     cluster.nodes[2].start();
@@ -56,15 +52,13 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
         let value = cluster.nodes[2].get(&format!("/kv/{number}")).unwrap();
         assert_eq!(value.text(), number.to_string());
     }
-    assert_eq!(cluster.nodes[2].put("/kv/new", "1").unwrap().status, 204);
+    cluster.nodes[2].write("/kv/new", "1");
     let [id, revision] = header(2);
     assert!(id != old_id && revision > 1_000_000_000, "{id} {revision}");
 
     // A lost machine comes back with its old data. It must not take part.
     cluster.nodes[0].start();
-    wait_until("the old node is refused", || {
-        cluster.nodes[0].log().iter().any(|line| line.to_string().contains("different clusters"))
-    });
+    cluster.nodes[0].wait_log(&["different clusters"]);
     assert_eq!(cluster.nodes[0].get("/health").unwrap().status, 503);
     cluster.nodes[0].stop();
 
@@ -76,10 +70,7 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
         node.add_flag("--join");
         node.start();
         let (id, raft) = (node.id.to_string(), node.raft.to_string());
-        let url = format!("http://{}", cluster.nodes[2].http);
-        let arguments = ["member", "add", "--url", &url, "--id", &id, "--raft-addr", &raft];
-        let added = program().args(arguments).output().unwrap();
-        assert!(added.status.success(), "{added:?}");
+        cluster.nodes[2].command(&["member", "add", "--id", &id, "--raft-addr", &raft]).succeeds();
     }
     wait_until("all nodes are healthy", || {
         cluster.nodes.iter().all(|node| node.get("/health").is_ok_and(|health| health.status == 200))
@@ -92,13 +83,10 @@ fn the_survivor_of_three_nodes_begins_a_new_cluster() {
 
 #[test]
 fn damaged_directories_are_merged_and_a_loss_is_named() {
-    let mut cluster = Cluster::new(3, &[]);
-    cluster.start_all();
-    let leader = cluster.leader();
+    let mut cluster = Cluster::steady(3, &[]);
     for number in 0..9 {
-        let node = &cluster.nodes[leader];
-        assert_eq!(node.put(&format!("/kv/{number}"), format!("value-{number}")).unwrap().status, 204);
-        cluster.wait_applied(node.status().unwrap()["commit"].as_u64().unwrap());
+        let index = cluster.nodes[0].write(&format!("/kv/{number}"), format!("value-{number}"));
+        cluster.wait_applied(index);
     }
     for node in &mut cluster.nodes {
         node.kill();
@@ -110,8 +98,10 @@ fn damaged_directories_are_merged_and_a_loss_is_named() {
     }
     let [one, two, three] = [0, 1, 2].map(|place| cluster.nodes[place].dir.as_path());
     let (to, yes) = (Path::new("--to"), Path::new("--yes"));
-    let (code, text) = recover(&[three, to, &one.with_file_name("part"), yes]);
-    assert!(code == 0 && text.contains("no usable copy of entry") && text.contains("with 3 keys"), "{text}");
-    let (code, text) = recover(&[one, two, three, to, &one.with_file_name("all"), yes]);
-    assert!(code == 0 && text.contains("No acknowledged write is") && text.contains("with 9 keys"), "{text}");
+    recover(&[three, to, &one.with_file_name("part"), yes], 0, &["no usable copy of entry", "with 3 keys"]);
+    recover(
+        &[one, two, three, to, &one.with_file_name("all"), yes],
+        0,
+        &["No acknowledged write is", "with 9 keys"],
+    );
 }

@@ -3,30 +3,21 @@
 use std::path::Path;
 
 use crate::harness::{Cluster, Node, program, signal, wait_until};
-
-/// Creates the certificates of node 1, from a new authority, in place of those in the directory.
-fn certify(dir: &Path) {
-    let _ = std::fs::remove_dir_all(dir);
-    let made = program().arg("certificates").arg(dir).arg("1").output().unwrap();
-    assert!(made.status.success(), "{made:?}");
-}
+use crate::output::Run;
+use crate::tls::certify;
 
 /// Runs a client command. Returns its exit code.
 fn run(node: &Node, ca: &Path, token: &Path, command: &[&str]) -> i32 {
     let url = format!("https://{}", node.http);
     let access = ["--ca".as_ref(), ca, "--token-file".as_ref(), token];
-    program().args(command).args(["--url", &url]).args(access).output().unwrap().status.code().unwrap()
-}
-
-fn logged(node: &Node, message: &str) -> usize {
-    node.log().iter().filter(|line| line["msg"] == message).count()
+    program().args(command).args(["--url", &url]).args(access).run().code
 }
 
 /// Asks the server to reload its settings, and waits until it has logged the result.
 fn reload(node: &Node, result: &str) {
-    let before = logged(node, result);
+    let before = node.logged(result);
     signal("HUP", node.pid());
-    wait_until(result, || logged(node, result) > before);
+    wait_until(result, || node.logged(result) > before);
 }
 
 #[test]
@@ -35,7 +26,7 @@ fn certificates_tokens_and_the_log_level_change_without_a_restart() {
     let path = |name: &str| dir.path().join(name);
     let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
     let (certificates, old_ca) = (path("certificates"), path("old-ca.pem"));
-    certify(&certificates);
+    certify(&certificates, "1");
     std::fs::copy(certificates.join("ca.pem"), &old_ca).unwrap();
     write("old", "0123456789abcdef");
     write("new", "fedcba9876543210");
@@ -58,19 +49,20 @@ fn certificates_tokens_and_the_log_level_change_without_a_restart() {
     assert_eq!(run(node, &old_ca, &path("old"), &["get", "k"]), 0);
     assert_eq!(run(node, &old_ca, &path("new"), &["get", "k"]), 1);
 
-    certify(&certificates);
+    std::fs::remove_dir_all(&certificates).unwrap();
+    certify(&certificates, "1");
     write("node.toml", "https = true\nlog-level = 'debug'");
-    assert_eq!(logged(node, "write received"), 0);
+    assert_eq!(node.logged("write received"), 0);
     reload(node, "settings reloaded");
     assert_eq!(run(node, &old_ca, &path("new"), &["get", "k"]), 4, "the old authority must be refused");
     assert_eq!(run(node, &new_ca, &path("old"), &["get", "k"]), 1, "the old token must be refused");
     assert_eq!(run(node, &new_ca, &path("new"), &["put", "k", "w"]), 0);
-    wait_until("the write is traced", || logged(node, "entry applied") > 0);
+    wait_until("the write is traced", || node.logged("entry applied") > 0);
 
     assert_eq!(run(node, &new_ca, &path("new"), &["log-level", "error"]), 0);
-    let traced = logged(node, "write received");
+    let traced = node.logged("write received");
     assert_eq!(run(node, &new_ca, &path("new"), &["put", "k", "x"]), 0);
     assert_eq!(run(node, &new_ca, &path("new"), &["log-level", "info"]), 0);
-    wait_until("the change is logged", || logged(node, "log level changed") > 0);
-    assert_eq!(logged(node, "write received"), traced);
+    wait_until("the change is logged", || node.logged("log level changed") > 0);
+    assert_eq!(node.logged("write received"), traced);
 }

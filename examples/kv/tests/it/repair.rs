@@ -18,7 +18,7 @@ fn a_server_waits_visibly_and_repairs_itself_once_a_majority_runs() {
     fs::remove_file(damaged.dir.join("IDENTITY")).unwrap();
     damaged.start();
     responds(damaged, "/ready", 503, "raft-kv recover");
-    wait_until("the log", || damaged.log().iter().any(|line| line.to_string().contains("the repair waits")));
+    damaged.wait_log(&["the repair waits"]);
     signal("TERM", damaged.pid());
     wait_until("the end", || !damaged.is_running());
     assert!(damaged.stop().success() && damaged.dir.join("log-1").exists());

@@ -3,9 +3,10 @@
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use crate::harness::{command, signal, wait_until};
+use crate::output::Run;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 
@@ -26,9 +27,7 @@ fn text(bytes: &[u8]) -> String {
 /// Runs a scenario. Its checks must succeed, and its output must contain these texts in this order.
 fn succeeds(name: &str, lines: &[&str]) {
     let temporary = tempfile::tempdir().unwrap();
-    let Output { status, stdout, stderr } = scenario(&[name], temporary.path()).output().unwrap();
-    let (stdout, stderr) = (text(&stdout), text(&stderr));
-    assert!(status.success(), "{status}\n{stdout}\n{stderr}");
+    let stdout = scenario(&[name], temporary.path()).succeeds();
     let mut rest = stdout.as_str();
     for line in lines {
         let at =
@@ -177,18 +176,12 @@ fn replicate_log_3_an_unknown_outcome() {
 #[test]
 fn an_unknown_scenario_or_a_used_directory_is_rejected() {
     let temporary = tempfile::tempdir().unwrap();
-    let unknown = scenario(&["election-5"], temporary.path()).output().unwrap();
-    let error = text(&unknown.stderr);
-    assert_eq!(unknown.status.code(), Some(2), "{error}");
     for word in ["election-5", "election-1", "election-4", "replicate-log-1", "replicate-log-3", "all"] {
-        assert!(error.contains(word), "{error}");
+        scenario(&["election-5"], temporary.path()).reports(2, word);
     }
     let dir = temporary.path().join("data");
     std::fs::create_dir_all(dir.join("election-2")).unwrap();
-    let used = scenario(&["all", "--data-dir", dir.to_str().unwrap()], temporary.path()).output().unwrap();
-    let error = text(&used.stderr);
-    assert_eq!(used.status.code(), Some(2), "{error}");
-    assert!(error.contains("election-2 already exists"), "{error}");
+    scenario(&["all", "--data-dir"], temporary.path()).arg(dir).reports(2, "election-2 already exists");
 }
 
 /// Starts a scenario and waits until it prints `line`. Returns the process and its output so far.

@@ -1,6 +1,7 @@
 //! Servers and commands whose name lookups take longer than connecting may.
 
 use crate::harness::{Cluster, compile_library, program, wait_until};
+use crate::output::Run;
 
 /// A library that takes the place of the system's `getaddrinfo`. It needs 2.2 s to find `IP.test` at `IP`,
 /// and knows no other name.
@@ -35,14 +36,9 @@ fn nodes_and_commands_connect_although_lookups_are_slow() {
     }
     cluster.start_all();
     let follower = cluster.followers()[0];
-    let put = |url: &str| {
-        program().args(["put", "k", "v", "--url", url]).env("LD_PRELOAD", &library).output().unwrap()
-    };
-    wait_until("the command writes", || put(&named(cluster.nodes[follower].http)).status.success());
+    let put = |url: &str| program().args(["put", "k", "v", "--url", url]).env("LD_PRELOAD", &library).run();
+    wait_until("the command writes", || put(&named(cluster.nodes[follower].http)).code == 0);
     let unknown = put("unknown.example:7001");
-    let said = String::from_utf8(unknown.stderr).unwrap();
-    assert!(
-        unknown.status.code() == Some(4) && said.contains("the name lookup of unknown.example failed"),
-        "{said}"
-    );
+    let is_named = unknown.stderr.contains("the name lookup of unknown.example failed");
+    assert!(unknown.code == 4 && is_named, "{unknown:?}");
 }

@@ -15,11 +15,9 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     };
     assert_eq!(once(&cluster.nodes[leader]), 204);
     for number in 0..120 {
-        assert_eq!(cluster.nodes[leader].put(&format!("/kv/{number}"), "v").unwrap().status, 204);
+        cluster.nodes[leader].write(&format!("/kv/{number}"), "v");
     }
-    wait_until("the log is compacted", || {
-        cluster.nodes[leader].status().is_some_and(|status| status["first"].as_u64() > Some(50))
-    });
+    cluster.nodes[leader].wait_status("the log is compacted", |status| status["first"].as_u64() > Some(50));
     for file in std::fs::read_dir(&cluster.nodes[leader].dir).unwrap() {
         let path = file.unwrap().path();
         if path.file_name().unwrap().to_string_lossy().starts_with("snapshot-") {

@@ -6,7 +6,9 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::harness::{program, random, wait_until};
+use crate::harness::{free_network, program, wait_until};
+use crate::output::Run;
+use crate::tls::certify;
 
 struct StatefulSet {
     dir: TempDir,
@@ -53,8 +55,7 @@ impl StatefulSet {
         let line =
             format!("{line} --url https://{}{id}:7001 --ca ca.pem --token-file my-token", self.network);
         wait_until(&line, || {
-            let output = self.command().args(line.split(' ')).output().unwrap();
-            let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            let printed = self.command().args(line.split(' ')).run().text();
             texts.iter().any(|text| printed.contains(text))
         });
     }
@@ -68,11 +69,9 @@ impl Drop for StatefulSet {
 
 #[test]
 fn the_stateful_set_scales_from_three_to_five_and_back() {
-    let [a, b, ..] = random().to_le_bytes();
-    let network = format!("127.{}.{b}.", 3 + a % 250);
+    let network = free_network();
     let mut set = StatefulSet { dir: tempfile::tempdir().unwrap(), network, pods: Vec::new() };
-    let issued = set.command().args("certificates . 1 2 3 4 5".split(' ')).output().unwrap();
-    assert!(issued.status.success(), "{issued:?}");
+    certify(set.dir.path(), "1 2 3 4 5");
     fs::write(set.dir.path().join("tokens"), "admin 0123456789abcdef").unwrap();
     fs::write(set.dir.path().join("my-token"), "0123456789abcdef").unwrap();
     for id in 1..=3 {

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cluster_command::Command;
 use crate::harness::{Cluster, program, request, wait_until};
+use crate::output::Run;
 
 /// The page of a cluster and load balancers pass requests on to any node.
 #[test]
@@ -25,19 +26,17 @@ fn each_node_is_listed_with_its_own_address() {
 #[test]
 fn the_binary_and_its_node_show_the_same_versions() {
     let cluster = Cluster::start(1, &[]);
-    let run = |arguments: &[&str]| {
-        let output = program().args(arguments).output().unwrap();
-        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
-    };
+
     let (version, commands) = (env!("CARGO_PKG_VERSION"), raft_kv::command::KNOWN);
     let identity = std::fs::read_to_string(cluster.nodes[0].dir.join("IDENTITY")).unwrap();
     let format = identity.lines().find(|line| line.starts_with("format ")).unwrap();
     let (major, minor) = raft_host::PROTOCOL_VERSION;
     let details = format!("protocol {major}.{minor}, command version {commands}, data {format}\n");
-    assert_eq!(run(&["--version"]), [format!("raft-kv {version}\n"), details]);
-    let url = format!("http://{}", cluster.nodes[0].http);
+    let output = program().arg("--version").run();
+    assert_eq!([output.stdout, output.stderr], [format!("raft-kv {version}\n"), details]);
+
     let shown = format!("version {version}/{commands}  protocol {major}.{minor}  data {format}");
-    wait_until("the status has them", || run(&["status", "--url", &url])[0].contains(&shown));
+    wait_until("the status has them", || cluster.nodes[0].command(&["status"]).run().stdout.contains(&shown));
 }
 
 #[test]

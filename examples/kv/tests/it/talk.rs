@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 use crate::harness::{free_addr, program, request, signal, wait_until};
+use crate::output::Run;
 
 /// The working directory, and the HTTP and Raft address of each node.
 struct Demo {
@@ -78,9 +79,7 @@ fn three_nodes_serve_set_and_get_and_explain_what_they_wait_for() {
     // A shell cuts the URL off here, unless it is in quotes.
     demo.wait_for_response(1, "/set?key=color", "put the URL in quotes");
 
-    let twice = demo.command(1).output().unwrap();
-    let said = String::from_utf8(twice.stderr).unwrap();
-    assert!(twice.status.code() == Some(2) && said.contains("(--http_addr)"), "{said}");
+    demo.command(1).reports(2, "(--http_addr)");
     signal("HUP", first.0.id());
     let log = demo.dir.path().join("node/raft_1/log.jsonl");
     wait_until("a reload", || fs::read_to_string(&log).unwrap().contains("settings reloaded"));

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use raft_kv::view::{EventKind, Frame, Message, NodeState};
 
-use crate::harness::{Cluster, LONG, program, wait_for};
+use crate::harness::{Cluster, LONG, connect, wait_for};
+use crate::output::Run;
 
 /// A client that watches a cluster.
 pub(crate) struct Frames(BufReader<TcpStream>);
@@ -18,8 +19,7 @@ impl Frames {
     }
 
     pub(crate) fn with_header(addr: SocketAddr, header: &str) -> Frames {
-        let mut stream = TcpStream::connect(addr).unwrap();
-        stream.set_read_timeout(Some(LONG)).unwrap();
+        let mut stream = connect(addr);
         // Version 1.0 has no chunks.
         write!(stream, "GET /watch HTTP/1.0\r\nhost: {addr}\r\n{header}\r\n\r\n").unwrap();
         let mut lines = BufReader::new(stream);
@@ -131,13 +131,7 @@ fn frames_show_crashes_elections_and_transfers() {
     let mut frames = Frames::of(cluster.nodes[followers[1]].http);
     frames.until("all run", |frame| frame.nodes.iter().all(|node| node.state == NodeState::Running));
 
-    let body = format!("{{\"to\":{next}}}");
-    wait_for("a transfer", || {
-        let headers = [("content-type", "application/json")];
-        let addr = cluster.nodes[leader].http;
-        let answer = crate::harness::request(addr, "POST", "/transfer", &headers, body.as_bytes()).ok()?;
-        (answer.status == 200).then_some(())
-    });
+    cluster.nodes[leader].command(&["transfer", "--to", &next.to_string()]).succeeds();
     let mut texts = Vec::new();
     frames.until("the transfer and the election", |frame| {
         texts.extend(frame.events.iter().map(|event| (event.kind, event.node, event.text.clone())));
@@ -161,8 +155,7 @@ fn frames_show_crashes_elections_and_transfers() {
 #[test]
 fn the_command_ends_if_the_server_hangs() {
     let mut cluster = Cluster::start(1, &[]);
-    let url = format!("http://{}", cluster.nodes[0].http);
-    let mut watch = program().args(["watch", "--url", &url]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut watch = cluster.nodes[0].command(&["watch"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().contains("node 1 leads"));
     cluster.nodes[0].pause();

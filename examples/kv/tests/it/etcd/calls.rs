@@ -40,7 +40,7 @@ pub(super) fn local_range(prefix: &str) -> RangeRequest {
 }
 
 /// Returns a transaction without conditions.
-pub(super) fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
+pub(crate) fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
     TxnRequest { success, ..TxnRequest::default() }
 }

@@ -18,13 +18,9 @@ pub(super) struct Client {
     headers: Vec<(&'static str, &'static str)>,
 }
 
-pub(super) fn is_transient(status: &Status) -> bool {
-    status.is_transient()
-}
-
 /// Repeats an attempt until its result is not a transient error.
 pub(super) fn retry<T>(what: &str, mut attempt: impl FnMut() -> Result<T, Status>) -> Result<T, Status> {
-    wait_for(what, || Some(attempt()).filter(|result| !result.as_ref().is_err_and(is_transient)))
+    wait_for(what, || Some(attempt()).filter(|result| !result.as_ref().is_err_and(Status::is_transient)))
 }
 
 impl Client {

@@ -74,12 +74,7 @@ fn without_a_leader_only_transactions_of_serializable_reads_succeed() {
     let run = |second| client.attempt::<_, TxnResponse>("KV/Txn", txn([local.clone(), second]));
     assert_eq!(retry("serializable reads succeed", || run(local.clone())).unwrap().responses.len(), 2);
     assert_eq!(run(linearizable).unwrap_err().code(), Code::Unavailable);
-}
-
-#[test]
-fn a_json_stream_reports_its_first_error_with_the_http_status() {
-    let mut servers = Servers::start(2, &["--request-timeout-ms", "1000"]);
-    lose_majority(&mut servers);
+    // A JSON stream reports its first error with the HTTP status.
     let headers = [("authorization", ADMIN)];
     let refused = request(servers.addrs[0], "POST", "/v3/lease/keepalive", &headers, br#"{"ID":1}"#).unwrap();
     assert_eq!(refused.status, 503, "{}", refused.text());

@@ -93,8 +93,7 @@ fn an_administrator_moves_the_leader_and_promotes_and_removes_members() {
     servers.cluster.nodes[new].kill();
     wait_until("the node is removed", || remove(&second, 3).is_ok() || list(&second).len() == 2);
     wait_until("its URL is forgotten", || {
-        let mut lines = servers.cluster.nodes[..2].iter().flat_map(|node| node.log());
-        lines.any(|line| line["msg"] == "forgot the URL of a former member")
+        servers.cluster.nodes[..2].iter().any(|node| node.logged("forgot the URL of a former member") > 0)
     });
     // Another machine can get the same id.
     let learner = json!({ "id": 3, "role": "learner", "raft_addr": free_addr() });

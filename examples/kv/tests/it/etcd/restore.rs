@@ -12,22 +12,17 @@ use serde_json::Value;
 use super::calls::{range, revision, watch_from};
 use super::client::Client;
 use super::servers::{ADMIN, SHORT_LOG, Servers, WRITER};
-use crate::harness::{free_addr, program, request, wait_for};
+use crate::harness::{free_addr, request, wait_for};
+use crate::output::Run;
 
 /// Runs a command with the right `write`. Returns its JSON, or the exit code and the error.
 fn run(servers: &Servers, arguments: &[&str]) -> Result<Value, (i32, String)> {
     let token = servers.tokens.with_file_name("token");
     std::fs::write(&token, WRITER).unwrap();
-    let url = format!("http://{}", servers.cluster.nodes[0].http);
-    let mut command = program();
     let output =
-        command.args(arguments).args(["--json", "--url", &url, "--token-file"]).arg(token).output().unwrap();
-    let printed: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
-    if output.status.success() {
-        Ok(printed)
-    } else {
-        Err((output.status.code().unwrap(), printed.to_string()))
-    }
+        servers.cluster.nodes[0].command(arguments).args(["--json", "--token-file"]).arg(token).run();
+    let printed: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    if output.code == 0 { Ok(printed) } else { Err((output.code, printed.to_string())) }
 }
 
 /// Runs `import` or `export` with another cluster as etcd, whose first member is down.
@@ -186,14 +181,11 @@ fn a_backup_passes_through_a_pipe() {
     let (old, new) = (filled(), Servers::start(1, &[]));
     let token = path(&old, "token");
     std::fs::write(&token, WRITER).unwrap();
-    let [mut backup, mut restore] = [(&old, "backup"), (&new, "restore")].map(|(servers, verb)| {
-        let (mut command, url) = (program(), format!("http://{}", servers.cluster.nodes[0].http));
-        command.args([verb, "-", "--url", &url, "--token-file", &token]);
-        command
-    });
-    let mut backup = backup.stdout(Stdio::piped()).spawn().unwrap();
-    let restored = restore.stdin(backup.stdout.take().unwrap()).output().unwrap();
-    assert!(backup.wait().unwrap().success() && restored.status.success(), "{restored:?}");
+    let command =
+        |servers: &Servers, verb| servers.cluster.nodes[0].command(&[verb, "-", "--token-file", &token]);
+    let mut backup = command(&old, "backup").stdout(Stdio::piped()).spawn().unwrap();
+    command(&new, "restore").stdin(backup.stdout.take().unwrap()).succeeds();
+    assert!(backup.wait().unwrap().success());
     assert!(all(&new.clients[0]).kvs == all(&old.clients[0]).kvs);
 }
 

@@ -120,8 +120,7 @@ impl Servers {
     /// Waits until a node has received this many snapshots in all.
     pub(super) fn wait_for_snapshots(&self, node: usize, count: usize) {
         wait_until("the node has received a snapshot", || {
-            let log = self.cluster.nodes[node].log();
-            log.iter().filter(|line| line["msg"] == "received a snapshot").count() >= count
+            self.cluster.nodes[node].logged("received a snapshot") >= count
         });
     }
 }

@@ -1,7 +1,5 @@
 //! Checks the limit on the store's size, and the alarm `NOSPACE`.
 
-use std::process::Output;
-
 use raft_etcd::messages::{AlarmAction, AlarmRequest, AlarmResponse, AlarmType};
 use serde_json::{Value, json};
 
@@ -9,17 +7,14 @@ use super::monitoring::{metric, probe};
 use super::servers::{Servers, WRITER};
 use super::{call, post, start, text};
 use crate::grpc::Code;
-use crate::harness::{Node, program, request, wait_for, wait_until};
-
-fn run(node: &Node, arguments: &[&str]) -> Output {
-    program().args(arguments).args(["--url", &format!("http://{}", node.http)]).output().unwrap()
-}
+use crate::harness::{Node, request, wait_for, wait_until};
+use crate::output::Run;
 
 fn limit(node: &Node, size: &[&str]) -> Value {
     let output = wait_for("the command succeeds", || {
-        Some(run(node, &[&["limit", "--json"], size].concat())).filter(|output| output.status.success())
+        Some(node.command(&["limit", "--json"]).args(size).run()).filter(|output| output.code == 0)
     });
-    serde_json::from_slice(&output.stdout).unwrap()
+    serde_json::from_str(&output.stdout).unwrap()
 }
 
 #[test]
@@ -30,11 +25,11 @@ fn a_full_store_warns_and_refuses_puts_until_it_has_space_again() {
     let default = limit(node, &[]);
     assert_eq!((&default["limit"], &default["set"]), (&json!(2_u64 << 30), &json!(false)));
     assert_eq!(limit(&cluster.nodes[other], &["1MiB"])["set"], true);
-    let logged = |message| node.log().iter().filter(|line| line["msg"] == message).count();
+
     node.write("/kv/a", vec![0; 900 << 10]);
-    wait_until("the node warns", || logged("the store is nearly full") == 1);
+    wait_until("the node warns", || node.logged("the store is nearly full") == 1);
     node.write("/kv/b", vec![0; 200 << 10]);
-    wait_until("the node warns again", || logged("puts fail for lack of space") == 1);
+    wait_until("the node warns again", || node.logged("puts fail for lack of space") == 1);
 
     let refused = wait_for("a leader responds", || node.put("/kv/c", "").ok().filter(|it| it.status > 504));
     assert_eq!((refused.status, &refused.json()["outcome"]), (507, &json!("none")));
@@ -54,8 +49,9 @@ fn a_full_store_warns_and_refuses_puts_until_it_has_space_again() {
         wait_until(path, || probe(addr, path).0 == 200);
     }
     wait_until("the node is ready", || node.get("/ready").unwrap().status == 200);
-    let health = wait_for("it is healthy", || Some(run(node, &["health"])).filter(|it| it.status.success()));
-    assert!(String::from_utf8_lossy(&health.stderr).contains("the store is full"));
+    let health =
+        wait_for("it is healthy", || Some(node.command(&["health"]).run()).filter(|it| it.code == 0));
+    assert!(health.stderr.contains("the store is full"));
 
     limit(node, &["2MiB"]);
     node.write("/kv/c", "");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::time::Duration;
 
 use raft_etcd::messages::{HealthCheckRequest, HealthCheckResponse, ServingStatus};
@@ -12,7 +12,7 @@ use super::client::Client;
 use super::servers::{ADMIN, READER, Servers, WRITER};
 use super::text;
 use crate::grpc::Code;
-use crate::harness::{LONG, request, signal, wait_until};
+use crate::harness::{LONG, connect, request, signal, wait_until};
 
 /// The calls of etcd 3.5, those of its services `Lock` and `Election`, `RangeStream`, and the health service.
 const CALLS: usize = 41 + 7 + 1 + 2;
@@ -138,8 +138,7 @@ fn a_client_that_has_closed_its_side_gets_its_response() {
         ("GET /version", r#"{"etcdcluster":"3.5.0","etcdserver":"3.5.30"}"#),
         ("POST /v3/auth/status", r#""enabled":true"#),
     ] {
-        let (mut stream, mut response) = (TcpStream::connect(addr).unwrap(), String::new());
-        stream.set_read_timeout(Some(LONG)).unwrap();
+        let (mut stream, mut response) = (connect(addr), String::new());
         write!(stream, "{target} HTTP/1.1\r\nhost: {addr}\r\nauthorization: {READER}\r\n\r\n").unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
         stream.read_to_string(&mut response).unwrap();
@@ -152,8 +151,7 @@ fn the_frames_of_the_http_api_end_when_their_token_is_withdrawn() {
     let servers = Servers::start(1, &[]);
     let node = &servers.cluster.nodes[0];
     let streams = ["/watch", "/watch/node"].map(|path| {
-        let (mut stream, mut status) = (TcpStream::connect(node.http).unwrap(), [0; 12]);
-        stream.set_read_timeout(Some(LONG)).unwrap();
+        let (mut stream, mut status) = (connect(node.http), [0; 12]);
         write!(stream, "GET {path} HTTP/1.0\r\nauthorization: Bearer {READER}\r\n\r\n").unwrap();
         stream.read_exact(&mut status).unwrap();
         assert_eq!(&status, b"HTTP/1.0 200");
@@ -175,8 +173,7 @@ fn a_json_stream_reports_a_first_error_by_its_status_and_a_later_one_in_a_line()
     let refused = request(addr, "POST", "/v3/lease/keepalive", &token, b"{}").unwrap();
     assert_eq!((refused.status, &refused.json()["code"]), (403, &json!(7)));
 
-    let (mut stream, mut rest) = (TcpStream::connect(addr).unwrap(), String::new());
-    stream.set_read_timeout(Some(LONG)).unwrap();
+    let (mut stream, mut rest) = (connect(addr), String::new());
     let head = format!("authorization: {READER}\r\ncontent-length: {}", body.len());
     write!(stream, "POST /v3/watch HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
     stream.read_exact(&mut [0]).unwrap();

@@ -90,8 +90,7 @@ fn the_cluster_works_although_clients_hold_all_connections() {
     let mut cluster = Cluster::new(3, &[]);
     cluster.nodes.iter_mut().for_each(|node| node.limit_files(300));
     cluster.start_all();
-    let leader = cluster.leader();
-    let follower = cluster.followers()[0];
+    let [leader, follower, _] = cluster.roles();
     let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[follower]);
     // The server has 24 slots for clients, and refuses the others.
     let held: Vec<TcpStream> = (0..40).map(|_| hold(leader.http)).collect();
@@ -123,7 +122,7 @@ fn a_server_without_free_files_answers_again_soon() {
     for _ in 0..10 {
         assert_eq!(node.get("/status").unwrap().status, 200);
     }
-    assert!(node.log().iter().any(|line| line["msg"] == "can't accept a client connection"));
+    node.wait_log(&["can't accept a client connection"]);
     drop(idle);
 }
 
@@ -150,8 +149,7 @@ fn idle_clients_do_not_keep_the_other_nodes_out() {
     let mut cluster = Cluster::new(3, &[]);
     cluster.nodes.iter_mut().for_each(|node| node.limit_files(300));
     cluster.start_all();
-    let leader = cluster.leader();
-    let follower = cluster.followers()[0];
+    let [leader, follower, _] = cluster.roles();
     let address = cluster.nodes[leader].http;
     // Until the system's queue is full, too.
     let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
@@ -159,15 +157,7 @@ fn idle_clients_do_not_keep_the_other_nodes_out() {
     assert!(clients.len() > 100, "{}", clients.len());
     cluster.nodes[follower].kill();
     cluster.nodes[follower].start();
-    let id = cluster.nodes[follower].id;
-    wait_until("the restarted node is connected", || {
-        cluster.nodes[leader]
-            .log()
-            .iter()
-            .rev()
-            .any(|line| line["msg"] == "connected to a peer" && line["peer"] == id)
-            && cluster.nodes[follower].status().is_some_and(|status| !status["leader"].is_null())
-    });
+    cluster.nodes[follower].wait_status("the restarted node is connected", |it| !it["leader"].is_null());
     drop(clients);
-    assert_eq!(cluster.nodes[leader].put("/kv/k", "v").unwrap().status, 204);
+    cluster.nodes[leader].write("/kv/k", "v");
 }

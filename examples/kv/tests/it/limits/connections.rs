@@ -1,23 +1,15 @@
 //! The number of connections, and clients that keep theirs busy.
 
 use std::io::{BufReader, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::net::{SocketAddr, TcpStream};
 
 use raft_etcd::Code;
 use raft_etcd::messages::{RangeResponse, RequestUnion, WatchCreateRequest, WatchRequest, WatchResponse};
-use raft_host::files::{read_certificates, read_private_key};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{Capped, list, write};
 use crate::grpc::encode;
-use crate::harness::{LONG, program, request, wait_until};
-
-fn connect(addr: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect_timeout(&addr, LONG).unwrap();
-    stream.set_read_timeout(Some(LONG)).unwrap();
-    stream
-}
+use crate::harness::{connect, request, wait_until};
+use crate::tls::{certify, encrypt};
 
 /// Opens a watch in JSON on a connection of its own. Returns the connection if the watch is accepted.
 fn watch(addr: SocketAddr) -> Option<TcpStream> {
@@ -52,7 +44,7 @@ fn the_limit_follows_the_open_files_and_leaves_room_for_probes() {
     }
     assert_eq!(servers.metric("raft_kv_connections_refused_total"), before + 22);
     assert!(servers.metric("raft_kv_connections") > limit);
-    let warnings = || servers.logged("refused a client: too many connections");
+    let warnings = || servers.cluster.nodes[0].logged("refused a client: too many connections");
     wait_until("the refusal is logged", || warnings() > 0);
     assert!(warnings() < 10);
 
@@ -141,50 +133,23 @@ fn a_connection_has_10_000_streams_and_the_next_one_waits() {
 }
 
 #[test]
-fn the_port_of_etcd_follows_the_rules_of_http() {
-    let servers = Capped::start(1, 60);
-    let (mut stream, mut response) = (connect(servers.etcd[0]), String::new());
-    stream.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-    stream.shutdown(Shutdown::Write).unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    assert!(
-        response.starts_with("HTTP/1.1 200") && response.contains("cache-control: no-store"),
-        "{response}"
-    );
-}
-
-#[test]
 fn a_refused_certificate_is_logged_but_not_each_time() {
-    let [own, foreign] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    for dir in [&own, &foreign] {
-        assert!(program().arg("certificates").arg(dir.path()).arg("1").output().unwrap().status.success());
-    }
+    let dir = tempfile::tempdir().unwrap();
+    certify(dir.path(), "1");
+    certify(&dir.path().join("foreign"), "1");
     let mut servers = Capped::new(1, &["--https"]);
-    for (flag, file) in
-        [("--raft-ca", "ca.pem"), ("--raft-cert", "node-1.pem"), ("--raft-key", "node-1-key.pem")]
-    {
-        servers.cluster.nodes[0].set_argument(flag, own.path().join(file));
-    }
+    servers.cluster.nodes[0].use_certificates(dir.path());
     servers.cluster.start_all();
     wait_until("the server listens", || TcpStream::connect(servers.etcd[0]).is_ok());
 
-    let get_version = |dir: &tempfile::TempDir| {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(read_certificates(&own.path().join("ca.pem")).unwrap());
-        let chain = read_certificates(&dir.path().join("node-1.pem")).unwrap();
-        let config = ClientConfig::builder_with_provider(raft_host::crypto_provider())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, read_private_key(&dir.path().join("node-1-key.pem")).unwrap());
-        let session = ClientConnection::new(Arc::new(config.unwrap()), "node-1.raft".try_into().unwrap());
-        let mut stream = StreamOwned::new(session.unwrap(), connect(servers.etcd[0]));
+    let get_version = |client| {
+        let mut stream = encrypt(connect(servers.etcd[0]), dir.path(), ["ca", "node-1.raft"], Some(client));
         stream.write_all(b"GET /version HTTP/1.1\r\nhost: localhost\r\n\r\n")?;
         stream.read_exact(&mut [0; 12])
     };
-    get_version(&own).unwrap();
-    assert!((0..10).all(|_| get_version(&foreign).is_err()));
-    let warnings = || servers.logged("refused a client's certificate");
+    get_version("node-1").unwrap();
+    assert!((0..10).all(|_| get_version("foreign/node-1").is_err()));
+    let warnings = || servers.cluster.nodes[0].logged("refused a client's certificate");
     wait_until("the refusal is logged", || warnings() > 0);
     assert!(warnings() < 5);
 }

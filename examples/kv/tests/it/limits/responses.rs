@@ -55,7 +55,9 @@ fn small_responses_that_are_not_read_have_a_limit_too() {
     let read = RangeRequest { serializable: true, ..list() };
     // They need 146 MiB, and the limit is 128 MiB.
     let _unread: Vec<Call> = (0..5_000).map(|_| client.begin("KV/Range", &read)).collect();
-    wait_until("responses are dropped", || servers.logged("dropped a response: too many are unread") > 0);
+    wait_until("responses are dropped", || {
+        servers.cluster.nodes[0].logged("dropped a response: too many are unread") > 0
+    });
     servers.assert_alive();
 }
 

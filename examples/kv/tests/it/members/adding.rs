@@ -1,25 +1,19 @@
 //! Adds nodes that don't run, or not yet. The operator must learn what the cluster waits for.
 
-use std::process::{Output, Stdio};
-
 use serde_json::json;
 
 use super::{PATIENT, add, post, wait_members};
-use crate::harness::{Cluster, Node, free_addr, program, request, wait_for, wait_until};
-
-fn member_add(by: &Node, arguments: &[&str]) -> Output {
-    let url = format!("http://{}", by.http);
-    program().args(["member", "add", "--url", &url]).args(arguments).stdin(Stdio::null()).output().unwrap()
-}
+use crate::harness::{Cluster, free_addr, request, wait_for, wait_until};
+use crate::output::{Output, Run};
 
 /// The next step of the handbook would delete the data of the node to replace.
 #[test]
 fn the_command_fails_if_the_new_node_does_not_respond() {
     let cluster = Cluster::steady(3, &[]);
     let addr = free_addr().to_string();
-    let output = member_add(&cluster.nodes[0], &["--id", "4", "--raft-addr", &addr, "--replaces", "3"]);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(4), "{said}");
+    let arguments = ["member", "add", "--id", "4", "--raft-addr", &addr, "--replaces", "3"];
+    let Output { code, stderr: said, .. } = cluster.nodes[0].command(&arguments).run();
+    assert_eq!(code, 4, "{said}");
     let lines: Vec<&str> = said.lines().collect();
     let why = format!("node 4 doesn't respond at {addr}");
     assert!(lines[0].starts_with("raft-kv: waiting: ") && lines[0].contains(&why), "{said}");
@@ -45,8 +39,7 @@ fn the_api_adds_a_learner_that_will_be_started_later() {
     add(&cluster.nodes[0], &cluster.nodes[place], "voter");
     // A voter that is there already still replaces another one.
 
-    let output = member_add(&cluster.nodes[0], &["--id", "4", "--replaces", "2"]);
-    assert!(output.status.success(), "{output:?}");
+    cluster.nodes[0].command(&["member", "add", "--id", "4", "--replaces", "2"]).succeeds();
 
     wait_members(&cluster.nodes[0], &[1, 3, 4], &[]);
 }
@@ -74,13 +67,8 @@ fn a_new_cluster_names_the_way_out_if_a_voter_is_lost() {
         Some(health.json()["error"].as_str()?.to_owned()).filter(|why| why.contains("waiting for node 3"))
     });
     assert!(why.contains("start the others with --vouch"), "{why}");
-    wait_until("the log has the reason, too", || {
-        let log = cluster.nodes[0].log();
-        log.iter().any(|line| line["msg"] == "no leader yet" && line["reason"].to_string().contains("node 3"))
-    });
-    let url = format!("http://{}", cluster.nodes[0].http);
-    let status = program().args(["status", "--url", &url]).output().unwrap().stdout;
-    let status = String::from_utf8(status).unwrap();
+    cluster.nodes[0].wait_log(&["no leader yet", "node 3"]);
+    let status = cluster.nodes[0].command(&["status"]).run().stdout;
     assert!(status.contains("no leader: ") && status.contains("waiting for node 3"), "{status}");
     cluster.nodes[2].start();
     cluster.leader();

@@ -5,7 +5,6 @@ use std::time::Instant;
 use raft_etcd::messages::{LeaseKeepAliveRequest, RangeRequest, RangeResponse, Request, TxnResponse};
 
 use crate::etcd::calls::{put_request, range, revision, txn};
-use crate::etcd::client::is_transient;
 use crate::etcd::servers::Servers;
 use crate::harness::wait_until;
 
@@ -47,7 +46,7 @@ fn a_suspended_leader_confirms_nothing_stale() {
         for _ in 0..8 {
             scope.spawn(|| match stale.attempt::<_, RangeResponse>("KV/Range", range("k")) {
                 Ok(read) => assert!(revision(read.header) >= created && read.kvs.len() == 1, "{read:?}"),
-                Err(error) => assert!(is_transient(&error), "{error}"),
+                Err(error) => assert!(error.is_transient(), "{error}"),
             });
         }
         servers.cluster.nodes[old].resume();
