@@ -170,7 +170,7 @@ fn a_node_starts_with_an_expired_certificate_but_not_with_that_of_another_node()
     let node = &mut cluster.nodes[0];
     files.use_for(node);
     files.sign(2, -1..1);
-    program().args(&node.arguments).reports(2, "not for node-1.raft");
+    node.failing_start().reports(2, "not for node-1.raft");
 
     files.sign(1, -9..-3);
     files.mark_authority();

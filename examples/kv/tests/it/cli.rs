@@ -10,7 +10,8 @@ use crate::output::Run;
 fn refuses(node: &mut Node, (name, value): (&str, &str), reason: &str) {
     let before = node.arguments.clone();
     node.set_argument(name, value);
-    program().args(std::mem::replace(&mut node.arguments, before)).reports(2, reason);
+    node.failing_start().reports(2, reason);
+    node.arguments = before;
 }
 
 #[test]
@@ -132,7 +133,7 @@ fn a_corrupt_data_directory_is_rejected() {
     let mut bytes = std::fs::read(&log).unwrap();
     bytes[100_000..150_000].fill(0xa5);
     std::fs::write(&log, bytes).unwrap();
-    program().args(&cluster.nodes[0].arguments).reports(1, "is corrupt");
+    cluster.nodes[0].failing_start().reports(1, "is corrupt");
 }
 
 /// Bash passes the words to the function that the script registers, like after a press of the tabulator key.

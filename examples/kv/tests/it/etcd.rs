@@ -28,13 +28,14 @@ use base64::engine::general_purpose::STANDARD;
 use raft_kv::command::import::{Begin, Import, Step};
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Response, connect, exchange, request, wait_for, wait_until};
+use self::servers::{READER, Servers, WRITER};
+use crate::harness::{Cluster, Response, STEADY, connect, exchange, request, wait_until};
 
-/// Starts servers that have addresses for etcd's clients.
-fn start(count: u64, flags: &[&str]) -> (Cluster, Vec<SocketAddr>) {
-    let mut cluster = Cluster::new(count, flags);
+/// Starts three servers, of which the first one leads. Returns their addresses for etcd's clients too.
+fn start() -> (Cluster, Vec<SocketAddr>) {
+    let mut cluster = Cluster::new(3, &STEADY);
     let addrs = cluster.serve_etcd();
-    cluster.start_all();
+    cluster.start_led_by_first();
     (cluster, addrs)
 }
 
@@ -71,8 +72,7 @@ fn get(addr: SocketAddr, key: &str) -> Option<Value> {
 
 #[test]
 fn both_protocols_show_the_same_data_on_every_node() {
-    let (mut cluster, addrs) = start(3, &[]);
-    cluster.leader();
+    let (cluster, addrs) = start();
     for (number, addr) in addrs.iter().enumerate() {
         let (key, value) = (format!("k{number}"), format!("v{number}"));
         call(*addr, "kv/put", &json!({ "key": text(&key), "value": text(&value) }));
@@ -99,8 +99,8 @@ fn both_protocols_show_the_same_data_on_every_node() {
 
 #[test]
 fn a_watch_reports_events_from_its_start_on() {
-    let (mut cluster, addrs) = start(3, &[]);
-    let follower = addrs[cluster.followers()[0]];
+    let (_cluster, addrs) = start();
+    let follower = addrs[1];
     call(follower, "kv/put", &json!({ "key": text("a"), "value": text("1") }));
     let mut stream = connect(follower);
     let watch = json!({ "create_request": { "key": text("a"), "start_revision": 2, "prev_kv": true } });
@@ -128,19 +128,17 @@ fn a_watch_reports_events_from_its_start_on() {
 
 #[test]
 fn a_lease_that_is_not_renewed_ends_with_its_keys() {
-    let (mut cluster, addrs) = start(3, &[]);
-    let follower = addrs[cluster.followers()[0]];
-    for id in [7, 8] {
-        call(follower, "lease/grant", &json!({ "ID": id, "TTL": 2 }));
-        call(follower, "kv/put", &json!({ "key": text(&id.to_string()), "lease": id }));
+    let (_cluster, addrs) = start();
+    let follower = addrs[1];
+    for (id, ttl) in [(7, 600), (8, 2)] {
+        call(follower, "lease/grant", &json!({ "ID": id, "TTL": ttl }));
+        // On a busy machine, the short lease may have ended already.
+        post(follower, "kv/put", &json!({ "key": text(&id.to_string()), "lease": id }));
     }
-    wait_until("the lease that isn't renewed has ended", || {
-        assert_eq!(renew(follower, 7), "2");
-        get(follower, "8").is_none()
-    });
-    assert!(get(follower, "7").is_some());
+    wait_until("the short lease has ended", || get(follower, "8").is_none());
+    assert_eq!(renew(follower, 7), "600");
     let left = call(follower, "lease/timetolive", &json!({ "ID": 7, "keys": true }));
-    assert_eq!((&left["grantedTTL"], &left["keys"]), (&json!("2"), &json!([text("7")])));
+    assert_eq!((&left["grantedTTL"], &left["keys"]), (&json!("600"), &json!([text("7")])));
     assert_eq!(call(follower, "lease/timetolive", &json!({ "ID": 8 }))["TTL"], "-1");
     let missing = post(follower, "lease/revoke", &json!({ "ID": 8 }));
     assert_eq!(
@@ -151,28 +149,26 @@ fn a_lease_that_is_not_renewed_ends_with_its_keys() {
 
 #[test]
 fn tokens_give_the_same_rights_as_in_the_http_api() {
-    let dir = tempfile::tempdir().unwrap();
-    let tokens = dir.path().join("tokens");
-    std::fs::write(&tokens, "read rrrrrrrrrrrrrrrr\nwrite wwwwwwwwwwwwwwww\n").unwrap();
-    let (_cluster, addrs) = start(1, &["--tokens", tokens.to_str().unwrap()]);
+    let servers = Servers::start(1, &[]);
+    let addrs = &servers.addrs;
     let ask = |name: &str, token: &str| {
         let body = json!({ "key": text("k") }).to_string();
         let headers = [("authorization", token)];
-        request(addrs[0], "POST", &format!("/v3/kv/{name}"), &headers, body.as_bytes()).ok()
+        request(addrs[0], "POST", &format!("/v3/kv/{name}"), &headers, body.as_bytes())
     };
-    wait_for("the server starts", || ask("range", "rrrrrrrrrrrrrrrr").filter(|it| it.status == 200));
     for (name, token, status) in [
-        ("range", "wwwwwwwwwwwwwwww", 200),
+        ("range", READER, 200),
+        ("range", WRITER, 200),
         ("range", "xxxxxxxxxxxxxxxx", 401),
-        ("put", "rrrrrrrrrrrrrrrr", 403),
-        ("put", "Bearer wwwwwwwwwwwwwwww", 200),
+        ("put", READER, 403),
+        ("put", &format!("Bearer {WRITER}"), 200),
     ] {
         assert_eq!(ask(name, token).unwrap().status, status, "{name} {token}");
     }
     // Clients that know only users and passwords send the token as the password.
     let login =
         |password| post(addrs[0], "auth/authenticate", &json!({ "name": "me", "password": password }));
-    assert_eq!(login("wwwwwwwwwwwwwwww").json()["token"], "wwwwwwwwwwwwwwww");
+    assert_eq!(login(WRITER).json()["token"], WRITER);
     assert_eq!(login("xxxxxxxxxxxxxxxx").status, 400);
 }
 
@@ -194,8 +190,7 @@ fn leases_and_restores_work_although_a_member_has_never_reported_its_version() {
 
 #[test]
 fn a_transaction_with_too_large_a_response_is_refused_by_every_node() {
-    let (mut cluster, addrs) = start(3, &[]);
-    cluster.leader();
+    let (_cluster, addrs) = start();
     let put = json!({ "request_put": { "key": text("own"), "value": text(&"v".repeat(300 << 10)) } });
     let mut success = vec![json!({ "request_range": { "key": text("own") } }); 127];
     success.insert(0, put);

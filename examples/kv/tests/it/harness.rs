@@ -19,6 +19,9 @@ use tempfile::TempDir;
 /// busy.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
+/// Sets an election timeout that outlasts every test, so that a busy machine can't cause an election.
+pub(crate) const STEADY: [&str; 4] = ["--tick-ms", "80", "--election-ticks", "1000"];
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-kv");
 const VARIABLES: [(&str, &str); 2] = [
     ("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR")),
@@ -317,6 +320,14 @@ impl Node {
         Some(self.status()?["role"].as_str()?.to_string())
     }
 
+    /// Returns the server's command line for a start that must fail. It ignores the end of its input, which
+    /// could stop it before the failure.
+    pub(crate) fn failing_start(&self) -> Command {
+        let mut command = program();
+        command.args(self.arguments.iter().filter(|argument| *argument != "--stop-on-stdin-eof"));
+        command
+    }
+
     /// Returns a command of the program that talks to this node.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = program();
@@ -398,24 +409,27 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a cluster that its first node leads. The election timeout outlasts every test, so that a busy
-    /// machine can't cause an election.
+    /// Starts a cluster that its first node leads until the test changes that.
     pub(crate) fn steady(count: u64, flags: &[&str]) -> Cluster {
-        let pace = ["--tick-ms", "80", "--election-ticks", "1000"];
-        let mut cluster = Cluster::new(count, &[flags, &pace].concat());
-        cluster.start_all();
-        for node in &cluster.nodes {
+        let mut cluster = Cluster::new(count, &[flags, &STEADY].concat());
+        cluster.start_led_by_first();
+        cluster
+    }
+
+    /// Starts the nodes of a new cluster with the flags [`STEADY`], and elects the first one.
+    pub(crate) fn start_led_by_first(&mut self) {
+        self.start_all();
+        for node in &self.nodes {
             node.wait_status("the node is connected", |status| {
                 status["peers"].as_array().unwrap().iter().all(|peer| peer["connected"] == true)
             });
         }
-        cluster.nodes[0].inject(r#""timeout""#);
-        for node in &cluster.nodes {
+        self.nodes[0].inject(r#""timeout""#);
+        for node in &self.nodes {
             node.wait_status("the node has caught up", |it| {
                 it["standing"] == "full" && it["cluster_uid"].is_string()
             });
         }
-        cluster
     }
 
     /// Starts another node, without adding it to the cluster. Returns its position in `nodes`.

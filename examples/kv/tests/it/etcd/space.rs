@@ -19,12 +19,11 @@ fn limit(node: &Node, size: &[&str]) -> Value {
 
 #[test]
 fn a_full_store_warns_and_refuses_puts_until_it_has_space_again() {
-    let (mut cluster, addrs) = start(3, &[]);
-    let [follower, other] = cluster.followers()[..] else { panic!("a leader has two followers") };
-    let (node, addr) = (&cluster.nodes[follower], addrs[follower]);
+    let (cluster, addrs) = start();
+    let (node, addr) = (&cluster.nodes[1], addrs[1]);
     let default = limit(node, &[]);
     assert_eq!((&default["limit"], &default["set"]), (&json!(2_u64 << 30), &json!(false)));
-    assert_eq!(limit(&cluster.nodes[other], &["1MiB"])["set"], true);
+    assert_eq!(limit(&cluster.nodes[2], &["1MiB"])["set"], true);
 
     node.write("/kv/a", vec![0; 900 << 10]);
     wait_until("the node warns", || node.logged("the store is nearly full") == 1);

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::harness::{Cluster, LONG, exchange, request, wait_until};
+use crate::harness::{Cluster, LONG, STEADY, exchange, request, wait_until};
 
 /// Begins a request, of which the rest of the body never arrives.
 fn hold(addr: SocketAddr) -> TcpStream {
@@ -87,11 +87,10 @@ fn a_client_that_leaves_frees_its_connection() {
 
 #[test]
 fn the_cluster_works_although_clients_hold_all_connections() {
-    let mut cluster = Cluster::new(3, &[]);
+    let mut cluster = Cluster::new(3, &STEADY);
     cluster.nodes.iter_mut().for_each(|node| node.limit_files(300));
-    cluster.start_all();
-    let [leader, follower, _] = cluster.roles();
-    let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[follower]);
+    cluster.start_led_by_first();
+    let (leader, follower) = (&cluster.nodes[0], &cluster.nodes[1]);
     // The server has 24 slots for clients, and refuses the others.
     let held: Vec<TcpStream> = (0..40).map(|_| hold(leader.http)).collect();
     for target in ["/status", "/health", "/ready", "/metrics", "/members"] {
@@ -146,18 +145,17 @@ fn every_response_has_the_headers_that_http_demands() {
 /// Clients hold more connections than the server may have open files.
 #[test]
 fn idle_clients_do_not_keep_the_other_nodes_out() {
-    let mut cluster = Cluster::new(3, &[]);
+    let mut cluster = Cluster::new(3, &STEADY);
     cluster.nodes.iter_mut().for_each(|node| node.limit_files(300));
-    cluster.start_all();
-    let [leader, follower, _] = cluster.roles();
-    let address = cluster.nodes[leader].http;
+    cluster.start_led_by_first();
+    let address = cluster.nodes[0].http;
     // Until the system's queue is full, too.
     let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(200)).ok();
     let clients: Vec<TcpStream> = (0..400).map_while(connect).collect();
     assert!(clients.len() > 100, "{}", clients.len());
-    cluster.nodes[follower].kill();
-    cluster.nodes[follower].start();
-    cluster.nodes[follower].wait_status("the restarted node is connected", |it| !it["leader"].is_null());
+    cluster.nodes[1].kill();
+    cluster.nodes[1].start();
+    cluster.nodes[1].wait_status("the restarted node is connected", |it| !it["leader"].is_null());
     drop(clients);
-    cluster.nodes[leader].write("/kv/k", "v");
+    cluster.nodes[0].write("/kv/k", "v");
 }
