@@ -153,14 +153,17 @@ fn a_change_of_unknown_outcome_is_not_repeated() {
     let cluster = Cluster::start(1, &[]);
     let (mute, requests) = mock("");
     let urls = format!("http://{mute},http://{}", cluster.nodes[0].http);
-    program().args(["put", "k", "v", "--url", &urls]).reports(5, "may have taken effect");
-    assert_eq!(requests.try_iter().filter(|line| line.starts_with("PUT")).count(), 1);
-    assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().status, 404);
-
-    // A read has no effect, so it is.
-    cluster.nodes[0].put("/kv/k", "v").unwrap();
-    assert_eq!(program().args(["get", "k", "--url", &urls]).succeeds(), "v");
-    assert!(requests.try_iter().any(|line| line.starts_with("GET /kv/k")));
+    cluster.nodes[0].write("/kv/k", "old");
+    // Both commands wait for their whole timeout, so they run side by side.
+    std::thread::scope(|scope| {
+        scope.spawn(|| program().args(["put", "k", "v", "--url", &urls]).reports(5, "may have taken effect"));
+        // A read has no effect, so it is repeated.
+        assert_eq!(program().args(["get", "k", "--url", &urls]).succeeds(), "old");
+    });
+    let requests: Vec<String> = requests.try_iter().collect();
+    assert_eq!(requests.iter().filter(|line| line.starts_with("PUT")).count(), 1);
+    assert!(requests.iter().any(|line| line.starts_with("GET /kv/k")));
+    assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "old");
 }
 
 #[test]
