@@ -331,14 +331,14 @@ impl<S: Storage> Raft<S> {
         let common = &self.common;
         let silent = matches!(&self.role, Role::Follower(follower) if follower.leader_is_silent);
         let leader_is_active = leader.is_some() && !silent && common.clock.within_election_ticks();
-        // A node that can't campaign has no other way to tell a stale leader about its higher term.
+        // A node that can't campaign has no other way to tell a stale leader or candidate about its term.
         let cannot_campaign = common.check_electable().is_err();
         View {
             term: common.term(),
             role,
             in_lease: common.config.check_quorum && (leader_is_active || common.is_bound()),
             answers_lower_terms: common.config.check_quorum || common.config.pre_vote || cannot_campaign,
-            reaches_sender: common.membership.is_voter(common.id()) && common.membership.is_voter(from),
+            reaches_sender: !cannot_campaign && common.membership.is_voter(from),
         }
     }
 }

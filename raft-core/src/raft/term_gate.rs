@@ -17,8 +17,8 @@
 //! 1. Only with pre-vote or check-quorum, or if the node can't campaign. Otherwise a stale leader might never
 //!    learn of the higher term (thesis §9.6).
 //! 2. A candidate or pre-candidate becomes a follower of the sender first, because it has lost the election.
-//! 3. Refused if the sender or this node isn't a voter in this node's configuration. The sender may need this
-//!    vote in another configuration, and this node's own campaigns would never tell it the term.
+//! 3. Refused if this node can't campaign, or if the sender isn't a voter in its configuration. The sender may
+//!    need this vote, and no campaign of this node would ever tell it the term.
 //! 4. Dropped while a leader is active, to keep disruptive nodes from deposing it (thesis §4.2.3). Only with
 //!    check-quorum, and not if the leader itself requested the campaign.
 //! 5. A grant repeats the term that the pre-candidate asked for, which is the one after its own. A grant of
@@ -53,7 +53,7 @@ pub(crate) struct View {
     pub(crate) in_lease: bool,
     /// Whether the node replies to messages of a lower term.
     pub(crate) answers_lower_terms: bool,
-    /// Whether both the node and the sender are voters in the node's configuration. If so, the node's own
+    /// Whether the node can campaign, and the sender is a voter in its configuration. If so, the node's own
     /// campaigns tell the sender the term.
     pub(crate) reaches_sender: bool,
 }

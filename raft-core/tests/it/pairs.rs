@@ -30,6 +30,34 @@ fn a_pair_survives_a_lost_disk_without_knowing_its_past() {
     assert_eq!(cluster.applied(1), ["x"]);
 }
 
+/// Node 1 can't campaign, so without pre-vote only its refusal tells node 2 the term.
+#[test]
+fn a_voter_that_is_catching_up_tells_a_candidate_of_a_lower_term() {
+    let mut cluster = led(&[1, 2, 3], &[]);
+    cluster.isolate(3);
+    cluster.change_and_settle(1, change(&[(Remove, 3)]));
+    cluster.elect(2);
+    cluster.compact(2);
+    cluster.wipe(1, MemoryStorage::joining());
+    cluster.lose_if(|message| matches!(message.body, Body::ReadIndex(_)));
+    cluster.rounds(5);
+    assert_eq!(cluster.status(1).standing, Standing::CatchingUp);
+    assert_eq!(cluster.conf_state(1), conf_state(&[1, 2], &[]));
+
+    // Node 3 doesn't know that it was removed.
+    cluster.crash(2);
+    cluster.heal();
+    for _ in 0..20 {
+        cluster.node_mut(3).campaign().unwrap();
+        cluster.settle();
+    }
+    cluster.restart(2);
+    assert!(cluster.term(1) > cluster.term(2) + 10);
+    cluster.crash(3);
+    cluster.rounds(40);
+    assert_eq!(cluster.leader(), Some(2));
+}
+
 /// Otherwise node 2 would go on without "x" if node 1 lost its disk.
 #[test]
 fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {
