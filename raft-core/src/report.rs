@@ -86,7 +86,7 @@ impl fmt::Display for ReadError {
             ReadError::Campaigning => "no leader is known: this node is campaigning",
             ReadError::LeasesAreOff => "lease reads are disabled: set Config::lease_reads",
             ReadError::LeaderChanged => "the leader changed before the read was confirmed",
-            ReadError::TimedOut => "no answer arrived within two election timeouts",
+            ReadError::TimedOut => "no answer arrived in time",
             ReadError::TooManyPending => "too many reads are pending (limit 65,536)",
             ReadError::MachineFailed { index } => {
                 return write!(f, "the state machine has failed at entry {index}: read on another node");
