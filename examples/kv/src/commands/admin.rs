@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Exit;
-use crate::commands::requests::{OWN_HEALTH, ask, ask_json, exchange, number, refused, run, text};
+use crate::commands::requests::{OWN_HEALTH, answer, ask_json, exchange, number, refused, run, text};
 use crate::commands::status::or_dash;
 use crate::faults::Fault;
 use crate::options::{
@@ -46,11 +46,11 @@ pub(crate) fn member(command: &MemberCommand) -> Result<(), Exit> {
                 MemberRole::Voter => "voter",
             };
             let mut body = json!({ "id": id.get(), "role": role });
-            if let (Some(addr), Some(fields)) = (raft_addr, body.as_object_mut()) {
-                fields.insert("raft_addr".to_string(), json!(addr));
+            if let Some(addr) = raft_addr {
+                body["raft_addr"] = json!(addr);
             }
-            if let (Some(old), Some(fields)) = (replaces, body.as_object_mut()) {
-                fields.insert("replaces".to_string(), json!(old.get()));
+            if let Some(old) = replaces {
+                body["replaces"] = json!(old.get());
             }
             let added = run(add(&server.url, &body)).map_err(|exit| match (exit, replaces) {
                 (Exit::Unavailable(why), Some(old)) => Exit::Unavailable(format!(
@@ -135,7 +135,8 @@ fn warn(answer: &Value) {
 /// # Errors
 /// Returns an error if the node doesn't respond.
 pub(crate) fn metrics(options: &MetricsOptions) -> Result<(), Exit> {
-    print(&run(ask(&options.url, Method::GET, "/metrics", Bytes::new(), SOON))?)
+    let (_, metrics) = run(answer(&options.url, Method::GET, "/metrics", Bytes::new(), SOON))?;
+    print(&metrics)
 }
 
 /// Runs `raft-kv fault`.
@@ -165,7 +166,7 @@ pub(crate) fn log_level(options: &LogLevelOptions) -> Result<(), Exit> {
         Some(level) => (Method::PUT, Bytes::from(level.name())),
         None => (Method::GET, Bytes::new()),
     };
-    let answer = run(ask(&options.server.url, method, "/log-level", body, SOON))?;
+    let (_, answer) = run(answer(&options.server.url, method, "/log-level", body, SOON))?;
     let level = serde_json::from_slice(&answer).unwrap_or(Value::Null);
     show(options.server.json, &level, text(&level, "level").unwrap_or_default())
 }

@@ -302,20 +302,6 @@ pub(crate) async fn answer(
     })
 }
 
-/// Like [`answer`], but returns only the body.
-///
-/// # Errors
-/// Returns the errors of [`answer`].
-pub(crate) async fn ask(
-    urls: &Urls,
-    method: Method,
-    path: &str,
-    body: Bytes,
-    limit: Duration,
-) -> Result<Bytes, Exit> {
-    answer(urls, method, path, body, limit).await.map(|(_, body)| body)
-}
-
 /// Like [`ask`], for a JSON response.
 ///
 /// # Errors
@@ -328,7 +314,7 @@ pub(crate) async fn ask_json(
     limit: Duration,
 ) -> Result<Value, Exit> {
     let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-    let answer = ask(urls, method, path, body, limit).await?;
+    let (_, answer) = answer(urls, method, path, body, limit).await?;
     serde_json::from_slice(&answer).map_err(|_| Exit::failed("the server sent a response that isn't JSON"))
 }
 

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::ReadMode;
 use raft_etcd::messages::{
     AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, SnapshotResponse, StatusResponse,
 };
@@ -70,7 +69,7 @@ pub(super) async fn alarm(
     if request.action() != AlarmAction::Get {
         caller.needs(Right::Admin)?;
     }
-    service.confirm(ReadMode::Quorum, deadline).await?;
+    service.confirm(deadline).await?;
     let is_raised = || service.store(|machine| machine.settings().alarms.contains(&member));
     let members = match (request.action(), request.alarm()) {
         (AlarmAction::Get, AlarmType::None | AlarmType::Nospace) => alarms(api),
@@ -100,7 +99,7 @@ pub(super) async fn alarm(
 /// Sends a backup, which `raft-kv restore` reads.
 pub(super) async fn snapshot(api: &Api, outlet: &Outlet) -> Result<(), Error> {
     let deadline = api.service.deadline();
-    api.service.confirm(ReadMode::Quorum, deadline).await?;
+    api.service.confirm(deadline).await?;
     let (snapshot, (sender, mut blobs)) = (api.service.backup(deadline).await?, mpsc::channel(1));
     let write = move || backup::write_for_etcd(snapshot, io::BufWriter::with_capacity(BLOB, Blobs(sender)));
     let (written, header) = (crate::task::spawn_blocking(write), api.header());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{ReadMode, RoleKind};
+use raft_core::RoleKind;
 use raft_etcd::messages::{
     Member, MemberListRequest, MemberListResponse, MemberPromoteRequest, MemberPromoteResponse,
     MemberRemoveRequest, MemberRemoveResponse, MoveLeaderRequest, MoveLeaderResponse,
@@ -34,7 +34,7 @@ pub(super) async fn list(
 async fn members(api: &Api, is_linearizable: bool) -> Result<Vec<ListedMember>, Error> {
     let service = &api.service;
     if is_linearizable {
-        service.confirm(ReadMode::Quorum, service.deadline()).await?;
+        service.confirm(service.deadline()).await?;
     }
     let mut members = service.node.members().await.ok_or(Error::TIMEOUT)?.members;
     members.retain(|member| member.role != Role::OutgoingVoter);

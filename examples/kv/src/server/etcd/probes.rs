@@ -4,7 +4,6 @@ use std::fmt::Write;
 
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use raft_core::ReadMode;
 use raft_host::health::ProblemKind;
 use serde_json::json;
 
@@ -96,7 +95,7 @@ async fn check(service: &Service, name: &str) -> Result<(), String> {
         return if is_learner { Err("this node is a learner".to_owned()) } else { Ok(()) };
     }
     if name == "linearizable_read" {
-        service.confirm(ReadMode::Quorum, service.deadline()).await.map_err(|error| error.to_string())?;
+        service.confirm(service.deadline()).await.map_err(|error| error.to_string())?;
     }
     let health = service.node.health().await;
     let problem = match name {

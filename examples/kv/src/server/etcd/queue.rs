@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::ReadMode;
 use raft_etcd::messages::{
     Compare, CompareTarget, DeleteRangeRequest, Event, FilterType, KeyValue, LeaseGrantRequest, PutRequest,
     RangeRequest, Request, RequestOp, RequestUnion, Response, SortOrder, SortTarget, TargetUnion, TxnRequest,
@@ -107,7 +106,7 @@ impl Waiter {
         let queue = Queue::new(name);
         let key = queue.key(lease);
         if service.node.view().leader.is_none() {
-            service.confirm(ReadMode::Quorum, service.deadline()).await?;
+            service.confirm(service.deadline()).await?;
         }
         let claim = service.new_claim(&key);
         let mut waiter = Waiter { queue, key, lease, created: 0, claim, written: 0, cleans_up: false };
@@ -167,7 +166,7 @@ impl Waiter {
                 None if is_current => return Ok(Some(revision)),
                 // A node that lags may not know yet that this waiter's lease has ended, too.
                 None => {
-                    patiently(|| service.confirm(ReadMode::Quorum, service.deadline())).await?;
+                    patiently(|| service.confirm(service.deadline())).await?;
                     is_current = true;
                 }
                 Some(before) => {

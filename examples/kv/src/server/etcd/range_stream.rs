@@ -3,7 +3,6 @@
 //! The next part is read when the client has taken the previous one. The stream holds no state of the store
 //! in between, so it fails if a compaction overtakes it, as in etcd.
 
-use raft_core::ReadMode;
 use raft_etcd::messages::{RangeRequest, RangeResponse, RangeStreamResponse, SortOrder, SortTarget};
 use raft_etcd::{Code, Error, check};
 
@@ -36,7 +35,7 @@ pub(super) async fn serve(api: &Api, mut request: RangeRequest, outlet: &Outlet)
     if request.serializable {
         service.confirm_stale(service.deadline()).await?;
     } else {
-        service.confirm(ReadMode::Quorum, service.deadline()).await?;
+        service.confirm(service.deadline()).await?;
     }
     let mut missing = if request.limit > 0 { request.limit } else { i64::MAX };
     // The store's revision, and the number of keys in the whole range.

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use raft_host::Consistency;
 use raft_kv::backup;
 use slog::{info, warn};
 use tokio::runtime::Handle;
@@ -15,8 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::api::Shared;
-use super::data;
-use super::request::{self, Consistency, Head};
+use super::request::{self, Head};
 use crate::web::chunks::Chunks;
 use crate::web::failure::Failure;
 use crate::web::text;
@@ -33,7 +33,7 @@ pub(super) async fn download(State(api): Shared, head: Head) -> Result<Response,
     if consistency == Consistency::Lease {
         return Err(Failure::bad_request("the consistency of a backup must be linearizable or stale"));
     }
-    data::confirm(&api, &head, consistency).await?;
+    api.service.confirm_as(consistency, head.deadline).await.map_err(Failure::read_refused)?;
 
     let (sender, chunks) = mpsc::channel(4);
     let write = api.service.backup(head.deadline).await.map_err(Failure::read_refused)?;

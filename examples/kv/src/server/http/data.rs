@@ -3,15 +3,14 @@
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use raft_core::ReadMode;
-use raft_host::{Applied, WriteOptions, Written};
+use raft_host::{Applied, Consistency, WriteOptions, Written};
 use raft_kv::command::Operation;
 use raft_kv::machine::{Answer, Outcome};
 use slog::debug;
 
 use super::api::Api;
 use super::request::conditions::{self, Change, Conditions, Current, TaggedChange, Unchanged};
-use super::request::{self, Consistency, Head};
+use super::request::{self, Head};
 use super::response;
 use crate::server::error::Error;
 use crate::web::failure::{Failure, INDEX, NODE};
@@ -76,7 +75,7 @@ async fn commit_tagged(
     number: u64,
     change: &TaggedChange,
 ) -> Result<Response, Error> {
-    api.service.confirm(ReadMode::Quorum, head.deadline).await?;
+    api.service.confirm(head.deadline).await?;
     let mut current =
         api.service.local(|machine| machine.get(&change.key).map(|found| found.value.clone())).await?;
     loop {
@@ -108,18 +107,6 @@ async fn commit_tagged(
     }
 }
 
-/// Waits until this node's state may be read with this consistency.
-pub(super) async fn confirm(api: &Api, head: &Head, consistency: Consistency) -> Result<(), Failure> {
-    let mode = match consistency {
-        Consistency::Stale => {
-            return api.service.confirm_stale(head.deadline).await.map_err(Failure::read_refused);
-        }
-        Consistency::Linearizable => ReadMode::Quorum,
-        Consistency::Lease => ReadMode::Lease,
-    };
-    api.service.confirm(mode, head.deadline).await.map_err(Failure::read_refused)
-}
-
 /// Responds with the value of a key.
 pub(super) async fn read(
     api: &Api,
@@ -127,7 +114,7 @@ pub(super) async fn read(
     consistency: Consistency,
     key: &[u8],
 ) -> Result<Response, Failure> {
-    confirm(api, head, consistency).await?;
+    api.service.confirm_as(consistency, head.deadline).await.map_err(Failure::read_refused)?;
     let read = api.service.local(|machine| response::of_read(machine, key));
     let mut response = read.await.map_err(Failure::read_refused)?;
     conditions::tag(&mut response);

@@ -41,7 +41,7 @@ pub(super) async fn list(State(api): Shared, head: Head) -> Result<Response, Fai
             .map_err(Failure::bad_request)?;
     let (prefix, limit) = (prefix.unwrap_or_default(), request::limit(limit.as_deref())?);
     let consistency = request::consistency(consistency.as_deref())?;
-    data::confirm(&api, &head, consistency).await?;
+    api.service.confirm_as(consistency, head.deadline).await.map_err(Failure::read_refused)?;
     let memory = api.service.reserve(Page::MEMORY, head.deadline).await.map_err(Failure::read_refused)?;
     let page = api.service.local(|machine| Page::read(machine, &prefix, after.as_deref(), limit)).await;
     Ok(page.map_err(Failure::read_refused)?.into_response(memory))

@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use raft_core::ReadMode;
 use raft_kv::command::settings::Setting;
 use serde::Deserialize;
 use serde_json::json;
@@ -38,7 +37,7 @@ fn describe(api: &Api) -> Response {
 
 /// Handles `GET /limit`.
 pub(super) async fn get(State(api): Shared, head: Head) -> Result<Response, Failure> {
-    api.service.confirm(ReadMode::Quorum, head.deadline).await.map_err(Failure::read_refused)?;
+    api.service.confirm(head.deadline).await.map_err(Failure::read_refused)?;
     Ok(describe(&api))
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use bytes::Bytes;
+use raft_host::Consistency;
 use raft_kv::command::{ClientId, Command, CommandError, MAX_CLIENT_ID, Operation, Session};
 use tokio::time::Instant;
 
@@ -21,17 +22,6 @@ const SERIAL: &str = "x-serial";
 
 /// The longest timeout that a client can ask for.
 const MAX_TIMEOUT_MS: u64 = 60_000;
-
-/// The consistency of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Consistency {
-    /// Confirmed by a majority.
-    Linearizable,
-    /// Confirmed by the leader's lease: linearizable as long as all clocks run at nearly the same speed.
-    Lease,
-    /// Reads this node's state without confirmation.
-    Stale,
-}
 
 /// The parts that all requests have in common.
 #[derive(Clone, Debug)]

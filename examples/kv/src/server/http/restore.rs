@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use raft_core::ReadMode;
 use raft_host::WriteOptions;
 use raft_kv::command::import::{Import, LOCK_SAFE_SINCE, MAX_LENGTH, SINCE, Step};
 use raft_kv::machine::{Answer, ImportError, Skipped};
@@ -39,7 +38,7 @@ async fn check_version(api: &Api) -> Result<(), Failure> {
 
 /// Handles `GET /restore`.
 pub(super) async fn state(State(api): Shared, head: Head) -> Result<Response, Failure> {
-    api.service.confirm(ReadMode::Quorum, head.deadline).await.map_err(Failure::read_refused)?;
+    api.service.confirm(head.deadline).await.map_err(Failure::read_refused)?;
     check_version(&api).await?;
     let state = api.service.store(|machine| {
         let revision = machine.view().map_or(0, |view| view.revision());

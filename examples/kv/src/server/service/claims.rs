@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use raft_core::ReadMode;
 use raft_host::WriteOptions;
 use raft_kv::command::MAX_KEY;
 use raft_kv::command::claims::{Action, Claim, SINCE};
@@ -60,7 +59,7 @@ impl Service {
 
     /// Returns `None` after a failure. The next round tries again.
     async fn abandon_orphans(&self) -> Option<()> {
-        self.confirm(ReadMode::Quorum, self.deadline()).await.ok()?;
+        self.confirm(self.deadline()).await.ok()?;
         let mut claims: Vec<Claim> = self.local(|machine| machine.claims().collect()).await.ok()?;
         // A node serves calls only after it was added, so the members must be read second.
         let (own, members) = (self.settings.id.get(), self.member_ids().await?);

@@ -5,7 +5,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raft_core::ReadMode;
 use raft_etcd::messages::{
     EnableRequest, LeaseGrantRequest, RangeRequest, RangeResponse, Request, TxnRequest, TxnResponse, Write,
     Written,
@@ -189,7 +188,7 @@ impl Service {
         if request.serializable {
             self.confirm_stale(deadline).await?;
         } else {
-            self.confirm(ReadMode::Quorum, deadline).await?;
+            self.confirm(deadline).await?;
         }
         self.read(request, weight, deadline).await
     }
@@ -208,7 +207,7 @@ impl Service {
         {
             self.confirm_stale(deadline).await?;
         } else {
-            self.confirm(ReadMode::Quorum, deadline).await?;
+            self.confirm(deadline).await?;
         }
         self.read(request, weight, deadline).await
     }

@@ -4,7 +4,6 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::ReadMode;
 use raft_etcd::messages::RangeRequest;
 use raft_host::WriteOptions;
 use raft_kv::command::leases::{LeaseCommand, SINCE};
@@ -71,7 +70,7 @@ impl Service {
     pub(in crate::server) async fn lease(&self, id: i64, with_keys: bool) -> Result<Option<Alive>, Error> {
         let deadline = self.deadline();
         self.await_version(SINCE, deadline).await?;
-        self.confirm(ReadMode::Quorum, deadline).await?;
+        self.confirm(deadline).await?;
         let found = self.store(|machine| {
             let lease = machine.view()?.leases().get(&id)?;
             // The last tick is up to an interval old.
@@ -90,7 +89,7 @@ impl Service {
     /// it may lack leases that are granted meanwhile.
     pub(in crate::server) async fn leases(&self) -> Result<Charged<Vec<i64>>, Error> {
         let deadline = self.deadline();
-        self.confirm(ReadMode::Quorum, deadline).await?;
+        self.confirm(deadline).await?;
         let reserved = self.reserve(self.view(|view| view.leases().len())? as u64 * LISTED, deadline).await?;
         let (mut leases, mut after) = (Vec::new(), Bound::Unbounded);
         loop {

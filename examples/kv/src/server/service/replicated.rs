@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{ProposeError, ReadError, ReadMode};
+use raft_core::{ProposeError, ReadError};
 use raft_host::{Consistency, ReadOptions, WriteError, WriteOptions, Written};
 use raft_kv::machine::{Answer, Replica};
 use tokio::time::{Instant, sleep};
@@ -60,12 +60,22 @@ impl Service {
     }
 
     /// Waits until this node's state includes every write that was acknowledged before.
-    pub(in crate::server) async fn confirm(&self, mode: ReadMode, deadline: Instant) -> Result<(), Error> {
+    pub(in crate::server) async fn confirm(&self, deadline: Instant) -> Result<(), Error> {
+        self.confirm_as(Consistency::Linearizable, deadline).await
+    }
+
+    /// Waits until a read of this node's state has this consistency.
+    pub(in crate::server) async fn confirm_as(
+        &self,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        if consistency == Consistency::Stale {
+            return self.confirm_stale(deadline).await;
+        }
         if self.node.is_removed() {
             return Err(Error::Removed);
         }
-        let consistency =
-            if mode == ReadMode::Lease { Consistency::Lease } else { Consistency::Linearizable };
         let confirmed =
             self.node.confirm_with(ReadOptions::new(consistency).deadline(deadline).fail_fast(true));
         confirmed.await.map_err(|error| self.explain(error == ReadError::NoLeader, Error::Read(error)))

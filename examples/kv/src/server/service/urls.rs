@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 use futures_util::future::join_all;
-use raft_core::{ReadMode, RoleKind};
+use raft_core::RoleKind;
 use raft_host::WriteOptions;
 use raft_kv::command::settings::{MAX_URL, SINCE, Setting};
 use raft_proto::NodeId;
@@ -88,7 +88,7 @@ impl Service {
         };
         if self.published(own) != url && self.member_ids().await?.contains(&own) {
             // After a restart, the entry may not be applied yet.
-            self.confirm(ReadMode::Quorum, self.deadline()).await.ok()?;
+            self.confirm(self.deadline()).await.ok()?;
             if self.published(own) != url {
                 publish(own, url.unwrap_or_default()).await.ok()?;
             }
