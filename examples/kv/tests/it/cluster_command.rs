@@ -158,7 +158,7 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
     let reason = "of a cluster of 3 nodes, not 5";
     program().args(["cluster", "--nodes", "5", "--data-dir"]).arg(dir.path()).reports(2, reason);
 
-    let command = Command::start(dir.path());
+    let mut command = Command::start(dir.path());
     let again = command.nodes();
     let places =
         |nodes: &[(u64, SocketAddr, u32)]| nodes.iter().map(|(id, http, _)| (*id, *http)).collect::<Vec<_>>();
@@ -169,16 +169,10 @@ fn it_serves_reports_a_killed_node_and_can_be_restarted() {
             assert_eq!(read.text(), value);
         }
     }
-}
 
-#[test]
-fn its_servers_stop_when_it_is_killed() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::start(dir.path());
-    let nodes = command.nodes();
+    // The servers stop even if the command is killed.
     command.child.kill().unwrap();
-    command.child.wait().unwrap();
-    wait_until_stopped(&nodes);
+    wait_until_stopped(&again);
 }
 
 #[test]

@@ -29,7 +29,7 @@ use raft_kv::command::import::{Begin, Import, Step};
 use serde_json::{Value, json};
 
 use self::servers::{READER, Servers, WRITER};
-use crate::harness::{Cluster, Response, STEADY, connect, exchange, request, wait_until};
+use crate::harness::{Cluster, Response, STEADY, connect, request, wait_until};
 
 /// Starts three servers, of which the first one leads. Returns their addresses for etcd's clients too.
 fn start() -> (Cluster, Vec<SocketAddr>) {
@@ -52,17 +52,6 @@ fn call(addr: SocketAddr, name: &str, body: &Value) -> Value {
     let response = post(addr, name, body);
     assert_eq!(response.status, 200, "{name} {body}: {response:?}");
     response.json()
-}
-
-/// Gives a lease its full time again. Returns that time.
-fn renew(addr: SocketAddr, id: u64) -> Value {
-    let body = json!({ "ID": id }).to_string();
-    // The response is a stream, which has no chunks in this version of HTTP.
-    let head = format!("POST /v3/lease/keepalive HTTP/1.0\r\ncontent-length: {}\r\n\r\n", body.len());
-    let answer = exchange(addr, (head + &body).as_bytes()).unwrap();
-    let answer = String::from_utf8(answer).unwrap();
-    let (_, json) = answer.split_once("\r\n\r\n").unwrap();
-    serde_json::from_str::<Value>(json).unwrap()["result"]["TTL"].clone()
 }
 
 /// Returns the value of a key, if it exists.
@@ -89,6 +78,11 @@ fn both_protocols_show_the_same_data_on_every_node() {
     assert_eq!((&after["value"], &after["version"]), (&json!(text("new")), &json!("2")));
     assert_eq!(after["create_revision"], before["create_revision"]);
     assert_ne!(after["mod_revision"], before["mod_revision"]);
+    call(addrs[1], "lease/grant", &json!({ "ID": 7, "TTL": 600 }));
+    call(addrs[1], "kv/put", &json!({ "key": text("k"), "lease": 7 }));
+    let lease = call(addrs[2], "lease/timetolive", &json!({ "ID": 7, "keys": true }));
+    assert_eq!((&lease["grantedTTL"], &lease["keys"]), (&json!("600"), &json!([text("k")])));
+
     let members = call(addrs[0], "cluster/member/list", &json!({}));
     let urls: Vec<String> = addrs.iter().map(|addr| format!("http://{addr}")).collect();
     assert_eq!(members["members"].as_array().unwrap().len(), 3);
@@ -127,27 +121,6 @@ fn a_watch_reports_events_from_its_start_on() {
 }
 
 #[test]
-fn a_lease_that_is_not_renewed_ends_with_its_keys() {
-    let (_cluster, addrs) = start();
-    let follower = addrs[1];
-    for (id, ttl) in [(7, 600), (8, 2)] {
-        call(follower, "lease/grant", &json!({ "ID": id, "TTL": ttl }));
-        // On a busy machine, the short lease may have ended already.
-        post(follower, "kv/put", &json!({ "key": text(&id.to_string()), "lease": id }));
-    }
-    wait_until("the short lease has ended", || get(follower, "8").is_none());
-    assert_eq!(renew(follower, 7), "600");
-    let left = call(follower, "lease/timetolive", &json!({ "ID": 7, "keys": true }));
-    assert_eq!((&left["grantedTTL"], &left["keys"]), (&json!("600"), &json!([text("7")])));
-    assert_eq!(call(follower, "lease/timetolive", &json!({ "ID": 8 }))["TTL"], "-1");
-    let missing = post(follower, "lease/revoke", &json!({ "ID": 8 }));
-    assert_eq!(
-        (missing.status, &missing.json()["error"]),
-        (404, &json!("etcdserver: requested lease not found"))
-    );
-}
-
-#[test]
 fn tokens_give_the_same_rights_as_in_the_http_api() {
     let servers = Servers::start(1, &[]);
     let addrs = &servers.addrs;
@@ -159,12 +132,16 @@ fn tokens_give_the_same_rights_as_in_the_http_api() {
     for (name, token, status) in [
         ("range", READER, 200),
         ("range", WRITER, 200),
-        ("range", "xxxxxxxxxxxxxxxx", 401),
         ("put", READER, 403),
         ("put", &format!("Bearer {WRITER}"), 200),
     ] {
         assert_eq!(ask(name, token).unwrap().status, status, "{name} {token}");
     }
+    // Clients fetch a new token and retry if theirs is called invalid, which never ends if they have none.
+    let (invalid, missing) =
+        (ask("range", "xxxxxxxxxxxxxxxx").unwrap(), post(addrs[0], "kv/range", &json!({})));
+    assert_eq!((invalid.status, &invalid.json()["error"]), (401, &json!("etcdserver: invalid auth token")));
+    assert_eq!((missing.status, &missing.json()["error"]), (400, &json!("etcdserver: user name is empty")));
     // Clients that know only users and passwords send the token as the password.
     let login =
         |password| post(addrs[0], "auth/authenticate", &json!({ "name": "me", "password": password }));

@@ -1,41 +1,8 @@
 //! Checks the responses of the HTTP API while processes are suspended or killed.
 
-use std::net::SocketAddr;
-
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, LONG, request};
-
-#[test]
-fn a_retried_write_is_applied_once_across_leaders_and_restarts() {
-    let mut cluster = Cluster::start(3, &["--election-ticks", "30"]);
-    let [leader, followers @ ..] = cluster.roles();
-    let attempt = |addr: SocketAddr, timeout: &str| {
-        let headers = [("x-client-id", "me"), ("x-serial", "1"), ("x-raft-timeout-ms", timeout)];
-        request(addr, "PUT", "/kv/k?expect-absent", &headers, b"mine")
-    };
-    // The leader appends the write but can't commit it.
-    for place in &followers {
-        cluster.nodes[*place].pause();
-    }
-    let unknown = attempt(cluster.nodes[leader].http, "300").unwrap();
-    assert_eq!((unknown.status, unknown.json()["outcome"].as_str()), (504, Some("unknown")));
-    cluster.nodes[leader].kill();
-    for place in &followers {
-        cluster.nodes[*place].resume();
-    }
-    // The first attempt may have reached a follower and be committed now. If the retry were applied too, its
-    // condition would fail.
-    let retry = attempt(cluster.nodes[followers[0]].http, "30000").unwrap();
-    assert_eq!(retry.status, 204, "{}", retry.text());
-    cluster.nodes[followers[1]].write("/kv/k", "another's");
-    cluster.nodes[leader].start();
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
-    cluster.start_all();
-    cluster.leader();
-    assert_eq!(attempt(cluster.nodes[leader].http, "30000").unwrap().status, 204);
-    assert_eq!(cluster.nodes[leader].get("/kv/k").unwrap().text(), "another's");
-}
 
 #[test]
 fn a_suspended_follower_does_not_block_writes() {

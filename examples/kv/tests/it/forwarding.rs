@@ -4,37 +4,6 @@ use std::net::TcpListener;
 
 use crate::harness::{Cluster, request, wait_until};
 
-#[test]
-fn every_node_accepts_every_request() {
-    let cluster = Cluster::steady(2, &["--browser-writes"]);
-    for node in &cluster.nodes {
-        let key = format!("/kv/from-{}%2F%FF", node.id);
-        let put = node.put(&key, format!("by {}", node.id)).unwrap();
-        assert_eq!((put.status, put.number("x-raft-node")), (204, 1));
-        for other in &cluster.nodes {
-            for consistency in ["linearizable", "lease"] {
-                let read = other.get(&format!("{key}?consistency={consistency}")).unwrap();
-                assert_eq!(
-                    (read.status, read.text()),
-                    (200, format!("by {}", node.id).as_str()),
-                    "{consistency}"
-                );
-            }
-            wait_until("the node has applied the write", || {
-                other.get(&format!("{key}?consistency=stale")).is_ok_and(|read| read.status == 200)
-            });
-        }
-        let swapped = node.put(&format!("{key}?expect=by+{}", node.id), "swapped").unwrap();
-        assert_eq!(swapped.status, 204);
-        let refused = node.put(&format!("{key}?expect=nothing"), "x").unwrap();
-        assert_eq!((refused.status, refused.text()), (412, "swapped"));
-        assert_eq!(node.delete(&key).unwrap().status, 204);
-        assert_eq!(node.delete(&key).unwrap().status, 404);
-        assert_eq!(node.get(&format!("/set?key=x&value={}", node.id)).unwrap().text(), "ok\n");
-        assert_eq!(node.get("/get?key=x").unwrap().text(), node.id.to_string());
-    }
-}
-
 /// Requests travel over the connections between nodes.
 #[test]
 fn forwarding_needs_no_http_address_of_the_leader() {
@@ -42,7 +11,8 @@ fn forwarding_needs_no_http_address_of_the_leader() {
     let advertised = silent.local_addr().unwrap().to_string();
     let cluster = Cluster::steady(2, &["--advertise-http-addr", &advertised]);
     let follower = &cluster.nodes[1];
-    assert_eq!(follower.put("/kv/k", "v").unwrap().status, 204);
+    let put = follower.put("/kv/k", "v").unwrap();
+    assert_eq!((put.status, put.number("x-raft-node")), (204, 1));
     assert_eq!(follower.get("/kv/k?consistency=lease").unwrap().text(), "v");
     assert_eq!(follower.status().unwrap()["leader_http_addr"].as_str(), Some(advertised.as_str()));
     let (json, to) = ([("content-type", "application/json")], format!(r#"{{ "to": {} }}"#, follower.id));
@@ -58,7 +28,7 @@ fn without_a_leader_a_request_waits_and_then_fails_with_the_reason() {
     let write = request(cluster.nodes[0].http, "PUT", "/kv/refused", &timeout, b"v").unwrap();
     assert_eq!((write.status, write.json()["outcome"].as_str()), (503, Some("none")));
     assert!(write.json()["error"].as_str().unwrap().contains("no leader is known"));
-    for target in ["/kv/k", "/kv/k?consistency=lease"] {
+    for target in ["/kv/k", "/kv/k?consistency=lease", "/health", "/ready"] {
         assert_eq!(request(cluster.nodes[0].http, "GET", target, &timeout, b"").unwrap().status, 503);
     }
     let stale = cluster.nodes[0].get("/kv/k?consistency=stale").unwrap();

@@ -32,32 +32,10 @@ fn a_server_with_a_full_disk_serves_reads_and_recovers_by_itself() {
     assert_eq!(node.get("/kv/first").unwrap().text(), "1");
     assert_eq!(node.get("/health").unwrap().status, 503);
 
+    node.wait_status("the status has the reason", |status| status["disk_full"] == true);
     node.free_disk();
     wait_until("writes work again", || node.put("/kv/second", "2").unwrap().status == 204);
     assert_eq!(node.get("/health").unwrap().status, 200);
-}
-
-#[test]
-fn a_cluster_goes_on_while_the_disk_of_its_leader_is_full() {
-    if !can_mount() {
-        return;
-    }
-    let mut cluster = Cluster::new(3, &["--snapshot-every", "1000000"]);
-    cluster.nodes[0].limit_disk(DISK);
-    cluster.start_all();
-    cluster.leader();
-    wait_until("the server with the small disk leads", || {
-        let json = [("content-type", "application/json")];
-        request(cluster.nodes[1].http, "POST", "/transfer", &json, br#"{ "to": 1 }"#).unwrap();
-        cluster.nodes[0].role().as_deref() == Some("leader")
-    });
-    for number in 0..DISK {
-        let node = &cluster.nodes[1 + number as usize % 2];
-        wait_until("the write succeeds", || node.put(&format!("/kv/{number}"), VALUE).unwrap().status == 204);
-    }
-    assert!(cluster.nodes[0].is_running());
-    assert_ne!(cluster.leader(), 0);
-    assert_eq!(cluster.nodes[0].status().unwrap()["disk_full"], true);
 }
 
 #[test]

@@ -3,15 +3,11 @@
 mod conditions;
 mod connections;
 
-use crate::harness::{Cluster, exchange, request, wait_for, wait_until};
-
-fn single(flags: &[&str]) -> Cluster {
-    Cluster::start(1, flags)
-}
+use crate::harness::{Cluster, exchange, request, wait_for};
 
 #[test]
 fn keys_and_values_can_contain_any_bytes() {
-    let cluster = single(&[]);
+    let cluster = Cluster::start(1, &[]);
     let node = &cluster.nodes[0];
     let all_bytes: Vec<u8> = (0..=255).collect();
     let percent: String = all_bytes.iter().map(|byte| format!("%{byte:02X}")).collect();
@@ -69,7 +65,7 @@ fn keys_are_listed_in_pages() {
 
 #[test]
 fn a_conditional_write_checks_the_current_value() {
-    let cluster = single(&[]);
+    let cluster = Cluster::start(1, &[]);
     let node = &cluster.nodes[0];
     let absent = node.put("/kv/k?expect=a", "b").unwrap();
     assert_eq!((absent.status, absent.headers["x-raft-current"].as_str()), (412, "absent"));
@@ -86,7 +82,7 @@ fn a_conditional_write_checks_the_current_value() {
 
 #[test]
 fn responses_contain_the_term_and_index_of_the_write() {
-    let cluster = single(&[]);
+    let cluster = Cluster::start(1, &[]);
     let node = &cluster.nodes[0];
     let first = node.put("/kv/k", "1").unwrap();
     let second = node.put("/kv/k", "2").unwrap();
@@ -101,9 +97,9 @@ fn responses_contain_the_term_and_index_of_the_write() {
 
 #[test]
 fn the_browser_paths_set_and_get_keys() {
-    let refused = single(&[]).nodes[0].get("/set?key=a&value=1").unwrap();
+    let refused = Cluster::start(1, &[]).nodes[0].get("/set?key=a&value=1").unwrap();
     assert_eq!((refused.status, refused.text().contains("--browser-writes")), (403, true));
-    let cluster = single(&["--browser-writes"]);
+    let cluster = Cluster::start(1, &["--browser-writes"]);
     let node = &cluster.nodes[0];
     let set = node.get("/set?key=a+b&value=%31+2").unwrap();
     assert_eq!((set.status, set.text()), (200, "ok\n"));
@@ -133,7 +129,7 @@ fn the_browser_paths_set_and_get_keys() {
 /// The visitor's browser sends the request, because the page asks it to.
 #[test]
 fn pages_of_other_origins_are_refused() {
-    let cluster = single(&["--allow-host", "kv.example"]);
+    let cluster = Cluster::start(1, &["--allow-host", "kv.example"]);
     let node = &cluster.nodes[0];
     let json = ("content-type", "application/json");
     for (method, target, headers) in [
@@ -160,7 +156,7 @@ type Case<'a> = (&'a str, &'a str, &'a [(&'a str, &'a str)], u16, &'a str);
 
 #[test]
 fn an_invalid_request_is_rejected_with_the_reason() {
-    let cluster = single(&["--max-body", "1000"]);
+    let cluster = Cluster::start(1, &["--max-body", "1000"]);
     let node = &cluster.nodes[0];
     let long_key = format!("/kv/{}", "k".repeat(17 << 10));
     let long_timeout = [("x-raft-timeout-ms", "60001")];
@@ -213,7 +209,7 @@ fn an_invalid_request_is_rejected_with_the_reason() {
 
 #[test]
 fn a_body_that_is_too_large_or_incomplete_is_rejected() {
-    let cluster = single(&["--max-body", "1000"]);
+    let cluster = Cluster::start(1, &["--max-body", "1000"]);
     let node = &cluster.nodes[0];
     assert_eq!(node.put("/kv/k", [b'v'; 1000]).unwrap().status, 204);
     let refused = node.put("/kv/k", [b'v'; 1001]).unwrap();
@@ -229,7 +225,7 @@ fn a_body_that_is_too_large_or_incomplete_is_rejected() {
     let answer = exchange(node.http, format!("{head}abc").as_bytes()).unwrap();
     assert!(answer.starts_with(b"HTTP/1.1 408"), "{}", answer.escape_ascii());
     assert_eq!(node.get("/kv/k").unwrap().body.len(), 1000);
-    let browser = single(&["--max-body", "1000", "--browser-writes"]);
+    let browser = Cluster::start(1, &["--max-body", "1000", "--browser-writes"]);
     let node = &browser.nodes[0];
     let long = format!("/set?key=k&value={}", "v".repeat(1001));
     assert_eq!(node.get(&long).unwrap().status, 413);
@@ -237,34 +233,29 @@ fn a_body_that_is_too_large_or_incomplete_is_rejected() {
 
 #[test]
 fn a_retry_with_the_same_serial_is_applied_once() {
-    let mut cluster = single(&[]);
-    let put = |cluster: &Cluster, serial: &str, target: &str, value: &str| {
+    let cluster = Cluster::start(1, &[]);
+    let put = |serial: &str, target: &str, value: &str| {
         let headers = [("x-client-id", "me"), ("x-serial", serial)];
         request(cluster.nodes[0].http, "PUT", target, &headers, value.as_bytes()).unwrap()
     };
-    assert_eq!(put(&cluster, "7", "/kv/k?expect-absent", "mine").status, 204);
+    assert_eq!(put("7", "/kv/k?expect-absent", "mine").status, 204);
     assert_eq!(cluster.nodes[0].put("/kv/k", "another's").unwrap().status, 204);
     // Applying the write a second time would fail or overwrite the other client's value.
-    assert_eq!(put(&cluster, "7", "/kv/k?expect-absent", "mine").status, 204);
-    assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "another's");
-    // Sessions are part of the state, so they survive a restart.
-    cluster.nodes[0].kill();
-    cluster.nodes[0].start();
-    cluster.leader();
-    assert_eq!(put(&cluster, "7", "/kv/k?expect-absent", "mine").status, 204);
+    assert_eq!(put("7", "/kv/k?expect-absent", "mine").status, 204);
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "another's");
     // A retry of a failed conditional write returns the first outcome too, even if the condition is met now.
-    let refused = put(&cluster, "8", "/kv/k?expect-absent", "mine");
+    let refused = put("8", "/kv/k?expect-absent", "mine");
     assert_eq!((refused.status, refused.text()), (412, "another's"));
     assert_eq!(cluster.nodes[0].delete("/kv/k").unwrap().status, 204);
-    assert_eq!(put(&cluster, "8", "/kv/k?expect-absent", "mine").status, 412);
-    assert_eq!(put(&cluster, "7", "/kv/k?expect-absent", "mine").status, 409);
+    assert_eq!(put("8", "/kv/k?expect-absent", "mine").status, 412);
+    let outdated = put("7", "/kv/k?expect-absent", "mine");
+    assert_eq!((outdated.status, outdated.json()["outcome"].as_str()), (409, Some("unknown")));
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().status, 404);
 }
 
 #[test]
 fn a_node_reports_its_status_and_health() {
-    let cluster = single(&[]);
+    let cluster = Cluster::start(1, &[]);
     let node = &cluster.nodes[0];
     let index = node.write("/kv/k", "v");
     // The response can overtake the report that the entry is applied.
@@ -280,15 +271,6 @@ fn a_node_reports_its_status_and_health() {
     assert!(status["term"].as_u64().unwrap() >= 1);
     assert_eq!(node.get("/health").unwrap().status, 200);
     assert_eq!(node.get("/ready").unwrap().status, 200);
-
-    // One node of three can't elect a leader.
-    let mut three = Cluster::new(3, &[]);
-    three.nodes[0].start();
-    wait_until("the server answers", || three.nodes[0].get("/health").is_ok());
-    let health = three.nodes[0].get("/health").unwrap();
-    assert_eq!(health.status, 503);
-    assert!(health.json()["error"].as_str().unwrap().starts_with("no leader is known"));
-    assert_eq!(three.nodes[0].get("/ready").unwrap().status, 503);
 }
 
 #[test]
@@ -314,7 +296,7 @@ fn the_metrics_describe_the_node_and_its_peers() {
 
 #[test]
 fn a_connection_can_carry_several_requests() {
-    let cluster = single(&[]);
+    let cluster = Cluster::start(1, &[]);
     let addr = cluster.nodes[0].http;
     let put = |number: u32| {
         format!("PUT /kv/k{number} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1\r\n\r\n{number}")

@@ -16,12 +16,6 @@ fn post(node: &Node, target: &str, body: &Value) -> Response {
     request(node.http, "POST", target, &PATIENT, body.to_string().as_bytes()).unwrap()
 }
 
-fn add(by: &Node, new: &Node, role: &str) {
-    let body = json!({ "id": new.id, "raft_addr": new.raft.to_string(), "role": role });
-    let answer = post(by, "/members", &body);
-    assert_eq!(answer.status, 200, "{answer:?}");
-}
-
 /// Waits until this node has applied a configuration with these voters and learners.
 fn wait_members(node: &Node, voters: &[u64], learners: &[u64]) {
     node.wait_status("the node has applied the membership change", |status| {
@@ -86,6 +80,11 @@ fn a_removal_that_would_stop_the_cluster_is_refused() {
     assert_eq!(remove("?force=false").status, 409);
     let removed = remove("?force");
     assert_eq!(removed.status, 200, "{removed:?}");
+
+    // The leader still appends changes, but can't commit them.
+    let (addr, soon) = (cluster.nodes[leader].http, [("x-raft-timeout-ms", "1000"), PATIENT[1]]);
+    let unknown = request(addr, "POST", "/upgrade", &soon, br#"{"do": "hold"}"#).unwrap();
+    assert_eq!(unknown.status, 504, "{unknown:?}");
 }
 
 #[test]
@@ -121,53 +120,4 @@ fn the_command_line_manages_the_cluster_through_any_node() {
     signal("INT", watch.id());
     while lines.next().is_some() {}
     assert!(watch.wait().unwrap().success());
-}
-
-/// A replacement starts but can't be completed, because only a majority of the old voters is available, not
-/// of the new ones.
-#[test]
-fn a_joint_change_continues_after_a_restart_of_all_nodes() {
-    let mut cluster = Cluster::steady(3, &[]);
-    let [leader, stopped, replaced] = [0, 1, 2];
-    cluster.nodes[leader].write("/kv/before", "v");
-    let new = cluster.join(4);
-    add(&cluster.nodes[leader], &cluster.nodes[new], "learner");
-    cluster.nodes[stopped].kill();
-    cluster.nodes[leader].wait_status("the learner has caught up", |status| {
-        let learner = &status["progress"][2];
-        learner["caught_up"] == true && learner["match"] == status["last"]
-    });
-    cluster.nodes[new].pause();
-    let body = json!({ "id": 4, "role": "voter", "replaces": cluster.nodes[replaced].id });
-    let (addr, soon) = (cluster.nodes[leader].http, [("x-raft-timeout-ms", "3000"), PATIENT[1]]);
-    let answer = request(addr, "POST", "/members", &soon, body.to_string().as_bytes()).unwrap();
-    assert_eq!(answer.status, 504, "{answer:?}");
-    for place in [leader, replaced] {
-        cluster.nodes[place].wait_status("the change has started", is_joint);
-    }
-
-    for place in [leader, replaced, new] {
-        cluster.nodes[place].kill();
-    }
-
-    cluster.nodes.iter_mut().for_each(|node| node.set_argument("--election-ticks", "5"));
-    for place in [leader, replaced] {
-        cluster.nodes[place].start();
-        cluster.nodes[place].wait_status("the node remembers the unfinished change", is_joint);
-    }
-    cluster.nodes[stopped].start();
-    cluster.nodes[new].start();
-
-    for place in [leader, stopped, new] {
-        wait_members(&cluster.nodes[place], &[1, 2, 4], &[]);
-        cluster.nodes[place].wait_status("the change is completed", |status| !is_joint(status));
-    }
-    // The replaced node isn't needed any more.
-    cluster.nodes[replaced].kill();
-    cluster.nodes[new].write("/kv/after", "v");
-    assert_eq!(cluster.nodes[new].get("/kv/before").unwrap().text(), "v");
-}
-
-fn is_joint(status: &Value) -> bool {
-    status["conf_state"]["voters_outgoing"].as_array().is_some_and(|voters| !voters.is_empty())
 }

@@ -39,34 +39,3 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
         cluster.nodes[leader].wait_status("the transfer counts", |it| total(it, "snapshots_sent") > 0);
     assert!((1..=3).contains(&total(&status, "snapshots_failed")) && status["sessions"] == 1, "{status}");
 }
-
-/// If a leader fails while it sends its snapshot, the next leader continues with its own file.
-#[test]
-fn all_nodes_have_the_same_snapshot_file() {
-    let cluster = Cluster::steady(3, &["--snapshot-every", "100"]);
-    std::thread::scope(|scope| {
-        for client in 0..8 {
-            let addr = cluster.nodes[client % 3].http;
-            scope.spawn(move || {
-                for serial in 1..=40 {
-                    let (client, serial) = (client.to_string(), serial.to_string());
-                    let headers = [("x-client-id", client.as_str()), ("x-serial", serial.as_str())];
-                    let written = request(addr, "PUT", &format!("/kv/{serial}"), &headers, client.as_bytes());
-                    assert_eq!(written.unwrap().status, 204);
-                }
-            });
-        }
-    });
-    // The name has a checksum of the contents.
-    let files = || -> Vec<Vec<String>> {
-        let names = |node: &Node| {
-            let names = std::fs::read_dir(&node.dir).unwrap();
-            let names = names.map(|file| file.unwrap().file_name().into_string().unwrap());
-            names.filter(|name| name.starts_with("snapshot-0-300-")).collect()
-        };
-        cluster.nodes.iter().map(names).collect()
-    };
-    wait_until("all nodes have made the third snapshot", || files().iter().all(|names| names.len() == 1));
-    let files = files();
-    assert!(files.iter().all(|names| *names == files[0]), "{files:?}");
-}

@@ -161,21 +161,3 @@ impl Failure {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use raft_proto::{Index, Term};
-
-    use super::*;
-
-    /// The write may have been applied before the later one.
-    #[tokio::test]
-    async fn the_outcome_of_an_outdated_serial_is_unknown() {
-        let applied = Applied { term: Term::new(1), index: Index::new(2), output: Outcome::StaleSerial };
-        let response = of_write(&applied);
-        assert_eq!(response.status(), StatusCode::CONFLICT);
-        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
-        let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
-        assert_eq!(body["outcome"], "unknown");
-    }
-}

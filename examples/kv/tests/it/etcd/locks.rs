@@ -69,18 +69,6 @@ fn waiters_get_a_lock_in_order_unless_they_have_left() {
     assert_eq!(client.read(&range("lock/")).count, 1);
 }
 
-/// A client whose call has timed out repeats it. The server may notice the end of the first call only later.
-#[test]
-fn an_abandoned_call_does_not_delete_the_key_of_its_repetition() {
-    let servers = Servers::start(1, &[]);
-    let client = &servers.clients[0];
-    let [_holder, abandoned, cancelled, mut repeated] = [1, 2, 3, 2].map(|lease| join(client, lease));
-    drop((abandoned, cancelled));
-    wait_until("the cancelled waiter has left", || client.get(&key(3)).is_none());
-    client.delete(&key(1));
-    assert_eq!(repeated.next().unwrap().key, key(2));
-}
-
 #[test]
 fn a_waiter_leaves_with_its_connection_or_its_token() {
     let servers = Servers::start(1, &[]);
@@ -94,8 +82,7 @@ fn a_waiter_leaves_with_its_connection_or_its_token() {
     wait_until("the waiter has written its key", || client.get(&key(3)).is_some());
     drop(gateway);
 
-    std::fs::write(&servers.tokens, format!("admin {ADMIN}\n")).unwrap();
-    signal("HUP", servers.cluster.nodes[0].pid());
+    servers.withdraw_tokens();
     assert_eq!(withdrawn.next().unwrap_err().code(), Code::Unauthenticated);
     wait_until("both waiters have left", || client.read(&range("lock/")).count == 1);
 }

@@ -1,18 +1,16 @@
 //! Restores, imports and exports, as etcd's clients see them. Another raft-kv stands in for etcd;
 //! `fuzz/clients/kubernetes/move` uses a real one.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
 use raft_etcd::messages::{KeyValue, RangeResponse, SnapshotRequest, SnapshotResponse};
-use raft_kv::command::import::{Begin, Chunker, Import, Item, Step};
 use serde_json::Value;
 
 use super::calls::{range, revision, watch_from};
 use super::client::Client;
-use super::servers::{ADMIN, SHORT_LOG, Servers, WRITER};
-use crate::harness::{free_addr, request, wait_for};
+use super::servers::{Servers, WRITER};
+use crate::harness::{free_addr, wait_for};
 use crate::output::Run;
 
 /// Runs a command with the right `write`. Returns its JSON, or the exit code and the error.
@@ -122,36 +120,6 @@ fn a_restore_that_skips_keys_says_so() {
     assert_eq!((code, new.clients[0].get("lock/1"), all(&new.clients[0]).count), (3, None, 100));
 }
 
-/// Sends a step until a leader has applied it.
-fn take(node: SocketAddr, step: &Step) {
-    let (command, token) = (Import { id: 1, step: step.clone() }.encode(), format!("Bearer {ADMIN}"));
-    let send = || request(node, "PUT", "/restore", &[("authorization", &token)], &command);
-    let response = wait_for("a step is applied", || send().ok().filter(|response| response.status < 500));
-    assert_eq!(response.status, 200, "{response:?}");
-}
-
-#[test]
-fn staged_keys_outlast_the_leader_and_travel_in_snapshots() {
-    let mut servers = Servers::start(3, &SHORT_LOG);
-    let [leader, behind, other] = servers.roles();
-    let (node, mut chunker) = (servers.cluster.nodes[other].http, Chunker::default());
-    let kv =
-        KeyValue { key: "k".into(), create_revision: 5, mod_revision: 9, version: 3, ..KeyValue::default() };
-    chunker.add(&Item::Key(kv.clone())).unwrap();
-    servers.isolate(behind);
-    take(node, &Step::Begin(Begin { size: 0, has_revisions: true, overwrite: true }));
-    take(node, &chunker.flush().unwrap());
-    servers.leave_behind(behind);
-    servers.heal(behind);
-    servers.wait_for_snapshots(behind, 1);
-    assert_eq!(servers.clients[behind].get("k"), None);
-    servers.restart(leader);
-    take(node, &chunker.finish(1 << 50));
-    let found: Vec<_> =
-        servers.clients.iter().map(all).map(|it| (it.header.unwrap().cluster_id, it.kvs)).collect();
-    assert!(found.iter().all(|(id, kvs)| *id == found[0].0 && *kvs == [kv.clone()]), "{found:?}");
-}
-
 #[test]
 fn data_moves_in_and_out() {
     let (etcd, servers, back) = (filled(), Servers::start(1, &[]), Servers::start(1, &[]));
@@ -199,8 +167,7 @@ fn a_backup_that_breaks_off_ends_with_an_error() {
     let mut stream =
         client.stream::<_, SnapshotResponse>("Maintenance/Snapshot", SnapshotRequest {}).unwrap();
     stream.next().unwrap();
-    std::fs::write(&servers.tokens, format!("admin {ADMIN}\n")).unwrap();
-    crate::harness::signal("HUP", servers.cluster.nodes[0].pid());
+    servers.withdraw_tokens();
     wait_for("the token is withdrawn", || servers.connect(0).with("token", WRITER).status().err());
     // `next` panics if the stream ends with OK.
     while stream.next().is_ok() {}

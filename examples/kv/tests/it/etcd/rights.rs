@@ -1,9 +1,8 @@
-//! Checks the rights of transactions and open streams, and the errors about tokens.
+//! Checks the rights of transactions and open streams.
 
-use raft_etcd::messages::{RangeResponse, Request, TxnRequest, TxnResponse};
+use raft_etcd::messages::{Request, TxnRequest, TxnResponse};
 
 use super::calls::{put_request, range, txn, watch_from};
-use super::client::Client;
 use super::servers::{ADMIN, READER, Servers, WRITER};
 use crate::grpc::Code;
 use crate::harness::signal;
@@ -23,24 +22,6 @@ fn a_transaction_needs_the_right_to_write_only_if_it_can_write() {
         assert_eq!(run(request), Err(Code::PermissionDenied));
     }
     assert_eq!(reader.get("k"), None);
-}
-
-/// Clients fetch a new token and retry if theirs is called invalid, which never ends if they have none.
-#[test]
-fn a_missing_token_is_not_called_invalid() {
-    let servers = Servers::start(1, &[]);
-    let anonymous = Client::new(servers.addrs[0]);
-    for (client, code, text) in [
-        (anonymous.clone(), Code::InvalidArgument, "etcdserver: user name is empty"),
-        (
-            anonymous.with("token", "xxxxxxxxxxxxxxxx"),
-            Code::Unauthenticated,
-            "etcdserver: invalid auth token",
-        ),
-    ] {
-        let error = client.call::<_, RangeResponse>("KV/Range", &range("k")).unwrap_err();
-        assert_eq!((error.code(), error.message()), (code, text));
-    }
 }
 
 #[test]

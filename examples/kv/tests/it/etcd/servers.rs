@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::client::Client;
-use crate::harness::{Cluster, Response, request, wait_for, wait_until};
+use crate::harness::{Cluster, Response, request, signal, wait_for, wait_until};
 
 pub(super) const ADMIN: &str = "aaaaaaaaaaaaaaaa";
 pub(super) const WRITER: &str = "wwwwwwwwwwwwwwww";
@@ -77,6 +77,12 @@ impl Servers {
             let response = request(self.cluster.nodes[node].http, method, target, &headers, body.as_bytes());
             response.ok().filter(|response| response.status == 200 || response.text().contains("already"))
         })
+    }
+
+    /// Makes the first node accept only the administrator's token.
+    pub(super) fn withdraw_tokens(&self) {
+        std::fs::write(&self.tokens, format!("admin {ADMIN}\n")).unwrap();
+        signal("HUP", self.cluster.nodes[0].pid());
     }
 
     fn inject(&self, node: usize, fault: &Value) {

@@ -12,7 +12,7 @@ use super::client::Client;
 use super::servers::{ADMIN, READER, Servers, WRITER};
 use super::text;
 use crate::grpc::Code;
-use crate::harness::{LONG, connect, request, signal, wait_until};
+use crate::harness::{LONG, connect, request, wait_until};
 
 /// The calls of etcd 3.5, those of its services `Lock` and `Election`, `RangeStream`, and the health service.
 const CALLS: usize = 41 + 7 + 1 + 2;
@@ -114,6 +114,7 @@ fn only_post_changes_data_through_the_gateway() {
         ("GET", "/v3/kv/txn", txn("request_range"), 200),
         ("GET", "/v3/maintenance/alarm", json!({}), 200),
         ("POST", "/v3beta/kv/range", key.clone(), 200),
+        ("POST", "/v3/lease/revoke", json!({ "ID": 8 }), 404),
         ("POST", "/v3/auth/user/list", json!({}), 501),
         ("GET", "/v3/kv/deleterange", key.clone(), 405),
         ("GET", "/v3/kv/txn", txn("request_put"), 405),
@@ -157,8 +158,7 @@ fn the_frames_of_the_http_api_end_when_their_token_is_withdrawn() {
         assert_eq!(&status, b"HTTP/1.0 200");
         stream
     });
-    std::fs::write(&servers.tokens, format!("admin {ADMIN}\n")).unwrap();
-    signal("HUP", node.pid());
+    servers.withdraw_tokens();
     for mut stream in streams {
         wait_until("the stream has ended", || stream.read(&mut [0; 1 << 16]).unwrap() == 0);
     }
@@ -177,8 +177,7 @@ fn a_json_stream_reports_a_first_error_by_its_status_and_a_later_one_in_a_line()
     let head = format!("authorization: {READER}\r\ncontent-length: {}", body.len());
     write!(stream, "POST /v3/watch HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
     stream.read_exact(&mut [0]).unwrap();
-    std::fs::write(&servers.tokens, format!("admin {ADMIN}\n")).unwrap();
-    signal("HUP", servers.cluster.nodes[0].pid());
+    servers.withdraw_tokens();
     stream.read_to_string(&mut rest).unwrap();
     assert!(rest.lines().last().unwrap().contains(r#""code":16,"grpc_code":16"#), "{rest}");
 }

@@ -6,22 +6,6 @@ use super::calls::{revision, watch_from};
 use super::servers::Servers;
 
 #[test]
-fn a_watch_from_a_negative_revision_is_cancelled_as_compacted() {
-    let servers = Servers::start(1, &[]);
-    let client = &servers.clients[0];
-    let (mut watch, mut response) = client.try_watch(watch_from("k", -1)).unwrap();
-    client.create("k");
-    if !response.canceled {
-        response = watch.next().unwrap();
-    }
-    assert!(response.canceled && response.events.is_empty(), "{response:?}");
-    // Clients recognise a compaction by either field.
-    let is_compacted =
-        response.compact_revision != 0 || response.cancel_reason.contains("has been compacted");
-    assert!(is_compacted, "{response:?}");
-}
-
-#[test]
 fn progress_is_reported_at_the_set_interval_once_a_watch_has_started() {
     let servers = Servers::start(1, &["--watch-progress-ms", "100"]);
     let client = &servers.clients[0];

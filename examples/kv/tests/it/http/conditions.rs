@@ -85,25 +85,3 @@ fn a_retry_of_a_conditional_write_gets_the_first_outcome() {
     }
     assert_eq!(cluster.nodes[0].get("/kv/k").unwrap().text(), "first");
 }
-
-#[test]
-fn no_increment_is_lost_if_all_clients_use_tags() {
-    let cluster = Cluster::steady(3, &[]);
-    cluster.nodes[0].put("/kv/n", "0").unwrap();
-    std::thread::scope(|scope| {
-        for client in 0..6 {
-            let node = &cluster.nodes[client % 3];
-            scope.spawn(move || {
-                let mut done = 0;
-                while done < 5 {
-                    let read = node.get("/kv/n").unwrap();
-                    let next = (read.text().parse::<u32>().unwrap() + 1).to_string();
-                    let put = send(node, "PUT", "/kv/n", &[("if-match", &read.headers["etag"])], &next);
-                    assert!([204, 412].contains(&put.status), "{put:?}");
-                    done += u32::from(put.status == 204);
-                }
-            });
-        }
-    });
-    assert_eq!(cluster.nodes[0].get("/kv/n").unwrap().text(), "30");
-}

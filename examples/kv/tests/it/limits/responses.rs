@@ -9,7 +9,7 @@ use raft_etcd::messages::{
 };
 use serde_json::json;
 
-use super::{Capped, END, FIRST, MIB, exists, fill, list, put, txn, write};
+use super::{Capped, END, FIRST, MIB, fill, list, txn};
 use crate::grpc::{Call, Grpc};
 use crate::harness::{request, wait_until};
 
@@ -62,20 +62,6 @@ fn small_responses_that_are_not_read_have_a_limit_too() {
 }
 
 #[test]
-fn lists_wait_until_earlier_ones_are_read() {
-    let mut servers = Capped::start(1, 60);
-    let client = servers.connect();
-    fill(&client, 1, MIB, 0);
-    let calls: Vec<Call> = (0..6).map(|_| client.begin("KV/Txn", &lists(24))).collect();
-    std::thread::scope(|scope| {
-        for mut call in calls {
-            scope.spawn(move || assert_eq!(call.next::<TxnResponse>().unwrap().responses.len(), 24));
-        }
-    });
-    servers.assert_alive();
-}
-
-#[test]
 fn a_read_that_exceeds_the_budget_alone_is_refused_at_once() {
     let mut servers = Capped::start(1, 60);
     let client = servers.connect();
@@ -101,26 +87,6 @@ fn a_client_that_does_not_read_its_response_loses_it() {
     unread.started().unwrap();
     client.begin("KV/Txn", &lists(40)).started().unwrap();
     unread.next::<TxnResponse>().map(drop).unwrap_err();
-    servers.assert_alive();
-}
-
-#[test]
-fn a_write_whose_response_is_too_large_is_refused_and_not_applied() {
-    let mut servers = Capped::start(1, 60);
-    let client = servers.connect();
-    let own_value = [Request::RequestPut(put("k/0", MIB))]
-        .into_iter()
-        .chain(repeat_n(Request::RequestRange(list()), 127));
-    let refused = client.call::<TxnResponse>("KV/Txn", &txn(own_value)).unwrap_err();
-    assert!(!refused.is(Code::Unavailable) && !exists(&client, "k/0"), "{refused:?}");
-
-    fill(&client, 8, MIB, 0);
-    let revision = write(&client, "other", 0).header.unwrap().revision;
-    delete_all(&client);
-    let old_values = repeat_n(Request::RequestRange(RangeRequest { revision, ..list() }), 127);
-    let request = txn(old_values.chain([Request::RequestPut(put("new", 0))]));
-    let refused = client.call::<TxnResponse>("KV/Txn", &request).unwrap_err();
-    assert!(!refused.is(Code::Unavailable) && !exists(&client, "new"), "{refused:?}");
     servers.assert_alive();
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{PATIENT, add, post, wait_members};
+use super::{PATIENT, post, wait_members};
 use crate::harness::{Cluster, free_addr, request, wait_for, wait_until};
 use crate::output::{Output, Run};
 
@@ -36,7 +36,7 @@ fn the_api_adds_a_learner_that_will_be_started_later() {
     assert!(answer.status == 202 && answer.json()["responds"] == false, "{answer:?}");
     assert_eq!((&answer.json()["voters"], &answer.json()["learners"]), (&json!([1, 2, 3]), &json!([4])));
     cluster.nodes[place].start();
-    add(&cluster.nodes[0], &cluster.nodes[place], "voter");
+    assert_eq!(post(&cluster.nodes[0], "/members", &body).status, 200);
     // A voter that is there already still replaces another one.
 
     cluster.nodes[0].command(&["member", "add", "--id", "4", "--replaces", "2"]).succeeds();
