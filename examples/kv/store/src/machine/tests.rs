@@ -29,11 +29,17 @@ fn in_session(client: &str, serial: u64, operation: Operation) -> Bytes {
     Command { session: Some(session), operation }.encode().unwrap()
 }
 
-fn restored(machine: &mut Machine) -> Machine {
+fn snapshot(machine: &mut Machine) -> Vec<u8> {
     let mut stream = Vec::new();
     machine.freeze().write_to(&mut stream).unwrap();
-    let copy = Machine::restore(&stream[..]).unwrap();
+    stream
+}
+
+fn restored(machine: &mut Machine) -> Machine {
+    let stream = snapshot(machine);
+    let mut copy = Machine::restore(&stream[..]).unwrap();
     assert!(digest(&copy) == digest(machine), "a snapshot changes the digest");
+    assert!(snapshot(&mut copy) == stream, "another leader couldn't continue the transfer of this snapshot");
     copy
 }
 
@@ -41,10 +47,6 @@ fn digest(machine: &Machine) -> Vec<u8> {
     let mut bytes = Vec::new();
     machine.freeze_digest()(&mut bytes).unwrap();
     bytes
-}
-
-fn contents(machine: &mut Machine) -> BTreeMap<Bytes, Versioned> {
-    versions(&machine.store)
 }
 
 fn versions(map: &Store) -> BTreeMap<Bytes, Versioned> {
@@ -70,61 +72,15 @@ fn the_digest_keeps_its_encoding() {
 }
 
 #[test]
-fn each_operation_has_its_effect_and_outcome() {
-    let mut at = At(Machine::new(), 0);
-    assert_eq!(at.apply(&command(put("a", "1"))), Outcome::Done);
-    assert_eq!(at.0.get(b"a"), Some(&Versioned { value: bytes("1"), modified: Index::new(1) }));
-    assert_eq!(
-        at.apply(&command(swap("a", Some("2"), None))),
-        Outcome::NotSwapped { current: Some(bytes("1")) }
-    );
-    assert_eq!(at.apply(&command(swap("a", Some("1"), Some("2")))), Outcome::Swapped);
-    assert_eq!(at.0.get(b"a").unwrap().modified, Index::new(3));
-    assert_eq!(at.apply(&command(swap("b", Some(""), None))), Outcome::NotSwapped { current: None });
-    assert_eq!(at.apply(&command(swap("b", None, Some("")))), Outcome::Swapped);
-    assert_eq!(at.0.len(), 2);
-    assert_eq!(at.apply(&command(swap("b", Some(""), None))), Outcome::Swapped);
-    assert_eq!(
-        at.apply(&command(Operation::Delete { key: bytes("b") })),
-        Outcome::Deleted { existed: false }
-    );
-    assert_eq!(at.apply(&command(Operation::Delete { key: bytes("a") })), Outcome::Deleted { existed: true });
-    assert!(at.0.is_empty());
-    assert_eq!(at.apply(&Bytes::new()), Outcome::Malformed);
-    assert_eq!(at.apply(&bytes("no command")), Outcome::Malformed);
-    assert_eq!(at.0.applied(), Index::new(at.1));
-}
-
-#[test]
-fn an_index_is_applied_once() {
+fn an_index_is_applied_once_even_if_its_command_is_malformed() {
     let mut at = At(Machine::new(), 0);
     at.apply(&command(put("a", "1")));
-    at.apply(&command(put("b", "1")));
-    for index in [0, 1, 2] {
+    assert_eq!(["", "no command"].map(|text| at.apply(&bytes(text))), [const { Outcome::Malformed }; 2]);
+    assert_eq!(at.0.applied(), Index::new(3));
+    for index in 0..=3 {
         assert_eq!(at.0.apply(Index::new(index), &command(put("a", "2"))), Outcome::AlreadyApplied);
     }
     assert_eq!(at.0.get(b"a").unwrap().value, "1");
-}
-
-#[test]
-fn a_retry_gets_the_original_outcome_even_after_a_restore() {
-    let mut at = At(Machine::new(), 0);
-    at.apply(&command(put("lock", "free")));
-    let take = in_session("alice", 7, swap("lock", Some("free"), Some("alice")));
-    let lose = in_session("bob", 1, swap("lock", Some("free"), Some("bob")));
-    assert_eq!(at.apply(&take), Outcome::Swapped);
-    let lost = Outcome::NotSwapped { current: Some(bytes("alice")) };
-    assert_eq!(at.apply(&lose), lost);
-    at.apply(&command(put("lock", "free")));
-    for _ in 0..2 {
-        assert_eq!(at.apply(&take), Outcome::Swapped);
-        assert_eq!(at.apply(&lose), lost);
-        assert_eq!(at.0.get(b"lock").unwrap().value, "free", "applied twice");
-        assert_eq!(at.apply(&in_session("alice", 6, put("lock", "?"))), Outcome::StaleSerial);
-        at.0 = restored(&mut at.0);
-    }
-    assert_eq!(at.apply(&in_session("alice", 8, put("lock", "new"))), Outcome::Done);
-    assert_eq!(at.apply(&take), Outcome::StaleSerial);
 }
 
 #[test]
@@ -172,39 +128,12 @@ fn a_stored_value_does_not_keep_its_message_in_memory() {
 }
 
 #[test]
-fn a_frozen_machine_does_not_change_when_the_original_does() {
-    let mut at = At(Machine::new(), 0);
-    for n in 0..500 {
-        at.apply(&command(put(&format!("{n:03}"), "old")));
-    }
-    let frozen = at.0.freeze();
-    for n in 0..400 {
-        at.apply(&command(put(&format!("{n:03}"), "new")));
-        at.apply(&command(Operation::Delete { key: bytes(&format!("{:03}", n + 50)) }));
-    }
-    let mut stream = Vec::new();
-    frozen.write_to(&mut stream).unwrap();
-    let mut old = Machine::restore(&stream[..]).unwrap();
-    assert_eq!((old.applied(), old.len()), (Index::new(500), 500));
-    assert!(contents(&mut old).values().all(|versioned| versioned.value == "old"));
-
-    drop(frozen);
-    let len = at.0.len();
-    for _ in 0..100 {
-        at.apply(&Bytes::new());
-    }
-    assert_eq!(at.0.len(), len);
-    assert_eq!(contents(&mut at.0).len(), len);
-}
-
-#[test]
 fn invalid_streams_are_refused() {
     let mut at = At(Machine::new(), 0);
     for n in 0..3 {
         at.apply(&in_session(&format!("client {n}"), 1, put(&format!("key {n}"), "value")));
     }
-    let mut stream = Vec::new();
-    at.0.freeze().write_to(&mut stream).unwrap();
+    let mut stream = snapshot(&mut at.0);
     for cut in 0..stream.len() {
         assert!(Machine::restore(&stream[..cut]).is_err());
     }

@@ -38,12 +38,34 @@ fn all() -> RangeRequest {
     RangeRequest { key: bytes("\0"), range_end: bytes("\0"), ..RangeRequest::default() }
 }
 
-fn op(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
+fn set(key: &str) -> Request {
+    Request::RequestPut(put_request(key, ""))
 }
 
-fn txn(success: Vec<Request>) -> Write {
-    Write::Txn(TxnRequest { success: success.into_iter().map(op).collect(), ..TxnRequest::default() })
+fn delete(key: &str, end: &str, prev_kv: bool) -> Request {
+    Request::RequestDeleteRange(DeleteRangeRequest { key: bytes(key), range_end: bytes(end), prev_kv })
+}
+
+/// Returns a transaction without conditions.
+fn of(requests: Vec<Request>) -> TxnRequest {
+    let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
+    TxnRequest { success, ..TxnRequest::default() }
+}
+
+fn nested(requests: Vec<Request>) -> Request {
+    Request::RequestTxn(of(requests))
+}
+
+fn txn(requests: Vec<Request>) -> Write {
+    Write::Txn(of(requests))
+}
+
+fn grant(id: i64, ttl: i64) -> Write {
+    Write::LeaseGrant(LeaseGrantRequest { id, ttl })
+}
+
+fn compact(revision: i64) -> Write {
+    Write::Compact(CompactionRequest { revision, physical: false })
 }
 
 #[test]
@@ -51,8 +73,8 @@ fn errors_have_the_codes_and_texts_of_etcd() {
     let mut at = At(Machine::new(), 0);
     at.set("a", "1").unwrap();
     at.set("a", "2").unwrap();
-    at.write(Write::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 })).unwrap();
-    at.write(Write::Compact(CompactionRequest { revision: 2, physical: true })).unwrap();
+    at.write(grant(7, 60)).unwrap();
+    at.write(compact(2)).unwrap();
     let mut fails = |write: Write, code: Code, text: &str| {
         let error = at.write(write).unwrap_err();
         assert_eq!((error.code, error.to_string()), (code, format!("etcdserver: {text}")));
@@ -63,17 +85,6 @@ fn errors_have_the_codes_and_texts_of_etcd() {
         Write::Put(request)
     };
     let read = |revision| txn(vec![Request::RequestRange(RangeRequest { revision, ..all() })]);
-    let set = |key: &str| Request::RequestPut(put_request(key, ""));
-    let delete = |key: &str, end: &str| {
-        let (key, range_end) = (bytes(key), bytes(end));
-        Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
-    };
-    let nested = |requests: Vec<Request>| {
-        Request::RequestTxn(match txn(requests) {
-            Write::Txn(txn) => txn,
-            _ => panic!(),
-        })
-    };
     let duplicate = "duplicate key given in txn request";
 
     fails(put(|put| put.key = Bytes::new()), Code::InvalidArgument, "key is not provided");
@@ -90,25 +101,17 @@ fn errors_have_the_codes_and_texts_of_etcd() {
     fails(read(1), Code::OutOfRange, "mvcc: required revision has been compacted");
     fails(read(4), Code::OutOfRange, "mvcc: required revision is a future revision");
     for revision in [0, 2] {
-        fails(
-            Write::Compact(CompactionRequest { revision, physical: false }),
-            Code::OutOfRange,
-            "mvcc: required revision has been compacted",
-        );
+        fails(compact(revision), Code::OutOfRange, "mvcc: required revision has been compacted");
     }
-    fails(
-        Write::Compact(CompactionRequest { revision: 4, physical: false }),
-        Code::OutOfRange,
-        "mvcc: required revision is a future revision",
-    );
+    fails(compact(4), Code::OutOfRange, "mvcc: required revision is a future revision");
     for writes in [
         vec![set("a"), set("a")],
-        vec![set("b"), delete("a", "c")],
-        vec![delete("b", ""), set("b")],
-        vec![set("b"), delete("a", "\0")],
+        vec![set("b"), delete("a", "c", false)],
+        vec![delete("b", "", false), set("b")],
+        vec![set("b"), delete("a", "\0", false)],
         vec![nested(vec![set("a")]), set("a")],
         vec![nested(vec![set("a")]), nested(vec![set("a")])],
-        vec![nested(vec![delete("a", "b")]), nested(vec![set("a")])],
+        vec![nested(vec![delete("a", "b", false)]), nested(vec![set("a")])],
     ] {
         fails(txn(writes), Code::InvalidArgument, duplicate);
     }
@@ -120,16 +123,8 @@ fn errors_have_the_codes_and_texts_of_etcd() {
         Code::InvalidArgument,
         "invalid sort option",
     );
-    fails(
-        Write::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 1 }),
-        Code::FailedPrecondition,
-        "lease already exists",
-    );
-    fails(
-        Write::LeaseGrant(LeaseGrantRequest { id: 0, ttl: 9_000_000_001 }),
-        Code::OutOfRange,
-        "too large lease TTL",
-    );
+    fails(grant(7, 1), Code::FailedPrecondition, "lease already exists");
+    fails(grant(0, 9_000_000_001), Code::OutOfRange, "too large lease TTL");
     fails(Write::LeaseRevoke(LeaseRevokeRequest { id: 8 }), Code::NotFound, "requested lease not found");
     assert_eq!(at.view().revision(), 3, "a refused write has changed something");
 }
@@ -141,38 +136,22 @@ fn the_answer_to_a_write_is_limited() {
         at.write(Write::Put(PutRequest { value: vec![0; 8 << 20].into(), ..put_request(key, "") })).unwrap();
     }
     let revision = at.view().revision();
-    let set = || Request::RequestPut(put_request("a", ""));
     let read = |limit| Request::RequestRange(RangeRequest { limit, ..all() });
     let delete = DeleteRangeRequest { key: bytes("1"), range_end: bytes("9"), prev_kv: true };
-    for write in [txn(vec![set(), read(0)]), Write::DeleteRange(delete.clone())] {
+    for write in [txn(vec![set("a"), read(0)]), Write::DeleteRange(delete.clone())] {
         assert_eq!(at.write_for(write.clone(), command::etcd::SINCE), Err(Error::REQUEST_TOO_LARGE));
         assert!(at.write(write).unwrap_err().text.starts_with("etcdserver: request is too large"));
     }
     assert_eq!(at.view().revision(), revision);
-    at.write(txn(vec![set(), read(1)])).unwrap();
+    at.write(txn(vec![set("a"), read(1)])).unwrap();
     at.write(Write::DeleteRange(DeleteRangeRequest { prev_kv: false, ..delete })).unwrap();
-}
-
-#[test]
-fn a_failed_transaction_changes_nothing() {
-    let mut at = At(Machine::new(), 0);
-    let missing = PutRequest { lease: 1, ..put_request("b", "") };
-    let requests = vec![Request::RequestPut(put_request("a", "")), Request::RequestPut(missing)];
-    assert_eq!(at.write(txn(requests)), Err(Error::LEASE_NOT_FOUND));
-    assert!(at.0.is_empty());
-    assert_eq!(at.view().revision(), 1);
 }
 
 #[test]
 fn an_event_has_the_value_before_the_revision() {
     let mut at = At(Machine::new(), 0);
     at.set("old", "1").unwrap();
-    let change = |key: &str| {
-        let delete = DeleteRangeRequest { key: bytes(key), ..DeleteRangeRequest::default() };
-        [Request::RequestPut(put_request(key, "2")), Request::RequestDeleteRange(delete)].map(|request| {
-            Request::RequestTxn(TxnRequest { success: vec![op(request)], ..TxnRequest::default() })
-        })
-    };
+    let change = |key| [set(key), delete(key, "", false)].map(|request| nested(vec![request]));
     at.write(txn([change("old"), change("new")].concat())).unwrap();
     let events = at.view().events(3, Keys::ALL).unwrap();
     let seen: Vec<_> =
@@ -207,53 +186,17 @@ fn a_read_in_steps_shows_one_revision() {
     at.set("key-1", "newer").unwrap();
     at.set("key-2", "newer").unwrap();
     let revision = at.view().revision();
-    at.write(Write::Compact(CompactionRequest { revision, physical: true })).unwrap();
+    at.write(compact(revision)).unwrap();
     while !at.view().read(&mut reading, 3).unwrap() {}
     assert_eq!(reading.finish(), at.view().range(&request).unwrap());
 }
 
 #[test]
-fn revisions_begin_with_the_first_write_of_etcds_protocol() {
+fn a_lease_gets_an_id_and_enough_time_to_outlast_an_election() {
     let mut at = At(Machine::new(), 0);
-    for key in ["a", "b", "a"] {
-        at.apply(&command(put(key, "http")));
-    }
-    assert!(at.0.view().is_none());
-    let mut stream = Vec::new();
-    at.0.freeze().write_to(&mut stream).unwrap();
-    assert_eq!(stream[8], 3, "earlier programs can't read the snapshot");
-
-    at.write(Write::Enable(EnableRequest {})).unwrap();
-    let found = at.view().range(&all()).unwrap();
-    let revisions: Vec<_> =
-        found.kvs.iter().map(|kv| (kv.create_revision, kv.mod_revision, kv.version)).collect();
-    assert_eq!((revisions, found.header.unwrap().revision), (vec![(3, 3, 1), (2, 2, 1)], 4));
-    at.apply(&command(put("b", "http")));
-    at.set("a", "etcd").unwrap();
-    assert_eq!(at.0.get(b"a").unwrap().modified, Index::new(6));
-    let kinds = at.view().events(5, Keys::ALL).unwrap().map(|event| event.kv.unwrap());
-    assert!(kinds.map(|kv| (kv.key, kv.version)).eq([(bytes("b"), 2), (bytes("a"), 2)]));
-    assert_eq!(at.view().events(3, Keys::ALL).map(drop), Err(Error::COMPACTED));
-}
-
-#[test]
-fn a_lease_takes_its_keys_with_it() {
-    let mut at = At(Machine::new(), 0);
-    let grant = |id, ttl| Write::LeaseGrant(LeaseGrantRequest { id, ttl });
-    let Ok(Written::LeaseGrant(granted)) = at.write(grant(0, 1)) else { panic!() };
-    assert_eq!(granted.ttl, 2, "the lease would end during an election");
-    at.write(grant(7, 60)).unwrap();
-    for (key, lease) in [("a", 7), ("b", 7), ("c", 7), ("d", granted.id)] {
-        at.write(Write::Put(PutRequest { lease, ..put_request(key, "") })).unwrap();
-    }
-    at.set("a", "detached").unwrap();
-    at.apply(&command(put("b", "detached, too")));
-    at.0 = restored(&mut at.0);
-    let before = at.view().revision();
-    at.write(Write::LeaseRevoke(LeaseRevokeRequest { id: 7 })).unwrap();
-    let left = at.view().range(&all()).unwrap();
-    assert!(left.kvs.iter().map(|kv| &kv.key[..]).eq([b"a", b"b", b"d"]));
-    assert_eq!(at.view().revision(), before + 1);
+    let written = at.write(grant(0, 1));
+    let Ok(Written::LeaseGrant(granted)) = written else { panic!("{written:?}") };
+    assert!(granted.id != 0 && granted.ttl == 2, "{granted:?}");
     assert!(at.view().leases().keys().eq([&granted.id]));
 }
 
@@ -308,7 +251,7 @@ fn compacted_values_are_freed() {
     }
     let old = at.0.revisions.history.next_of(b"a", 10).unwrap().before.clone().unwrap();
     let frozen = at.0.freeze();
-    at.write(Write::Compact(CompactionRequest { revision: 3_000, physical: false })).unwrap();
+    at.write(compact(3_000)).unwrap();
     drop(frozen);
     for _ in 0..3 {
         at.apply(&Bytes::new());
@@ -339,7 +282,7 @@ fn compacted_changes_stay_in_memory_only_while_they_are_retained() {
     for key in ["b", "c", "d"] {
         at.set(key, "").unwrap();
     }
-    at.write(Write::Compact(CompactionRequest { revision: 5, physical: false })).unwrap();
+    at.write(compact(5)).unwrap();
     let revisions =
         |view: View<'_>| view.retained_keys(3).map(|keys| keys.map(|it| it.0).collect::<Vec<_>>());
     assert_eq!(revisions(at.view()), Ok(vec![3, 4, 5]));

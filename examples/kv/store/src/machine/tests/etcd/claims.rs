@@ -8,7 +8,7 @@ use crate::command::claims::{Action, Claim};
 fn start() -> At {
     let mut at = At(Machine::new(), 0);
     for id in [1, 2] {
-        at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        at.write(grant(id, 60)).unwrap();
     }
     at
 }

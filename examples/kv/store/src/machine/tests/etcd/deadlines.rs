@@ -9,7 +9,7 @@ const NONE: [i64; 0] = [];
 
 impl At {
     fn grant(&mut self, id: i64, ttl: i64) {
-        self.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl })).unwrap();
+        self.write(grant(id, ttl)).unwrap();
         self.write(Write::Put(PutRequest { lease: id, ..put_request(&id.to_string(), "") })).unwrap();
     }
 
@@ -19,8 +19,7 @@ impl At {
 
     /// Returns the leases that end, or `None` if the tick has no effect.
     fn tick(&mut self, tick: Tick) -> Option<Vec<i64>> {
-        self.1 += 1;
-        match self.0.answer(Index::new(self.1), &LeaseCommand::Tick(tick).encode()) {
+        match self.answer(&LeaseCommand::Tick(tick).encode()) {
             Answer::Ticked(ticked) => ticked.map(|ticked| ticked.ended),
             answer => panic!("{answer:?}"),
         }

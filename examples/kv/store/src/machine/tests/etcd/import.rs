@@ -128,7 +128,7 @@ fn an_import_ends_when_another_begins_or_its_client_has_gone() {
 #[test]
 fn overwriting_counts_as_a_put_and_keeps_other_keys_and_leases() {
     let mut at = At(Machine::new(), 0);
-    at.write(Write::LeaseGrant(LeaseGrantRequest { id: 8, ttl: 5 })).unwrap();
+    at.write(grant(8, 5)).unwrap();
     for key in ["a", "own"] {
         at.write(Write::Put(PutRequest { lease: 8, ..put_request(key, "own") })).unwrap();
     }
@@ -149,7 +149,7 @@ fn overwriting_takes_no_lock_from_its_holder() {
     let mut at = At(Machine::new(), 0);
     at.set("lock/", "").unwrap();
     for (id, key) in [(1, "leader"), (2, "lock/2")] {
-        at.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+        at.write(grant(id, 60)).unwrap();
         at.write(Write::Put(PutRequest { lease: id, ..put_request(key, "") })).unwrap();
     }
     let skipped = [("lock/1", 1, 1), ("lock/5", 5, 1), ("other", 5, 1), ("leader", 3, 4)];
@@ -278,9 +278,7 @@ proptest! {
         for (number, next) in steps(NEW, &items(), 1_000).into_iter().enumerate() {
             let mut command = Import { id: 1, step: next }.encode();
             if number == step {
-                let mut snapshot = Vec::new();
-                at.0.freeze().write_to(&mut snapshot).unwrap();
-                let _ = Machine::restore(&damage(snapshot)[..]);
+                let _ = Machine::restore(&damage(snapshot(&mut at.0))[..]);
                 command = damage(command.to_vec()).into();
             }
             at.answer(&command);

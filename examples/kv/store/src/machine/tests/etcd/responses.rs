@@ -9,25 +9,12 @@ fn large(key: &str, size: usize) -> PutRequest {
     PutRequest { value: vec![7; size].into(), ..put_request(key, "") }
 }
 
-fn set(key: &str) -> Request {
-    Request::RequestPut(put_request(key, "new"))
-}
-
 fn get(key: &str) -> RangeRequest {
     RangeRequest { key: bytes(key), ..RangeRequest::default() }
 }
 
 fn reads(request: RangeRequest, count: usize) -> Vec<Request> {
     vec![Request::RequestRange(request); count]
-}
-
-fn delete(key: &str, end: &str, prev_kv: bool) -> Request {
-    Request::RequestDeleteRange(DeleteRangeRequest { key: bytes(key), range_end: bytes(end), prev_kv })
-}
-
-fn nested(requests: Vec<Request>) -> Request {
-    let success = requests.into_iter().map(op).collect();
-    Request::RequestTxn(TxnRequest { success, ..TxnRequest::default() })
 }
 
 /// Returns a store in which the key `gone` had 1 MiB at revision 2, and five keys have 7 MiB each.
@@ -139,7 +126,7 @@ fn a_store_continues_after_a_refusal_as_if_there_was_none() {
     for store in [&mut at, &mut twin] {
         store.write(Write::Put(large("large", 256 << 10))).unwrap();
         for id in [1, 2] {
-            store.write(Write::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+            store.write(grant(id, 60)).unwrap();
         }
     }
     let leased = |key: &str, lease| PutRequest { lease, ..put_request(key, "") };

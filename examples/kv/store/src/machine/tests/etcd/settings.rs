@@ -43,10 +43,7 @@ fn a_limit_that_was_set_holds_for_both_protocols() {
 #[test]
 fn a_full_store_recognises_retries_and_remembers_no_refusal() {
     let mut at = At(Machine::new(), 0);
-    let write = |serial| {
-        let session = Some(command::Session { client: command::ClientId::new("me").unwrap(), serial });
-        Command { session, operation: put("a", "") }.encode().unwrap()
-    };
+    let write = |serial| in_session("me", serial, put("a", ""));
     at.apply(&write(1));
     at.change(Setting::Raise(1));
     assert_eq!([1, 2].map(|serial| at.answer(&write(serial))), [Answer::Plain(Outcome::Done), Answer::Full]);
@@ -70,12 +67,9 @@ fn an_alarm_stops_puts_until_all_are_disarmed() {
 #[test]
 fn urls_outlast_a_snapshot_which_earlier_versions_read_only_without_settings() {
     let mut at = At(Machine::new(), 0);
-    let version = |at: &mut At| {
-        let mut stream = Vec::new();
-        at.0.freeze().write_to(&mut stream).unwrap();
-        stream[8]
-    };
+    let version = |at: &mut At| snapshot(&mut at.0)[8];
     let url = |member, url: &str| Setting::ClientUrl(member, url.to_owned());
+    at.apply(&command(put("a", "")));
     assert_eq!(version(&mut at), 3);
     for setting in [url(1, "http://old"), url(2, "http://b"), url(1, &"a".repeat(MAX_URL)), url(2, "")] {
         at.change(setting);

@@ -9,18 +9,6 @@ fn key(n: usize) -> String {
     format!("k{n:05}")
 }
 
-fn set(key: &str) -> Request {
-    Request::RequestPut(put_request(key, ""))
-}
-
-fn of(requests: Vec<Request>) -> TxnRequest {
-    TxnRequest { success: requests.into_iter().map(op).collect(), ..TxnRequest::default() }
-}
-
-fn nested(requests: Vec<Request>) -> Request {
-    Request::RequestTxn(of(requests))
-}
-
 fn delete_all() -> DeleteRangeRequest {
     DeleteRangeRequest { key: bytes("k"), range_end: bytes("l"), prev_kv: false }
 }
@@ -186,7 +174,7 @@ fn comparing_long_values_is_work() {
 fn the_work_of_a_write_does_not_depend_on_what_a_node_has_freed() {
     let mut at = filled(2_048);
     let revision = at.view().revision() - 16;
-    at.write(Write::Compact(CompactionRequest { revision, physical: false })).unwrap();
+    at.write(compact(revision)).unwrap();
     let mut copy = At(restored(&mut at.0), at.1);
     assert!(at.view().unfreed() > 500 && copy.view().unfreed() == 0);
     let read = RangeRequest {
