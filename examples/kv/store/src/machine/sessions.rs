@@ -59,9 +59,7 @@ impl Sessions {
     /// Records a request and its outcome. Removes the oldest sessions if the limits are exceeded.
     pub(super) fn record(&mut self, session: Session, index: Index, outcome: Outcome) {
         self.insert(session.client.detached(), Last { serial: session.serial, outcome, used: index });
-        while self.by_client.len() > MAX_SESSIONS
-            || (self.bytes > MAX_SESSION_BYTES && self.by_client.len() > 1)
-        {
+        while self.by_client.len() > MAX_SESSIONS || self.bytes > MAX_SESSION_BYTES {
             let Some((_, oldest)) = self.by_use.pop_first() else { break };
             if let Some(forgotten) = self.by_client.remove(&oldest) {
                 self.bytes = self.bytes.saturating_sub(cost(&forgotten.outcome));

@@ -119,6 +119,20 @@ fn remembered_outcomes_are_limited_in_size() {
 }
 
 #[test]
+fn restored_sessions_must_be_in_order_and_within_their_limits() {
+    let large = Outcome::NotSwapped { current: Some(vec![0; MAX_SESSION_BYTES / 8].into()) };
+    for (outcome, most) in [(Outcome::Done, MAX_SESSIONS), (large, 9)] {
+        let mut sessions = Sessions::default();
+        let mut restore = |client: usize, used: usize| {
+            let last = sessions::Last { serial: 1, outcome: outcome.clone(), used: Index::new(used as u64) };
+            sessions.restore(ClientId::new(format!("{client:05}")).unwrap(), last)
+        };
+        assert_eq!([restore(1, 1), restore(0, 2), restore(1, 2), restore(2, 1)], [true, false, false, false]);
+        assert_eq!((2..2 * most).find(|n| !restore(*n, *n)), Some(most + 1));
+    }
+}
+
+#[test]
 fn a_stored_value_does_not_keep_its_message_in_memory() {
     let message = command(put("key", &"v".repeat(40)));
     let mut at = At(Machine::new(), 0);

@@ -138,13 +138,29 @@ fn the_answer_to_a_write_is_limited() {
     let revision = at.view().revision();
     let read = |limit| Request::RequestRange(RangeRequest { limit, ..all() });
     let delete = DeleteRangeRequest { key: bytes("1"), range_end: bytes("9"), prev_kv: true };
-    for write in [txn(vec![set("a"), read(0)]), Write::DeleteRange(delete.clone())] {
+    let in_txn = txn(vec![Request::RequestDeleteRange(delete.clone())]);
+    for write in [txn(vec![set("a"), read(0)]), in_txn, Write::DeleteRange(delete.clone())] {
         assert_eq!(at.write_for(write.clone(), command::etcd::SINCE), Err(Error::REQUEST_TOO_LARGE));
         assert!(at.write(write).unwrap_err().text.starts_with("etcdserver: request is too large"));
     }
     assert_eq!(at.view().revision(), revision);
     at.write(txn(vec![set("a"), read(1)])).unwrap();
     at.write(Write::DeleteRange(DeleteRangeRequest { prev_kv: false, ..delete })).unwrap();
+}
+
+#[test]
+fn a_put_can_keep_the_value_or_the_lease() {
+    let mut at = At(Machine::new(), 0);
+    at.write(grant(7, 60)).unwrap();
+    for (put, value, lease) in [
+        (PutRequest { lease: 7, ..put_request("a", "1") }, "1", 7),
+        (PutRequest { ignore_lease: true, ..put_request("a", "2") }, "2", 7),
+        (PutRequest { ignore_value: true, ..put_request("a", "") }, "2", 0),
+    ] {
+        at.write(Write::Put(put)).unwrap();
+        let kv = at.view().range(&all()).unwrap().kvs.remove(0);
+        assert_eq!((kv.value, kv.lease), (bytes(value), lease));
+    }
 }
 
 #[test]
@@ -234,6 +250,7 @@ fn a_full_store_still_reads_and_deletes() {
     assert_eq!(written, 10_000_usize.div_ceil(303));
     assert!(at.view().is_full());
     assert_eq!(at.set("000", ""), Err(Error::NO_SPACE));
+    assert_eq!(at.write(grant(7, 60)), Err(Error::NO_SPACE));
     assert_eq!(at.view().range(&all()).unwrap().count, written as i64);
     // The default doesn't hold for the HTTP API.
     assert_eq!(at.apply(&command(put("http", ""))), Outcome::Done);

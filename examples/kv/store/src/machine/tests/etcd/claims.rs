@@ -41,6 +41,13 @@ fn a_key_stays_until_all_of_its_calls_have_failed() {
 }
 
 #[test]
+fn a_key_remembers_only_its_latest_calls() {
+    let mut at = start();
+    assert!((0..=64).all(|call| at.claim(call, 0, JOIN)));
+    assert!(at.0.claims().map(|claim| claim.call[2]).eq(1..=64));
+}
+
+#[test]
 fn a_late_write_does_not_bring_a_key_back() {
     let mut at = start();
     assert!(!at.claim(1, 1, Action::Withdraw) && !at.claim(1, 0, JOIN));

@@ -66,3 +66,10 @@ fn a_snapshot_keeps_the_remaining_time_and_each_lease_ends_in_its_own_revision()
     assert_eq!((at.pass(4), at.view().revision()), (vec![8, 7], before + 2));
     assert_eq!([at.pass(4), at.pass(1)], [vec![], vec![9]]);
 }
+
+#[test]
+fn a_tick_ends_a_limited_number_of_leases_and_keys() {
+    let mut at = At(Machine::new(), 0);
+    (1..=10_001).for_each(|id| at.grant(id, 2));
+    assert_eq!([0, 0, 2, 0].map(|seconds| at.pass(seconds).len()), [0, 0, 10_000, 1]);
+}

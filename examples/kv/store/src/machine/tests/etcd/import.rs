@@ -84,6 +84,7 @@ fn a_failed_import_changes_nothing() {
     let Step::Chunk { items: damaged, .. } = other[1].clone() else { panic!() };
     let with = |step: Step| [&good[..2], &[step], &good[3..]].concat();
     let of = |kvs: &[KeyValue]| steps(OVERWRITE, &kvs.iter().cloned().map(Item::Key).collect::<Vec<_>>(), 0);
+    let lease = |id, ttl, left| steps(OVERWRITE, &[Item::Lease { id, ttl, left }], 0);
     for (steps, reason) in [
         (steps(NEW, &items(), 1_000), "has keys already"),
         (with(good[1].clone()), "missing or damaged"),
@@ -93,6 +94,9 @@ fn a_failed_import_changes_nothing() {
         (of(&[kv("a", "", 8)]), "lease of a key is missing"),
         (of(&[kv("a", "", 0), kv("a", "", 0)]), "appears twice"),
         (of(&[KeyValue { version: i64::MAX, ..kv("a", "", 0) }]), "out of range"),
+        (lease(0, 5, 5), "out of range"),
+        (lease(7, 0, 0), "out of range"),
+        (lease(7, 5, 6), "out of range"),
         (steps(OVERWRITE, &items(), i64::MAX), "above 2^62"),
     ] {
         let error = at.import(&steps).unwrap_err().to_string();

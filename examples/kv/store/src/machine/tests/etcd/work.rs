@@ -100,6 +100,11 @@ fn a_watch_does_not_visit_the_changes_of_other_keys() {
     assert_eq!(within(1, Keys::ALL, 1_000), (0, 1));
     assert_eq!(within(now, Keys::ALL, 1 << 20), (0, now - 1));
     assert_eq!(within(now + 9, Keys::ALL, 1 << 20), (0, now));
+
+    // A watch of one key spends its limit only on that key's changes.
+    at.set("a", "").unwrap();
+    let (events, complete) = at.view().events_within(1..=i64::MAX, Keys::new(b"a", b""), 1, 1_000).unwrap();
+    assert_eq!((events.len(), complete), (1, now));
 }
 
 #[test]
@@ -194,7 +199,10 @@ fn compacted_changes_are_freed_in_steps_that_keep_pace_with_writes() {
     let mut at = filled(10_240);
     let revision = at.view().revision();
     at.write(Write::Compact(CompactionRequest { revision, physical: true })).unwrap();
-    assert!((1..10_240 / 2).contains(&at.view().unfreed()));
+    let unfreed = at.view().unfreed();
+    assert!((1..10_240 / 2).contains(&unfreed));
+    at.write(txn((0..100).map(|n| set(&key(n))).collect())).unwrap();
+    assert_eq!(unfreed - at.view().unfreed(), 64 + 2 * 100, "each put also pays for its later delete");
     at.0.revisions.limits.history = 0;
     at.write(Write::DeleteRange(delete_all())).unwrap();
     for round in 0..10 {
