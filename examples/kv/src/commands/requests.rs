@@ -302,10 +302,10 @@ pub(crate) async fn answer(
     })
 }
 
-/// Like [`ask`], for a JSON response.
+/// Like [`answer`], but returns only the body, as JSON.
 ///
 /// # Errors
-/// Returns the errors of [`ask`], and one if the response isn't JSON.
+/// Returns the errors of [`answer`], and one if the response isn't JSON.
 pub(crate) async fn ask_json(
     urls: &Urls,
     method: Method,
