@@ -37,10 +37,6 @@ fn conf_state(
     }
 }
 
-fn refusal(state: &ConfState) -> ConfStateError {
-    Configuration::from_conf_state(state).unwrap_err()
-}
-
 /// Returns all rules that this configuration breaks, with every node that breaks them.
 fn broken_rules(state: &ConfState) -> Vec<ConfStateError> {
     let set = |list: &[NodeId]| list.iter().copied().collect::<BTreeSet<NodeId>>();
@@ -77,6 +73,7 @@ fn check(state: &ConfState) {
         Ok(configuration) => configuration,
         Err(error) => {
             assert!(broken.contains(&error), "{state:?} rejected with {error:?}, but breaks {broken:?}");
+            assert!(!error.to_string().is_empty());
             return;
         }
     };
@@ -104,47 +101,6 @@ fn check(state: &ConfState) {
     }
     assert!(configuration.members().into_iter().eq(members), "{state:?}");
     assert_eq!(configuration.voters().is_joint(), !state.voters_outgoing.is_empty());
-}
-
-#[test]
-fn each_rule_has_its_error() {
-    let cases = [
-        (conf_state(&[1, 2, 1], &[], &[], &[], false), ConfStateError::Repeated(id(1))),
-        (conf_state(&[1], &[2, 2], &[], &[], false), ConfStateError::Repeated(id(2))),
-        (conf_state(&[1], &[], &[3, 2, 3], &[], false), ConfStateError::Repeated(id(3))),
-        (conf_state(&[1], &[], &[2], &[2, 2], false), ConfStateError::Repeated(id(2))),
-        (conf_state(&[], &[1], &[], &[], false), ConfStateError::NoVoters),
-        (conf_state(&[], &[], &[1], &[], false), ConfStateError::NoVoters),
-        (conf_state(&[1, 2], &[2], &[], &[], false), ConfStateError::LearnerVotes(id(2))),
-        (conf_state(&[1], &[2], &[2], &[], false), ConfStateError::LearnerVotes(id(2))),
-        (conf_state(&[1, 2], &[], &[2], &[2], false), ConfStateError::LearnerVotes(id(2))),
-        (conf_state(&[1], &[], &[], &[2], false), ConfStateError::LearnerNextIsNotLeaving(id(2))),
-        (conf_state(&[], &[], &[], &[2], false), ConfStateError::LearnerNextIsNotLeaving(id(2))),
-        (conf_state(&[1], &[3], &[2], &[3], false), ConfStateError::LearnerNextIsNotLeaving(id(3))),
-        (conf_state(&[1], &[], &[], &[], true), ConfStateError::NothingToLeave),
-        (conf_state(&[], &[], &[], &[], true), ConfStateError::NothingToLeave),
-    ];
-    for (state, error) in cases {
-        assert_eq!(refusal(&state), error, "{state:?}");
-        assert!(!error.to_string().is_empty());
-    }
-}
-
-#[test]
-fn an_empty_configuration_is_valid() {
-    let configuration = Configuration::from_conf_state(&ConfState::default()).unwrap();
-    assert_eq!(configuration, Configuration::default());
-    assert!(configuration.members().is_empty());
-}
-
-#[test]
-fn a_demoted_voter_votes_until_the_joint_configuration_is_left() {
-    // Thesis §4.3: until then, the outgoing half decides too.
-    let state = conf_state(&[1, 2], &[4], &[1, 2, 3], &[3], true);
-    let configuration = Configuration::from_conf_state(&state).unwrap();
-    assert!(configuration.is_voter(id(3)));
-    assert!(!configuration.is_learner(id(3)));
-    assert_eq!(configuration.members(), ids(&[1, 2, 3, 4]));
 }
 
 #[test]

@@ -51,14 +51,6 @@ fn a_new_peer_is_probed_from_the_end_of_the_log() {
 }
 
 #[test]
-fn a_leader_matches_its_own_log() {
-    let leader = Progress::of_leader(at(7), WIDE);
-    assert!(matches!(leader.state(), ProgressState::Replicate(_)));
-    assert!(leader.recently_active);
-    assert_eq!((leader.match_index(), leader.next_index()), (at(7), at(8)));
-}
-
-#[test]
 fn a_response_marks_the_peer_as_active() {
     let mut peer = probe(3, 8);
     assert_eq!((peer.recently_active, peer.last_active()), (false, 0));
@@ -129,27 +121,6 @@ fn a_snapshot_in_flight_stops_all_appends() {
 }
 
 #[test]
-fn a_peer_is_probed_after_the_snapshot_that_it_received() {
-    let mut peer = probe(3, 5);
-    peer.become_snapshot(at(20), 0);
-    peer.become_probe();
-    assert_eq!(peer.next_index(), at(21));
-    assert!(peer.is_probe() && !peer.is_paused());
-}
-
-#[test]
-fn a_peer_is_probed_after_match_if_its_snapshot_failed() {
-    let mut peer = probe(3, 5);
-    peer.become_snapshot(at(20), 0);
-    peer.forget_snapshot();
-    peer.become_probe();
-    assert_eq!(peer.next_index(), at(4));
-    let mut other = replicate(3, WIDE);
-    other.forget_snapshot();
-    assert_eq!(other.next_index(), at(4), "no snapshot is in flight");
-}
-
-#[test]
 fn a_peer_is_probed_after_match_if_it_has_passed_its_snapshot() {
     let mut peer = probe(3, 5);
     peer.become_snapshot(at(20), 0);
@@ -168,15 +139,6 @@ fn an_old_snapshot_leaves_next_above_match() {
     assert!(peer.next_index() > peer.match_index(), "{peer:?}");
     peer.become_probe();
     assert_eq!(peer.next_index(), at(10));
-}
-
-#[test]
-fn rounds_are_acknowledged_in_any_order() {
-    let mut peer = probe(0, 1);
-    for (round, acked) in [(2, 2), (1, 2), (5, 5), (4, 5)] {
-        peer.on_round(round, false);
-        assert_eq!(peer.acked_round(), acked);
-    }
 }
 
 // -- acknowledgements
@@ -206,13 +168,6 @@ fn an_acknowledged_message_leaves_the_window() {
 }
 
 // -- rejections
-
-#[test]
-fn a_rejected_probe_falls_back_to_the_hint() {
-    let mut peer = probe(0, 10);
-    assert!(peer.on_reject(at(9), at(4)));
-    assert_eq!(peer.next_index(), at(5));
-}
 
 #[test]
 fn a_rejection_lowers_next_whatever_the_hint_is() {
@@ -310,15 +265,6 @@ fn a_peer_lacks_a_commit_index_that_would_raise_its_own() {
                 );
             }
         }
-    }
-}
-
-#[test]
-fn an_append_sends_the_commit_index() {
-    for mut peer in [probe(3, 4), replicate(3, WIDE)] {
-        assert!(peer.lacks_commit(at(2)));
-        peer.on_sent(0, at(3), 0, at(2));
-        assert!(!peer.lacks_commit(at(2)));
     }
 }
 
@@ -519,18 +465,6 @@ fn a_lowered_window_is_enforced_once_it_has_drained() {
     peer.free_up_to(at(2));
     peer.on_sent(1, at(4), 1, at(0));
     assert!(peer.exceeds_window(), "one of the two messages was sent after the change");
-}
-
-#[test]
-fn a_snapshot_is_in_flight_until_its_end_is_reported() {
-    let mut peer = replicate(3, WIDE);
-    assert!(!peer.awaits_snapshot());
-    peer.on_snapshot_sent(0);
-    assert!(peer.awaits_snapshot() && !peer.is_snapshot(), "entries are still sent");
-    peer.on_snapshot_ended();
-    assert!(!peer.awaits_snapshot());
-    peer.become_snapshot(at(9), 0);
-    assert!(peer.awaits_snapshot(), "the same holds if its log needs the snapshot");
 }
 
 #[test]

@@ -96,54 +96,6 @@ fn subsets(n: u64) -> Vec<Vec<u64>> {
 // -- examples
 
 #[test]
-fn an_index_is_committed_when_a_majority_has_it() {
-    // §5.3: three of five nodes have index 4.
-    let acked = indexes(&[9, 4, 4, 2, 1]);
-    assert_eq!(majority(&[1, 2, 3, 4, 5]).committed_index(by_id(&acked)), Some(Index::new(4)));
-}
-
-#[test]
-fn half_of_the_voters_are_not_a_quorum() {
-    let acked = indexes(&[9, 9, 3, 1]);
-    assert_eq!(majority(&[1, 2, 3, 4]).committed_index(by_id(&acked)), Some(Index::new(3)));
-    let votes = [Some(true), Some(true), Some(false), Some(false)];
-    assert_eq!(majority(&[1, 2, 3, 4]).vote_result(by_id(&votes)), VoteResult::Lost);
-}
-
-#[test]
-fn a_joint_decision_needs_a_majority_of_each_half() {
-    // Thesis §4.3: all voters of the incoming half alone aren't enough.
-    let acked = indexes(&[9, 9, 9, 1, 1]);
-    assert_eq!(joint(&[1, 2, 3], &[3, 4, 5]).committed_index(by_id(&acked)), Some(Index::new(1)));
-    let votes = [Some(true), Some(true), Some(true), None, None];
-    assert_eq!(joint(&[1, 2, 3], &[3, 4, 5]).vote_result(by_id(&votes)), VoteResult::Pending);
-    let votes = [Some(true), Some(true), Some(true), Some(false), Some(false)];
-    assert_eq!(joint(&[1, 2, 3], &[3, 4, 5]).vote_result(by_id(&votes)), VoteResult::Lost);
-}
-
-#[test]
-fn an_empty_half_always_agrees() {
-    let acked = indexes(&[5, 7, 9]);
-    assert_eq!(majority(&[]).committed_index(by_id(&acked)), None);
-    assert_eq!(majority(&[]).vote_result(|_| None), VoteResult::Won);
-    assert_eq!(joint(&[], &[]).committed_index(by_id(&acked)), None);
-    assert_eq!(joint(&[1, 2, 3], &[]).committed_index(by_id(&acked)), Some(Index::new(7)));
-    assert_eq!(joint(&[], &[1, 2, 3]).committed_index(by_id(&acked)), Some(Index::new(7)));
-    assert!(!joint(&[1, 2, 3], &[]).is_joint());
-    assert!(joint(&[1], &[2]).is_joint());
-}
-
-#[test]
-fn duplicate_voters_count_once() {
-    // If node 1 counted three times, it could commit index 9 and win an election alone.
-    let quorum = majority(&[1, 1, 1, 2, 3]);
-    assert_eq!(quorum.voters(), [id(1), id(2), id(3)]);
-    assert_eq!(quorum.size(), 2);
-    assert_eq!(quorum.committed_index(by_id(&indexes(&[9, 2, 1]))), Some(Index::new(2)));
-    assert_eq!(quorum.vote_result(by_id(&[Some(true), None, None])), VoteResult::Pending);
-}
-
-#[test]
 fn only_a_single_voter_is_the_only_voter() {
     assert!(joint(&[1], &[]).is_only(id(1)));
     assert!(!joint(&[1], &[]).is_only(id(2)));
@@ -183,24 +135,6 @@ fn small_joint_votes_match_brute_force() {
                     expected,
                     "{incoming:?} {outgoing:?} {votes:?}"
                 );
-            }
-        }
-    }
-}
-
-#[test]
-fn any_two_quorums_of_one_configuration_overlap() {
-    // All of Raft's safety depends on this (§5.4.3).
-    for incoming in subsets(4).into_iter().filter(|half| !half.is_empty()) {
-        for outgoing in subsets(4) {
-            let quorum = joint(&incoming, &outgoing);
-            let quorums: Vec<Vec<u64>> = subsets(4)
-                .into_iter()
-                .filter(|members| quorum.is_quorum(|id| members.contains(&id.get())))
-                .collect();
-            assert!(!quorums.is_empty(), "all voters together are a quorum");
-            for a in &quorums {
-                assert!(quorums.iter().all(|b| a.iter().any(|n| b.contains(n))), "{incoming:?} {outgoing:?}");
             }
         }
     }

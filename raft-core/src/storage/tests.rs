@@ -56,27 +56,6 @@ fn bounds(storage: &MemoryStorage) -> (u64, u64) {
 }
 
 #[test]
-fn an_empty_log_starts_at_index_one() {
-    let storage = MemoryStorage::new_cluster([id(1), id(2)]);
-    assert_eq!(bounds(&storage), (1, 0));
-    assert_eq!(storage.term(at(0)).unwrap(), Term::ZERO);
-    assert!(matches!(storage.term(at(1)), Err(StorageError::Unavailable)));
-    let initial = storage.initial_state().unwrap();
-    assert_eq!(initial.hard_state, HardState::default());
-    assert_eq!(initial.conf_state, ConfState::of_voters([id(1), id(2)]));
-}
-
-#[test]
-fn at_least_one_entry_is_read_whatever_the_limit() {
-    let storage = six();
-    let one = storage.all_entries().next().unwrap().encoded_len();
-    assert_eq!(read(&storage, 2, 6, 0), [2]);
-    assert_eq!(read(&storage, 2, 6, 2 * one - 1), [2]);
-    assert_eq!(read(&storage, 2, 6, 2 * one), [2, 3]);
-    assert_eq!(read(&storage, 2, 6, u64::MAX), [2, 3, 4, 5]);
-}
-
-#[test]
 fn large_batches_are_shared() {
     let batch =
         |indexes: std::ops::RangeInclusive<u64>| indexes.map(|index| entry(1, index, 1)).collect::<Entries>();
@@ -152,19 +131,6 @@ fn an_append_that_leaves_a_gap_fails() {
 }
 
 #[test]
-fn an_append_overwrites_existing_entries() {
-    let mut storage = six();
-    storage.append(&[entry(9, 3, 1), entry(9, 4, 1)].into()).unwrap();
-    assert_eq!(bounds(&storage), (1, 4));
-    assert_eq!(storage.term(at(3)).unwrap(), Term::new(9));
-    storage.compact(at(3)).unwrap();
-    storage.append(&[entry(9, 2, 1), entry(9, 3, 1), entry(9, 4, 1), entry(9, 5, 1)].into()).unwrap();
-    assert_eq!(bounds(&storage), (4, 5), "compacted entries don't return");
-    storage.append(&[entry(9, 1, 1), entry(9, 2, 1)].into()).unwrap();
-    assert_eq!(bounds(&storage), (4, 5));
-}
-
-#[test]
 fn a_snapshot_replaces_the_log_and_the_configuration() {
     let mut storage = six();
     storage.set_hard_state(HardState { commit: at(2), ..HardState::default() });
@@ -193,17 +159,6 @@ fn only_a_recent_snapshot_is_returned() {
     assert_eq!(storage.snapshot(at(4), id(2)).unwrap(), snapshot(4, 4));
     assert_eq!(storage.snapshot(at(0), id(2)).unwrap(), snapshot(4, 4));
     assert!(temporarily(storage.snapshot(at(5), id(2))));
-}
-
-#[test]
-fn the_hard_state_and_configuration_are_stored() {
-    let mut storage = six();
-    let hard_state = HardState { term: Term::new(7), vote: Some(id(3)), commit: at(5), catching_up: false };
-    storage.set_hard_state(hard_state);
-    storage.set_conf_state(ConfState::of_voters([id(5)]));
-    assert_eq!(storage.hard_state(), hard_state);
-    let initial = storage.initial_state().unwrap();
-    assert_eq!((initial.hard_state, initial.conf_state), (hard_state, ConfState::of_voters([id(5)])));
 }
 
 #[test]

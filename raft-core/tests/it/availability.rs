@@ -78,8 +78,7 @@ fn compaction_keeps_the_addition_of_a_voter_until_it_has_caught_up() {
 fn adding_another_voter_again_is_a_change_of_the_electorate() {
     let mut cluster = with_empty_voter(&[1, 2, 3]);
     cluster.crash(3);
-    cluster.propose_change(1, ConfChangeV2::add_voter(id(2)));
-    cluster.settle();
+    cluster.change_and_settle(1, ConfChangeV2::add_voter(id(2)));
     restart_both(&mut cluster);
     cluster.rounds(100);
     assert_eq!(cluster.leader(), None);
@@ -92,8 +91,7 @@ fn only_the_newest_voter_is_added_again_while_the_previous_ones_are_needed() {
     cluster.rounds(12);
     let other = cluster.change(1, ConfChangeV2::add_voter(id(2)));
     assert!(matches!(other, Ok(ConfChangeProposal::Refused { .. })));
-    cluster.propose_change(1, ConfChangeV2::add_voter(id(4)));
-    cluster.settle();
+    cluster.change_and_settle(1, ConfChangeV2::add_voter(id(4)));
     restart_both(&mut cluster);
     assert_new_voter_catches_up(&mut cluster);
 }
@@ -103,8 +101,7 @@ fn a_request_for_a_covering_snapshot_keeps_no_fence_out() {
     for (voters, asks) in [(&[1][..], 4), (&[1, 2, 3], 2)] {
         let mut cluster = with_empty_voter(voters);
         voters.iter().skip(2).for_each(|n| cluster.crash(*n));
-        cluster.propose(1, "waits").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "waits");
         cluster.node_mut(asks).request_covering_snapshot().unwrap();
         assert_new_voter_catches_up(&mut cluster);
     }
@@ -116,8 +113,7 @@ fn a_request_for_a_covering_snapshot_freezes_no_log_that_has_lost_data() {
     let finds_loss: fn(&mut Cluster) =
         |cluster| cluster.deliver(message(1, 2, 1, heartbeat_with_match(1, at(1, 2))));
     for events in [[asks, finds_loss], [finds_loss, asks]] {
-        let mut cluster = Cluster::new(3);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, |_| {});
         cluster.propose(1, "x").unwrap();
         events.into_iter().for_each(|event| event(&mut cluster));
         cluster.deliver_if(is_append);
@@ -137,8 +133,7 @@ fn a_leader_without_validation_presumes_no_standing_after_its_first_commit() {
 
 #[test]
 fn a_node_that_waits_for_a_snapshot_of_a_dead_leader_says_that_it_cannot_campaign() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.node_mut(2).request_snapshot().unwrap();
     assert!(matches!(cluster.node(2).inspect().why_not_leader(), Some(WhyNotLeader::Follows { .. })));
     cluster.ticks(2, 20);
@@ -160,16 +155,13 @@ fn no_entry_is_applied_before_the_term_that_committed_it_is_durable() {
 /// A synchronous node with a held disk applies nothing.
 #[test]
 fn a_leader_whose_state_machine_hangs_can_transfer_its_leadership() {
-    let mut cluster = Cluster::with(3, |config: &mut Config| config.max_uncommitted_bytes = 1);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config: &mut Config| config.max_uncommitted_bytes = 1);
     cluster.set_disk(1, Disk::Held);
-    cluster.propose(1, "first").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "first");
     assert!(cluster.propose(1, "refused").is_err());
     cluster.node_mut(1).transfer_leader(id(3)).unwrap();
     cluster.round();
-    cluster.propose(3, "second").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(3, "second");
     assert_eq!(cluster.applied(3), ["first", "second"]);
 }
 
@@ -186,6 +178,17 @@ fn an_outdated_candidate_leaves_the_next_term_to_a_rival_that_it_does_not_know()
     cluster.settle();
     cluster.rounds(18);
     assert_eq!((cluster.leader(), cluster.term(2)), (Some(2), 3));
+}
+
+#[test]
+fn a_candidate_does_not_wait_for_an_unknown_rival_with_an_equal_log_or_a_pre_vote() {
+    for request in [request_vote(at(1, 1)), pre_vote(at(1, 2))] {
+        let mut cluster = Cluster::with_logs(&[&[1], &[1]], figure_2);
+        cluster.campaign(1);
+        cluster.ticks(1, 5);
+        cluster.deliver(message(9, 1, 2, request));
+        assert_eq!(cluster.status(1).election_elapsed, 5);
+    }
 }
 
 /// The candidate may be unable to win, for example because it doesn't know of a change.
@@ -211,8 +214,7 @@ fn a_follower_with_the_longest_timeout_does_not_grant_votes_forever() {
 fn a_candidate_that_has_backed_off_waits_no_longer_than_usual_after_a_refusal() {
     let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], |config| config.pre_vote = false);
     for _ in 0..2 {
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
+        cluster.campaign(1);
     }
     let term = cluster.term(1);
     cluster.step(message(3, 1, term - 1, granted())).unwrap();

@@ -10,9 +10,7 @@ use crate::node::finish_all;
 #[test]
 fn sleeping_until_a_timer_is_due_misses_nothing() {
     const TICKS: u64 = 500;
-    let mut cluster = Cluster::with(3, |config| config.heartbeat_ticks = 4);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, |config| config.heartbeat_ticks = 4);
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
     for n in [1, 2] {
         let run = |sleeps: bool| {
@@ -68,12 +66,21 @@ fn a_clock_that_runs_too_fast_is_noticed_on_its_node() {
     }
 }
 
+#[test]
+fn a_follower_sleeps_until_its_timeout_after_which_a_heartbeat_is_late() {
+    let mut cluster = Cluster::elected(3, |_| {});
+    cluster.node_mut(2).set_election_timeout(15);
+    cluster.tick(2);
+    assert_eq!(cluster.node(2).ticks_until_due(), 14);
+    cluster.ticks(2, 14);
+    cluster.deliver(message(1, 2, 1, heartbeat(1)));
+    assert_eq!(cluster.node(2).inspect().late_messages(), 1);
+}
+
 /// The caller may campaign before the election timeout. The leader's next message is on time then.
 #[test]
 fn no_message_is_late_if_the_caller_campaigns() {
-    let mut cluster = Cluster::with(3, |_| {});
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.node_mut(2).campaign().unwrap();
     assert_eq!(cluster.node(2).role(), RoleKind::PreCandidate);
     cluster.rounds(5);

@@ -11,7 +11,7 @@ use raft_core::{
     ReadMode, ReadState, Ready, RoleKind, Status, StepError, Storage, TransferOutcome,
 };
 
-use crate::helpers::{conf_state, entries, id, index, propose_change, snapshot, term};
+use crate::helpers::{conf_state, entries, hard_state, id, propose_change, snapshot};
 use crate::oracle::{self, Oracle};
 
 /// When a node's writes complete.
@@ -75,6 +75,13 @@ impl Cluster {
     pub fn with(n: u64, configure: impl Fn(&mut Config)) -> Cluster {
         let voters: Vec<u64> = (1..=n).collect();
         Cluster::of(&voters, &[], configure)
+    }
+
+    /// `n` voters that have elected node 1.
+    pub fn elected(n: u64, configure: impl Fn(&mut Config)) -> Cluster {
+        let mut cluster = Cluster::with(n, configure);
+        cluster.elect(1);
+        cluster
     }
 
     pub fn of(voters: &[u64], learners: &[u64], configure: impl Fn(&mut Config)) -> Cluster {
@@ -261,6 +268,21 @@ impl Cluster {
         result
     }
 
+    /// Proposes these commands, which must be accepted. Each gets its own `Ready`.
+    #[track_caller]
+    pub fn propose_all(&mut self, n: u64, commands: &[&'static str]) {
+        for command in commands {
+            self.propose(n, command).unwrap();
+        }
+    }
+
+    /// Proposes a command, which must be accepted, and delivers all messages.
+    #[track_caller]
+    pub fn propose_and_settle(&mut self, n: u64, command: &'static str) {
+        self.propose(n, command).unwrap();
+        self.settle();
+    }
+
     /// Proposes a membership change.
     pub fn change(&mut self, n: u64, change: ConfChangeV2) -> Result<ConfChangeProposal, ProposeError> {
         let result = self.node_mut(n).propose_conf_change(change);
@@ -324,10 +346,16 @@ impl Cluster {
         self.elect_among(&others)
     }
 
-    /// Makes `n` campaign and delivers all messages. It must win.
-    pub fn elect(&mut self, n: u64) {
+    /// Makes `n` campaign. Its requests stay in flight.
+    #[track_caller]
+    pub fn campaign(&mut self, n: u64) {
         self.node_mut(n).campaign().unwrap();
         self.pump(n);
+    }
+
+    /// Makes `n` campaign and delivers all messages. It must win.
+    pub fn elect(&mut self, n: u64) {
+        self.campaign(n);
         self.settle();
         assert_eq!(self.role(n), RoleKind::Leader, "node {n} didn't win");
     }
@@ -355,6 +383,12 @@ impl Cluster {
         while self.persist_one(n) {}
     }
 
+    /// Completes all held writes. Later writes complete at once.
+    pub fn release_disk(&mut self, n: u64) {
+        self.set_disk(n, Disk::Immediate);
+        self.persist_all(n);
+    }
+
     /// Stops the node. Its unsynced writes are lost, and so is the state machine, which is in memory.
     pub fn crash(&mut self, n: u64) {
         let slot = self.slot_mut(n);
@@ -363,6 +397,18 @@ impl Cluster {
         slot.reads.clear();
         slot.dropped.clear();
         slot.transfers.clear();
+    }
+
+    pub fn crash_and_restart(&mut self, n: u64) {
+        self.crash(n);
+        self.restart(n);
+    }
+
+    /// Restarts a node without its unsynced writes. Its later writes complete at once.
+    pub fn restart_with_working_disk(&mut self, n: u64) {
+        self.crash(n);
+        self.set_disk(n, Disk::Immediate);
+        self.restart(n);
     }
 
     /// Replaces the disk of a stopped node.
@@ -559,6 +605,11 @@ pub fn figure_2(config: &mut Config) {
     config.check_quorum = false;
 }
 
+/// Lease reads.
+pub fn leases(config: &mut Config) {
+    config.lease_reads = true;
+}
+
 /// Asynchronous disk writes.
 pub fn asynchronous(config: &mut Config) {
     config.async_writes = true;
@@ -569,12 +620,7 @@ pub fn disk_with(voters: &[u64], terms: &[u64], commit: u64) -> MemoryStorage {
     let mut disk = MemoryStorage::with_conf_state(conf_state(voters, &[]));
     disk.append(&entries(1, terms)).unwrap();
     let newest = terms.last().copied().unwrap_or(0);
-    disk.set_hard_state(HardState {
-        term: term(newest),
-        vote: None,
-        commit: index(commit),
-        catching_up: false,
-    });
+    disk.set_hard_state(hard_state(newest, None, commit));
     disk
 }
 

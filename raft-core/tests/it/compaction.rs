@@ -17,15 +17,9 @@ fn write(cluster: &mut Cluster, ticks: u32) {
     }
 }
 
-fn elected() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster
-}
-
 /// Returns a cluster, and the snapshot that is in flight to node 3.
 fn with_snapshot_in_flight() -> (Cluster, Message) {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.isolate(3);
     write(&mut cluster, 3);
     cluster.compact(1);
@@ -40,12 +34,22 @@ fn with_snapshot_in_flight() -> (Cluster, Message) {
 
 #[test]
 fn only_applied_entries_that_a_snapshot_covers_are_removed() {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, |_| {});
     write(&mut cluster, 4);
     cluster.propose(1, "uncommitted").unwrap();
     for n in [1, 2] {
         let up_to = |snapshot| cluster.node(n).inspect().compaction_index(index(snapshot), 0);
         assert_eq!([0, 3, 9].map(up_to), [None, Some(index(3)), Some(index(5))]);
+    }
+}
+
+/// With four voters, it would keep the entry that may have added the newest one.
+#[test]
+fn a_restarted_node_of_two_or_three_voters_can_compact_at_once() {
+    for voters in [2, 3] {
+        let mut cluster = Cluster::elected(voters, |_| {});
+        cluster.start(1, |config| config.applied = index(1));
+        assert_eq!(limit(&cluster, 100), Some(1));
     }
 }
 
@@ -67,7 +71,7 @@ fn one_snapshot_is_enough_for_a_follower_that_is_unresponsive_while_it_receives_
 
 #[test]
 fn a_dead_follower_releases_the_log() {
-    for (mut cluster, ticks) in [(elected(), 10), (with_snapshot_in_flight().0, 110)] {
+    for (mut cluster, ticks) in [(Cluster::elected(3, |_| {}), 10), (with_snapshot_in_flight().0, 110)] {
         cluster.crash(3);
         write(&mut cluster, ticks);
         assert!(limit(&cluster, u64::MAX) <= Some(1));
@@ -78,7 +82,7 @@ fn a_dead_follower_releases_the_log() {
 
 #[test]
 fn a_follower_whose_disk_hangs_is_spared_up_to_the_maximum_lag() {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.set_disk(3, Disk::Held);
     write(&mut cluster, 30);
     assert_eq!([30, 29].map(|max_lag| limit(&cluster, max_lag)), [Some(1), Some(31)]);

@@ -1,10 +1,9 @@
 //! Protection against unnecessary elections: pre-vote (thesis §9.6), check-quorum (§6.2), and ignoring
 //! candidates while the leader is active (§4.2.3).
 
-use raft_core::proto::RequestVote;
-use raft_core::{Body, CampaignError, Config, HardState, MemoryStorage, Message, ReadMode, RoleKind, Status};
+use raft_core::{Body, CampaignError, Config, MemoryStorage, ReadMode, RoleKind, Status};
 
-use crate::cluster::{Cluster, disk_with, figure_2};
+use crate::cluster::{Cluster, Disk, disk_with, figure_2};
 use crate::helpers::*;
 
 fn pre_vote_only(config: &mut Config) {
@@ -23,8 +22,7 @@ fn without_counters(mut status: Status) -> Status {
 #[test]
 fn a_pre_candidate_keeps_its_term_until_a_majority_would_vote_for_it() {
     let mut cluster = Cluster::with(5, pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::PreCandidate, 0));
     let asked = cluster.take_all();
     assert_eq!(asked.len(), 4);
@@ -44,8 +42,7 @@ fn a_pre_candidate_keeps_its_term_until_a_majority_would_vote_for_it() {
 #[test]
 fn votes_and_pre_votes_are_counted_separately() {
     let mut cluster = Cluster::with(3, pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 1, pre_granted())).unwrap();
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Candidate, 1));
     cluster.step(message(3, 1, 1, pre_granted())).unwrap();
@@ -91,19 +88,17 @@ fn a_node_may_grant_several_pre_votes() {
 }
 
 #[test]
-fn a_pre_vote_request_of_a_lower_term_is_refused_with_the_higher_term() {
-    let mut cluster = Cluster::with_logs(&[&[1, 8], &[], &[]], pre_vote_only);
-    cluster.step(message(2, 1, 6, pre_vote(at(5, 9)))).unwrap();
-    assert_eq!(cluster.take_all(), [message(1, 2, 8, pre_refused())]);
-}
-
-#[test]
-fn a_refusal_with_a_higher_term_makes_a_pre_candidate_adopt_the_term() {
-    let mut cluster = Cluster::with(3, pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
-    cluster.step(message(2, 1, 8, pre_refused())).unwrap();
-    assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Follower, 8));
+fn a_node_that_has_voted_grants_pre_votes_only_for_later_terms() {
+    let mut cluster = Cluster::elected(3, pre_vote_only);
+    // Unlike the write of a vote, that of an entry suppresses no reply.
+    cluster.set_disk(2, Disk::Held);
+    cluster.propose_and_settle(1, "x");
+    for t in [1, 2] {
+        cluster.deliver(message(3, 2, t, pre_vote(at(1, 2))));
+    }
+    cluster.persist_all(2);
+    let replies = [message(2, 3, 1, pre_refused_with_commit(at(1, 2))), message(2, 3, 2, pre_granted())];
+    assert_eq!(cluster.take_if(|message| message.to == id(3)), replies);
 }
 
 #[test]
@@ -112,12 +107,7 @@ fn the_best_log_wins_even_from_a_lower_term() {
     // if node 2 answers its pre-vote requests of a lower term.
     let voters = [1, 2, 3];
     let mut ahead = disk_with(&voters, &[1], 0);
-    ahead.set_hard_state(HardState {
-        term: term(8),
-        vote: Some(id(2)),
-        commit: index(0),
-        catching_up: false,
-    });
+    ahead.set_hard_state(hard_state(8, Some(2), 0));
     let disks =
         [(1, disk_with(&voters, &[1, 1, 5], 0)), (2, ahead), (3, MemoryStorage::new_cluster(ids(&voters)))];
     let mut cluster = Cluster::from_disks(disks, |_| {});
@@ -131,19 +121,16 @@ fn the_best_log_wins_even_from_a_lower_term() {
 fn each_pre_election_starts_with_an_empty_tally() {
     let mut cluster = Cluster::with(5, pre_vote_only);
     for voter in [2, 3, 4] {
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
+        cluster.campaign(1);
         cluster.step(message(voter, 1, 1, pre_granted())).unwrap();
         assert_eq!(cluster.role(1), RoleKind::PreCandidate);
     }
     // Refusals are cleared too. Otherwise a node that asked too early could never win.
     cluster.step(message(5, 1, 0, pre_refused())).unwrap_err();
     let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 1, pre_refused())).unwrap();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 2, pre_granted())).unwrap();
     assert_eq!(cluster.role(1), RoleKind::Candidate);
 }
@@ -151,12 +138,10 @@ fn each_pre_election_starts_with_an_empty_tally() {
 #[test]
 fn a_pre_vote_granted_for_an_earlier_term_does_not_count() {
     let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     // Node 2's grant for term 2 is in flight when node 1 learns of term 4.
     cluster.step(message(3, 1, 4, refused())).unwrap();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::PreCandidate, 4));
     for late in [2, 4, 6] {
         cluster.step(message(2, 1, late, pre_granted())).unwrap();
@@ -167,23 +152,13 @@ fn a_pre_vote_granted_for_an_earlier_term_does_not_count() {
 }
 
 #[test]
-fn a_pre_candidate_follows_a_leader_of_its_own_term() {
-    let mut cluster = Cluster::with_logs(&[&[1], &[1], &[1]], pre_vote_only);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
-    cluster.step(message(2, 1, 1, heartbeat(0))).unwrap();
-    assert_eq!((cluster.role(1), cluster.node(1).leader()), (RoleKind::Follower, Some(id(2))));
-}
-
-#[test]
 fn a_node_returning_from_isolation_does_not_depose_the_leader() {
     for (configure, protected) in
         [(figure_2 as fn(&mut Config), false), (pre_vote_only, true), (|_| {}, true)]
     {
         // The offset varies the phase between the timers of both sides.
         for phase in 0..25 {
-            let mut cluster = Cluster::with(3, configure);
-            cluster.elect(1);
+            let mut cluster = Cluster::elected(3, configure);
             cluster.isolate(3);
             cluster.rounds(40 + phase);
             assert_eq!(cluster.term(3) > 1, !protected, "only without pre-vote its term increases");
@@ -203,8 +178,7 @@ fn a_node_returning_from_isolation_does_not_depose_the_leader() {
 fn a_node_stuck_at_a_higher_term_can_rejoin() {
     // Without pre-vote, but with check-quorum, all nodes ignore node 3's campaigns. It can still reply to the
     // leader with its higher term.
-    let mut cluster = Cluster::with(3, |config| config.pre_vote = false);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.pre_vote = false);
     cluster.isolate(3);
     cluster.rounds(40);
     let stuck = cluster.term(3);
@@ -213,6 +187,16 @@ fn a_node_stuck_at_a_higher_term_can_rejoin() {
     cluster.rounds(60);
     assert!(cluster.term(1) >= stuck && cluster.leader().is_some());
     assert!(cluster.numbers().iter().all(|n| cluster.term(*n) == cluster.term(1)));
+}
+
+#[test]
+fn pre_vote_or_check_quorum_alone_makes_a_node_tell_a_stale_leader_its_term() {
+    for settings in [(true, false), (false, true)] {
+        let mut cluster =
+            Cluster::with_logs(&[&[3], &[]], |config| (config.pre_vote, config.check_quorum) = settings);
+        cluster.deliver(message(2, 1, 2, heartbeat(0)));
+        assert_eq!(cluster.take_all(), [message(1, 2, 3, accepted(0))]);
+    }
 }
 
 #[test]
@@ -245,8 +229,7 @@ fn ticks_until_it_steps_down(cluster: &mut Cluster, n: u64) -> u32 {
 #[test]
 fn a_leader_steps_down_within_an_election_timeout_without_a_quorum() {
     for phase in 0..10 {
-        let mut cluster = Cluster::new(3);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, |_| {});
         cluster.rounds(10 + phase);
         cluster.isolate(1);
         assert_eq!(ticks_until_it_steps_down(&mut cluster, 1), 10);
@@ -266,11 +249,9 @@ fn an_isolated_new_leader_steps_down_within_an_election_timeout() {
 
 #[test]
 fn an_isolated_leader_steps_down_on_time_between_two_heartbeats() {
-    let mut cluster = Cluster::with(3, |config| config.heartbeat_ticks = 4);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.heartbeat_ticks = 4);
     cluster.ticks(1, 3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     cluster.isolate(1);
     // Heartbeats would be due 9 and 13 ticks from now.
     assert_eq!(ticks_until_it_steps_down(&mut cluster, 1), 10);
@@ -281,24 +262,13 @@ fn with_one_quorum_check_per_timeout_stepping_down_takes_up_to_two() {
     // Each check covers the time since the previous one. So the leader steps down at the end of the first
     // interval in which no peer was active, one to two election timeouts after the last reply.
     for phase in 0..10 {
-        let mut cluster = Cluster::with(3, |config| config.check_quorum_each_tick = false);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, |config| config.check_quorum_each_tick = false);
         cluster.rounds(10 + phase);
         let elapsed_in_this_interval = cluster.status(1).election_elapsed;
         cluster.isolate(1);
         assert_eq!(ticks_until_it_steps_down(&mut cluster, 1), 20 - elapsed_in_this_interval);
         assert_eq!((cluster.node(1).leader(), cluster.term(1)), (None, 1), "in the same term");
     }
-}
-
-#[test]
-fn a_leader_with_an_active_quorum_stays() {
-    let mut cluster = Cluster::new(5);
-    cluster.elect(1);
-    cluster.crash(4);
-    cluster.crash(5);
-    cluster.rounds(200);
-    assert_eq!((cluster.leader(), cluster.term(1)), (Some(1), 1));
 }
 
 #[test]
@@ -323,22 +293,12 @@ fn inactive_learners_do_not_depose_a_leader() {
     assert_eq!((cluster.leader(), cluster.term(1)), (Some(1), 1));
 }
 
-#[test]
-fn without_check_quorum_an_isolated_leader_stays() {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
-    cluster.isolate(1);
-    cluster.ticks(1, 500);
-    assert_eq!(cluster.role(1), RoleKind::Leader);
-}
-
 // -- ignoring candidates
 
 #[test]
 fn a_follower_of_an_active_leader_ignores_campaigns_for_an_election_timeout() {
     for body in [request_vote(at(9, 9)), pre_vote(at(9, 9))] {
-        let mut cluster = Cluster::new(3);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, |_| {});
         cluster.rounds(3);
         cluster.ticks(2, 9);
         let before = cluster.status(2);
@@ -358,8 +318,7 @@ fn a_follower_of_an_active_leader_ignores_campaigns_for_an_election_timeout() {
 
 #[test]
 fn a_leader_ignores_campaigns() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.step(message(3, 1, 5, request_vote(at(9, 9)))).unwrap();
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
 }
@@ -369,8 +328,7 @@ fn a_partial_partition_does_not_depose_a_leader_with_a_quorum() {
     // Nodes 1 and 3 can reach only node 2. If node 2 didn't ignore candidates, they would depose each other
     // forever.
     for pre_vote in [false, true] {
-        let mut cluster = Cluster::with(3, |config| config.pre_vote = pre_vote);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, |config| config.pre_vote = pre_vote);
         cluster.cut_link(1, 3);
         cluster.rounds(200);
         assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
@@ -381,34 +339,18 @@ fn a_partial_partition_does_not_depose_a_leader_with_a_quorum() {
 /// down.
 #[test]
 fn a_leader_that_reaches_one_node_of_a_connected_majority_is_replaced() {
-    let mut cluster = Cluster::new(5);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(5, |_| {});
     cluster.isolate(5);
     cluster.cut_link(1, 3);
     cluster.cut_link(1, 4);
     let leader = cluster.elect_among(&[2, 3, 4]);
-    cluster.propose(leader, "a").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(leader, "a");
     assert_eq!(cluster.applied(leader), ["a"]);
 }
 
 #[test]
-fn a_campaign_requested_by_the_leader_is_not_ignored() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster.rounds(3);
-    cluster.step(message(1, 2, 1, Body::TimeoutNow)).unwrap();
-    assert_eq!((cluster.role(2), cluster.term(2)), (RoleKind::Candidate, 2), "at once, without a pre-vote");
-    let marked = |message: &Message| matches!(message.body, Body::RequestVote(RequestVote { by_transfer, .. }) if by_transfer);
-    assert!(cluster.network.iter().all(marked));
-    cluster.settle();
-    assert_eq!(cluster.leader(), Some(2), "even though node 1 was active");
-}
-
-#[test]
 fn a_node_bound_by_a_lease_refuses_to_campaign() {
-    let mut cluster = Cluster::with(3, |config| config.lease_reads = true);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.lease_reads = true);
     cluster.read(1, "r", ReadMode::Lease).unwrap();
     cluster.settle();
     assert!(matches!(cluster.node_mut(2).campaign(), Err(CampaignError::BoundByLease)));

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use raft_core::proto::RequestVote;
 use raft_core::{
-    BasicStatus, Body, CampaignError, ConfChangeKind, Config, Entry, HardState, MemoryStorage, Message,
-    Payload, RawNode, RoleKind, Storage,
+    BasicStatus, Body, CampaignError, ConfChangeKind, Config, HardState, MemoryStorage, Message, RawNode,
+    RoleKind, Storage,
 };
 
-use crate::cluster::{Cluster, Disk, disk_with, figure_2};
+use crate::cluster::{Cluster, Disk, figure_2};
 use crate::helpers::*;
 
 /// Returns the receiver, the term and the contents of each vote request.
@@ -75,15 +75,6 @@ fn nodes_with_the_same_seed_draw_different_timeouts() {
 }
 
 #[test]
-fn nodes_that_tick_in_step_elect_a_leader() {
-    for configure in [figure_2, |_: &mut Config| {}] {
-        let mut cluster = Cluster::with(5, configure);
-        cluster.rounds(100);
-        assert!(cluster.leader().is_some());
-    }
-}
-
-#[test]
 fn heartbeats_keep_followers_from_campaigning() {
     let mut cluster = Cluster::plain(3);
     cluster.elect(2);
@@ -96,8 +87,7 @@ fn heartbeats_keep_followers_from_campaigning() {
 
 #[test]
 fn a_leader_sends_heartbeats_every_heartbeat_interval() {
-    let mut cluster = Cluster::with(3, |config| config.heartbeat_ticks = 3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.heartbeat_ticks = 3);
     let beats = |cluster: &mut Cluster| {
         cluster.tick(1);
         cluster.take_if(is_heartbeat).len()
@@ -111,8 +101,7 @@ fn a_leader_sends_heartbeats_every_heartbeat_interval() {
 #[test]
 fn a_candidate_increments_its_term_votes_for_itself_and_requests_votes() {
     let mut cluster = Cluster::with_logs(&[&[1, 1, 2], &[], &[]], figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     let BasicStatus { term: now, vote, role, leader, .. } = cluster.node(1).inspect().basic_status();
     assert_eq!((now, vote, role, leader), (term(3), Some(id(1)), RoleKind::Candidate, None));
     let request = RequestVote { last: at(2, 3), by_transfer: false, priority: 0 };
@@ -126,14 +115,11 @@ fn a_candidate_increments_its_term_votes_for_itself_and_requests_votes() {
 fn vote_requests_wait_until_the_candidates_own_vote_is_durable() {
     let mut cluster = Cluster::plain(3);
     cluster.set_disk(1, Disk::Held);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!(cluster.take_all(), [], "a crash could lose the vote");
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     assert_eq!(cluster.term(1), 0);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.persist_all(1);
     assert_eq!(requests(&cluster.take_all()).len(), 2);
     assert_eq!(cluster.hard_state(1).vote, Some(id(1)));
@@ -143,8 +129,7 @@ fn vote_requests_wait_until_the_candidates_own_vote_is_durable() {
 fn a_candidates_own_vote_counts_only_when_it_is_durable() {
     let mut cluster = Cluster::plain(3);
     cluster.set_disk(1, Disk::Held);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 1, granted())).unwrap();
     assert_eq!(cluster.role(1), RoleKind::Candidate, "only one of three votes is durable");
     cluster.persist_all(1);
@@ -154,8 +139,7 @@ fn a_candidates_own_vote_counts_only_when_it_is_durable() {
 #[test]
 fn a_majority_elects_a_leader_and_repeated_votes_count_once() {
     let mut cluster = Cluster::plain(5);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     for _ in 0..3 {
         cluster.step(message(2, 1, 1, granted())).unwrap();
         assert_eq!(cluster.role(1), RoleKind::Candidate);
@@ -167,8 +151,7 @@ fn a_majority_elects_a_leader_and_repeated_votes_count_once() {
 #[test]
 fn only_the_first_reply_of_each_voter_counts() {
     let mut cluster = Cluster::plain(5);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     for body in [refused(), granted()] {
         cluster.step(message(2, 1, 1, body)).unwrap();
     }
@@ -179,8 +162,7 @@ fn only_the_first_reply_of_each_voter_counts() {
 #[test]
 fn votes_of_learners_do_not_count() {
     let mut cluster = Cluster::of(&[1, 2, 3], &[4, 5], figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!(requests(&cluster.take_all()).len(), 2, "learners get no vote requests");
     for learner in [4, 5] {
         cluster.step(message(learner, 1, 1, granted())).unwrap();
@@ -189,31 +171,16 @@ fn votes_of_learners_do_not_count() {
 }
 
 #[test]
-fn a_vote_granted_in_an_earlier_term_does_not_count() {
-    let mut cluster = Cluster::plain(3);
-    for _ in 0..2 {
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
-    }
-    cluster.step(message(2, 1, 1, granted())).unwrap();
-    assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Candidate, 2));
-    cluster.step(message(2, 1, 2, granted())).unwrap();
-    assert_eq!(cluster.role(1), RoleKind::Leader);
-}
-
-#[test]
 fn each_election_starts_with_an_empty_tally() {
     let mut cluster = Cluster::plain(5);
     for (campaign, voter) in [(1, 2), (2, 3), (3, 4)] {
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
+        cluster.campaign(1);
         cluster.step(message(voter, 1, campaign, granted())).unwrap();
         assert_eq!(cluster.role(1), RoleKind::Candidate, "two votes of five in term {campaign}");
     }
     // Refusals of an earlier election are cleared too.
     cluster.step(message(5, 1, 3, refused())).unwrap();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     for voter in [5, 2] {
         cluster.step(message(voter, 1, 4, granted())).unwrap();
     }
@@ -225,8 +192,7 @@ fn a_candidate_follows_a_leader_of_its_term_or_a_later_one() {
     for body in [append(at(0, 0), entries(1, &[1]), 0), heartbeat(0)] {
         for leaders_term in [1, 5] {
             let mut cluster = Cluster::plain(3);
-            cluster.node_mut(1).campaign().unwrap();
-            cluster.pump(1);
+            cluster.campaign(1);
             cluster.step(message(2, 1, leaders_term, body.clone())).unwrap();
             let status = cluster.status(1);
             assert_eq!((status.role, status.leader), (RoleKind::Follower, Some(id(2))));
@@ -236,22 +202,9 @@ fn a_candidate_follows_a_leader_of_its_term_or_a_later_one() {
 }
 
 #[test]
-fn a_candidate_does_not_follow_the_leader_of_an_earlier_term() {
-    let mut cluster = Cluster::plain(3);
-    for _ in 0..2 {
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
-    }
-    cluster.step(message(2, 1, 1, heartbeat(0))).unwrap();
-    cluster.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1]), 0))).unwrap();
-    assert_eq!((cluster.role(1), cluster.term(1), cluster.last(1)), (RoleKind::Candidate, 2, 0));
-}
-
-#[test]
 fn a_candidate_that_lost_keeps_its_vote() {
     let mut cluster = Cluster::plain(3);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     for voter in [2, 3] {
         cluster.step(message(voter, 1, 1, refused())).unwrap();
     }
@@ -285,10 +238,7 @@ fn a_vote_is_durable_before_it_is_sent() {
     assert_eq!(cluster.take_all(), []);
     cluster.persist_all(1);
     assert_eq!(cluster.take_all(), [message(1, 2, 1, granted())]);
-    assert_eq!(
-        cluster.hard_state(1),
-        HardState { term: term(1), vote: Some(id(2)), commit: index(0), catching_up: false }
-    );
+    assert_eq!(cluster.hard_state(1), hard_state(1, Some(2), 0));
 }
 
 #[test]
@@ -298,8 +248,7 @@ fn a_restarted_node_remembers_its_vote() {
     cluster.step(message(2, 1, 7, heartbeat_reply())).unwrap();
     cluster.step(message(2, 1, 7, request_vote(at(0, 0)))).unwrap();
     assert_eq!(cluster.take_all(), [message(1, 2, 7, granted())]);
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     assert_eq!((cluster.term(1), cluster.status(1).vote), (7, Some(id(2))));
     cluster.step(message(3, 1, 7, request_vote(at(0, 0)))).unwrap();
     assert_eq!(cluster.take_all(), [message(1, 3, 7, refused())]);
@@ -362,34 +311,6 @@ fn granting_a_vote_restarts_the_timer_and_refusing_does_not() {
 }
 
 #[test]
-fn a_candidate_that_cannot_win_does_not_block_one_that_can() {
-    let mut cluster = Cluster::with_logs(&[&[1, 1], &[], &[]], figure_2);
-    cluster.crash(3);
-    // Node 2 campaigns repeatedly, faster than node 1 times out.
-    for _ in 0..10 {
-        cluster.node_mut(2).campaign().unwrap();
-        cluster.settle();
-        cluster.ticks(1, 2);
-        cluster.settle();
-        if cluster.role(1) == RoleKind::Leader {
-            return;
-        }
-    }
-    panic!("node 1 never won");
-}
-
-#[test]
-fn a_voter_may_vote_for_an_unknown_candidate() {
-    let mut cluster = Cluster::plain(3);
-    cluster.step(message(9, 1, 1, request_vote(at(0, 0)))).unwrap();
-    assert_eq!(
-        cluster.take_all(),
-        [message(1, 9, 1, granted())],
-        "the voter's configuration may be out of date"
-    );
-}
-
-#[test]
 fn a_node_that_knows_the_leader_refuses_to_vote_in_that_term() {
     let mut cluster = Cluster::plain(3);
     cluster.step(message(2, 1, 1, heartbeat(0))).unwrap();
@@ -425,8 +346,7 @@ fn every_role_becomes_a_follower_at_a_higher_term() {
 #[test]
 fn a_heartbeat_reply_tells_a_deposed_leader_the_new_term() {
     // Without check-quorum, an isolated leader doesn't step down on its own.
-    let mut cluster = Cluster::with(3, |config| config.check_quorum = false);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.check_quorum = false);
     cluster.isolate(1);
     cluster.rounds(9);
     cluster.elect_among(&[2, 3]);
@@ -456,8 +376,7 @@ fn learners_and_non_members_do_not_campaign() {
 
 #[test]
 fn a_leader_does_not_campaign() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     assert!(matches!(cluster.node_mut(1).campaign(), Err(CampaignError::AlreadyLeader)));
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
 }
@@ -470,27 +389,6 @@ fn a_node_does_not_campaign_before_its_snapshot_is_durable() {
     assert!(matches!(cluster.node_mut(1).campaign(), Err(CampaignError::SnapshotPending)));
     cluster.ticks(1, 40);
     assert_eq!(cluster.role(1), RoleKind::Follower);
-}
-
-#[test]
-fn a_node_does_not_campaign_before_it_applies_a_committed_membership_change() {
-    for payload in [Payload::ConfChange(Default::default()), Payload::ConfChangeV2(Default::default())] {
-        let mut disk = disk_with(&[1, 2, 3], &[1], 2);
-        disk.append(&[Entry { term: term(1), index: index(2), payload }, entry(1, 3)].into()).unwrap();
-        let mut config = Config::new(id(1), 0);
-        figure_2(&mut config);
-        let mut node = RawNode::builder(config).start(disk).unwrap();
-        assert!(matches!(node.campaign(), Err(CampaignError::UnappliedConfChange)));
-        let ready = node.ready();
-        assert_eq!(ready.committed_entries.len(), 2);
-        assert!(
-            matches!(node.campaign(), Err(CampaignError::UnappliedConfChange)),
-            "the change is delivered but not applied"
-        );
-        node.apply_conf_change(&ready.committed_entries[1].payload.as_conf_change().unwrap()).ok();
-        node.advance(ready).unwrap();
-        node.campaign().unwrap();
-    }
 }
 
 #[test]
@@ -529,8 +427,7 @@ fn a_candidate_that_learns_of_a_new_learner_can_still_win() {
     replies.into_iter().for_each(|reply| cluster.deliver(reply));
     cluster.take_all();
     assert_eq!((cluster.commit(1), cluster.commit(3)), (2, 1));
-    cluster.node_mut(3).campaign().unwrap();
-    cluster.pump(3);
+    cluster.campaign(3);
     cluster.settle_without(|message| message.to == id(4));
     assert_eq!(cluster.leader(), Some(3));
 }

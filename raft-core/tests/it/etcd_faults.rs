@@ -18,18 +18,10 @@ fn asynchronous_figure_2(config: &mut Config) {
 fn slow_disk_at_1() -> Cluster {
     let mut cluster = Cluster::with(3, asynchronous_figure_2);
     cluster.elect(3);
-    cluster.propose(3, "a").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(3, "a");
     cluster.rounds(1);
     cluster.set_disk(1, Disk::Held);
     cluster
-}
-
-/// Restarts a node without its unsynced writes. Its later writes complete at once.
-fn crash_and_restart(cluster: &mut Cluster, n: u64) {
-    cluster.crash(n);
-    cluster.set_disk(n, Disk::Immediate);
-    cluster.restart(n);
 }
 
 fn all_apply(cluster: &mut Cluster, commands: &[&str]) {
@@ -44,15 +36,14 @@ fn all_apply(cluster: &mut Cluster, commands: &[&str]) {
 #[test]
 fn a_candidate_that_forgets_its_term_never_led_it() {
     let mut cluster = slow_disk_at_1();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.settle();
     // In etcd the vote requests were already sent, so node 1 leads term 2 and replicates "x".
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Candidate, 2));
     assert_eq!(cluster.propose(1, "x"), Err(ProposeError::Campaigning));
     assert_eq!((cluster.term(2), cluster.term(3)), (1, 1), "no vote was requested");
 
-    crash_and_restart(&mut cluster, 1);
+    cluster.restart_with_working_disk(1);
     assert_eq!(cluster.term(1), 1, "term 2 is forgotten");
     cluster.elect(1);
     assert_eq!(cluster.term(1), 2);
@@ -63,23 +54,20 @@ fn a_candidate_that_forgets_its_term_never_led_it() {
 #[test]
 fn a_leader_that_loses_its_entries_remembers_that_it_led() {
     let mut cluster = slow_disk_at_1();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert!(cluster.persist_one(1), "its term and vote");
     cluster.settle();
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 2));
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(
         (cluster.applied(2), cluster.applied(3)),
         (vec!["a".into(), "x".into()], vec!["a".into(), "x".into()])
     );
     assert_eq!(cluster.applied(1), ["a"], "its own copy isn't durable");
 
-    crash_and_restart(&mut cluster, 1);
+    cluster.restart_with_working_disk(1);
     assert_eq!((cluster.term(1), cluster.last(1)), (2, 2));
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.settle();
     assert_eq!(
         (cluster.role(1), cluster.term(1)),
@@ -99,15 +87,13 @@ fn a_cluster_elects_after_its_leader_left_without_telling_the_commit() {
         for configure in [figure_2 as fn(&mut Config), |_| {}] {
             let mut cluster = Cluster::with(2, configure);
             cluster.elect(2);
-            cluster.propose(2, "a").unwrap();
-            cluster.settle();
+            cluster.propose_and_settle(2, "a");
             cluster.rounds(1);
             // Node 2 removes or demotes itself. Node 1 acknowledges that entry.
             cluster.propose_change(2, change(&[(kind, 2)]));
             cluster.deliver_if(is_append);
             cluster.lose_if(|message| message.from == id(2));
-            cluster.propose(2, "x").unwrap();
-            cluster.settle();
+            cluster.propose_and_settle(2, "x");
             assert_eq!((cluster.role(2), cluster.last(2), cluster.commit(2)), (RoleKind::Follower, 4, 3));
             assert_eq!(
                 (cluster.last(1), cluster.commit(1)),
@@ -122,8 +108,7 @@ fn a_cluster_elects_after_its_leader_left_without_telling_the_commit() {
                 cluster.leader() == Some(1)
             });
             assert!(rounds.is_some_and(|rounds| rounds < 60), "{kind:?}: {rounds:?}");
-            cluster.propose(1, "y").unwrap();
-            cluster.settle();
+            cluster.propose_and_settle(1, "y");
             assert_eq!(cluster.applied(1), ["a", "y"]);
             assert_eq!(cluster.conf_state(1).voters, ids(&[1]));
         }
@@ -134,8 +119,7 @@ fn a_cluster_elects_after_its_leader_left_without_telling_the_commit() {
 
 #[test]
 fn a_leader_that_sent_timeout_now_serves_no_more_lease_reads() {
-    let mut cluster = Cluster::with(3, |config| config.lease_reads = true);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.lease_reads = true);
     cluster.rounds(2);
     cluster.read(1, "before", ReadMode::Lease).unwrap();
     cluster.settle();
@@ -151,8 +135,7 @@ fn a_leader_that_sent_timeout_now_serves_no_more_lease_reads() {
     cluster.settle();
     let roles = (cluster.role(3), cluster.role(1));
     assert_eq!(roles, (RoleKind::Leader, RoleKind::Leader), "in different terms");
-    cluster.propose(3, "newer").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(3, "newer");
     cluster.read(1, "after", ReadMode::Lease).unwrap();
     assert_eq!(cluster.slot(1).reads.len(), 2, "a stale read");
 }
@@ -161,8 +144,7 @@ fn a_leader_that_sent_timeout_now_serves_no_more_lease_reads() {
 
 #[test]
 fn pending_reads_are_answered_when_the_leader_becomes_the_only_voter() {
-    let mut cluster = Cluster::with(2, |_| {});
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(2, |_| {});
     cluster.rounds(1);
     cluster.propose_change(1, change(&[(Remove, 2)]));
     cluster.deliver_if(is_append);
@@ -176,8 +158,7 @@ fn pending_reads_are_answered_when_the_leader_becomes_the_only_voter() {
 
 #[test]
 fn a_read_is_answered_at_once_if_the_leader_is_the_only_voter_of_both_halves() {
-    let mut cluster = Cluster::new(1);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(1, |_| {});
     cluster.change_and_settle(1, transition(ConfChangeTransition::JointExplicit, &[(AddVoter, 1)]));
     assert_eq!(cluster.conf_state(1), joint(&[1], &[1]));
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
@@ -192,8 +173,7 @@ fn constant_campaigns_of_short_logs_do_not_block_longer_ones() {
     let mut elections = 0;
     let ticks = (1..=20).find(|_| {
         for short in [4, 5] {
-            cluster.node_mut(short).campaign().unwrap();
-            cluster.pump(short);
+            cluster.campaign(short);
             cluster.settle();
             assert_eq!(cluster.role(short), RoleKind::Follower, "three nodes refuse");
             elections += 1;
@@ -215,13 +195,10 @@ fn constant_campaigns_of_short_logs_do_not_block_longer_ones() {
 fn a_candidate_requests_votes_only_once_its_whole_log_is_durable() {
     let mut cluster = slow_disk_at_1();
     // The last entries of term 1 are still being written when node 1 campaigns.
-    cluster.propose(3, "b").unwrap();
-    cluster.settle();
-    cluster.propose(3, "c").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(3, "b");
+    cluster.propose_and_settle(3, "c");
     cluster.crash(3);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     while cluster.disk(1).hard_state().term < term(2) {
         assert!(
             !cluster.network.iter().any(is_vote_request),
@@ -238,14 +215,12 @@ fn a_candidate_requests_votes_only_once_its_whole_log_is_durable() {
 
 #[test]
 fn a_leader_counts_only_the_durable_part_of_its_own_log() {
-    let mut cluster = Cluster::with(3, asynchronous_figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, asynchronous_figure_2);
     cluster.rounds(1);
     cluster.set_disk(1, Disk::Held);
     cluster.isolate(3);
     cluster.propose(1, "x").unwrap();
-    cluster.propose(1, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "y");
     let known = |cluster: &Cluster| {
         (cluster.peer(1, 1).match_index, cluster.peer(1, 2).match_index, cluster.commit(1))
     };
@@ -263,17 +238,10 @@ fn a_leader_counts_only_the_durable_part_of_its_own_log() {
     cluster.settle();
     cluster.rounds(2);
     cluster.persist_all(1);
-    cluster.propose(1, "z").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "z");
     assert_eq!((cluster.commit(1), cluster.peer(1, 1).match_index), (4, index(3)));
     assert_eq!((cluster.status(1).durable, cluster.applied(1)), (index(3), vec!["x".into(), "y".into()]));
     cluster.persist_all(1);
-    all_apply_held(&mut cluster);
-}
-
-/// Completes all held writes, and checks that node 1 catches up.
-fn all_apply_held(cluster: &mut Cluster) {
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.persist_all(1);
-    all_apply(cluster, &["x", "y", "z"]);
+    cluster.release_disk(1);
+    all_apply(&mut cluster, &["x", "y", "z"]);
 }

@@ -6,13 +6,6 @@ use raft_core::{CampaignError, ReadMode, RoleKind, WhyNotCommitted, WhyNotLeader
 use crate::cluster::{Cluster, disk_with, figure_2};
 use crate::helpers::*;
 
-fn elected() -> Cluster {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    cluster.settle();
-    cluster
-}
-
 #[test]
 fn why_not_leader_gives_the_reason() {
     let mut cluster = Cluster::of(&[1, 2, 3], &[4], figure_2);
@@ -28,8 +21,7 @@ fn why_not_leader_gives_the_reason() {
         Some(WhyNotLeader::CannotCampaign { reason: CampaignError::NotAVoter })
     ));
     cluster.isolate(3);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!(
         why(&cluster, 1).unwrap(),
         "this node is asking for votes: granted by [1], refused by [], no answer from [2, 3]"
@@ -41,7 +33,7 @@ fn why_not_leader_gives_the_reason() {
 
 #[test]
 fn why_not_committed_gives_the_reason() {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, figure_2);
     assert_eq!(cluster.node(1).inspect().why_not_committed(index(1)), None);
     assert_eq!(
         cluster.node(1).inspect().why_not_committed(index(9)),
@@ -56,7 +48,7 @@ fn why_not_committed_gives_the_reason() {
 
 #[test]
 fn why_not_committed_names_a_missing_commit_group() {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, figure_2);
     let zones = [(id(1), 1), (id(2), 1), (id(3), 2)];
     cluster.node_mut(1).set_commit_groups(Some(zones.into()));
     cluster.isolate(3);
@@ -75,8 +67,7 @@ fn why_not_committed_names_a_missing_commit_group() {
 /// Node 1 was just elected in term 3. Its entries 1 and 2 are from earlier terms, and nothing is committed.
 fn just_elected() -> Cluster {
     let mut cluster = Cluster::from_disks([(1, disk_with(&[1, 2, 3], &[1, 2], 0))], figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 3, granted())).unwrap();
     assert_eq!((cluster.role(1), cluster.last(1)), (RoleKind::Leader, 3));
     cluster
@@ -98,19 +89,15 @@ fn why_not_committed_explains_entries_of_earlier_terms() {
 
 #[test]
 fn why_paused_gives_the_reason() {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         config.max_inflight_messages = 2;
     });
-    cluster.elect(1);
-    cluster.settle();
     assert_eq!(cluster.node(1).inspect().why_paused(id(2)), None);
     assert_eq!(cluster.node(1).inspect().why_paused(id(9)), Some(WhyPaused::UnknownPeer));
     assert_eq!(cluster.node(2).inspect().why_paused(id(1)), Some(WhyPaused::NotLeader));
     cluster.isolate(2);
-    for command in ["a", "b", "c"] {
-        cluster.propose(1, command).unwrap();
-    }
+    cluster.propose_all(1, &["a", "b", "c"]);
     assert!(matches!(
         cluster.node(1).inspect().why_paused(id(2)),
         Some(WhyPaused::WindowFull { messages: 2, .. })
@@ -124,7 +111,7 @@ fn why_paused_gives_the_reason() {
 
 #[test]
 fn why_read_waits_gives_the_reason() {
-    let mut cluster = elected();
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
     let round = WhyReadWaits::Round { answered: ids(&[1]), silent: ids(&[2, 3]) };
     assert_eq!(cluster.node(1).inspect().why_read_waits(b"r"), Some(round));
@@ -142,4 +129,5 @@ fn why_read_waits_gives_the_reason() {
     cluster.read(1, "early", ReadMode::Quorum).unwrap();
     let why = WhyReadWaits::FirstCommitOfTerm { first_of_term: index(3) };
     assert_eq!(cluster.node(1).inspect().why_read_waits(b"early"), Some(why));
+    assert_eq!(cluster.node(1).inspect().why_read_waits(b"other"), None);
 }

@@ -191,15 +191,12 @@ fn a_missing_acknowledgement_delays_the_commit() {
 
 #[test]
 fn a_lost_snapshot_is_sent_again_without_a_report() {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         config.snapshot_retry_ticks = 20;
     });
-    cluster.elect(1);
     cluster.isolate(3);
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     cluster.settle();
     cluster.compact(1);
     cluster.heal();

@@ -1,17 +1,16 @@
 //! The first election of a cluster, which gives all its voters full standing.
 
-use raft_core::{ConfChangeKind, MemoryStorage, RoleKind, Standing};
+use raft_core::{MemoryStorage, RoleKind, Standing};
 
 use crate::cluster::{Cluster, disk_with};
 use crate::helpers::*;
-use crate::newcomers::founder;
+use crate::setups::{founder, grow_to_five};
 
 /// Node 1 campaigns in a new cluster. No message is delivered yet.
 fn founding(n: u64) -> Cluster {
     let mut cluster = Cluster::new(n);
     cluster.restart_as_new_cluster();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster
 }
 
@@ -27,8 +26,7 @@ fn a_new_cluster_survives_a_crash_after_its_first_write() {
     let mut cluster = founding(3);
     deliver_until_elected(&mut cluster);
     cluster.isolate(3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!((cluster.applied(1), cluster.last(3)), (vec!["x".to_owned()], 0));
     cluster.crash(1);
     cluster.heal();
@@ -57,8 +55,7 @@ fn founders_that_restart_before_the_first_entry_catch_up() {
     let mut cluster = founding(3);
     deliver_until_elected(&mut cluster);
     for n in [2, 3] {
-        cluster.crash(n);
-        cluster.restart(n);
+        cluster.crash_and_restart(n);
         assert_eq!(cluster.status(n).standing, Standing::Blank);
     }
     cluster.propose(1, "x").unwrap();
@@ -92,8 +89,7 @@ fn the_messages_of_the_first_election_give_a_wiped_founder_no_standing() {
         let mut cluster = founding(3);
         cluster.settle();
         let old = cluster.sent.clone();
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         cluster.wipe(2, disk);
         for late in old.into_iter().filter(|message| message.to == id(2)) {
             cluster.deliver(late);
@@ -108,19 +104,13 @@ fn the_messages_of_the_first_election_give_a_wiped_founder_no_standing() {
 fn a_founder_that_missed_everything_does_not_lead_wiped_voters() {
     let disks = (1..=5).map(|n| (n, if n <= 3 { founder(&[1, 2, 3]) } else { MemoryStorage::joining() }));
     let mut cluster = Cluster::from_disks(disks, |_| {});
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     while cluster.last(3) == 0 {
         assert!(cluster.deliver_next());
     }
     cluster.isolate(3);
     cluster.rounds(2);
-    for n in [4, 5] {
-        cluster.change_and_settle(1, change(&[(ConfChangeKind::AddLearner, n)]));
-        cluster.compact(1);
-        cluster.rounds(5);
-        cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, n)]));
-    }
+    grow_to_five(&mut cluster);
     cluster.propose(1, "x").unwrap();
     cluster.rounds(2);
     assert_eq!((cluster.status(3).standing, cluster.commit(3)), (Standing::Full, 0));
@@ -145,17 +135,14 @@ fn a_founder_that_missed_everything_does_not_lead_wiped_voters() {
 #[test]
 fn late_votes_of_the_first_term_do_not_elect_a_wiped_founder() {
     let mut cluster = Cluster::plain(3);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.deliver_if(|message| message.from == id(1));
     let votes = cluster.take_all();
     cluster.elect(2);
-    cluster.propose(2, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(2, "x");
 
     cluster.wipe(1, founder(&[1, 2, 3]));
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     assert_eq!((cluster.term(1), votes.len()), (1, 2));
     votes.into_iter().for_each(|vote| cluster.deliver(vote));
     assert_eq!((cluster.role(1), cluster.status(1).standing), (RoleKind::Candidate, Standing::Blank));

@@ -8,12 +8,10 @@ use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;
 
 fn elected(voters: u64, configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(voters, |config| {
+    Cluster::elected(voters, |config| {
         asynchronous(config);
         configure(config);
-    });
-    cluster.elect(1);
-    cluster
+    })
 }
 
 /// Node 1 leads five voters, and reaches only nodes 2 and 3.
@@ -104,8 +102,7 @@ fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
         Body::Heartbeat(heartbeat) => message.to == id(1) && heartbeat.commit.get() > 1,
         body => message.from == id(2) && matches!(body, Body::AppendEntriesReply(_)),
     });
-    cluster.propose_change(2, ConfChangeV2::add_voter(id(3)));
-    cluster.settle();
+    cluster.change_and_settle(2, ConfChangeV2::add_voter(id(3)));
     cluster.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
     cluster.settle();
     assert_eq!((cluster.leader(), cluster.commit(1), cluster.commit(3)), (Some(1), 1, 2));
@@ -154,6 +151,13 @@ fn a_leader_gives_way_if_only_the_voters_before_a_committed_change_need_it() {
 #[test]
 fn a_leader_stays_if_the_voters_before_and_after_a_committed_change_need_it() {
     let mut cluster = hang_before_applying(&[1, 2], &[], ConfChangeV2::add_learner(id(3)));
+    assert_eq!(ticks_in_office(&mut cluster), 200);
+}
+
+#[test]
+fn a_leader_stays_if_the_voter_that_a_committed_change_adds_is_down() {
+    let mut cluster = hang_before_applying(&[1, 2], &[3], ConfChangeV2::add_voter(id(3)));
+    cluster.crash(3);
     assert_eq!(ticks_in_office(&mut cluster), 200);
 }
 
@@ -538,8 +542,7 @@ fn a_transfer_succeeds_once_its_target_has_applied_a_membership_change() {
     cluster.settle();
     cluster.node_mut(1).transfer_leader(id(3)).unwrap();
     cluster.settle();
-    cluster.set_disk(3, Disk::Immediate);
-    cluster.persist_all(3);
+    cluster.release_disk(3);
     cluster.settle();
     assert_eq!(cluster.leader(), Some(1));
     cluster.round();
@@ -600,6 +603,9 @@ fn repeated_probes_count_towards_the_window() {
     cluster.settle();
     cluster.rounds(8);
     assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (3, 9));
+    cluster.node_mut(1).reconfigure(|config| config.batch_messages = false).unwrap();
+    cluster.round();
+    assert_eq!(sent_to(&cluster, 3, has_entries), 4, "without batching, as in etcd, they don't");
 }
 
 #[test]

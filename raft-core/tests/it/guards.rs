@@ -2,13 +2,13 @@
 
 use raft_core::ConfChangeKind::AddLearner;
 use raft_core::{
-    Body, ConfChangeProposal, ConfChangeRefusal, Config, Entry, HardState, MemoryStorage, Payload, RawNode,
-    ReadMode, RoleKind,
+    Body, ConfChangeProposal, ConfChangeRefusal, Config, MemoryStorage, RawNode, ReadMode, RoleKind,
 };
 
 use crate::cluster::{Cluster, figure_2};
 use crate::helpers::*;
-use crate::node::{persist, single_leader};
+use crate::node::{node_on, persist, single_leader};
+use crate::setups::disk_with_change;
 
 /// Thesis §4.1. A change takes effect when it is applied. An earlier second change would use the old
 /// configuration.
@@ -53,15 +53,13 @@ fn a_snapshot_between_applied_and_committed_is_not_needed() {
 /// Thesis §4.2.2. A leader without a vote still replicates entries, but doesn't count itself.
 #[test]
 fn a_leader_that_became_a_learner_does_not_count_its_own_log() {
-    let mut cluster = Cluster::with(4, |config| config.step_down_on_removal = false);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(4, |config| config.step_down_on_removal = false);
     cluster.change_and_settle(1, change(&[(AddLearner, 1)]));
     assert_eq!(cluster.leader(), Some(1));
     let before = cluster.commit(1);
     cluster.isolate(3);
     cluster.isolate(4);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.commit(1), before, "only one of three voters has the entry");
     cluster.heal();
     cluster.rounds(2);
@@ -73,8 +71,7 @@ fn a_leader_that_became_a_learner_does_not_count_its_own_log() {
 fn a_followers_read_waits_for_the_first_commit_of_the_term() {
     let mut cluster = Cluster::with(3, figure_2);
     cluster.lose_if(is_append_reply);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.settle();
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
     cluster.rounds(1);
@@ -88,10 +85,7 @@ fn a_followers_read_waits_for_the_first_commit_of_the_term() {
 /// applied.
 #[test]
 fn the_read_index_is_the_commit_index_even_if_it_is_not_applied() {
-    let mut config = Config::new(id(1), 0);
-    figure_2(&mut config);
-    let mut node = RawNode::builder(config).start(MemoryStorage::new_cluster(ids(&[1, 2, 3]))).unwrap();
-    node.vouch_for_storage();
+    let mut node = node_on(MemoryStorage::new_cluster(ids(&[1, 2, 3])), |_| {});
     node.campaign().unwrap();
     let _ = persist(&mut node);
     node.step(message(2, 1, 1, granted())).unwrap();
@@ -114,11 +108,10 @@ fn the_read_index_is_the_commit_index_even_if_it_is_not_applied() {
 #[test]
 fn a_leader_that_became_a_learner_steps_down_without_a_quorum() {
     for each_tick in [false, true] {
-        let mut cluster = Cluster::with(4, |config| {
+        let mut cluster = Cluster::elected(4, |config| {
             config.step_down_on_removal = false;
             config.check_quorum_each_tick = each_tick;
         });
-        cluster.elect(1);
         cluster.change_and_settle(1, change(&[(AddLearner, 1)]));
         cluster.isolate(1);
         cluster.ticks(1, 20);
@@ -148,8 +141,7 @@ fn the_best_successor_is_a_voter() {
     cluster.elect(1);
     cluster.lose_if(|message| message.to == id(2) && has_entries(message));
     cluster.isolate(4);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert!(cluster.peer(1, 3).match_index > cluster.peer(1, 2).match_index);
     assert_eq!(cluster.node_mut(1).transfer_leader_to_best(), Ok(id(2)));
 }
@@ -157,8 +149,7 @@ fn the_best_successor_is_a_voter() {
 /// Thesis §3.10. An unresponsive node can't take over.
 #[test]
 fn the_best_successor_is_active() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.isolate(2);
     cluster.rounds(25);
     assert_eq!(cluster.peer(1, 2).match_index, cluster.peer(1, 3).match_index);
@@ -169,10 +160,7 @@ fn the_best_successor_is_active() {
 /// campaign.
 #[test]
 fn a_node_that_cannot_campaign_replies_to_candidates_once_its_leader_is_gone() {
-    let mut disk = MemoryStorage::with_conf_state(conf_state(&[1, 2, 3], &[]));
-    let payload = Payload::ConfChangeV2(change(&[(AddLearner, 4)]).into());
-    disk.append(&[entry(1, 1), Entry { term: term(1), index: index(2), payload }].into()).unwrap();
-    disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
+    let disk = disk_with_change(&[1, 2, 3], (AddLearner, 4), 2);
     let config = Config::new(id(1), 0);
     let timeout = config.election_ticks;
     let mut node = RawNode::builder(config).start(disk).unwrap();

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use raft_core::{Body, Config, MemoryStorage, Message, RawNode, RequestVote, Term, VoteReply};
 
-use crate::helpers::id;
+use crate::helpers::{append, at, entries, id};
 use crate::node::finish_all;
 
 fn node() -> RawNode<MemoryStorage> {
@@ -54,6 +54,12 @@ fn different_states_have_different_hashes() {
     let mut voter = node();
     receive(&mut voter, 2, 5, Body::RequestVote(RequestVote::default()));
     seen.push(hash(&voter));
+    voter.tick();
+    seen.push(hash(&voter));
+    for terms in [&[5][..], &[5, 5]] {
+        receive(&mut voter, 2, 5, append(at(0, 0), entries(1, terms), 0));
+        seen.push(hash(&voter));
+    }
     let mut other = node();
     receive(&mut other, 3, 5, Body::RequestVote(RequestVote::default()));
     seen.push(hash(&other));

@@ -1,21 +1,14 @@
 //! Heartbeats are created and sent with the next `Ready`.
 
-use raft_core::{ConfChangeKind, Config, Entries, RoleKind};
+use raft_core::{ConfChangeKind, Entries, RoleKind};
 
 use crate::cluster::Cluster;
 use crate::helpers::*;
 
-fn elected(n: u64, configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(n, configure);
-    cluster.elect(1);
-    cluster.settle();
-    cluster
-}
-
 #[test]
 fn ticks_between_two_readys_share_one_heartbeat_round() {
     for (batch, expected) in [(true, 2), (false, 4)] {
-        let mut cluster = elected(3, |config| config.batch_messages = batch);
+        let mut cluster = Cluster::elected(3, |config| config.batch_messages = batch);
         let node = cluster.node_mut(1);
         assert!(!node.has_ready());
         node.tick();
@@ -29,7 +22,7 @@ fn ticks_between_two_readys_share_one_heartbeat_round() {
 
 #[test]
 fn a_heartbeat_has_the_commit_index_of_the_moment_it_is_sent() {
-    let mut cluster = elected(3, |_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.propose(1, "a").unwrap();
     cluster.deliver_if(|message| message.to == id(2));
     cluster.node_mut(1).tick();
@@ -46,7 +39,7 @@ fn a_heartbeat_has_the_commit_index_of_the_moment_it_is_sent() {
 
 #[test]
 fn a_deposed_leader_sends_no_heartbeats() {
-    let mut cluster = elected(3, |_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     let node = cluster.node_mut(1);
     node.tick();
     node.step(message(2, 1, 5, append(at(1, 1), Entries::default(), 0))).unwrap();
@@ -60,7 +53,7 @@ fn a_deposed_leader_sends_no_heartbeats() {
 
 #[test]
 fn no_heartbeat_is_due_without_peers() {
-    let mut cluster = elected(2, |_| {});
+    let mut cluster = Cluster::elected(2, |_| {});
     let removal = change(&[(ConfChangeKind::Remove, 2)]);
     cluster.commit_without_applying(1, removal.clone());
     let node = cluster.node_mut(1);
@@ -75,7 +68,6 @@ fn no_heartbeat_is_due_without_peers() {
 fn a_heartbeat_does_not_count_on_entries_of_a_member_that_was_replaced() {
     let mut cluster = Cluster::of(&[1, 2], &[3], |_| {});
     cluster.elect(1);
-    cluster.settle();
     let renewed = change(&[(ConfChangeKind::Remove, 3), (ConfChangeKind::AddLearner, 3)]);
     cluster.commit_without_applying(1, renewed.clone());
     cluster.tick(1);

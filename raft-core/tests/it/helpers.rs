@@ -10,7 +10,8 @@ use raft_core::proto::{
 };
 use raft_core::{
     Body, ConfChangeKind, ConfChangeProposal, ConfChangeSingle, ConfChangeTransition, ConfChangeV2,
-    ConfState, Entries, Entry, Index, LogPosition, Message, NodeId, RawNode, Snapshot, Storage, Term,
+    ConfState, Entries, Entry, HardState, Index, LogPosition, Message, NodeId, RawNode, Snapshot, Storage,
+    Term,
 };
 
 pub fn id(n: u64) -> NodeId {
@@ -42,6 +43,11 @@ pub fn entry(t: u64, i: u64) -> Entry {
 /// Entries with these terms, starting at index `first`.
 pub fn entries(first: u64, terms: &[u64]) -> Entries {
     (first..).zip(terms).map(|(i, t)| entry(*t, i)).collect()
+}
+
+/// The hard state of a node with full standing.
+pub fn hard_state(t: u64, vote: Option<u64>, commit: u64) -> HardState {
+    HardState { term: term(t), vote: vote.map(id), commit: index(commit), catching_up: false }
 }
 
 pub fn conf_state(voters: &[u64], learners: &[u64]) -> ConfState {
@@ -200,6 +206,10 @@ pub fn is_roll_call(message: &Message) -> bool {
 
 pub fn is_heartbeat_reply(message: &Message) -> bool {
     matches!(message.body, Body::HeartbeatReply(_))
+}
+
+pub fn is_read_request(message: &Message) -> bool {
+    matches!(message.body, Body::ReadIndex(_))
 }
 
 pub fn is_snapshot(message: &Message) -> bool {

@@ -8,20 +8,19 @@ use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use raft_core::proto::strategy::hostile::{body, context, node_id, number};
 use raft_core::{
-    AppendEntriesReply, Body, ConfState, ConfStateError, Index, MemoryStorage, Message, NodeId, Propose,
-    RawNode, ReadMode, Ready, RoleKind, SnapshotStatus, Status, StepError, Term,
+    AppendEntriesReply, Body, MemoryStorage, Message, NodeId, RawNode, ReadMode, Ready, RoleKind,
+    SnapshotStatus, StepError, Term,
 };
 
 use crate::cluster::{Cluster, Disk, disk_with, figure_2};
 use crate::helpers::*;
+use crate::node::without_counters;
 use crate::random_schedule::{Faults, events, run_event};
 
-// -- each kind of invalid message has its own error
+// -- invalid messages (the unit tests of `term_gate` cover each field)
 
 fn leader() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
-    cluster
+    Cluster::elected(3, |_| {})
 }
 
 /// Steps a message on node 1, which must refuse it without a change. Returns the error.
@@ -34,22 +33,10 @@ fn refusal(cluster: &mut Cluster, message: Message) -> StepError {
     error
 }
 
-fn without_counters(node: &RawNode<MemoryStorage>) -> (Status, bool) {
-    let mut status = node.status();
-    status.basic.counters = Default::default();
-    (status, node.has_ready())
-}
-
 #[test]
 fn a_message_for_another_node_is_refused() {
     let error = refusal(&mut leader(), message(2, 3, 1, heartbeat(0)));
     assert!(matches!(error, StepError::NotForThisNode { to } if to == id(3)));
-}
-
-#[test]
-fn a_message_that_claims_to_come_from_this_node_is_refused() {
-    let error = refusal(&mut leader(), message(1, 1, 1, accepted(1)));
-    assert!(matches!(error, StepError::FromThisNode));
 }
 
 #[test]
@@ -58,73 +45,6 @@ fn a_reply_from_a_non_member_is_refused() {
         let error = refusal(&mut leader(), message(9, 1, 7, body));
         assert!(matches!(error, StepError::UnknownPeer(peer) if peer == id(9)), "even with a higher term");
     }
-}
-
-#[test]
-fn a_term_out_of_range_is_refused() {
-    for t in [0, Term::LIMIT.get() + 1, u64::MAX] {
-        for body in [heartbeat(0), request_vote(at(9, 9)), pre_vote(at(9, 9)), accepted(1)] {
-            let error = refusal(&mut leader(), message(2, 1, t, body));
-            assert!(matches!(error, StepError::TermOutOfRange(found) if found == term(t)));
-        }
-    }
-}
-
-#[test]
-fn an_unexpected_term_is_refused() {
-    for body in [propose(&["x"]), read(1, "r")] {
-        let error = refusal(&mut leader(), message(2, 1, 1, body));
-        assert!(matches!(error, StepError::TermNotExpected(t) if t == term(1)));
-    }
-}
-
-#[test]
-fn an_index_out_of_range_is_refused() {
-    let beyond = Index::LIMIT.get() + 1;
-    let bodies = [
-        append(at(1, beyond), entries(0, &[]), 0),
-        append(at(1, 1), entries(2, &[]), beyond),
-        append(at(1, beyond - 1), entries(beyond, &[1]), 0),
-        accepted(beyond),
-        rejected(beyond, at(1, 1)),
-        rejected(1, at(1, beyond)),
-        request_vote(at(1, beyond)),
-        pre_vote(at(1, beyond)),
-        heartbeat(beyond),
-        install(snapshot(at(1, beyond), conf_state(&[1], &[]))),
-        read_reply(1, "r", beyond),
-    ];
-    for body in bodies {
-        let error = refusal(&mut leader(), message(2, 1, 2, body));
-        assert!(matches!(error, StepError::IndexOutOfRange(i) if i == index(beyond)));
-    }
-}
-
-#[test]
-fn entries_with_gaps_or_repetitions_are_refused() {
-    for at_indexes in [vec![3], vec![1], vec![2, 4], vec![2, 2], vec![2, 1], vec![u64::MAX]] {
-        let entries = at_indexes.iter().map(|i| entry(1, *i)).collect();
-        let error = refusal(&mut leader(), message(2, 1, 2, append(at(1, 1), entries, 0)));
-        assert!(matches!(error, StepError::EntriesNotContiguous), "{at_indexes:?}");
-    }
-}
-
-#[test]
-fn entries_with_decreasing_terms_or_terms_above_the_senders_are_refused() {
-    for terms in [vec![2, 1], vec![1, 4], vec![0], vec![5]] {
-        let error = refusal(&mut leader(), message(2, 1, 3, append(at(1, 1), entries(2, &terms), 0)));
-        assert!(matches!(error, StepError::EntryTermsOutOfOrder), "{terms:?}");
-    }
-}
-
-#[test]
-fn an_empty_proposal_or_one_with_a_position_is_refused() {
-    for wrong in [entry(1, 0), entry(0, 1)] {
-        let body = Body::Propose(Propose { entries: [wrong].into_iter().collect() });
-        assert!(matches!(refusal(&mut leader(), message(2, 1, 0, body)), StepError::ProposalHasPosition));
-    }
-    let error = refusal(&mut leader(), message(2, 1, 0, propose(&[])));
-    assert!(matches!(error, StepError::EmptyProposal));
 }
 
 #[test]
@@ -169,33 +89,6 @@ fn a_second_leader_in_the_same_term_is_refused() {
     for body in [heartbeat(0), append(at(0, 0), entries(1, &[1]), 1), snapshot] {
         let error = refusal(&mut leader(), message(2, 1, 1, body));
         assert!(matches!(error, StepError::RivalLeader(rival) if rival == id(2)));
-    }
-}
-
-#[test]
-fn an_invalid_snapshot_is_refused() {
-    let with = |position, conf_state| message(2, 1, 3, install(snapshot(position, conf_state)));
-    for empty in [at(0, 0), at(0, 5), at(1, 0)] {
-        let error = refusal(&mut leader(), with(empty, conf_state(&[1], &[])));
-        assert!(matches!(error, StepError::EmptySnapshot));
-    }
-    let error = refusal(&mut leader(), with(at(4, 9), conf_state(&[1], &[])));
-    assert!(matches!(error, StepError::SnapshotTermOutOfRange(t) if t == term(4)));
-    type Expected = fn(&ConfStateError) -> bool;
-    let invalid: [(ConfState, Expected); 5] = [
-        (conf_state(&[1, 1], &[]), |e| matches!(e, ConfStateError::Repeated(_))),
-        (conf_state(&[], &[1]), |e| matches!(e, ConfStateError::NoVoters)),
-        (conf_state(&[1], &[1]), |e| matches!(e, ConfStateError::LearnerVotes(_))),
-        (ConfState { learners_next: ids(&[2]), ..conf_state(&[1], &[]) }, |e| {
-            matches!(e, ConfStateError::LearnerNextIsNotLeaving(_))
-        }),
-        (ConfState { auto_leave: true, ..conf_state(&[1], &[]) }, |e| {
-            matches!(e, ConfStateError::NothingToLeave)
-        }),
-    ];
-    for (conf_state, expected) in invalid {
-        let error = refusal(&mut leader(), with(at(1, 9), conf_state));
-        assert!(matches!(&error, StepError::SnapshotConfState(flaw) if expected(flaw)), "{error}");
     }
 }
 
@@ -385,13 +278,12 @@ fn a_follower_accepts_every_generated_log() {
 #[test]
 fn no_message_makes_a_leader_panic() {
     for_all(150, &(vec(body(), 1..80), any::<bool>()), |(bodies, plain)| {
-        let mut cluster = Cluster::with(5, |config| {
+        let mut cluster = Cluster::elected(5, |config| {
             if plain {
                 figure_2(config);
             }
             config.max_inflight_messages = 2;
         });
-        cluster.elect(1);
         cluster.propose(1, "x").unwrap();
         let mut node = cluster.node(1).clone();
         let mut out = VecDeque::new();

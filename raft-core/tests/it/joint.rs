@@ -6,7 +6,7 @@ use raft_core::{
     RoleKind, TransferEnd, TransferOutcome,
 };
 
-use crate::cluster::{Cluster, Disk, figure_2};
+use crate::cluster::{Cluster, figure_2};
 use crate::helpers::{joint, *};
 
 fn explicit(steps: &[(raft_core::ConfChangeKind, u64)]) -> raft_core::ConfChangeV2 {
@@ -62,8 +62,7 @@ fn a_candidate_needs_a_majority_of_each_half() {
         (&[2], false),
     ] {
         let mut cluster = in_configuration(&joint(&[3, 4, 5, 6, 7], &[1, 2, 3]), figure_2);
-        cluster.node_mut(3).campaign().unwrap();
-        cluster.pump(3);
+        cluster.campaign(3);
         cluster.take_all();
         for voter in voters {
             cluster.step(message(*voter, 3, 1, granted())).unwrap();
@@ -82,6 +81,16 @@ fn an_entry_needs_a_majority_of_each_half() {
         cluster.settle_without(|message| is_append(message) && !holders.contains(&message.to.get()));
         assert_eq!(cluster.commit(3) == 2, committed, "{holders:?}");
     }
+}
+
+/// A leader has a fast path for three members.
+#[test]
+fn three_members_need_the_outgoing_half_too() {
+    let mut cluster = in_configuration(&joint(&[1, 2, 3], &[1, 2]), figure_2);
+    cluster.elect(1);
+    cluster.isolate(2);
+    cluster.propose_and_settle(1, "x");
+    assert_eq!((cluster.last(3), cluster.commit(1)), (2, 1));
 }
 
 #[test]
@@ -109,8 +118,7 @@ fn a_read_needs_a_majority_of_each_half() {
 #[test]
 fn a_voter_is_demoted_when_the_joint_configuration_is_left() {
     // B103.
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.change_and_settle(1, explicit(&[(AddLearner, 3)]));
     let between = ConfState { learners_next: ids(&[3]), ..joint(&[1, 2], &[1, 2, 3]) };
     assert_eq!(cluster.conf_state(3), between);
@@ -123,12 +131,10 @@ fn a_voter_is_demoted_when_the_joint_configuration_is_left() {
 
 #[test]
 fn a_removed_node_receives_entries_until_the_joint_configuration_is_left() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.change_and_settle(1, explicit(&[(Remove, 3)]));
     let known = cluster.peer(1, 3).match_index;
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.peer(1, 3).match_index, known.next(), "its progress is kept");
     cluster.change_and_settle(1, leave());
     assert_eq!(cluster.status(1).progress.len(), 2);
@@ -191,13 +197,11 @@ fn a_joint_configuration_is_left_after_a_failed_transfer() {
 fn a_joint_configuration_is_left_once_a_silent_quorum_answers() {
     // The leader can't leave when it applies the change, because it hasn't heard from the others for long.
     // Their logs are complete, so only heartbeats show that they are back.
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.commit_without_applying(1, transition(ConfChangeTransition::JointImplicit, &[(Remove, 3)]));
     cluster.isolate(1);
     cluster.ticks(1, 25);
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.persist_all(1);
+    cluster.release_disk(1);
     let joint = ConfState { auto_leave: true, ..joint(&[1, 2], &[1, 2, 3]) };
     assert_eq!((cluster.role(1), cluster.conf_state(1)), (RoleKind::Leader, joint));
     cluster.heal();

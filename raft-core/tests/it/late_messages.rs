@@ -8,35 +8,25 @@ use raft_core::{
 
 use crate::cluster::{Cluster, figure_2};
 use crate::helpers::*;
-use crate::newcomers::founder;
+use crate::setups::{founder, lead};
 
 /// Node 1 leads `n` voters. It has a snapshot from which an empty node learns the members.
 fn led(n: u64, configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(n, configure);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(n, configure);
     cluster.rounds(1);
     cluster.compact(1);
     cluster
 }
 
-/// Lets node 1 send heartbeats for a while. All other clocks stand still.
-fn lead(cluster: &mut Cluster) {
-    for _ in 0..4 {
-        cluster.tick(1);
-        cluster.settle();
-    }
-}
-
 fn wipe_and_catch_up(cluster: &mut Cluster, n: u64) {
     cluster.wipe(n, MemoryStorage::joining());
-    lead(cluster);
+    lead(cluster, 1);
     assert_eq!(cluster.status(n).standing, Standing::Full, "node {n}");
 }
 
 /// Lets a node campaign. Returns its requests, of which none is delivered.
 fn campaign(cluster: &mut Cluster, n: u64) -> Vec<Message> {
-    cluster.node_mut(n).campaign().unwrap();
-    cluster.pump(n);
+    cluster.campaign(n);
     cluster.take_if(is_vote_request)
 }
 
@@ -44,10 +34,6 @@ fn campaign(cluster: &mut Cluster, n: u64) -> Vec<Message> {
 fn vote_of(cluster: &mut Cluster, voter: u64, requests: &[Message]) -> Message {
     cluster.deliver(requests.iter().find(|request| request.to == id(voter)).unwrap().clone());
     cluster.take_if(is_vote_reply).remove(0)
-}
-
-fn is_request(message: &Message) -> bool {
-    matches!(message.body, Body::ReadIndex(_))
 }
 
 fn is_answer(message: &Message) -> bool {
@@ -71,9 +57,9 @@ fn a_node_has_no_full_standing_without_an_entry_that_its_leader_counts() {
             cluster
                 .settle_without(|message| is_append(message) || is_heartbeat(message) && message.to == id(2));
         }
-        assert!(cluster.sent.iter().any(is_request));
+        assert!(cluster.sent.iter().any(is_read_request));
         assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 1));
-        lead(&mut cluster);
+        lead(&mut cluster, 1);
         assert_eq!((cluster.status(2).standing, cluster.applied(2)), (Standing::Full, vec!["x".to_owned()]));
     }
 }
@@ -85,8 +71,7 @@ fn the_answer_to_an_earlier_incarnation_gives_no_full_standing() {
     wipe_and_catch_up(&mut cluster, 2);
     let old = cluster.sent.clone();
     assert!(old.iter().any(is_answer));
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     cluster.wipe(2, MemoryStorage::joining());
     for late in old.iter().chain(&old).filter(|message| message.to == id(2)) {
         cluster.deliver(late.clone());
@@ -95,7 +80,7 @@ fn the_answer_to_an_earlier_incarnation_gives_no_full_standing() {
     assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 2));
 
     // Its own request needs a new entry.
-    let own = cluster.sent.iter().rfind(|message| is_request(message)).unwrap().clone();
+    let own = cluster.sent.iter().rfind(|message| is_read_request(message)).unwrap().clone();
     cluster.deliver(own);
     cluster.settle_without(|message| is_append(message) && message.to == id(2));
     assert_eq!((cluster.status(2).standing, cluster.last(1)), (Standing::CatchingUp, 4));
@@ -107,12 +92,12 @@ fn a_node_does_not_catch_up_before_the_others_hold_a_newer_entry() {
     let mut cluster = led(3, figure_2);
     cluster.lose_if(|message| is_append(message) && message.to == id(3));
     cluster.wipe(2, MemoryStorage::joining());
-    lead(&mut cluster);
+    lead(&mut cluster, 1);
     assert_eq!((cluster.commit(2), cluster.last(2)), (cluster.commit(1), cluster.last(1)));
     assert_eq!(cluster.status(2).standing, Standing::CatchingUp);
     assert_eq!(cluster.last(1), 2, "repeated requests add no entries");
     cluster.heal();
-    lead(&mut cluster);
+    lead(&mut cluster, 1);
     assert_eq!(cluster.status(2).standing, Standing::Full);
 }
 
@@ -126,8 +111,7 @@ fn a_paused_candidate_does_not_win_with_a_forgotten_vote() {
     cluster.isolate(5);
     wipe_and_catch_up(&mut cluster, 2);
     cluster.isolate(4);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.applied(1), ["x"]);
 
     cluster.heal();
@@ -147,8 +131,7 @@ fn a_vote_for_an_earlier_incarnation_of_the_candidate_elects_no_leader() {
         cluster.heal();
         wipe_and_catch_up(&mut cluster, 5);
         if restarts {
-            cluster.crash(5);
-            cluster.restart(5);
+            cluster.crash_and_restart(5);
         }
         if writes {
             cluster.propose(1, "x").unwrap();
@@ -176,7 +159,7 @@ fn half_of_four_voters_neither_commit_a_fence_nor_elect_a_leader() {
     cluster.deliver(vote);
     cluster.isolate(4);
     cluster.wipe(3, MemoryStorage::joining());
-    lead(&mut cluster);
+    lead(&mut cluster, 1);
     assert_eq!((cluster.status(3).standing, cluster.last(3)), (Standing::CatchingUp, cluster.last(1)));
 
     cluster.wipe(2, MemoryStorage::joining());
@@ -269,6 +252,22 @@ fn a_voter_that_knows_no_roll_calls_confirms_by_its_heartbeat_reply() {
     assert_eq!(cluster.leader(), Some(1));
 }
 
+#[test]
+fn a_context_without_both_marks_is_no_roll_call() {
+    for mark in [0, 8] {
+        let mut cluster = restarted();
+        cluster.campaign(1);
+        cluster.settle_without(is_roll_call);
+        let mut call = cluster.take_lost().remove(0);
+        let Body::Heartbeat(heartbeat) = &mut call.body else { unreachable!() };
+        let mut context = heartbeat.context.to_vec();
+        context[mark] ^= 1;
+        heartbeat.context = context.into();
+        cluster.deliver(call);
+        assert_eq!(cluster.status(2).leader, Some(id(1)), "an ordinary heartbeat");
+    }
+}
+
 /// The test plays two founders that vote provisionally, mark their heartbeat replies, and ask for a read
 /// index to catch up.
 #[test]
@@ -306,7 +305,7 @@ fn a_node_that_has_caught_up_keeps_the_promise_for_a_lease() {
     cluster.replace_disk(3, MemoryStorage::joining());
     // The leader asks for no more promises.
     cluster.lose_if(|message| message.to == id(3));
-    (0..3).for_each(|_| lead(&mut cluster));
+    (0..3).for_each(|_| lead(&mut cluster, 1));
     cluster.heal();
     wipe_and_catch_up(&mut cluster, 3);
     assert!(matches!(cluster.node_mut(3).campaign(), Err(CampaignError::BoundByLease)));
@@ -321,8 +320,8 @@ fn a_request_to_catch_up_waits_for_the_end_of_a_transfer() {
     let order = cluster.take_if(is_timeout_now).remove(0);
     cluster.lose_if(is_timeout_now);
     cluster.wipe(3, MemoryStorage::joining());
-    lead(&mut cluster);
-    assert!(cluster.sent.iter().any(is_request));
+    lead(&mut cluster, 1);
+    assert!(cluster.sent.iter().any(is_read_request));
     assert_eq!(cluster.last(1), 1);
     cluster.deliver(order);
     cluster.rounds(3);

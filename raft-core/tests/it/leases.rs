@@ -4,22 +4,12 @@
 use raft_core::ConfChangeKind::AddVoter;
 use raft_core::{Body, CampaignError, ConfChangeV2, Config, ConfigError, Message, ReadMode, RoleKind};
 
-use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::cluster::{Cluster, Disk, asynchronous, leases};
 use crate::helpers::*;
-
-fn leases(config: &mut Config) {
-    config.lease_reads = true;
-}
-
-fn elected(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(3, configure);
-    cluster.elect(1);
-    cluster
-}
 
 /// A cluster with a lease. A lease read makes the leader ask for promises for an election timeout.
 fn with_lease(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = elected(configure);
+    let mut cluster = Cluster::elected(3, configure);
     assert!(!serves(&mut cluster, 1), "there is no promise yet");
     cluster.settle();
     cluster.slot_mut(1).reads.clear();
@@ -119,7 +109,7 @@ fn a_lease_needs_a_quorum_of_voters() {
 
 #[test]
 fn without_a_lease_a_lease_read_waits_for_heartbeat_replies() {
-    let mut cluster = elected(leases);
+    let mut cluster = Cluster::elected(3, leases);
     assert!(!serves(&mut cluster, 1));
     assert_eq!(cluster.network.iter().filter(|message| is_heartbeat(message)).count(), 2);
     cluster.settle();
@@ -145,8 +135,7 @@ fn a_lease_promise_waits_until_its_term_is_durable() {
     assert_eq!(cluster.take_if(is_heartbeat_reply).len(), 1, "later replies are sent at once");
 
     // After a crash the node keeps its promise: it doesn't vote for an election timeout.
-    cluster.crash(3);
-    cluster.restart(3);
+    cluster.crash_and_restart(3);
     cluster.step(message(2, 3, 2, request_vote(raft_core::LogPosition::ZERO))).unwrap();
     cluster.persist_all(3);
     assert_eq!((cluster.term(3), cluster.status(3).vote), (1, None));
@@ -181,7 +170,7 @@ fn a_followers_lease_read_uses_the_leaders_lease() {
 #[test]
 fn no_other_leader_is_elected_during_a_lease_even_if_clocks_drift() {
     for seed in 0..60 {
-        let mut cluster = elected(|config| {
+        let mut cluster = Cluster::elected(3, |config| {
             leases(config);
             config.election_ticks = 20;
             config.lease_drift_ticks = 2;
@@ -190,8 +179,7 @@ fn no_other_leader_is_elected_during_a_lease_even_if_clocks_drift() {
         cluster.rounds(1 + seed % 23);
         for n in [2, 3] {
             for _ in 0..seed / 23 {
-                cluster.crash(n);
-                cluster.restart(n);
+                cluster.crash_and_restart(n);
             }
         }
         cluster.rounds(21);
@@ -237,10 +225,9 @@ fn no_other_leader_is_elected_during_a_lease_even_if_clocks_drift() {
 #[test]
 fn a_restarted_follower_is_still_bound_by_its_promise() {
     for ballot in [request_vote(at(9, 9)), pre_vote(at(9, 9))] {
-        let mut cluster = elected(leases);
+        let mut cluster = Cluster::elected(3, leases);
         cluster.rounds(2);
-        cluster.crash(2);
-        cluster.restart(2);
+        cluster.crash_and_restart(2);
         for _ in 0..10 {
             cluster.step(message(3, 2, 7, ballot.clone())).unwrap();
             assert_eq!((cluster.take_all(), cluster.term(2)), (vec![], 1));
@@ -295,7 +282,7 @@ fn a_promise_outlives_the_term_in_which_it_was_given() {
 
 #[test]
 fn leases_cost_nothing_without_lease_reads() {
-    let mut cluster = elected(leases);
+    let mut cluster = Cluster::elected(3, leases);
     cluster.propose(1, "x").unwrap();
     cluster.rounds(30);
     let asks =
@@ -306,7 +293,7 @@ fn leases_cost_nothing_without_lease_reads() {
 
 #[test]
 fn a_quorum_read_does_not_delay_an_election() {
-    let mut cluster = elected(leases);
+    let mut cluster = Cluster::elected(3, leases);
     cluster.read(1, "quorum", ReadMode::Quorum).unwrap();
     cluster.settle();
     assert_eq!(answered(&mut cluster, 1), 1);
@@ -321,8 +308,7 @@ fn a_quorum_read_does_not_renew_a_lease() {
         cluster.tick(1);
         cluster.take_if(is_heartbeat);
         // Otherwise the leader would step down.
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
     }
     cluster.read(1, "quorum", ReadMode::Quorum).unwrap();
     cluster.settle();
@@ -368,7 +354,7 @@ fn a_promise_holds_even_if_the_election_timeout_is_shortened() {
 fn lease_reads_cannot_change_while_a_node_runs() {
     // A leader with leases would mistake the heartbeat reply of a follower without them for a promise.
     for on in [true, false] {
-        let mut cluster = elected(|config| config.lease_reads = !on);
+        let mut cluster = Cluster::elected(3, |config| config.lease_reads = !on);
         let switched = cluster.node_mut(1).reconfigure(|config| config.lease_reads = on);
         assert_eq!(switched, Err(ConfigError::FixedAtStart));
     }
@@ -421,8 +407,7 @@ fn followers_without_leases_confirm_reads_but_give_no_lease() {
 #[test]
 fn no_lease_is_held_while_a_change_to_two_voters_is_unapplied() {
     for (voters, holds) in [(3, false), (4, true)] {
-        let mut cluster = Cluster::with(voters, |config| config.lease_reads = true);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(voters, |config| config.lease_reads = true);
         cluster.read(1, "first", ReadMode::Lease).unwrap();
         cluster.settle();
         cluster.propose_change(1, ConfChangeV2::remove(id(1)));

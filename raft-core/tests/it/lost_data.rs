@@ -2,8 +2,8 @@
 //! writes.
 
 use raft_core::{
-    Body, CampaignError, Config, DataLoss, Heartbeat, MemoryStorage, RawNode, ReadIndexReply, RoleKind,
-    Standing, VoteReply,
+    AppendEntriesReply, Body, CampaignError, Config, DataLoss, Heartbeat, MemoryStorage, RawNode,
+    ReadIndexReply, RoleKind, Standing, VoteReply,
 };
 
 use crate::cluster::{Cluster, disk_with, figure_2};
@@ -11,8 +11,7 @@ use crate::helpers::*;
 
 /// Node 3 of three has acknowledged all entries, then restarts with an empty disk.
 fn wiped() -> Cluster {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     for command in ["a", "b", "c"] {
         cluster.propose(1, command).unwrap();
         cluster.settle();
@@ -42,9 +41,27 @@ fn a_heartbeat_reveals_the_loss_and_the_leader_restores_the_log() {
     assert_eq!((cluster.status(3).lost, cluster.status(3).standing), (None, Standing::Full));
     assert_eq!(cluster.log_terms(3), cluster.log_terms(1));
     cluster.crash(2);
-    cluster.propose(1, "e").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "e");
     assert_eq!(cluster.commit(1), cluster.last(1), "the acknowledgement of node 3 counts again");
+}
+
+#[test]
+fn a_peer_that_reports_a_loss_counts_as_active() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    cluster.ticks(1, 5);
+    cluster.deliver(message(2, 1, 1, Body::AppendEntriesReply(AppendEntriesReply::LOST)));
+    assert!(cluster.peer(1, 2).recently_active);
+    cluster.ticks(1, 9);
+    assert_eq!(cluster.role(1), RoleKind::Leader);
+}
+
+#[test]
+fn a_provisional_acceptance_after_an_unnoticed_loss_commits_nothing() {
+    let mut cluster = Cluster::elected(3, figure_2);
+    cluster.propose(1, "x").unwrap();
+    let reply = AppendEntriesReply::AcceptedProvisionally { index: index(2) };
+    cluster.node_mut(1).step(message(2, 1, 1, Body::AppendEntriesReply(reply))).unwrap();
+    assert_eq!((cluster.peer(1, 2).match_index, cluster.commit(1)), (index(2), 1));
 }
 
 #[test]
@@ -77,16 +94,14 @@ fn a_loss_is_remembered_across_restarts_until_it_is_repaired() {
     cluster.wipe(3, MemoryStorage::new_cluster(ids(&[1, 2, 3])));
     reveal(&mut cluster, 2);
     assert!(cluster.status(3).lost.is_some());
-    cluster.crash(3);
-    cluster.restart(3);
+    cluster.crash_and_restart(3);
     assert_eq!(cluster.status(3).standing, Standing::CatchingUp);
 
     // Only node 2 has all entries, and it is down. Node 1 gets a vote from node 3 that doesn't count without
     // node 2's.
     cluster.crash(2);
     cluster.heal();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.settle();
     assert_eq!(cluster.role(1), RoleKind::Candidate);
 
@@ -94,8 +109,7 @@ fn a_loss_is_remembered_across_restarts_until_it_is_repaired() {
     cluster.elect_among(&[2]);
     cluster.rounds(3);
     assert_eq!((cluster.status(3).lost, cluster.last(3)), (None, cluster.last(2)));
-    cluster.crash(3);
-    cluster.restart(3);
+    cluster.crash_and_restart(3);
     assert_eq!(cluster.status(3).standing, Standing::Full, "the repair is remembered too");
 }
 
@@ -128,6 +142,8 @@ fn a_loss_is_reported_once_and_stored_in_the_hard_state() {
     let answer = ReadIndexReply { id: question.id, context: question.context.clone(), index: index(5) };
     node.storage_mut().persist(&ready).unwrap();
     node.advance(ready).unwrap();
+    // A reply without an id belongs to the request only if it has its context.
+    node.step(message(2, 3, 3, read_reply(0, "another read", 99))).unwrap();
     node.step(message(2, 3, 3, Body::ReadIndexReply(answer))).unwrap();
     assert_eq!(node.inspect().basic_status().standing, Standing::CatchingUp, "index 5 is missing");
     node.step(message(2, 3, 3, append(at(2, 4), entries(5, &[3]), 5))).unwrap();
@@ -162,19 +178,15 @@ fn a_node_with_full_standing_takes_over_the_commit_index_of_every_heartbeat() {
 #[test]
 fn entries_from_a_stale_leader_do_not_hide_a_loss() {
     let mut cluster = Cluster::with(3, figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.deliver_if(is_vote_request);
     cluster.deliver_if(is_vote_reply);
     cluster.isolate(1);
     cluster.settle();
-    for command in ["a", "b", "c", "d"] {
-        cluster.propose(1, command).unwrap();
-    }
+    cluster.propose_all(1, &["a", "b", "c", "d"]);
     cluster.settle();
     cluster.elect(2);
-    cluster.propose(2, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(2, "y");
     assert_eq!(cluster.commit(2), 2);
     cluster.wipe(3, MemoryStorage::new_cluster(ids(&[1, 2, 3])));
     cluster.heal();

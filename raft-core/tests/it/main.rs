@@ -21,6 +21,7 @@ mod helpers;
 mod node;
 mod oracle;
 mod random_schedule;
+mod setups;
 
 mod availability;
 mod clocks;

@@ -4,23 +4,18 @@ use bytes::Bytes;
 use raft_core::ConfChangeKind::{AddLearner, AddVoter, Remove, Update};
 use raft_core::{
     Body, CampaignError, ConfChange, ConfChangeError, ConfChangeProposal, ConfChangeRefusal,
-    ConfChangeTransition, ConfChangeV2, ConfState, Config, Entry, HardState, MemoryStorage, Message, Payload,
-    PeerState, ProposeError, RawNode, RoleKind,
+    ConfChangeTransition, ConfChangeV2, ConfState, Config, Entry, MemoryStorage, Message, Payload, PeerState,
+    ProposeError, RawNode, RoleKind,
 };
 
 use crate::cluster::{Cluster, asynchronous, figure_2};
 use crate::helpers::*;
-use crate::node::persist;
+use crate::node::{node_on, persist};
+use crate::setups::{disk_with_change, elected_with};
 
 /// Node 1 leads these voters. The spares aren't members.
 fn elected(voters: &[u64], spares: &[u64]) -> Cluster {
     elected_with(voters, spares, |_| {})
-}
-
-pub fn elected_with(voters: &[u64], spares: &[u64], configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with_spares(voters, spares, configure);
-    cluster.elect(1);
-    cluster
 }
 
 fn refusal(proposed: Result<ConfChangeProposal, ProposeError>) -> ConfChangeRefusal {
@@ -39,8 +34,7 @@ fn appended(i: u64) -> Result<ConfChangeProposal, ProposeError> {
 #[test]
 fn an_added_node_catches_up() {
     let mut cluster = elected(&[1, 2, 3], &[4]);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.change(1, change(&[(AddVoter, 4)])), appended(3));
     assert_eq!(cluster.conf_state(1), conf_state(&[1, 2, 3], &[]), "the change isn't committed yet");
     cluster.settle();
@@ -56,8 +50,7 @@ fn an_added_voter_counts_for_the_quorum() {
     cluster.change_and_settle(1, change(&[(AddVoter, 4)]));
     cluster.isolate(2);
     cluster.isolate(3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.commit(1), 2, "two of four aren't a majority");
     cluster.heal();
     cluster.isolate(3);
@@ -102,8 +95,7 @@ fn the_membership_survives_a_restart() {
     cluster.rounds(2);
     cluster.compact(2);
     for n in [2, 4] {
-        cluster.crash(n);
-        cluster.restart(n);
+        cluster.crash_and_restart(n);
     }
     assert_eq!(cluster.conf_state(2), conf_state(&[1, 2, 3, 4], &[]), "from the snapshot");
     cluster.rounds(2);
@@ -207,10 +199,9 @@ fn an_invalid_change_has_no_effect_and_returns_the_reason() {
         (leave(), ConfChangeError::NotJoint),
         (change(&[(Remove, 1), (Remove, 2)]), ConfChangeError::NoVotersLeft),
     ] {
-        let mut cluster = Cluster::with(2, |config| {
+        let mut cluster = Cluster::elected(2, |config| {
             (config.disable_conf_change_validation, config.pre_vote) = (true, false)
         });
-        cluster.elect(1);
         cluster.commit_without_applying(1, change.clone());
         let before = cluster.status(1);
         assert_eq!(cluster.node_mut(1).apply_conf_change(&change), Err(error));
@@ -287,12 +278,9 @@ fn without_step_down_on_removal_a_removed_leader_leads_without_a_vote() {
 
 #[test]
 fn a_leader_without_a_vote_recomputes_the_commit_index() {
-    let mut config = Config::new(id(1), 0);
-    figure_2(&mut config);
-    config.step_down_on_removal = false;
-    let mut node =
-        RawNode::builder(config).start(MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]))).unwrap();
-    node.vouch_for_storage();
+    let mut node = node_on(MemoryStorage::with_conf_state(conf_state(&[1, 2], &[])), |config| {
+        config.step_down_on_removal = false
+    });
     node.campaign().unwrap();
     let _ = persist(&mut node);
     node.step(message(2, 1, 1, granted())).unwrap();
@@ -370,8 +358,7 @@ fn adding_an_existing_member_keeps_its_progress() {
     for n in 1..=3 {
         let before = cluster.peer(1, n);
         assert_eq!(before.state, PeerState::Replicate);
-        cluster.propose_change(1, change(&[(AddVoter, n)]));
-        cluster.settle();
+        cluster.change_and_settle(1, change(&[(AddVoter, n)]));
         let after = cluster.peer(1, n);
         assert_eq!((after.state, after.match_index), (PeerState::Replicate, before.match_index.next()));
         assert!(
@@ -392,8 +379,7 @@ fn removing_and_adding_a_member_in_one_change_resets_its_progress() {
         cluster.rounds(2);
         assert_eq!(cluster.peer(1, 4).match_index, index(1));
         cluster.isolate(4);
-        cluster.propose_change(1, change(&[(Remove, 4), (again, 4)]));
-        cluster.settle();
+        cluster.change_and_settle(1, change(&[(Remove, 4), (again, 4)]));
         assert_eq!((cluster.peer(1, 4).match_index, cluster.peer(1, 4).state), (index(0), PeerState::Probe));
         assert_eq!(cluster.peer(1, 2).state, PeerState::Replicate, "the progress of other members is kept");
         cluster.heal();
@@ -455,8 +441,7 @@ fn learners_receive_entries_but_do_not_count() {
     cluster.isolate(2);
     cluster.isolate(3);
     let commit = cluster.commit(1);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!((cluster.peer(1, 4).match_index, cluster.peer(1, 5).match_index), (index(4), index(4)));
     assert_eq!(cluster.commit(1), commit, "only one of three voters has the entry");
     cluster.ticks(4, 40);
@@ -475,8 +460,7 @@ fn a_promoted_learner_counts() {
     cluster.change_and_settle(1, change(&[(AddVoter, 3)]));
     assert_eq!(cluster.conf_state(3), conf_state(&[1, 2, 3], &[]));
     cluster.isolate(2);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.commit(1), 4);
 }
 
@@ -507,8 +491,7 @@ fn a_joining_node_gets_a_snapshot_that_includes_it() {
         |_| {},
     );
     cluster.elect(1);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     cluster.compact(1);
     assert_eq!(cluster.conf_state(2), ConfState::default());
     cluster.change_and_settle(1, change(&[(AddLearner, 2)]));
@@ -540,10 +523,7 @@ fn a_snapshot_can_turn_a_voter_into_a_learner() {
 fn a_change_applied_during_a_snapshot_updates_the_previous_configuration() {
     // With asynchronous writes, the change at index 2 was delivered before a snapshot arrived that already
     // includes it.
-    let mut disk = MemoryStorage::with_conf_state(conf_state(&[1, 2], &[]));
-    let payload = Payload::ConfChangeV2(change(&[(AddVoter, 3)]).into());
-    disk.append(&[entry(1, 1), Entry { term: term(1), index: index(2), payload }].into()).unwrap();
-    disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
+    let disk = disk_with_change(&[1, 2], (AddVoter, 3), 2);
     let mut config = Config::new(id(1), 0);
     asynchronous(&mut config);
     let mut node = RawNode::builder(config).start(disk).unwrap();
@@ -554,6 +534,8 @@ fn a_change_applied_during_a_snapshot_updates_the_previous_configuration() {
     let later = conf_state(&[1, 2, 3, 4], &[5]);
     node.step(message(2, 1, 1, install(snapshot(at(1, 9), later.clone())))).unwrap();
     let ready = node.ready();
+    // Nor does the acknowledgement of an earlier `Ready`.
+    node.on_persisted(ready.number - 1).unwrap();
     let applied = node.apply_conf_change(&committed[1].payload.as_conf_change().unwrap());
     assert_eq!(applied, Ok(conf_state(&[1, 2, 3], &[])), "the configuration to store with index 2");
     assert_eq!(node.status().conf_state, later, "the configuration that the node uses");

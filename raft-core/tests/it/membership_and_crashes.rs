@@ -1,10 +1,11 @@
 //! A crash doesn't undo a membership change that a node has applied.
 
-use raft_core::{ConfChangeV2, Config, Entry, MemoryStorage, Payload, RawNode};
+use raft_core::{ConfChangeKind, ConfChangeV2, Config, Entry, MemoryStorage, Payload, RawNode};
 
 use crate::cluster::{Cluster, Disk, disk_with};
 use crate::helpers::*;
 use crate::node::persist;
+use crate::setups::disk_with_change;
 
 /// Returns a follower that has stored a command at index 2 and a change at 3, and now learns of their commit.
 fn follower(config: Config) -> RawNode<MemoryStorage> {
@@ -19,17 +20,14 @@ fn follower(config: Config) -> RawNode<MemoryStorage> {
 #[test]
 fn the_last_voter_leads_after_a_crash_right_after_the_removal() {
     for mode in [(false, 0), (true, 0), (true, 10)] {
-        let mut cluster = Cluster::with(2, |config| (config.async_writes, config.max_apply_ahead) = mode);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(2, |config| (config.async_writes, config.max_apply_ahead) = mode);
         cluster.set_disk(1, Disk::Held);
         cluster.change_and_settle(1, ConfChangeV2::remove(id(2)));
         while cluster.conf_state(1).voters != ids(&[1]) {
             assert!(cluster.persist_one(1), "{mode:?}");
         }
         cluster.crash(2);
-        cluster.crash(1);
-        cluster.set_disk(1, Disk::Immediate);
-        cluster.restart(1);
+        cluster.restart_with_working_disk(1);
         cluster.elect_among(&[1]);
     }
 }
@@ -66,4 +64,14 @@ fn with_async_writes_a_change_waits_for_its_commit_index_but_not_again_after_a_r
 fn like_etcd_delivers_a_change_without_a_sync() {
     let ready = follower(Config { async_writes: true, ..Config::like_etcd(id(1), 0) }).ready();
     assert!(ready.committed_entries.has_conf_change() && !ready.must_sync);
+}
+
+#[test]
+fn sync_changes_overrides_the_default() {
+    for (config, sync) in [(Config::new(id(1), 0), false), (Config::like_etcd(id(1), 0), true)] {
+        let disk = disk_with_change(&[1, 2, 3], (ConfChangeKind::Remove, 3), 1);
+        let mut node = RawNode::builder(config).sync_changes(sync).start(disk).unwrap();
+        node.step(message(2, 1, 1, heartbeat(2))).unwrap();
+        assert_eq!(node.ready().must_sync, sync);
+    }
 }

@@ -2,13 +2,13 @@
 
 use raft_core::ConfChangeKind::{AddLearner, AddVoter, Remove};
 use raft_core::{
-    Body, CampaignError, ConfChange, ConfChangeError, ConfChangeKind, Config, Entry, HardState,
-    MemoryStorage, Payload, RawNode, RoleKind,
+    Body, CampaignError, ConfChange, ConfChangeError, ConfChangeKind, Config, Entry, MemoryStorage, Payload,
+    RawNode, RoleKind,
 };
 
 use crate::cluster::{Cluster, disk_with, figure_2};
 use crate::helpers::*;
-use crate::membership::elected_with;
+use crate::setups::{disk_with_change, elected_with};
 
 // -- campaigns
 
@@ -22,7 +22,7 @@ fn no_node_campaigns_while_a_committed_change_is_unapplied() {
     for payload in payloads {
         let mut disk = MemoryStorage::with_conf_state(conf_state(&[1, 2, 3], &[]));
         disk.append(&[entry(1, 1), Entry { term: term(1), index: index(2), payload }].into()).unwrap();
-        disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(2), catching_up: false });
+        disk.set_hard_state(hard_state(1, None, 2));
         let mut node = RawNode::builder(Config::new(id(1), 0)).start(disk).unwrap();
         assert!(matches!(node.campaign(), Err(CampaignError::UnappliedConfChange)));
         for _ in 0..40 {
@@ -71,12 +71,7 @@ fn a_new_member_can_win_votes_of_nodes_that_do_not_know_it() {
 fn a_candidate_that_only_missed_the_term_campaigns_again_at_once() {
     let newer = disk_with(&[1, 3], &[1, 1], 2);
     let mut older = disk_with(&[2, 3], &[1], 1);
-    older.set_hard_state(HardState {
-        term: term(7),
-        vote: Some(id(3)),
-        commit: index(1),
-        catching_up: false,
-    });
+    older.set_hard_state(hard_state(7, Some(3), 1));
     let mut cluster = Cluster::from_disks([(1, newer), (3, older)], figure_2);
     while cluster.term(1) < 7 {
         cluster.tick(1);
@@ -92,15 +87,12 @@ fn a_candidate_that_only_missed_the_term_campaigns_again_at_once() {
 
 /// Node 1 of four has the entry that removes or demotes it, and doesn't know that this entry is committed.
 fn about_to_leave(kind: ConfChangeKind, pre_vote: bool) -> Cluster {
-    let mut disk = disk_with(&[1, 2, 3, 4], &[1], 1);
-    let payload = Payload::ConfChangeV2(change(&[(kind, 1)]).into());
-    disk.append(&[Entry { term: term(1), index: index(2), payload }].into()).unwrap();
+    let disk = disk_with_change(&[1, 2, 3, 4], (kind, 1), 1);
     let mut cluster = Cluster::from_disks([(1, disk)], |config| {
         figure_2(config);
         config.pre_vote = pre_vote;
     });
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster
 }
 
@@ -147,7 +139,7 @@ fn a_learner_that_missed_its_promotion_learns_of_it_from_a_candidate() {
     let replace_one: &[_] = &[(AddVoter, 4), (Remove, 3)];
     let replace_two: &[_] = &[(AddVoter, 4), (AddVoter, 5), (Remove, 2), (Remove, 3)];
     for (steps, is_wiped) in [(add, false), (replace_one, false), (replace_two, true)] {
-        for configure in [crate::cluster::figure_2, |_: &mut raft_core::Config| {}] {
+        for configure in [figure_2, |_: &mut raft_core::Config| {}] {
             let mut cluster = Cluster::of(&[1, 2, 3], &[4, 5], configure);
             cluster.elect(1);
             cluster.propose_change(1, change(steps));
@@ -183,8 +175,7 @@ fn a_commit_index_for_a_voter_that_named_none_confirms_no_read() {
     cluster.deliver_if(is_append);
     cluster.deliver_if(is_append_reply);
     cluster.deliver_if(|message| message.to == id(2));
-    cluster.node_mut(2).campaign().unwrap();
-    cluster.pump(2);
+    cluster.campaign(2);
     cluster.take_all();
     cluster.deliver(message(3, 2, cluster.term(2), refused()));
 
@@ -200,8 +191,7 @@ fn a_commit_index_for_a_voter_that_named_none_confirms_no_read() {
 
 #[test]
 fn a_survey_confirms_no_read_either() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.lose_if(is_append);
     cluster.propose(1, "stuck").unwrap();
     cluster.rounds(20);

@@ -8,11 +8,7 @@ use raft_core::{
 
 use crate::cluster::{Cluster, Disk, asynchronous, figure_2};
 use crate::helpers::*;
-
-/// The empty disk of a voter of a new cluster.
-pub fn founder(voters: &[u64]) -> MemoryStorage {
-    MemoryStorage::new_cluster(ids(voters))
-}
+use crate::setups::{founder, grow_to_five};
 
 /// Node 1 leads a new cluster of three voters, which has just added node 4. Node 4 has replicated the log,
 /// which lacks the first configuration.
@@ -30,12 +26,10 @@ fn with_joining_node() -> Cluster {
 #[test]
 fn a_wiped_voter_does_not_elect_a_leader_without_a_committed_write() {
     for configure in [figure_2 as fn(&mut raft_core::Config), |_| {}] {
-        let mut cluster = Cluster::with(3, configure);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, configure);
         cluster.rounds(3);
         cluster.crash(2);
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         assert_eq!(cluster.applied(1), ["x"]);
         cluster.crash(1);
         cluster.crash(3);
@@ -65,9 +59,7 @@ fn a_node_that_replays_its_log_does_not_use_an_old_configuration() {
     let disks = [(1, founder(&[1])), (2, founder(&[1])), (3, founder(&[1]))];
     let mut cluster = Cluster::from_disks(disks, one_entry_a_message);
     cluster.elect(1);
-    for command in ["a", "b"] {
-        cluster.propose(1, command).unwrap();
-    }
+    cluster.propose_all(1, &["a", "b"]);
     cluster.settle();
     for n in [2, 3] {
         cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, n)]));
@@ -123,8 +115,7 @@ fn a_joining_node_gets_the_first_configuration_and_does_not_elect_itself() {
 fn a_joining_node_still_lacks_the_first_configuration_after_a_restart() {
     let mut cluster = with_joining_node();
     assert!(cluster.commit(4) > 0);
-    cluster.crash(4);
-    cluster.restart(4);
+    cluster.crash_and_restart(4);
     cluster.isolate(4);
     cluster.ticks(4, 100);
     assert_eq!(cluster.conf_state(4), conf_state(&[], &[]));
@@ -139,15 +130,12 @@ fn a_new_cluster_elects_again_if_its_first_leader_lost_its_first_entry() {
         asynchronous(config);
     });
     cluster.restart_as_new_cluster();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.deliver_if(|message| message.to != id(1));
     cluster.set_disk(1, Disk::Held);
     cluster.settle();
     assert_eq!((cluster.last(1), cluster.last(2)), (1, 1));
-    cluster.crash(1);
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.restart(1);
+    cluster.restart_with_working_disk(1);
     cluster.elect_among(&[1, 2, 3]);
 }
 
@@ -157,8 +145,7 @@ fn founded_with_a_stuck_disk(blank: &[u64]) -> Cluster {
     let mut cluster = Cluster::with(3, asynchronous);
     blank.iter().for_each(|n| cluster.wipe(*n, founder(&[1, 2, 3])));
     cluster.set_disk(1, Disk::Held);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     while cluster.leader().is_none() {
         assert!(cluster.persist_one(1) || cluster.deliver_next(), "node 1 wasn't elected");
     }
@@ -176,8 +163,7 @@ fn the_first_leader_counts_once_its_first_entry_is_durable() {
     }
     cluster.rounds(30);
     assert_ne!(cluster.role(1), RoleKind::Leader);
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.persist_all(1);
+    cluster.release_disk(1);
     cluster.replace_disk(3, founder(&[1, 2, 3]));
     for n in [2, 3] {
         cluster.restart(n);
@@ -232,8 +218,7 @@ fn a_late_vote_request_to_a_wiped_voter_does_not_elect_a_second_leader() {
     for disk in [founder(&[1, 2, 3, 4, 5]), MemoryStorage::joining()] {
         let mut cluster = Cluster::plain(5);
         for candidate in [2, 3] {
-            cluster.node_mut(candidate).campaign().unwrap();
-            cluster.pump(candidate);
+            cluster.campaign(candidate);
         }
         let asks = |message: &raft_core::Message, from, to| message.from == id(from) && message.to == id(to);
         let late = cluster.take_if(|message| asks(message, 3, 1));
@@ -269,8 +254,7 @@ fn a_new_cluster_elects_a_leader_once_all_voters_run() {
     }
     // From now on the cluster tolerates the failure of a node, and remembers that across restarts.
     cluster.crash(1);
-    cluster.crash(2);
-    cluster.restart(2);
+    cluster.crash_and_restart(2);
     cluster.elect_among(&[2, 3]);
 }
 
@@ -281,6 +265,7 @@ fn a_new_cluster_waits_for_a_missing_voter_unless_the_caller_vouches() {
     cluster.crash(3);
     cluster.rounds(60);
     assert_eq!(cluster.leader(), None, "node 3 may have committed entries");
+    assert_eq!(cluster.term(1), 0, "the pre-votes of two founders start no election");
     let why = cluster.node(1).inspect().why_not_leader().unwrap().to_string();
     assert!(why.contains("provisionally by") || why.contains("campaigns in"), "{why}");
     for n in [1, 2] {
@@ -344,13 +329,11 @@ fn no_voter_is_removed_while_those_that_stay_could_not_elect_a_leader() {
 /// the node acknowledged before.
 #[test]
 fn a_deposed_leader_neither_commits_nor_reads_with_a_wiped_node() {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.rounds(2);
     cluster.isolate(1);
     cluster.elect(2);
-    cluster.propose(2, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(2, "x");
     assert_eq!(cluster.applied(2), ["x"]);
     cluster.wipe(3, MemoryStorage::joining());
     cluster.heal();
@@ -371,8 +354,7 @@ fn a_deposed_leader_neither_commits_nor_reads_with_a_wiped_node() {
 /// A node says only once that it has caught up, and the leader has no entry left to send.
 #[test]
 fn a_leader_learns_that_a_node_has_caught_up_although_the_message_was_lost() {
-    let mut cluster = Cluster::plain(2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(2, figure_2);
     cluster.wipe(2, founder(&[1, 2]));
     cluster.tick(1);
     cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
@@ -440,8 +422,7 @@ fn a_joint_configuration_is_not_left_for_voters_that_could_not_elect_a_leader() 
         // So node 1 starts with the joint configuration.
         cluster.compact(1);
         for _ in 0..2 {
-            cluster.crash(1);
-            cluster.restart(1);
+            cluster.crash_and_restart(1);
             cluster.elect_among(&[1]);
             cluster.rounds(4);
             assert_eq!(cluster.conf_state(1), ConfState { auto_leave: true, ..joint(next, &[1]) });
@@ -467,8 +448,7 @@ fn a_joint_configuration_is_not_left_for_a_voter_that_has_not_answered() {
     cluster.rounds(2);
     cluster.crash(2);
     cluster.change_and_settle(1, change(&[(AddVoter, 2)]));
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     let leader = cluster.elect_among(&[1, 3]);
     cluster.rounds(2);
     cluster.change_and_settle(leader, change(&[(AddLearner, 1), (AddLearner, 3)]));
@@ -516,12 +496,7 @@ fn a_founder_remembers_after_a_restart_that_its_cluster_is_not_new() {
         cluster.rounds(3);
         assert_eq!((cluster.last(3), cluster.status(3).applied), (1, index(1)));
         cluster.crash(3);
-        for n in [4, 5] {
-            cluster.change_and_settle(1, change(&[(ConfChangeKind::AddLearner, n)]));
-            cluster.compact(1);
-            cluster.rounds(5);
-            cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, n)]));
-        }
+        grow_to_five(&mut cluster);
         cluster.propose(1, "x").unwrap();
         cluster.rounds(3);
         assert_eq!(cluster.applied(4), ["x"]);

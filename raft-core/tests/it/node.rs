@@ -1,7 +1,8 @@
 //! Functions for tests that drive a single [`RawNode`] without a cluster.
 
-use raft_core::{Config, MemoryStorage, Message, RawNode, Ready};
+use raft_core::{Config, MemoryStorage, Message, RawNode, Ready, Status, Storage};
 
+use crate::cluster::figure_2;
 use crate::helpers::id;
 
 /// Stores the next `Ready` and acknowledges the write. Doesn't apply anything.
@@ -38,4 +39,21 @@ pub fn single_leader() -> RawNode<MemoryStorage> {
     node.campaign().unwrap();
     finish_all(&mut node);
     node
+}
+
+/// Starts node 1 without pre-vote and check-quorum, and vouches for its storage.
+pub fn node_on<S: Storage>(disk: S, configure: impl Fn(&mut Config)) -> RawNode<S> {
+    let mut config = Config::new(id(1), 0);
+    figure_2(&mut config);
+    configure(&mut config);
+    let mut node = RawNode::builder(config).start(disk).unwrap();
+    node.vouch_for_storage();
+    node
+}
+
+/// Returns the status without its counters, and whether a `Ready` is due.
+pub fn without_counters(node: &RawNode<impl Storage>) -> (Status, bool) {
+    let mut status = node.status();
+    status.basic.counters = Default::default();
+    (status, node.has_ready())
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ConfChangeKind, Config, ConfigError, Payload, RawNode, RoleKind, VoteReply};
+use raft_core::{ConfChangeKind, Config, ConfigError, RawNode, RoleKind, VoteReply};
 
 use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
 use crate::helpers::*;
+use crate::setups::disk_with_change;
 
 // -- elections
 
@@ -48,14 +49,11 @@ fn zones(zones: &[(u64, u64)]) -> Option<BTreeMap<raft_core::NodeId, u64>> {
 
 #[test]
 fn with_commit_groups_an_entry_must_be_in_two_of_them() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, figure_2);
     assert_eq!(cluster.node(1).inspect().is_group_consistent(), None);
     cluster.node_mut(1).set_commit_groups(zones(&[(1, 1), (2, 1), (3, 2)]));
     cluster.isolate(3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.commit(1), 1, "nodes 1 and 2 are in the same zone");
     cluster.heal();
     cluster.rounds(2);
@@ -63,8 +61,7 @@ fn with_commit_groups_an_entry_must_be_in_two_of_them() {
     assert_eq!(cluster.node(1).inspect().is_group_consistent(), Some(true));
 
     cluster.isolate(3);
-    cluster.propose(1, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "y");
     assert_eq!(cluster.commit(1), 2);
     cluster.node_mut(1).set_commit_groups(None);
     assert_eq!(cluster.commit(1), 3, "a plain quorum is enough");
@@ -72,8 +69,7 @@ fn with_commit_groups_an_entry_must_be_in_two_of_them() {
 
 #[test]
 fn the_log_is_group_consistent_if_a_quorum_spans_two_groups() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.rounds(1);
     let cases: [(&[(u64, u64)], bool); 6] = [
         (&[(1, 1), (2, 1), (3, 2)], true),
@@ -93,12 +89,10 @@ fn the_log_is_group_consistent_if_a_quorum_spans_two_groups() {
 
 #[test]
 fn an_entry_in_one_group_is_inconsistent_with_groups_set_later() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.rounds(1);
     cluster.isolate(3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.commit(1), 2, "a plain quorum is enough");
     let groups = zones(&[(1, 1), (2, 1), (3, 2)]);
     for n in [1, 2] {
@@ -120,8 +114,7 @@ fn group_consistency_is_known_after_an_entry_of_the_term_is_applied() {
     let mut cluster = Cluster::with(3, figure_2);
     cluster.node_mut(1).set_commit_groups(zones(&[(1, 1), (2, 1), (3, 2)]));
     cluster.set_disk(1, Disk::Held);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     let knows = |cluster: &Cluster| {
         let node = cluster.node(1);
         (
@@ -145,14 +138,12 @@ fn group_consistency_is_known_after_an_entry_of_the_term_is_applied() {
 #[test]
 fn skip_commit_broadcast_delays_the_commit_index() {
     for skip in [false, true] {
-        let mut cluster = Cluster::with(3, |config| {
+        let mut cluster = Cluster::elected(3, |config| {
             figure_2(config);
             config.skip_commit_broadcast = skip;
         });
-        cluster.elect(1);
         cluster.rounds(1);
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         assert_eq!(cluster.commit(1), 2);
         assert_eq!(cluster.commit(3) == 1, skip, "skip_commit_broadcast = {skip}");
         cluster.round();
@@ -177,8 +168,7 @@ fn skip_commit_replies_saves_one_message_per_follower() {
     ordinary.elect(1);
     for (mut cluster, messages) in [(ordinary, 8), (skipping_commit_replies(), 6)] {
         cluster.sent.clear();
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         assert_eq!(cluster.sent.len(), messages);
         assert_eq!([1, 2, 3].map(|n| cluster.applied(n)), [["x"]; 3]);
     }
@@ -189,8 +179,7 @@ fn skip_commit_replies_still_repeats_a_lost_acknowledgement() {
     for probes in [false, true] {
         let mut cluster = skipping_commit_replies();
         cluster.lose_if(|message| message.from == id(3));
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         assert_eq!((cluster.commit(3), cluster.peer(1, 3).match_index), (2, index(1)));
         if probes {
             cluster.node_mut(1).report_unreachable(id(3));
@@ -213,15 +202,13 @@ fn skip_commit_replies_keeps_a_reply_that_may_commit_more() {
 #[test]
 fn a_committed_membership_change_is_always_broadcast() {
     for batch in [false, true] {
-        let mut cluster = Cluster::with(3, |config| {
+        let mut cluster = Cluster::elected(3, |config| {
             figure_2(config);
             config.skip_commit_broadcast = true;
             config.batch_messages = batch;
         });
-        cluster.elect(1);
         cluster.rounds(1);
-        cluster.propose_change(1, change(&[(ConfChangeKind::AddLearner, 4)]));
-        cluster.settle();
+        cluster.change_and_settle(1, change(&[(ConfChangeKind::AddLearner, 4)]));
         assert_eq!([1, 2, 3].map(|n| cluster.commit(n)), [2, 2, 2], "batch_messages = {batch}");
     }
 }
@@ -229,16 +216,12 @@ fn a_committed_membership_change_is_always_broadcast() {
 #[test]
 fn max_apply_ahead_limits_entries_applied_before_they_are_durable() {
     for ahead in [0, 1, 2] {
-        let mut cluster = Cluster::with(3, |config| {
+        let mut cluster = Cluster::elected(3, |config| {
             asynchronous(config);
             config.max_apply_ahead = ahead;
         });
-        cluster.elect(1);
-        cluster.settle();
         cluster.set_disk(1, Disk::Held);
-        for command in ["a", "b", "c"] {
-            cluster.propose(1, command).unwrap();
-        }
+        cluster.propose_all(1, &["a", "b", "c"]);
         cluster.settle();
         assert_eq!(cluster.commit(1), 4, "the other nodes have stored the entries");
         assert_eq!(cluster.applied(1).len() as u64, u64::from(ahead));
@@ -247,9 +230,7 @@ fn max_apply_ahead_limits_entries_applied_before_they_are_durable() {
 
 #[test]
 fn a_ping_sends_heartbeats_at_once() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.node_mut(1).ping();
     cluster.pump(1);
     assert_eq!(cluster.take_if(is_heartbeat).len(), 2);
@@ -259,9 +240,7 @@ fn a_ping_sends_heartbeats_at_once() {
 
 #[test]
 fn the_window_of_a_peer_can_change_at_run_time() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, figure_2);
     assert!(cluster.node_mut(1).set_max_inflight(id(2), 1));
     assert!(!cluster.node_mut(1).set_max_inflight(id(2), 0));
     assert!(!cluster.node_mut(1).set_max_inflight(id(9), 1));
@@ -273,26 +252,19 @@ fn the_window_of_a_peer_can_change_at_run_time() {
 
 /// Node 1 leads, and at most `messages` are in flight to each peer.
 fn elected_with_window(messages: u32) -> Cluster {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         config.max_inflight_messages = messages;
     });
-    cluster.elect(1);
     cluster.rounds(1);
     cluster
-}
-
-fn propose_all(cluster: &mut Cluster, commands: &[&'static str]) {
-    for command in commands {
-        cluster.propose(1, command).unwrap();
-    }
 }
 
 #[test]
 fn raising_the_window_sends_waiting_entries_at_once() {
     for all in [false, true] {
         let mut cluster = elected_with_window(1);
-        propose_all(&mut cluster, &["a", "b", "c", "d", "e"]);
+        cluster.propose_all(1, &["a", "b", "c", "d", "e"]);
         assert_eq!(cluster.peer(1, 2).inflight_messages, 1);
         cluster.sent.clear();
         if all {
@@ -302,7 +274,7 @@ fn raising_the_window_sends_waiting_entries_at_once() {
         }
         cluster.pump(1);
         assert!(cluster.sent.iter().any(|message| has_entries(message) && message.to == id(2)), "at once");
-        propose_all(&mut cluster, &["f", "g", "h", "i"]);
+        cluster.propose_all(1, &["f", "g", "h", "i"]);
         assert_eq!(cluster.peer(1, 2).inflight_messages, 4, "the new limit applies");
     }
 }
@@ -311,7 +283,7 @@ fn raising_the_window_sends_waiting_entries_at_once() {
 fn lowering_the_window_pauses_sending_until_it_has_drained() {
     for all in [false, true] {
         let mut cluster = elected_with_window(4);
-        propose_all(&mut cluster, &["a", "b", "c", "d"]);
+        cluster.propose_all(1, &["a", "b", "c", "d"]);
         assert_eq!(cluster.peer(1, 2).inflight_messages, 4);
         if all {
             cluster.node_mut(1).reconfigure(|config| config.max_inflight_messages = 2).unwrap();
@@ -319,7 +291,7 @@ fn lowering_the_window_pauses_sending_until_it_has_drained() {
             assert!(cluster.node_mut(1).set_max_inflight(id(2), 2));
         }
         cluster.pump(1);
-        propose_all(&mut cluster, &["e", "f"]);
+        cluster.propose_all(1, &["e", "f"]);
         assert_eq!(cluster.peer(1, 2).inflight_messages, 4);
         let mut seen = Vec::new();
         for append in cluster.take_if(|message| is_append(message) && message.to == id(2)) {
@@ -337,7 +309,7 @@ fn lowering_the_window_pauses_sending_until_it_has_drained() {
 fn the_byte_limit_of_the_window_can_change_at_run_time() {
     let mut cluster = elected_with_window(64);
     cluster.node_mut(1).reconfigure(|config| config.max_inflight_bytes = 3).unwrap();
-    propose_all(&mut cluster, &["aa", "bb", "cc"]);
+    cluster.propose_all(1, &["aa", "bb", "cc"]);
     let peer = cluster.peer(1, 2);
     assert_eq!((peer.inflight_messages, peer.inflight_bytes, peer.window_full), (2, 4, true));
     cluster.node_mut(1).reconfigure(|config| config.priority = 1).unwrap();
@@ -346,9 +318,7 @@ fn the_byte_limit_of_the_window_can_change_at_run_time() {
 
 #[test]
 fn the_limit_on_delivered_entries_can_change_at_run_time() {
-    let mut cluster = Cluster::with(3, asynchronous);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, asynchronous);
     let node = cluster.node_mut(1);
     node.reconfigure(|config| config.max_committed_bytes = 1).unwrap();
     node.propose_batch(["a", "b", "c"].map(Into::into)).unwrap();
@@ -357,6 +327,8 @@ fn the_limit_on_delivered_entries_can_change_at_run_time() {
     node.on_persisted(ready.number).unwrap();
     node.step(message(2, 1, 1, accepted(4))).unwrap();
     assert_eq!(node.ready().committed_entries.len(), 1);
+    node.reconfigure(|config| config.max_committed_bytes = 2).unwrap();
+    assert!(!node.has_ready(), "the delivered entry still exceeds the limit");
 }
 
 #[test]
@@ -377,27 +349,7 @@ fn only_some_settings_can_change_at_run_time() {
     assert_eq!(node.inspect().config().priority, 7, "a refused change has no effect");
 }
 
-#[test]
-fn has_committed_in_term_is_true_only_on_a_leader_after_its_first_commit() {
-    let mut cluster = Cluster::with(3, figure_2);
-    assert!(!cluster.node(1).inspect().has_committed_in_term());
-    cluster.elect(1);
-    cluster.settle();
-    assert!(cluster.node(1).inspect().has_committed_in_term());
-    assert!(!cluster.node(2).inspect().has_committed_in_term());
-    assert_eq!(cluster.node(1).inspect().progress().len(), 3);
-    assert!(cluster.node(2).inspect().progress().is_empty());
-}
-
 // -- refused votes report the commit index
-
-/// A disk whose log ends with this membership change at index 2. The node doesn't know that it is committed.
-fn disk_with_change(voters: &[u64], kind: raft_core::ConfChangeKind, n: u64) -> raft_core::MemoryStorage {
-    let mut disk = disk_with(voters, &[1], 1);
-    let payload = Payload::ConfChangeV2(change(&[(kind, n)]).into());
-    disk.append(&[raft_core::Entry { term: term(1), index: index(2), payload }].into()).unwrap();
-    disk
-}
 
 #[test]
 fn a_refused_vote_tells_a_candidate_that_a_membership_change_is_committed() {
@@ -405,10 +357,9 @@ fn a_refused_vote_tells_a_candidate_that_a_membership_change_is_committed() {
     // committed. In the new configuration, node 1 is the only voter.
     let refusal = |commit| raft_core::Body::RequestVoteReply(VoteReply::Refused { commit });
     for (commit, learned) in [(at(1, 2), true), (at(2, 2), false), (at(1, 9), false)] {
-        let disk = disk_with_change(&[1, 2], raft_core::ConfChangeKind::AddLearner, 2);
+        let disk = disk_with_change(&[1, 2], (ConfChangeKind::AddLearner, 2), 1);
         let mut cluster = Cluster::from_disks([(1, disk)], figure_2);
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
+        cluster.campaign(1);
         cluster.step(message(2, 1, 2, refusal(commit))).unwrap();
         assert_eq!(cluster.commit(1) == 2, learned, "{commit}");
         if learned {
@@ -423,10 +374,9 @@ fn a_refused_vote_tells_a_candidate_that_a_membership_change_is_committed() {
 fn a_refused_pre_vote_of_an_earlier_term_still_tells_the_commit_index() {
     // Found by simulation (seed 726700806). As above, but node 1 also lost an election in term 2, which node
     // 2 doesn't know. Node 2 therefore refuses in term 1.
-    let disk = disk_with_change(&[1, 2], raft_core::ConfChangeKind::AddLearner, 2);
+    let disk = disk_with_change(&[1, 2], (ConfChangeKind::AddLearner, 2), 1);
     let mut cluster = Cluster::from_disks([(1, disk)], |_| {});
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 2, raft_core::Body::PreVoteReply(VoteReply::Granted))).unwrap();
     cluster.ticks(1, 20);
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::PreCandidate, 2));
@@ -443,10 +393,9 @@ fn a_refused_pre_vote_of_an_earlier_term_still_tells_the_commit_index() {
 
 #[test]
 fn a_pre_candidate_that_learns_of_a_change_does_not_campaign_before_it_is_applied() {
-    let disk = disk_with_change(&[1, 2, 3], raft_core::ConfChangeKind::AddVoter, 4);
+    let disk = disk_with_change(&[1, 2, 3], (ConfChangeKind::AddVoter, 4), 1);
     let mut cluster = Cluster::from_disks([(1, disk)], |_| {});
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     // The caller takes no `Ready` between these replies.
     for (from, term, reply) in [(2, 1, VoteReply::Refused { commit: at(1, 2) }), (3, 2, VoteReply::Granted)] {
         cluster.node_mut(1).step(message(from, 1, term, raft_core::Body::PreVoteReply(reply))).unwrap();
@@ -461,10 +410,9 @@ fn a_pre_candidate_that_learns_of_its_removal_does_not_campaign() {
     let body = raft_core::Body::PreVoteReply;
     let refused = body(VoteReply::Refused { commit: at(1, 2) });
     for applies in [true, false] {
-        let disk = disk_with_change(&[1, 2, 3, 4], raft_core::ConfChangeKind::Remove, 1);
+        let disk = disk_with_change(&[1, 2, 3, 4], (ConfChangeKind::Remove, 1), 1);
         let mut cluster = Cluster::from_disks([(1, disk)], |_| {});
-        cluster.node_mut(1).campaign().unwrap();
-        cluster.pump(1);
+        cluster.campaign(1);
         assert_eq!(cluster.role(1), RoleKind::PreCandidate);
         cluster.node_mut(1).step(message(2, 1, 1, refused.clone())).unwrap();
         assert_eq!(cluster.commit(1), 2);

@@ -4,21 +4,13 @@
 use raft_core::ConfChangeKind::{AddVoter, Remove};
 use raft_core::{Body, MemoryStorage, RoleKind, Standing, WhyNotCommitted, WhyNotLeader};
 
-use crate::cluster::{Cluster, Disk, figure_2};
+use crate::cluster::Disk;
 use crate::helpers::*;
-
-/// Node 1 leads, and has a snapshot from which an empty node learns the members.
-fn led(voters: &[u64], learners: &[u64]) -> Cluster {
-    let mut cluster = Cluster::of(voters, learners, figure_2);
-    cluster.elect(1);
-    cluster.rounds(1);
-    cluster.compact(1);
-    cluster
-}
+use crate::setups::led;
 
 #[test]
 fn a_pair_survives_a_lost_disk_without_knowing_its_past() {
-    let mut cluster = led(&[1, 2, 3], &[]);
+    let mut cluster = led(&[1, 2, 3], &[], |_| {});
     cluster.change_and_settle(1, change(&[(Remove, 3)]));
     cluster.compact(2);
     cluster.restart_as_new_cluster();
@@ -33,7 +25,7 @@ fn a_pair_survives_a_lost_disk_without_knowing_its_past() {
 /// Node 1 can't campaign, so without pre-vote only its refusal tells node 2 the term.
 #[test]
 fn a_voter_that_is_catching_up_tells_a_candidate_of_a_lower_term() {
-    let mut cluster = led(&[1, 2, 3], &[]);
+    let mut cluster = led(&[1, 2, 3], &[], |_| {});
     cluster.isolate(3);
     cluster.change_and_settle(1, change(&[(Remove, 3)]));
     cluster.elect(2);
@@ -62,7 +54,7 @@ fn a_voter_that_is_catching_up_tells_a_candidate_of_a_lower_term() {
 #[test]
 fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {
     for (voters, step) in [(&[1, 2, 3][..], (Remove, 3)), (&[1], (AddVoter, 2))] {
-        let mut cluster = led(voters, &[]);
+        let mut cluster = led(voters, &[], |_| {});
         cluster.lose_if(|message| message.to == id(2));
         propose_change(cluster.node_mut(1), change(&[step]));
         cluster.node_mut(1).propose("x".into()).unwrap();
@@ -77,7 +69,7 @@ fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {
 /// Node 1 may have applied the change, and could then win the same term once node 2 has lost its disk.
 #[test]
 fn a_change_to_a_pair_binds_the_next_leader() {
-    let mut cluster = led(&[1, 2, 3], &[]);
+    let mut cluster = led(&[1, 2, 3], &[], |_| {});
     cluster.propose_change(1, change(&[(Remove, 3)]));
     cluster.settle_without(is_append_reply);
     cluster.node_mut(2).campaign().unwrap();
@@ -89,17 +81,25 @@ fn a_change_to_a_pair_binds_the_next_leader() {
     assert_eq!((cluster.last(3), cluster.commit(2)), (3, 1));
 }
 
+#[test]
+fn a_change_to_a_pair_does_not_bind_a_candidate_that_vouches_for_its_peers() {
+    let mut cluster = led(&[1, 2, 3], &[], |_| {});
+    cluster.propose_change(1, change(&[(Remove, 3)]));
+    cluster.settle_without(is_append_reply);
+    cluster.crash(1);
+    cluster.node_mut(2).interop().vouch_for_peers();
+    cluster.elect(2);
+}
+
 /// Node 2 may know that it was promoted, and could then win the same term once node 1 has lost its disk.
 #[test]
 fn the_only_voter_commits_a_change_to_a_pair_before_it_leads_again() {
-    let mut cluster = led(&[1], &[2]);
+    let mut cluster = led(&[1], &[2], |_| {});
     cluster.isolate(2);
     cluster.set_disk(1, Disk::Held);
     cluster.propose_change(1, change(&[(AddVoter, 2)]));
     cluster.persist_one(1);
-    cluster.crash(1);
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.restart(1);
+    cluster.restart_with_working_disk(1);
     assert_eq!((cluster.last(1), cluster.commit(1)), (2, 1));
     cluster.rounds(50);
     assert_eq!((cluster.conf_state(1), cluster.last(1)), (conf_state(&[1, 2], &[]), 2));
@@ -109,15 +109,14 @@ fn the_only_voter_commits_a_change_to_a_pair_before_it_leads_again() {
 
 #[test]
 fn the_exception_ends_with_the_next_change_in_the_log() {
-    let mut cluster = led(&[1, 2], &[3]);
+    let mut cluster = led(&[1, 2], &[3], |_| {});
     cluster.propose_change(1, change(&[(AddVoter, 3)]));
     cluster.take_all();
     cluster.wipe(2, MemoryStorage::joining());
     cluster.rounds(8);
     assert_eq!((cluster.status(2).standing, cluster.last(2)), (Standing::CatchingUp, 3));
 
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     cluster.node_mut(1).campaign().unwrap();
     cluster.settle();
     let why = cluster.node(1).inspect().why_not_leader().unwrap();
@@ -128,7 +127,7 @@ fn the_exception_ends_with_the_next_change_in_the_log() {
 /// Node 2 could go on without that fence.
 #[test]
 fn a_learner_of_a_pair_needs_a_fence_that_both_voters_hold() {
-    let mut cluster = led(&[1, 2], &[3]);
+    let mut cluster = led(&[1, 2], &[3], |_| {});
     cluster.crash(2);
     cluster.wipe(3, MemoryStorage::joining());
     cluster.rounds(8);
@@ -137,7 +136,7 @@ fn a_learner_of_a_pair_needs_a_fence_that_both_voters_hold() {
 
 #[test]
 fn the_fence_of_a_pair_is_durable_on_the_leader() {
-    let mut cluster = led(&[1, 2], &[]);
+    let mut cluster = led(&[1, 2], &[], |_| {});
     cluster.set_disk(1, Disk::Held);
     cluster.wipe(2, MemoryStorage::joining());
     cluster.rounds(8);

@@ -102,7 +102,9 @@ fn refused_forwarded_and_dropped_requests_return_their_clients() {
 fn a_read_waits_for_its_own_confirmation_and_then_for_its_index() {
     let (mut node, mut pending) = (single_leader(), Pending::<()>::new());
     node.read_index(1_u64.to_be_bytes().to_vec().into(), ReadMode::Quorum).unwrap();
+    assert_eq!(node.inspect().confirmed_reads(), 1);
     let foreign = persist(&mut node);
+    assert_eq!(node.inspect().confirmed_reads(), 0);
     pending.read(&mut node, ReadMode::Quorum, ());
     pending.on_ready(&foreign);
     assert_eq!((foreign.read_states.len(), pending.next_read(index(1))), (1, None));

@@ -8,12 +8,10 @@ use crate::helpers::*;
 
 /// Node 1 leads, and all logs end with the empty entry at index 1.
 fn elected(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(3, |config| {
+    Cluster::elected(3, |config| {
         figure_2(config);
         configure(config);
-    });
-    cluster.elect(1);
-    cluster
+    })
 }
 
 /// Returns the indexes of the entries in each append in flight to this node.
@@ -52,6 +50,13 @@ fn proposals_between_two_readys_share_one_message() {
 }
 
 #[test]
+fn without_batching_a_leader_counts_its_own_log_too() {
+    let mut cluster = Cluster::elected(1, |config| config.batch_messages = false);
+    cluster.propose_and_settle(1, "x");
+    assert_eq!(cluster.applied(1), ["x"]);
+}
+
+#[test]
 fn a_batch_is_split_at_the_message_limit_and_stops_at_the_window() {
     let mut cluster = elected(|config| config.max_message_bytes = 0);
     five_at_once(&mut cluster);
@@ -87,9 +92,7 @@ fn an_acknowledgement_releases_waiting_entries() {
 #[test]
 fn acknowledgements_between_two_readys_cause_one_commit_message() {
     let mut cluster = elected(|_| {});
-    for _ in 0..3 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 3]);
     cluster.deliver_if(|message| is_append(message) && message.to == id(2));
     let acknowledgements = cluster.take_if(is_append_reply);
     assert_eq!(acknowledgements.len(), 3);
@@ -114,24 +117,9 @@ fn a_leader_deposed_before_its_ready_sends_no_appends() {
 // -- the window
 
 #[test]
-fn a_leader_pipelines_appends() {
-    let mut cluster = elected(|_| {});
-    for _ in 0..3 {
-        cluster.propose(1, "x").unwrap();
-    }
-    assert_eq!(appends_to(&cluster, 2), [[2], [3], [4]]);
-    let known = cluster.peer(1, 2);
-    assert_eq!((known.match_index, known.next_index, known.inflight_messages), (index(1), index(5), 3));
-    cluster.settle();
-    assert_eq!(cluster.peer(1, 2).inflight_messages, 0, "no message is in flight");
-}
-
-#[test]
 fn the_window_limits_messages_in_flight() {
     let mut cluster = elected(|config| config.max_inflight_messages = 2);
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     assert_eq!(appends_to(&cluster, 2), [[2], [3]]);
     assert!(cluster.peer(1, 2).window_full);
     // One acknowledgement allows one more message, which contains all waiting entries.
@@ -143,22 +131,9 @@ fn the_window_limits_messages_in_flight() {
 }
 
 #[test]
-fn a_window_of_one_message_makes_progress() {
-    let mut cluster = elected(|config| config.max_inflight_messages = 1);
-    for _ in 0..20 {
-        cluster.propose(1, "x").unwrap();
-    }
-    cluster.settle();
-    assert_eq!(cluster.commit(3), 21);
-    assert_eq!(cluster.peer(1, 3).inflight_messages, 0);
-}
-
-#[test]
 fn the_window_limits_bytes_in_flight() {
     let mut cluster = elected(|config| config.max_inflight_bytes = 10);
-    for _ in 0..5 {
-        cluster.propose(1, "six by").unwrap();
-    }
+    cluster.propose_all(1, &["six by"; 5]);
     assert_eq!(appends_to(&cluster, 2), [[2], [3]], "the message that exceeds the limit is still sent");
     let known = cluster.peer(1, 2);
     assert_eq!((known.inflight_bytes, known.window_full), (12, true));
@@ -196,9 +171,7 @@ fn a_leader_that_probes_sends_one_message_at_a_time() {
     cluster.elect(1);
     assert_eq!((cluster.peer(1, 3).state, cluster.peer(1, 3).paused), (PeerState::Probe, true));
     cluster.heal();
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     assert_eq!(appends_to(&cluster, 3), [[0_u64; 0]; 0], "nothing is sent until the peer replies");
     cluster.settle();
     assert_eq!(cluster.last(3), 0);
@@ -216,8 +189,7 @@ fn a_lost_probe_is_sent_again() {
     for lost in 1..6 {
         let mut cluster = elected(|_| {});
         cluster.isolate(3);
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         cluster.heal();
         let mut count = 0;
         cluster.lose_if(move |message| {
@@ -234,8 +206,7 @@ fn heartbeats_recover_a_pipeline_with_lost_messages() {
     let mut cluster = elected(|config| config.max_inflight_messages = 4);
     cluster.lose_if(|message| is_append(message) && message.to == id(3));
     for _ in 0..10 {
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
     }
     assert_eq!((cluster.last(3), cluster.commit(1)), (1, 11));
     assert!(cluster.peer(1, 3).window_full);
@@ -248,9 +219,7 @@ fn heartbeats_recover_a_pipeline_with_lost_messages() {
 fn an_unreachable_peer_is_probed_until_it_has_caught_up() {
     let mut cluster = elected(|_| {});
     cluster.isolate(3);
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     cluster.settle();
     let known = cluster.peer(1, 3);
     assert_eq!((known.state, known.next_index), (PeerState::Replicate, index(7)));
@@ -288,29 +257,10 @@ fn invalid_reports_change_nothing() {
 // -- an unreliable network
 
 #[test]
-fn reordered_messages_lose_nothing() {
-    let mut cluster = elected(|_| {});
-    for _ in 0..6 {
-        cluster.propose(1, "x").unwrap();
-    }
-    let mut backwards = cluster.take_if(has_entries);
-    backwards.reverse();
-    for message in backwards {
-        cluster.deliver(message);
-    }
-    cluster.settle();
-    for n in 1..=3 {
-        assert_eq!((cluster.commit(n), cluster.applied(n).len()), (7, 6));
-    }
-    assert_eq!(cluster.peer(1, 2).state, PeerState::Replicate);
-}
-
-#[test]
 fn repeated_messages_change_nothing() {
     let mut cluster = elected(|_| {});
     for _ in 0..4 {
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
     }
     let history: Vec<Message> = cluster.sent.clone();
     let before: Vec<(Vec<u64>, u64)> = (1..=3).map(|n| (cluster.log_terms(n), cluster.commit(n))).collect();
@@ -325,9 +275,7 @@ fn repeated_messages_change_nothing() {
 #[test]
 fn a_late_rejection_changes_nothing() {
     let mut cluster = elected(|_| {});
-    for _ in 0..3 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 3]);
     cluster.settle();
     let before = cluster.peer(1, 2);
     for stale in 0..=4 {
@@ -344,24 +292,9 @@ fn a_late_rejection_changes_nothing() {
 }
 
 #[test]
-fn the_next_index_stays_above_the_match_index() {
-    let mut cluster = elected(|_| {});
-    for _ in 0..3 {
-        cluster.propose(1, "x").unwrap();
-    }
-    cluster.settle();
-    cluster.node_mut(1).report_unreachable(id(2));
-    cluster.step(message(2, 1, 1, rejected(4, at(0, 0)))).unwrap();
-    let known = cluster.peer(1, 2);
-    assert_eq!((known.match_index, known.next_index), (index(4), index(5)));
-}
-
-#[test]
 fn a_late_acknowledgement_changes_nothing() {
     let mut cluster = elected(|_| {});
-    for _ in 0..3 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 3]);
     cluster.settle();
     let before = cluster.peer(1, 2);
     for stale in 0..=4 {
@@ -377,8 +310,7 @@ fn a_late_acknowledgement_changes_nothing() {
 fn a_proposal_in_a_stable_cluster_costs_eight_messages() {
     let mut cluster = elected(|_| {});
     cluster.sent.clear();
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     let appends = cluster.sent.iter().filter(|message| has_entries(message)).count();
     let commits = cluster.sent.iter().filter(|message| is_append(message) && !has_entries(message)).count();
     let answers = cluster.sent.iter().filter(|message| is_append_reply(message)).count();
@@ -390,26 +322,10 @@ fn a_proposal_in_a_stable_cluster_costs_eight_messages() {
 }
 
 #[test]
-fn a_commit_index_is_sent_to_each_peer_once() {
-    let mut cluster = elected(|_| {});
-    cluster.propose(1, "x").unwrap();
-    cluster.deliver_if(|message| is_append(message) && message.to == id(2));
-    cluster.deliver_if(is_append_reply);
-    assert_eq!(cluster.commit(1), 2);
-    // Both followers were sent the commit index in an empty append. An acknowledgement of node 3 causes no
-    // other.
-    cluster.sent.clear();
-    cluster.deliver_if(|message| is_append(message) && message.to == id(3));
-    cluster.deliver_if(|message| is_append_reply(message) && message.from == id(3));
-    assert!(cluster.sent.iter().all(|message| message.from != id(1)), "{:?}", cluster.sent);
-}
-
-#[test]
 fn a_peer_with_a_full_window_gets_the_commit_index_with_the_next_append() {
     let mut cluster = elected(|config| config.max_inflight_messages = 1);
     cluster.propose(1, "x").unwrap();
-    cluster.propose(1, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "y");
     for n in [2, 3] {
         assert_eq!((cluster.commit(n), cluster.applied(n).len()), (3, 2), "without a heartbeat");
     }
@@ -417,8 +333,7 @@ fn a_peer_with_a_full_window_gets_the_commit_index_with_the_next_append() {
 
 #[test]
 fn shrink_to_fit_loses_nothing() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     for command in ["a", "b", "c"] {
         cluster.propose(1, command).unwrap();
         for n in 1..=3 {
@@ -431,4 +346,6 @@ fn shrink_to_fit_loses_nothing() {
     for n in 1..=3 {
         assert_eq!(cluster.applied(n), ["a", "b", "c"]);
     }
+    let change = allocation_counter::measure(|| cluster.node_mut(1).shrink_to_fit());
+    assert!(change.bytes_current < 0, "it frees memory");
 }

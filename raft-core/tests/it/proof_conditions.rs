@@ -1,40 +1,16 @@
 //! Conditions on which the proof in `fuzz/proof` relies, and which only rare schedules put to the test.
 
 use raft_core::ConfChangeKind::{AddLearner, AddVoter, Remove};
-use raft_core::{Body, Config, MemoryStorage, Message, ReadMode, RoleKind, Standing};
+use raft_core::{Body, MemoryStorage, Message, ReadMode, RoleKind, Standing};
 
 use crate::cluster::{Cluster, figure_2};
 use crate::helpers::*;
-use crate::newcomers::founder;
-
-/// Node 1 leads, and has a snapshot from which an empty node learns the members.
-fn led(voters: &[u64], learners: &[u64], configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::of(voters, learners, |config| {
-        figure_2(config);
-        configure(config);
-    });
-    cluster.elect(1);
-    cluster.rounds(1);
-    cluster.compact(1);
-    cluster
-}
-
-/// Lets a leader send heartbeats for a while. All other clocks stand still.
-fn lead(cluster: &mut Cluster, leader: u64) {
-    for _ in 0..4 {
-        cluster.tick(leader);
-        cluster.settle();
-    }
-}
+use crate::setups::{founder, lead, led};
 
 /// Loses all further messages between these nodes and the others.
 fn partition(cluster: &mut Cluster, side: &[u64]) {
     let side = ids(side);
     cluster.lose_if(move |message| side.contains(&message.from) != side.contains(&message.to));
-}
-
-fn is_request(message: &Message) -> bool {
-    matches!(message.body, Body::ReadIndex(_))
 }
 
 /// Node 3 of five has lost its disk, and holds many entries of term 1 that are never committed. Node 2 leads
@@ -43,9 +19,7 @@ fn with_a_long_obsolete_log() -> Cluster {
     let mut cluster = led(&[1, 2, 3, 4, 5], &[], |_| {});
     partition(&mut cluster, &[1, 3]);
     cluster.wipe(3, MemoryStorage::joining());
-    for _ in 0..10 {
-        cluster.propose(1, "obsolete").unwrap();
-    }
+    cluster.propose_all(1, &["obsolete"; 10]);
     lead(&mut cluster, 1);
     assert_eq!((cluster.status(3).standing, cluster.last(3)), (Standing::CatchingUp, 12));
     cluster.elect(2);
@@ -69,7 +43,7 @@ fn an_entry_of_an_earlier_term_does_not_replace_the_fence() {
 #[test]
 fn a_late_request_and_a_lost_disk_during_a_removal_lose_no_write() {
     let mut cluster = with_a_long_obsolete_log();
-    let late = cluster.sent.iter().rfind(|message| is_request(message)).unwrap().clone();
+    let late = cluster.sent.iter().rfind(|message| is_read_request(message)).unwrap().clone();
     cluster.heal();
     lead(&mut cluster, 2);
     let last = cluster.last(2);
@@ -147,8 +121,7 @@ fn start_roll_call(cluster: &mut Cluster) -> Message {
 fn a_voter_confirms_no_vote_for_an_outdated_log() {
     let outdated = start_roll_call(&mut led(&[1, 2, 3], &[], |_| {}));
     let mut cluster = led(&[1, 2, 3], &[], |_| {});
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     let current = start_roll_call(&mut cluster);
     cluster.deliver(outdated);
     assert_eq!(cluster.take_all(), []);
@@ -195,6 +168,7 @@ fn first_voters_elect(then: impl Fn(&mut Cluster)) -> bool {
 #[test]
 fn the_previous_voters_count_until_the_log_holds_the_next_change() {
     assert!(first_voters_elect(|_| {}));
+    assert!(first_voters_elect(|cluster| cluster.change_and_settle(1, change(&[(Remove, 5)]))), "a learner");
     assert!(!first_voters_elect(|cluster| {
         cluster.propose_change(1, change(&[(AddVoter, 5)]));
         cluster.settle_without(is_append_reply);
@@ -257,14 +231,13 @@ fn a_new_cluster_needs_all_confirmations_and_a_quorum_of_initial_voters() {
 /// only request that arrives is that of a node which has joined with a snapshot.
 #[test]
 fn a_node_that_has_joined_does_not_catch_up_as_an_initial_voter() {
-    let joined = with_a_long_obsolete_log().sent.into_iter().rfind(is_request).unwrap();
+    let joined = with_a_long_obsolete_log().sent.into_iter().rfind(is_read_request).unwrap();
     let mut cluster = bootstrapping(&[]);
     cluster.settle_without(is_append);
     for n in [2, 3] {
-        cluster.crash(n);
-        cluster.restart(n);
+        cluster.crash_and_restart(n);
     }
-    cluster.lose_if(is_request);
+    cluster.lose_if(is_read_request);
     cluster.deliver(joined);
     lead(&mut cluster, 1);
     assert_eq!([2, 3].map(|n| cluster.peer(1, n).match_index), [index(2); 2]);

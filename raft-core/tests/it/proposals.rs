@@ -11,8 +11,7 @@ use crate::node::finish_all;
 
 #[test]
 fn propose_returns_the_term_and_index() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     let expected = Proposal::Appended { term: term(1), first: index(2), last: index(2) };
     assert_eq!(cluster.propose(1, "x"), Ok(expected));
     let batch = ["a", "b", "c"].map(|data| Bytes::from_static(data.as_bytes()));
@@ -43,8 +42,7 @@ fn followers_and_learners_forward_proposals() {
 
 #[test]
 fn a_former_leader_forwards_proposals_again() {
-    let mut cluster = Cluster::with(3, |config| config.forward_proposals = true);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.forward_proposals = true);
     let proposal = message(3, 2, 0, propose(&["x", "y"]));
     cluster.step(proposal).unwrap();
     let mut expected = message(3, 1, 0, propose(&["x", "y"]));
@@ -54,8 +52,7 @@ fn a_former_leader_forwards_proposals_again() {
 
 #[test]
 fn without_forwarding_a_follower_refuses_and_names_the_leader() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     assert_eq!(cluster.propose(2, "x"), Err(ProposeError::NotLeader { leader: id(1) }));
     let result = cluster.step(message(3, 2, 0, propose(&["x"])));
     assert!(matches!(result, Err(StepError::Proposal(ProposeError::NotLeader { .. }))));
@@ -89,8 +86,7 @@ fn an_empty_batch_is_refused() {
 
 #[test]
 fn an_invalid_forwarded_change_is_replaced_with_an_empty_entry() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     let leave = Entry { payload: Payload::ConfChangeV2(Default::default()), ..Entry::default() };
     let command = |data| Entry { payload: Payload::Normal(Bytes::from_static(data)), ..Entry::default() };
     let entries = [command(b"x"), leave, command(b"y")].into_iter().collect();
@@ -140,11 +136,10 @@ fn a_full_log_refuses_proposals() {
 
 #[test]
 fn a_leader_without_a_quorum_accepts_proposals_up_to_the_limit() {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         config.max_uncommitted_bytes = 10;
     });
-    cluster.elect(1);
     cluster.isolate(1);
     assert!(cluster.propose(1, "four").is_ok());
     assert!(cluster.propose(1, "more").is_ok());
@@ -157,16 +152,14 @@ fn a_leader_without_a_quorum_accepts_proposals_up_to_the_limit() {
     cluster.rounds(3);
     assert_eq!(cluster.status(1).uncommitted_bytes, 0);
     for _ in 0..10 {
-        cluster.propose(1, "four").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "four");
     }
     assert_eq!(cluster.applied(2).len(), 13);
 }
 
 #[test]
 fn a_single_proposal_may_exceed_the_limit() {
-    let mut cluster = Cluster::with(3, |config| config.max_uncommitted_bytes = 1);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.max_uncommitted_bytes = 1);
     cluster.isolate(1);
     assert!(cluster.propose(1, "much larger than the limit").is_ok());
     assert_eq!(cluster.propose(1, "x"), Err(ProposeError::OverUncommittedLimit { limit: 1 }));
@@ -174,11 +167,10 @@ fn a_single_proposal_may_exceed_the_limit() {
 
 #[test]
 fn a_new_leader_starts_with_no_uncommitted_bytes() {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         config.max_uncommitted_bytes = 10;
     });
-    cluster.elect(1);
     cluster.isolate(1);
     cluster.propose(1, "nine bytes").unwrap();
     cluster.elect(2);
@@ -211,8 +203,7 @@ fn a_proposal_counts_as_uncommitted_until_it_is_applied() {
 
 #[test]
 fn a_change_over_the_limit_does_not_block_the_next_one() {
-    let mut cluster = Cluster::with(3, |config| config.max_uncommitted_bytes = 1);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |config| config.max_uncommitted_bytes = 1);
     cluster.propose(1, "x").unwrap();
     let removal = change(&[(raft_core::ConfChangeKind::Remove, 3)]);
     let refused = cluster.change(1, removal.clone());

@@ -127,8 +127,7 @@ fn run_on_node(cluster: &mut Cluster, n: u64, event: Event, node: impl Fn(u64) -
             cluster.persist_one(n);
         }
         Event::Release(_) => {
-            cluster.set_disk(n, Disk::Immediate);
-            cluster.persist_all(n);
+            cluster.release_disk(n);
         }
         Event::Crash(_) => cluster.crash(n),
         Event::Compact(_) => cluster.compact_if_new(n),
@@ -147,8 +146,7 @@ pub fn recover(cluster: &mut Cluster) {
         if !cluster.is_up(n) {
             cluster.restart(n);
         }
-        cluster.set_disk(n, Disk::Immediate);
-        cluster.persist_all(n);
+        cluster.release_disk(n);
     }
     cluster.heal();
     cluster.rounds(40);

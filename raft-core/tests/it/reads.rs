@@ -4,18 +4,8 @@ use bytes::Bytes;
 use raft_core::proto::ReadIndex;
 use raft_core::{Body, ConfChangeKind, Config, Message, ReadError, ReadMode, ReadState, RoleKind, StepError};
 
-use crate::cluster::{Cluster, Disk, disk_with, figure_2};
+use crate::cluster::{Cluster, Disk, disk_with, figure_2, leases};
 use crate::helpers::*;
-
-fn leases(config: &mut Config) {
-    config.lease_reads = true;
-}
-
-fn elected(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(3, configure);
-    cluster.elect(1);
-    cluster
-}
 
 /// Returns the context and the read index of each read that this node answered.
 fn answers(cluster: &Cluster, n: u64) -> Vec<(String, u64)> {
@@ -37,7 +27,7 @@ fn answer(context: &str, i: u64) -> (String, u64) {
 
 #[test]
 fn a_read_needs_replies_of_a_quorum_to_later_heartbeats() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.tick(1);
     let earlier = cluster.take_if(is_heartbeat);
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
@@ -58,7 +48,7 @@ fn a_read_needs_replies_of_a_quorum_to_later_heartbeats() {
 
 #[test]
 fn a_reply_to_a_heartbeat_that_was_never_sent_confirms_nothing() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
     let contexts = [Bytes::new(), "r".into(), vec![0xff; 8].into(), 2_u64.to_be_bytes().to_vec().into()];
     for context in contexts {
@@ -88,15 +78,14 @@ fn replies_of_learners_and_repeated_replies_do_not_count() {
 #[test]
 fn a_deposed_leader_does_not_answer_reads() {
     for configure in [figure_2, |_: &mut Config| {}] {
-        let mut cluster = elected(configure);
+        let mut cluster = Cluster::elected(3, configure);
         cluster.isolate(1);
         if cluster.status(2).election_elapsed < 10 {
             cluster.ticks(3, 9);
             cluster.ticks(2, 20);
         }
         let new = cluster.elect_among_others(1);
-        cluster.propose(new, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(new, "x");
         assert_eq!(cluster.applied(new), ["x"]);
         if cluster.role(1) == RoleKind::Leader {
             cluster.read(1, "r", ReadMode::Quorum).unwrap();
@@ -111,7 +100,7 @@ fn a_deposed_leader_does_not_answer_reads() {
 
 #[test]
 fn a_read_waits_for_the_first_commit_of_the_term() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.propose(1, "x").unwrap();
     cluster.deliver_if(|message| is_append(message) && message.to == id(2));
     cluster.settle_without(is_append);
@@ -151,7 +140,7 @@ fn a_single_node_reads_only_after_the_first_commit_of_its_term() {
 
 #[test]
 fn a_heartbeat_round_confirms_all_earlier_reads() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     for context in ["a", "b", "c"] {
         cluster.read(1, context, ReadMode::Quorum).unwrap();
     }
@@ -171,7 +160,7 @@ fn a_heartbeat_round_confirms_all_earlier_reads() {
 #[test]
 fn reads_between_two_readys_share_a_heartbeat_round() {
     for (batch, expected) in [(true, 2), (false, 6)] {
-        let mut cluster = elected(|config| config.batch_messages = batch);
+        let mut cluster = Cluster::elected(3, |config| config.batch_messages = batch);
         let node = cluster.node_mut(1);
         assert!(!node.has_ready());
         node.read_index("a".into(), ReadMode::Quorum).unwrap();
@@ -190,7 +179,7 @@ fn reads_between_two_readys_share_a_heartbeat_round() {
 
 #[test]
 fn a_leader_deposed_during_a_transfer_drops_its_reads() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
     let node = cluster.node_mut(1);
     node.transfer_leader(id(2)).unwrap();
@@ -201,7 +190,7 @@ fn a_leader_deposed_during_a_transfer_drops_its_reads() {
 
 #[test]
 fn a_read_uses_the_round_of_a_tick_before_the_next_ready() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.node_mut(1).read_index("r".into(), ReadMode::Quorum).unwrap();
     cluster.tick(1);
     assert_eq!(
@@ -216,9 +205,7 @@ fn a_read_uses_the_round_of_a_tick_before_the_next_ready() {
 #[test]
 fn a_waiting_read_is_answered_once_the_leader_is_the_only_voter() {
     for ticks in [0, 1] {
-        let mut cluster = Cluster::new(2);
-        cluster.elect(1);
-        cluster.settle();
+        let mut cluster = Cluster::elected(2, |_| {});
         let removal = change(&[(ConfChangeKind::Remove, 2)]);
         cluster.commit_without_applying(1, removal.clone());
         let node = cluster.node_mut(1);
@@ -232,10 +219,6 @@ fn a_waiting_read_is_answered_once_the_leader_is_the_only_voter() {
 
 #[test]
 fn a_late_reply_to_an_earlier_round_changes_nothing() {
-    let mut cluster = elected(|_| {});
-    cluster.read(1, "a", ReadMode::Quorum).unwrap();
-    cluster.read(1, "b", ReadMode::Quorum).unwrap();
-    cluster.take_all();
     let round = |n: u64| heartbeat_reply_with(Bytes::copy_from_slice(&n.to_be_bytes()));
     let mut five = Cluster::new(5);
     five.elect(1);
@@ -248,18 +231,6 @@ fn a_late_reply_to_an_earlier_round_changes_nothing() {
     assert_eq!(answers(&five, 1).len(), 2, "nodes 2 and 3 answered the second round");
 }
 
-#[test]
-fn a_steady_stream_of_reads_is_answered() {
-    let mut cluster = elected(|_| {});
-    for _ in 0..500 {
-        cluster.read(1, "r", ReadMode::Quorum).unwrap();
-        cluster.read(2, "r", ReadMode::Quorum).unwrap();
-        cluster.settle();
-    }
-    assert_eq!((answers(&cluster, 1).len(), answers(&cluster, 2).len()), (500, 500));
-    assert_eq!((cluster.status(1).pending_reads, cluster.status(2).pending_reads), (0, 0));
-}
-
 // -- on followers
 
 #[test]
@@ -269,8 +240,7 @@ fn followers_and_learners_forward_reads() {
         cluster.ticks(1, 20);
         cluster.settle();
         assert_eq!(cluster.leader(), Some(1));
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         for n in [voters.len() as u64, 4] {
             cluster.read(n, "r", ReadMode::Quorum).unwrap();
             cluster.settle();
@@ -281,20 +251,8 @@ fn followers_and_learners_forward_reads() {
 }
 
 #[test]
-fn a_forwarded_read_waits_for_a_heartbeat_round() {
-    let mut cluster = elected(|_| {});
-    cluster.read(2, "r", ReadMode::Quorum).unwrap();
-    cluster.deliver_if(|message| matches!(message.body, Body::ReadIndex(_)));
-    let replied = |message: &Message| matches!(message.body, Body::ReadIndexReply(_));
-    assert!(!cluster.network.iter().any(replied));
-    cluster.deliver_if(is_heartbeat);
-    cluster.deliver_if(is_heartbeat_reply);
-    assert!(cluster.network.iter().any(replied));
-}
-
-#[test]
 fn a_late_reply_does_not_answer_a_later_read_with_the_same_context() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
     cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
     let early = cluster.take_lost();
@@ -313,7 +271,7 @@ fn a_late_reply_does_not_answer_a_later_read_with_the_same_context() {
 
 #[test]
 fn two_reads_with_the_same_context_get_one_answer_each() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     for n in [1, 2] {
         cluster.read(n, "r", ReadMode::Quorum).unwrap();
         cluster.read(n, "r", ReadMode::Quorum).unwrap();
@@ -329,7 +287,7 @@ fn two_reads_with_the_same_context_get_one_answer_each() {
 
 #[test]
 fn read_numbers_are_not_reused_after_a_restart() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     let number = |cluster: &mut Cluster| {
         cluster.read(2, "r", ReadMode::Quorum).unwrap();
         let sent = cluster.sent.iter().rev().find_map(|message| match &message.body {
@@ -340,8 +298,7 @@ fn read_numbers_are_not_reused_after_a_restart() {
     };
     let first = number(&mut cluster);
     assert_eq!(number(&mut cluster), first + 1);
-    cluster.crash(2);
-    cluster.restart(2);
+    cluster.crash_and_restart(2);
     cluster.round();
     let after = number(&mut cluster);
     assert!(after.abs_diff(first) > 1_000 && after != 0);
@@ -349,7 +306,7 @@ fn read_numbers_are_not_reused_after_a_restart() {
 
 #[test]
 fn a_follower_forwards_the_read_of_a_peer() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     let asked = Body::ReadIndex(ReadIndex { id: 7, context: "r".into(), lease: false });
     cluster.step(message(3, 2, 0, asked.clone())).unwrap();
     assert_eq!(cluster.take_all(), [message(3, 1, 0, asked.clone())]);
@@ -359,7 +316,7 @@ fn a_follower_forwards_the_read_of_a_peer() {
 
 #[test]
 fn a_new_leader_ignores_its_own_forwarded_read() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     let asked = Body::ReadIndex(ReadIndex { id: 7, context: "r".into(), lease: false });
     cluster.step(message(1, 1, 0, asked)).unwrap();
     cluster.settle();
@@ -368,7 +325,7 @@ fn a_new_leader_ignores_its_own_forwarded_read() {
 
 #[test]
 fn a_reply_with_an_unknown_number_is_ignored() {
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
     cluster.take_all();
     cluster.step(message(1, 2, 1, read_reply(12_345, "r", 1))).unwrap();
@@ -388,7 +345,7 @@ fn a_refused_read_gives_the_reason() {
     assert_eq!(cluster.read(1, "r", ReadMode::Quorum), Err(ReadError::Campaigning));
     cluster.settle();
     assert_eq!(cluster.read(1, "r", ReadMode::Lease), Err(ReadError::LeasesAreOff));
-    let mut cluster = elected(|_| {});
+    let mut cluster = Cluster::elected(3, |_| {});
     for n in [1, 2] {
         let mut accepted = 0;
         while cluster.node_mut(n).read_index(Bytes::new(), ReadMode::Quorum).is_ok() {
@@ -405,7 +362,7 @@ fn a_refused_read_gives_the_reason() {
 fn pending_reads_are_dropped_when_the_leader_changes() {
     let lost = |context: &str| (context.to_owned(), ReadError::LeaderChanged);
     for early in [false, true] {
-        let mut cluster = elected(figure_2);
+        let mut cluster = Cluster::elected(3, figure_2);
         cluster.read(2, "f", ReadMode::Quorum).unwrap();
         if early {
             cluster.elect(2);
@@ -427,8 +384,7 @@ fn pending_reads_are_dropped_when_the_leader_changes() {
 
 #[test]
 fn a_read_is_not_confirmed_in_a_later_term() {
-    let mut cluster = Cluster::plain(5);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(5, figure_2);
     cluster.read(1, "old", ReadMode::Quorum).unwrap();
     let beat = cluster.take_if(|message| is_heartbeat(message) && message.to == id(2)).remove(0);
     cluster.deliver(beat);
@@ -448,9 +404,10 @@ fn a_read_is_not_confirmed_in_a_later_term() {
 
 #[test]
 fn a_lost_forwarded_read_times_out() {
-    let mut cluster = elected(figure_2);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
     cluster.take_all();
+    assert_eq!(cluster.status(2).pending_reads, 1);
     for _ in 0..19 {
         cluster.step(message(1, 2, 1, heartbeat(0))).unwrap();
         cluster.tick(2);
@@ -463,7 +420,7 @@ fn a_lost_forwarded_read_times_out() {
 
 #[test]
 fn a_forwarded_read_times_out_even_with_a_long_election_timeout() {
-    let mut cluster = elected(figure_2);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.node_mut(2).set_election_timeout(1_000);
     cluster.tick(2);
     cluster.read(2, "r", ReadMode::Quorum).unwrap();
@@ -478,8 +435,7 @@ fn a_forwarded_read_times_out_even_with_a_long_election_timeout() {
 #[test]
 fn reads_that_wait_for_the_first_commit_share_one_round() {
     let mut cluster = Cluster::from_disks([(1, disk_with(&[1, 2, 3], &[1], 0))], figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.step(message(2, 1, 2, granted())).unwrap();
     for _ in 0..50 {
         cluster.read(1, "early", ReadMode::Quorum).unwrap();

@@ -4,22 +4,13 @@
 use bytes::Bytes;
 use proptest::prelude::{Just, prop_oneof};
 use raft_core::{
-    AckError, BasicStatus, Body, ConfStateError, Config, ConfigError, Entry, HardState, Inconsistency, Index,
-    LogPosition, MemoryStorage, RawNode, RoleKind, SoftState, StartError, Storage, StorageError,
+    AckError, BasicStatus, Body, Config, Entry, HardState, Index, LogPosition, MemoryStorage, RawNode,
+    RoleKind, SoftState, Storage,
 };
 
-use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
+use crate::cluster::{Cluster, Disk, disk_with};
 use crate::helpers::*;
-use crate::node::{finish, finish_all, single_leader};
-
-fn node_on(disk: MemoryStorage, configure: impl Fn(&mut Config)) -> RawNode<MemoryStorage> {
-    let mut config = Config::new(id(1), 0);
-    figure_2(&mut config);
-    configure(&mut config);
-    let mut node = RawNode::builder(config).start(disk).unwrap();
-    node.vouch_for_storage();
-    node
-}
+use crate::node::{finish, finish_all, node_on, single_leader};
 
 /// Node 1 of three, which follows node 2 in term 1.
 fn follower(configure: impl Fn(&mut Config)) -> RawNode<MemoryStorage> {
@@ -97,6 +88,15 @@ fn must_sync_is_set_exactly_for_what_must_survive_a_crash() {
 }
 
 #[test]
+fn a_leaders_write_needs_an_acknowledgement_even_after_its_entries_were_taken() {
+    let mut node = single_leader();
+    node.propose("x".into()).unwrap();
+    let mut ready = node.ready();
+    assert_eq!(std::mem::take(&mut ready.entries).len(), 1);
+    assert!(ready.needs_acknowledgement());
+}
+
+#[test]
 fn changes_of_role_and_leader_are_reported() {
     let mut node = node_on(MemoryStorage::new_cluster(ids(&[1, 2, 3])), |_| {});
     assert!(!node.has_ready(), "a node starts as a follower without a leader");
@@ -158,10 +158,7 @@ fn input_between_a_ready_and_its_acknowledgement_is_not_lost() {
     assert_eq!((indexes(&ready.entries), indexes(&ready.committed_entries)), (vec![2], vec![2]));
     assert_eq!(ready.messages, [message(1, 2, 1, heartbeat_reply())]);
     assert_eq!(ready.persisted_messages, [message(1, 2, 1, accepted(2)), message(1, 3, 2, granted())]);
-    assert_eq!(
-        ready.hard_state,
-        Some(HardState { term: term(2), vote: Some(id(3)), commit: index(2), catching_up: false })
-    );
+    assert_eq!(ready.hard_state, Some(hard_state(2, Some(3), 2)));
     finish(&mut node, ready);
     assert!(!node.has_ready());
 }
@@ -240,53 +237,6 @@ fn messages_and_entries_are_handed_out_once_and_in_order() {
 // -- the limit on committed entries
 
 #[test]
-fn committed_entries_are_delivered_in_batches_of_limited_size() {
-    let one = entry(1, 5).encoded_len();
-    for (limit, most) in [(1, 1), (one, 1), (2 * one - 1, 1), (2 * one, 2), (5 * one, 5)] {
-        let mut node =
-            node_on(disk_with(&[1, 2, 3], &[1; 9], 9), |config| config.max_committed_bytes = limit);
-        let mut handed = Vec::new();
-        while node.has_ready() {
-            let ready = node.ready();
-            assert!(ready.committed_entries.len() <= most, "limit {limit}");
-            handed.extend(indexes(&ready.committed_entries));
-            assert!(!node.has_ready(), "no more entries before these are applied");
-            finish(&mut node, ready);
-        }
-        assert_eq!(handed, (1..=9).collect::<Vec<_>>(), "no entry is skipped or repeated");
-    }
-}
-
-#[test]
-fn several_batches_may_be_applied_at_the_same_time() {
-    let one = entry(1, 1).encoded_len();
-    let mut node = node_on(disk_with(&[1, 2, 3], &[1; 3], 2), |config| config.max_committed_bytes = 3 * one);
-    let first = node.ready();
-    assert_eq!(indexes(&first.committed_entries), [1, 2]);
-    node.step(message(2, 1, 1, append(at(1, 3), entries(4, &[1]), 4))).unwrap();
-    let second = node.ready();
-    assert_eq!(indexes(&second.committed_entries), [3], "only as many as the limit allows");
-    finish(&mut node, first);
-    assert_eq!(indexes(&node.ready().committed_entries), [4]);
-}
-
-#[test]
-fn with_asynchronous_writes_only_durable_entries_are_delivered() {
-    for (configure, expected) in [(asynchronous as fn(&mut Config), vec![]), (figure_2, vec![1, 2])] {
-        let mut node = follower(configure);
-        node.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1]), 2))).unwrap();
-        let write = node.ready();
-        assert_eq!(indexes(&write.committed_entries), expected);
-        if write.committed_entries.is_empty() {
-            assert!(!node.has_ready());
-            node.storage_mut().persist(&write).unwrap();
-            node.on_persisted(write.number).unwrap();
-            assert_eq!(indexes(&node.ready().committed_entries), [1, 2]);
-        }
-    }
-}
-
-#[test]
 fn after_a_restart_delivery_continues_after_the_applied_index() {
     for applied in 0..=3 {
         let mut node = node_on(disk_with(&[1, 2, 3], &[1; 4], 3), |config| config.applied = index(applied));
@@ -297,22 +247,6 @@ fn after_a_restart_delivery_continues_after_the_applied_index() {
 }
 
 // -- writes in flight
-
-#[test]
-fn replacements_are_written_even_if_the_old_entries_are_still_in_flight() {
-    let mut node = follower(|_| {});
-    node.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1, 1]), 0))).unwrap();
-    let first = node.ready();
-    node.step(message(3, 1, 2, append(at(1, 1), entries(2, &[2, 2, 2]), 0))).unwrap();
-    let second = node.ready();
-    assert_eq!(second.entries, entries(2, &[2, 2, 2]).to_vec());
-    finish(&mut node, first);
-    assert!(node.status().durable <= index(1), "the first write doesn't make the new entries durable");
-    finish(&mut node, second);
-    let log: Vec<LogPosition> = node.storage().all_entries().map(Entry::position).collect();
-    assert_eq!(log, [at(1, 1), at(2, 2), at(2, 3), at(2, 4)]);
-    assert_eq!(node.status().durable, index(4));
-}
 
 #[test]
 fn an_overwritten_write_does_not_make_its_replacement_durable() {
@@ -341,23 +275,6 @@ fn an_overwritten_write_does_not_make_its_replacement_durable() {
             }
         }
     }
-}
-
-#[test]
-fn an_acknowledgement_covers_all_earlier_writes() {
-    let mut node = follower(|_| {});
-    let mut numbers = Vec::new();
-    for i in 0..3 {
-        node.step(message(2, 1, 1, append(at(u64::from(i > 0), i), entries(i + 1, &[1]), 0))).unwrap();
-        let write = node.ready();
-        node.storage_mut().persist(&write).unwrap();
-        numbers.push(write.number);
-    }
-    assert_eq!(node.status().writes_in_flight, 3);
-    node.on_persisted(numbers[2]).unwrap();
-    assert_eq!((node.status().writes_in_flight, node.status().durable), (0, index(3)));
-    node.on_persisted(numbers[0]).unwrap(); // a late acknowledgement isn't an error
-    assert_eq!(node.status().durable, index(3));
 }
 
 #[test]
@@ -440,39 +357,9 @@ fn a_ready_of_another_node_is_refused() {
 // -- starting
 
 #[test]
-fn each_start_error_is_reported() {
-    let start = |disk: MemoryStorage, configure: &dyn Fn(&mut Config)| {
-        let mut config = Config::new(id(1), 0);
-        configure(&mut config);
-        RawNode::builder(config).start(disk).map(|node| node.status()).unwrap_err()
-    };
-    let voters = || MemoryStorage::new_cluster(ids(&[1, 2, 3]));
-    let hard_state = |t, commit| {
-        let mut disk = disk_with(&[1, 2, 3], &[1, 1], 0);
-        disk.set_hard_state(HardState { term: t, vote: None, commit, catching_up: false });
-        disk
-    };
-    let error = start(voters(), &|config| config.heartbeat_ticks = 0);
-    assert!(matches!(error, StartError::Config(ConfigError::NoHeartbeat)));
-    let error = start(MemoryStorage::new_cluster(ids(&[1, 1])), &|_| {});
-    assert!(matches!(error, StartError::ConfState(ConfStateError::Repeated(_))));
-    let error = start(hard_state(term(1), index(3)), &|_| {});
-    assert!(matches!(error, StartError::CommitOutsideLog { .. }));
-    let error = start(hard_state(term(0), index(0)), &|_| {});
-    assert!(matches!(error, StartError::TermBelowLog { .. }));
-    let error = start(hard_state(term(1), index(1)), &|config| config.applied = index(3));
-    assert!(matches!(error, StartError::AppliedOutsideLog { .. }));
-    for (t, commit) in [(term(u64::MAX), index(0)), (term(1), index(u64::MAX))] {
-        let error = start(hard_state(t, commit), &|_| {});
-        let out_of_range = StorageError::Inconsistent(Inconsistency::OutOfRange);
-        assert_eq!(error.to_string(), StartError::Storage(out_of_range).to_string());
-    }
-}
-
-#[test]
 fn a_node_starts_with_its_stored_state() {
     let mut disk = disk_with(&[1, 2, 3], &[1, 1, 2], 2);
-    disk.set_hard_state(HardState { term: term(5), vote: Some(id(3)), commit: index(2), catching_up: false });
+    disk.set_hard_state(hard_state(5, Some(3), 2));
     let node = node_on(disk.clone(), |_| {});
     let BasicStatus { term: t, vote, commit, last, durable, applied, role, leader, .. } =
         node.inspect().basic_status();

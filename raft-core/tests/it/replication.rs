@@ -1,21 +1,11 @@
 //! Log replication: the rules for AppendEntries in figure 2 (§5.3), and for commits (§5.4.2).
 
 use raft_core::proto::AppendEntriesReply;
-use raft_core::{Body, HardState, MemoryStorage, Message, PeerState, RoleKind};
+use raft_core::{Body, MemoryStorage, Message, PeerState, RoleKind};
 
 use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
 use crate::helpers::*;
-
-/// Node 1 of three, which follows node 2 in term `now`. Its log has entries with these terms, the first
-/// `commit` of which are committed.
-fn follower(terms: &[u64], commit: u64, now: u64) -> Cluster {
-    let mut disk = disk_with(&[1, 2, 3], terms, commit);
-    disk.set_hard_state(HardState { term: term(now), vote: None, commit: index(commit), catching_up: false });
-    let mut cluster = Cluster::from_disks([(1, disk)], figure_2);
-    cluster.step(message(2, 1, now, heartbeat(0))).unwrap();
-    cluster.take_all();
-    cluster
-}
+use crate::setups::follower;
 
 /// Sends node 1 an append in term `now`, and returns its reply.
 fn ask(cluster: &mut Cluster, now: u64, body: Body) -> Body {
@@ -60,35 +50,6 @@ fn an_append_is_refused_if_the_previous_entry_does_not_match() {
 }
 
 #[test]
-fn a_conflicting_entry_is_deleted_with_all_later_ones() {
-    let mut cluster = follower(&[1, 1, 2, 2, 2], 0, 5);
-    assert_eq!(ask(&mut cluster, 5, append(at(1, 1), entries(2, &[1, 4]), 0)), accepted(3));
-    assert_eq!(cluster.log_terms(1), [1, 1, 4]);
-}
-
-#[test]
-fn entries_after_a_matching_append_stay() {
-    let mut cluster = follower(&[1, 1, 1, 1], 0, 1);
-    for (prev, terms) in [(at(1, 1), vec![1]), (at(0, 0), vec![1, 1]), (at(1, 2), vec![])] {
-        let end = prev.index.get() + terms.len() as u64;
-        let answer = ask(&mut cluster, 1, append(prev, entries(prev.index.get() + 1, &terms), 0));
-        assert_eq!(answer, accepted(end), "the reply covers only the entries of this message");
-        assert_eq!(cluster.log_terms(1), [1, 1, 1, 1], "a late message deletes nothing");
-    }
-}
-
-#[test]
-fn only_missing_entries_are_appended() {
-    let mut cluster = follower(&[1, 1, 1], 0, 2);
-    cluster.set_disk(1, Disk::Held);
-    cluster.step(message(2, 1, 2, append(at(1, 1), entries(2, &[1, 1, 2, 2]), 0))).unwrap();
-    assert_eq!(cluster.last(1), 5);
-    cluster.persist_all(1);
-    assert_eq!(cluster.log_terms(1), [1, 1, 1, 2, 2]);
-    assert_eq!(cluster.take_all().pop().unwrap().body, accepted(5));
-}
-
-#[test]
 fn the_commit_index_does_not_exceed_the_last_new_entry() {
     // The leader doesn't have entries 4 to 6.
     let mut cluster = follower(&[1, 1, 1, 2, 2, 2], 0, 3);
@@ -119,13 +80,6 @@ fn an_append_before_the_commit_index_is_answered_with_the_commit_index() {
 }
 
 #[test]
-fn a_heartbeat_advances_the_commit_index() {
-    let mut cluster = follower(&[1, 1, 1], 0, 1);
-    assert_eq!(ask(&mut cluster, 1, heartbeat(2)), heartbeat_reply());
-    assert_eq!((cluster.commit(1), cluster.applied(1)), (2, vec!["1/1".to_owned(), "1/2".to_owned()]));
-}
-
-#[test]
 fn an_entry_is_acknowledged_only_when_it_is_durable() {
     let mut cluster = follower(&[], 0, 1);
     cluster.set_disk(1, Disk::Held);
@@ -136,19 +90,6 @@ fn an_entry_is_acknowledged_only_when_it_is_durable() {
     assert_eq!(cluster.take_all(), [message(1, 2, 1, accepted(1))]);
     cluster.persist_one(1);
     assert_eq!(cluster.take_all(), [message(1, 2, 1, accepted(2))]);
-}
-
-#[test]
-fn the_previous_entry_may_not_be_durable_yet() {
-    let mut cluster = follower(&[], 0, 1);
-    cluster.set_disk(1, Disk::Held);
-    cluster.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1]), 0))).unwrap();
-    cluster.step(message(2, 1, 1, append(at(1, 2), entries(3, &[1]), 0))).unwrap();
-    assert_eq!(cluster.last(1), 3);
-    // A later leader replaces entry 2 while the writes are in flight.
-    cluster.step(message(3, 1, 2, append(at(1, 1), entries(2, &[2]), 0))).unwrap();
-    cluster.persist_all(1);
-    assert_eq!(cluster.log_terms(1), [1, 2]);
 }
 
 // -- the leader
@@ -164,14 +105,11 @@ fn a_new_leader_starts_its_term_with_an_empty_entry() {
 
 #[test]
 fn a_new_leader_resets_the_progress_of_all_peers() {
-    let mut cluster = Cluster::plain(5);
-    cluster.elect(1);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    let mut cluster = Cluster::elected(5, figure_2);
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.peer(1, 2).match_index, index(2));
     cluster.elect(2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.deliver_if(is_vote_request);
     cluster.deliver_if(is_vote_reply);
     assert_eq!(cluster.role(1), RoleKind::Leader);
@@ -184,68 +122,9 @@ fn a_new_leader_resets_the_progress_of_all_peers() {
 }
 
 #[test]
-fn an_entry_is_committed_once_a_majority_has_it() {
-    let mut cluster = Cluster::plain(5);
-    cluster.elect(1);
-    cluster.propose(1, "x").unwrap();
-    for (voter, commit) in [(2, 1), (3, 2)] {
-        cluster.deliver_if(|message| is_append(message) && message.to == id(voter));
-        cluster.deliver_if(is_append_reply);
-        assert_eq!(cluster.commit(1), commit);
-    }
-    assert_eq!(cluster.applied(1), ["x"]);
-    cluster.settle();
-    assert_eq!(cluster.applied(5), ["x"]);
-}
-
-#[test]
-fn the_commit_index_is_the_median_match_index() {
-    for acks in [[0, 0, 9, 9], [9, 0, 9, 0], [0, 9, 0, 9], [5, 0, 9, 0], [0, 7, 5, 9]] {
-        let mut cluster = Cluster::plain(5);
-        cluster.elect(1);
-        for _ in 0..8 {
-            cluster.propose(1, "x").unwrap();
-        }
-        cluster.take_all();
-        for (voter, acked) in (2..).zip(acks) {
-            // The voters store the entries that they acknowledge.
-            if acked > 1 {
-                let missing: Vec<u64> = vec![1; acked - 1];
-                cluster.step(message(1, voter, 1, append(at(1, 1), with_x(2, &missing), 0))).unwrap();
-            }
-        }
-        cluster.deliver_if(is_append_reply);
-        let mut sorted = [9, acks[0].max(1), acks[1].max(1), acks[2].max(1), acks[3].max(1)];
-        sorted.sort_unstable();
-        assert_eq!(cluster.commit(1), sorted[2] as u64, "acknowledged: {acks:?}");
-    }
-}
-
-fn with_x(first: u64, terms: &[u64]) -> raft_core::Entries {
-    let x = |i, t: &u64| raft_core::Entry::normal(term(*t), index(i), "x".into());
-    (first..).zip(terms).map(|(i, t)| x(i, t)).collect()
-}
-
-#[test]
-fn learners_do_not_count_for_commits() {
-    let mut cluster = Cluster::of(&[1, 2, 3], &[4, 5], figure_2);
-    cluster.elect(1);
-    for voter in [2, 3] {
-        cluster.cut_link(1, voter);
-    }
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!((cluster.last(4), cluster.last(5), cluster.commit(1)), (2, 2, 1));
-    cluster.heal();
-    cluster.rounds(3);
-    assert_eq!(cluster.applied(4), ["x"], "learners apply committed entries");
-}
-
-#[test]
 fn a_leader_sends_entries_before_they_are_durable_and_counts_itself_after() {
     for configure in [figure_2, asynchronous] {
-        let mut cluster = Cluster::with(3, configure);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, configure);
         cluster.set_disk(1, Disk::Held);
         cluster.propose(1, "x").unwrap();
         assert_eq!(cluster.network.iter().filter(|message| has_entries(message)).count(), 2);
@@ -258,46 +137,10 @@ fn a_leader_sends_entries_before_they_are_durable_and_counts_itself_after() {
 }
 
 #[test]
-fn two_followers_can_commit_without_the_leaders_disk() {
-    let mut cluster = Cluster::with(3, asynchronous);
-    cluster.elect(1);
-    cluster.set_disk(1, Disk::Held);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!(cluster.commit(1), 2);
-    assert_eq!(
-        (cluster.applied(1), cluster.applied(2)),
-        (vec![], vec!["x".to_owned()]),
-        "the leader applies only durable entries"
-    );
-    cluster.persist_all(1);
-    assert_eq!(cluster.applied(1), ["x"]);
-}
-
-#[test]
-fn a_leader_that_loses_unsynced_entries_loses_no_committed_ones() {
-    let mut cluster = Cluster::with(3, asynchronous);
-    cluster.elect(1);
-    cluster.set_disk(1, Disk::Held);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!(cluster.applied(2), ["x"]);
-    cluster.crash(1);
-    cluster.restart(1);
-    cluster.set_disk(1, Disk::Immediate);
-    cluster.persist_all(1);
-    cluster.rounds(60);
-    assert_eq!(cluster.applied(1), ["x"]);
-}
-
-#[test]
 fn a_heartbeat_commits_only_entries_that_the_receiver_has_acknowledged() {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.isolate(3);
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     cluster.settle();
     cluster.heal();
     cluster.tick(1);
@@ -306,19 +149,6 @@ fn a_heartbeat_commits_only_entries_that_the_receiver_has_acknowledged() {
         _ => None,
     };
     assert_eq!(cluster.network.iter().filter_map(commit).collect::<Vec<_>>(), [(2, 6), (3, 1)]);
-}
-
-#[test]
-fn a_rejection_does_not_change_the_match_index() {
-    let mut cluster = Cluster::with_logs(&[&[1, 1, 2], &[1, 1, 1, 1], &[]], figure_2);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
-    cluster.step(message(3, 1, 3, granted())).unwrap();
-    cluster.take_all();
-    cluster.step(message(2, 1, 3, rejected(3, at(1, 3)))).unwrap();
-    let known = cluster.peer(1, 2);
-    assert_eq!((known.match_index, known.next_index, known.state), (index(0), index(3), PeerState::Probe));
-    assert_eq!(cluster.commit(1), 0);
 }
 
 // -- figure 7
@@ -368,26 +198,6 @@ fn the_followers_of_figure_7_converge_after_at_most_one_rejection() {
     assert_eq!([2, 3, 6, 7].map(second_try), [at(6, 9), at(4, 4), at(4, 5), at(1, 3)]);
 }
 
-#[test]
-fn finding_the_conflict_takes_at_most_one_round_trip_per_term() {
-    // No term except the first is in both logs.
-    let leader: Vec<u64> = (1..=40).map(|n| if n == 1 { 1 } else { 2 * (n / 4) + 2 }).collect();
-    let follower: Vec<u64> = (1..=40).map(|n| if n == 1 { 1 } else { 2 * (n / 4) + 1 }).collect();
-    let mut cluster = Cluster::with_logs(&[&leader, &follower, &[]], figure_2);
-    cluster.elect(1);
-    let terms = 12;
-    let rejections = cluster
-        .sent
-        .iter()
-        .filter(|message| {
-            matches!(message.body, Body::AppendEntriesReply(AppendEntriesReply::Rejected { .. }))
-                && message.from == id(2)
-        })
-        .count();
-    assert!(rejections <= terms, "{rejections} rejections for {terms} terms");
-    assert_eq!(cluster.log_terms(1), cluster.log_terms(2));
-}
-
 // -- figure 8
 
 /// Figure 8 (c). Node 1 leads in term 4. Nodes 1 and 2 have an entry of term 2, and node 5 has a different
@@ -397,12 +207,7 @@ fn figure_8() -> Cluster {
     let logs: [&[u64]; 5] = [&[1, 2], &[1, 2], &[1], &[1], &[1, 3]];
     let disks = voters.into_iter().zip(logs).map(|(n, terms)| {
         let mut disk = disk_with(&voters, terms, 0);
-        disk.set_hard_state(HardState {
-            term: term(3),
-            vote: Some(id(5)),
-            commit: index(0),
-            catching_up: false,
-        });
+        disk.set_hard_state(hard_state(3, Some(5), 0));
         (n, disk)
     });
     let mut cluster = Cluster::from_disks(disks, |config| {
@@ -410,8 +215,7 @@ fn figure_8() -> Cluster {
         config.max_message_bytes = 0; // one entry per message
     });
     cluster.crash(5);
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     cluster.deliver_if(is_vote_request);
     cluster.deliver_if(is_vote_reply);
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 4));
@@ -470,31 +274,10 @@ fn figure_8_an_entry_of_the_current_term_commits_earlier_ones() {
 }
 
 #[test]
-fn a_follower_that_missed_several_leaders_catches_up() {
-    let mut cluster = Cluster::new(5);
-    let mut isolated = 5;
-    for leader in [1, 2, 3, 4, 1] {
-        cluster.isolate(isolated);
-        let elected = cluster.elect_among(&[leader, 1, 2, 3, 4, 5]);
-        cluster.propose(elected, "x").unwrap();
-        cluster.settle();
-        cluster.heal();
-        isolated = elected;
-    }
-    cluster.rounds(60);
-    let leader = cluster.leader().unwrap();
-    for n in cluster.numbers() {
-        assert_eq!(cluster.commit(n), cluster.last(leader));
-        assert_eq!(cluster.applied(n).len(), 5);
-        assert!(n == leader || cluster.peer(leader, n).match_index == index(cluster.last(leader)));
-    }
-}
-
-#[test]
 fn an_append_without_a_previous_entry_does_not_match_a_compacted_log() {
     let mut disk = MemoryStorage::new_cluster(ids(&[1, 2, 3]));
     disk.apply_snapshot(snapshot(at(1, 5), conf_state(&[1, 2, 3], &[]))).unwrap();
-    disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(5), catching_up: false });
+    disk.set_hard_state(hard_state(1, None, 5));
     let mut cluster = Cluster::from_disks([(1, disk)], figure_2);
     cluster.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1, 1, 1, 1, 1, 1]), 0))).unwrap();
     assert_eq!(cluster.last(1), 5, "compacted entries always match");

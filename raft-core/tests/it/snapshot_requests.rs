@@ -18,14 +18,11 @@ fn wanted(at_least: u64) -> Body {
 
 /// Node 1 leads three nodes, which have applied entries 1 to 4.
 fn elected(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(3, |config| {
+    let mut cluster = Cluster::elected(3, |config| {
         figure_2(config);
         configure(config);
     });
-    cluster.elect(1);
-    for command in ["a", "b", "c"] {
-        cluster.propose(1, command).unwrap();
-    }
+    cluster.propose_all(1, &["a", "b", "c"]);
     cluster.settle();
     cluster.rounds(1);
     cluster
@@ -51,8 +48,7 @@ fn a_follower_replicates_entries_while_it_waits_for_a_snapshot() {
         request(&mut cluster, 3);
         cluster.settle();
         assert_eq!(cluster.status(3).snapshot_wanted, Some(index(4)));
-        cluster.propose(1, "d").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "d");
         cluster.rounds(1);
         assert_eq!((cluster.commit(1), cluster.commit(3)), (5, 5), "node 3 acknowledges entries");
         assert_eq!(cluster.slot(3).applied.len(), 4, "node 3 applies nothing");
@@ -60,8 +56,7 @@ fn a_follower_replicates_entries_while_it_waits_for_a_snapshot() {
 
         cluster.compact(1);
         cluster.propose(1, "e").unwrap();
-        cluster.propose(1, "f").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "f");
         cluster.rounds(2);
         assert_eq!(restored(&cluster, 3), 5);
         assert_eq!(cluster.status(3).snapshot_wanted, None);
@@ -95,8 +90,7 @@ fn a_crash_during_a_requested_snapshot_loses_no_acknowledged_entry() {
             cluster.persist_all(3);
             assert_eq!(restored(&cluster, 3), 4);
         }
-        cluster.crash(3);
-        cluster.restart(3);
+        cluster.crash_and_restart(3);
         assert_eq!(cluster.last(3), 5, "completed: {completed}");
         cluster.set_disk(3, Disk::Immediate);
         cluster.rounds(3);
@@ -123,8 +117,7 @@ fn nothing_is_applied_between_two_snapshots_of_the_same_entries() {
         assert_eq!(cluster.status(3).snapshot_wanted, None, "the snapshot arrived");
         cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Finished);
     }
-    cluster.propose(1, "d").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "d");
     cluster.rounds(1);
     cluster.persist_all(3);
     assert_eq!((cluster.status(3).applied, cluster.slot(3).applied.len()), (index(5), 5));
@@ -182,11 +175,11 @@ fn a_snapshot_must_cover_all_delivered_entries() {
 }
 
 #[test]
-fn without_a_request_an_old_snapshot_is_ignored() {
+fn a_requested_snapshot_does_not_replace_another_committed_entry() {
     let mut cluster = elected(|_| {});
-    let body = raft_core::InstallSnapshot { snapshot: snapshot(at(1, 4), conf_state(&[1, 2, 3], &[])) };
-    cluster.step(message(1, 3, 1, Body::InstallSnapshot(body.into()))).unwrap();
-    assert_eq!(restored(&cluster, 3), 0);
+    request(&mut cluster, 3);
+    cluster.deliver(message(2, 3, 2, install(snapshot(at(2, 4), conf_state(&[1, 2, 3], &[])))));
+    assert_eq!((restored(&cluster, 3), cluster.log_terms(3)), (0, vec![1; 4]));
 }
 
 #[test]

@@ -1,38 +1,22 @@
 //! Log compaction (§7): when a leader sends a snapshot, and how a follower installs it.
 
 use bytes::Bytes;
-use raft_core::{
-    ConfState, Config, HardState, MemoryStorage, PeerState, RawNode, RoleKind, SnapshotStatus, Storage,
-};
+use raft_core::{ConfState, Config, PeerState, RawNode, RoleKind, SnapshotStatus, Storage};
 
 use crate::cluster::{Cluster, Disk, asynchronous, disk_with, figure_2};
 use crate::helpers::*;
+use crate::setups::follower;
 
 /// Node 1 leads and has compacted entries that the isolated node 3 lacks.
 fn compacted() -> Cluster {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.isolate(3);
-    for _ in 0..5 {
-        cluster.propose(1, "x").unwrap();
-    }
+    cluster.propose_all(1, &["x"; 5]);
     cluster.settle();
     cluster.compact(1);
-    cluster.propose(1, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "y");
     // The pipelined messages to node 3 are lost.
     cluster.node_mut(1).report_unreachable(id(3));
-    cluster
-}
-
-/// Node 1, which follows node 2 in term 3. Its log has entries with these terms, the first `commit` of which
-/// are committed.
-fn follower(terms: &[u64], commit: u64) -> Cluster {
-    let mut disk = disk_with(&[1, 2, 3], terms, commit);
-    disk.set_hard_state(HardState { term: term(3), vote: None, commit: index(commit), catching_up: false });
-    let mut cluster = Cluster::from_disks([(1, disk)], figure_2);
-    cluster.step(message(2, 1, 3, heartbeat(0))).unwrap();
-    cluster.take_all();
     cluster
 }
 
@@ -55,21 +39,17 @@ fn a_lagging_follower_gets_a_snapshot_and_then_entries() {
     assert_eq!(cluster.applied(3), ["x", "x", "x", "x", "x", "y"]);
     assert_eq!(cluster.node(3).storage().first_index().unwrap(), index(7));
     assert_eq!(cluster.peer(1, 3).state, PeerState::Replicate);
-    cluster.propose(1, "z").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "z");
     assert_eq!(cluster.commit(3), 8);
 }
 
 #[test]
 fn no_snapshot_is_sent_if_the_log_has_the_next_entry() {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, figure_2);
+    cluster.propose_and_settle(1, "x");
     cluster.isolate(3);
     cluster.compact(1);
-    cluster.propose(1, "y").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "y");
     cluster.heal();
     cluster.rounds(3);
     assert_eq!((count_snapshots(&cluster), cluster.commit(3)), (0, 3));
@@ -79,15 +59,13 @@ fn no_snapshot_is_sent_if_the_log_has_the_next_entry() {
 fn no_snapshot_is_sent_to_an_inactive_peer() {
     let mut cluster = compacted_with_check_quorum();
     cluster.sent.clear();
-    cluster.propose(1, "z").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "z");
     assert_eq!(count_snapshots(&cluster), 0, "the peer is inactive");
 }
 
 /// Like `compacted`, but node 3 has been inactive for longer than an election timeout.
 fn compacted_with_check_quorum() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.isolate(3);
     cluster.propose(1, "x").unwrap();
     cluster.rounds(25);
@@ -220,7 +198,7 @@ fn an_acknowledgement_up_to_the_start_of_the_log_ends_the_wait() {
 
 #[test]
 fn a_snapshot_is_acknowledged_once_it_is_durable() {
-    let mut cluster = follower(&[1, 1], 1);
+    let mut cluster = follower(&[1, 1], 1, 3);
     cluster.set_disk(1, Disk::Held);
     cluster.step(message(2, 1, 3, install(snapshot(at(2, 7), members())))).unwrap();
     let status = cluster.status(1);
@@ -233,18 +211,8 @@ fn a_snapshot_is_acknowledged_once_it_is_durable() {
 }
 
 #[test]
-fn a_crash_before_a_snapshot_is_durable_loses_only_the_snapshot() {
-    let mut cluster = follower(&[1, 1], 1);
-    cluster.set_disk(1, Disk::Held);
-    cluster.step(message(2, 1, 3, install(snapshot(at(2, 7), members())))).unwrap();
-    cluster.crash(1);
-    cluster.restart(1);
-    assert_eq!((cluster.last(1), cluster.commit(1), cluster.log_terms(1)), (2, 1, vec![1, 1]));
-}
-
-#[test]
 fn an_old_or_repeated_snapshot_changes_nothing() {
-    let mut cluster = follower(&[1, 1, 1, 1], 3);
+    let mut cluster = follower(&[1, 1, 1, 1], 3, 3);
     for old in [at(1, 1), at(1, 2), at(1, 3), at(3, 3), at(2, 2)] {
         cluster.step(message(2, 1, 3, install(snapshot(old, conf_state(&[1], &[]))))).unwrap();
         assert_eq!(cluster.take_all(), [message(1, 2, 3, accepted(3))], "the reply has the commit index");
@@ -260,7 +228,7 @@ fn an_old_or_repeated_snapshot_changes_nothing() {
 
 #[test]
 fn a_snapshot_that_matches_the_log_only_advances_the_commit_index() {
-    let mut cluster = follower(&[1, 1, 2, 2], 1);
+    let mut cluster = follower(&[1, 1, 2, 2], 1, 3);
     cluster.step(message(2, 1, 3, install(snapshot(at(2, 3), conf_state(&[1, 2], &[3]))))).unwrap();
     assert_eq!(cluster.take_all(), [message(1, 2, 3, accepted(3))]);
     assert_eq!((cluster.log_terms(1), cluster.commit(1)), (vec![1, 1, 2, 2], 3), "later entries stay");
@@ -275,7 +243,7 @@ fn a_snapshot_that_matches_the_log_only_advances_the_commit_index() {
 #[test]
 fn a_log_that_conflicts_with_a_snapshot_is_discarded() {
     for tail in [vec![1, 1, 1, 1, 1], vec![1, 1, 1]] {
-        let mut cluster = follower(&tail, 1);
+        let mut cluster = follower(&tail, 1, 3);
         cluster.step(message(2, 1, 3, install(snapshot(at(2, 3), members())))).unwrap();
         assert_eq!((cluster.last(1), cluster.commit(1), cluster.log_terms(1)), (3, 3, vec![]));
         // Its votes now depend on the snapshot's position.
@@ -291,7 +259,7 @@ fn a_log_that_conflicts_with_a_snapshot_is_discarded() {
 
 #[test]
 fn a_snapshot_replaces_the_configuration() {
-    let mut cluster = follower(&[], 0);
+    let mut cluster = follower(&[], 0, 3);
     let joint = ConfState {
         voters: ids(&[1, 4]),
         voters_outgoing: ids(&[1, 5]),
@@ -301,8 +269,7 @@ fn a_snapshot_replaces_the_configuration() {
     };
     cluster.step(message(2, 1, 3, install(snapshot(at(2, 9), joint.clone())))).unwrap();
     assert_eq!(cluster.status(1).conf_state, joint, "nothing of the old configuration is left");
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     let asked: Vec<u64> = cluster.take_if(is_vote_request).iter().map(|message| message.to.get()).collect();
     assert_eq!(asked, [4, 5]);
     // Both halves must agree (thesis §4.3).
@@ -310,40 +277,20 @@ fn a_snapshot_replaces_the_configuration() {
     assert_eq!(cluster.role(1), RoleKind::Candidate);
     cluster.step(message(5, 1, 4, granted())).unwrap();
     assert_eq!(cluster.role(1), RoleKind::Leader);
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     assert_eq!(cluster.status(1).conf_state, joint, "the configuration is stored with the snapshot");
 }
 
 #[test]
-fn in_a_joint_configuration_both_halves_must_accept_an_entry() {
-    let joint = ConfState { voters_outgoing: ids(&[1, 4, 5]), ..conf_state(&[1, 2, 3], &[]) };
-    let disks = (1..=5).map(|n| (n, MemoryStorage::with_conf_state(joint.clone())));
-    let mut cluster = Cluster::from_disks(disks, figure_2);
-    cluster.elect(1);
-    assert_eq!(cluster.commit(1), 1);
-    cluster.cut_link(1, 4);
-    cluster.cut_link(1, 5);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
-    assert_eq!(cluster.commit(1), 1, "the outgoing half has no majority");
-    cluster.heal();
-    cluster.cut_link(1, 2);
-    cluster.cut_link(1, 5);
-    cluster.rounds(3);
-    assert_eq!(cluster.commit(1), 2);
-}
-
-#[test]
 fn a_snapshot_without_this_node_changes_nothing() {
-    let mut cluster = follower(&[1], 1);
+    let mut cluster = follower(&[1], 1, 3);
     cluster.step(message(2, 1, 3, install(snapshot(at(2, 9), conf_state(&[2, 3], &[4]))))).unwrap();
     assert_eq!(cluster.take_all(), [message(1, 2, 3, accepted(1))]);
     assert_eq!((cluster.last(1), cluster.status(1).conf_state), (1, members()));
     for includes_it in
         [conf_state(&[2, 3], &[1]), ConfState { voters_outgoing: ids(&[1]), ..conf_state(&[2], &[]) }]
     {
-        let mut cluster = follower(&[1], 1);
+        let mut cluster = follower(&[1], 1, 3);
         cluster.step(message(2, 1, 3, install(snapshot(at(2, 9), includes_it)))).unwrap();
         assert_eq!(cluster.last(1), 9, "learners and outgoing voters are members");
     }
@@ -385,33 +332,8 @@ fn a_ready_may_have_a_snapshot_and_entries() {
 }
 
 #[test]
-fn a_second_snapshot_replaces_one_that_is_not_durable_yet() {
-    let mut cluster = follower(&[], 0);
-    cluster.set_disk(1, Disk::Held);
-    for position in [at(1, 5), at(2, 9)] {
-        cluster.step(message(2, 1, 3, install(snapshot(position, members())))).unwrap();
-    }
-    cluster.persist_one(1);
-    assert_eq!(cluster.status(1).applied, index(0), "the second snapshot isn't durable yet");
-    cluster.persist_all(1);
-    assert_eq!((cluster.status(1).applied, cluster.last(1)), (index(9), 9));
-}
-
-#[test]
-fn a_lagging_learner_gets_a_snapshot() {
-    let mut cluster = Cluster::of(&[1], &[2], |_| {});
-    cluster.crash(2);
-    cluster.ticks(1, 20);
-    cluster.propose(1, "x").unwrap();
-    cluster.compact(1);
-    cluster.restart(2);
-    cluster.rounds(3);
-    assert_eq!((cluster.applied(2), cluster.log_terms(2)), (vec!["x".to_owned()], vec![]));
-}
-
-#[test]
 fn a_snapshot_is_handed_out_once_with_its_data() {
-    let mut cluster = follower(&[], 0);
+    let mut cluster = follower(&[], 0, 3);
     let mut state = snapshot(at(1, 5), members());
     state.data = Bytes::from_static(b"state");
     let node = cluster.node_mut(1);

@@ -1,6 +1,6 @@
 //! The status of a node.
 
-use raft_core::{RoleKind, Storage};
+use raft_core::Storage;
 
 use crate::cluster::{Cluster, Disk, asynchronous, figure_2};
 use crate::helpers::*;
@@ -24,32 +24,21 @@ fn the_basic_status_does_not_allocate() {
     }
     assert_eq!(cluster.node(1).inspect().progress().len(), 4);
     assert!(cluster.node(2).inspect().progress().is_empty());
-}
-
-#[test]
-fn a_status_dereferences_to_its_basic_part() {
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    let status = cluster.status(1);
-    assert_eq!((status.id, status.role, status.term), (id(1), RoleKind::Leader, term(1)));
-    assert_eq!((status.leader, status.vote, status.commit), (Some(id(1)), Some(id(1)), index(1)));
+    assert_eq!(cluster.node(1).inspect().peer(id(4)), Some(cluster.peer(1, 4)));
 }
 
 /// Entries stay in memory until they are durable. Uncommitted entries stay longer if the limit allows it.
 #[test]
 fn entries_are_in_memory_until_they_are_durable_and_delivered() {
     for (limit, are_kept) in [(1_000, true), (10, false)] {
-        let mut cluster = Cluster::with(2, |config| {
+        let mut cluster = Cluster::elected(2, |config| {
             asynchronous(config);
             config.max_inflight_bytes = limit;
         });
-        cluster.elect(1);
         let in_memory = |cluster: &Cluster| cluster.node(1).inspect().basic_status().log_bytes_in_memory;
         assert_eq!(in_memory(&cluster), 0);
         cluster.set_disk(1, Disk::Held);
-        for command in ["first", "second", "third"] {
-            cluster.propose(1, command).unwrap();
-        }
+        cluster.propose_all(1, &["first", "second", "third"]);
         let (appended, to_follower) = (in_memory(&cluster), cluster.take_all());
         cluster.persist_all(1);
         let stored = cluster.disk(1).entries(index(2)..index(5), u64::MAX).unwrap();

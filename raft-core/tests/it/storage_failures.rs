@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use raft_core::{
-    CampaignError, Config, Entries, Entry, HardState, Inconsistency, Index, InitialState, MemoryStorage,
-    Message, NodeId, Payload, RawNode, Snapshot, Status, StepError, Storage, StorageError, Term, WhyPaused,
+    CampaignError, Config, Entries, Entry, Index, InitialState, MemoryStorage, Message, NodeId, Payload,
+    RawNode, Snapshot, StepError, Storage, StorageError, Term, WhyPaused,
 };
 
 use crate::cluster::{disk_with, figure_2};
 use crate::helpers::*;
+use crate::node::{node_on, without_counters};
 
 /// The kind of failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,7 @@ enum Fault {
 struct FlakyStorage {
     disk: MemoryStorage,
     calls: Cell<u64>,
+    entries_read: Cell<usize>,
     /// The highest limit in bytes with which entries were read.
     max_bytes: Cell<u64>,
     /// The first read that fails, and the distance to the next ones.
@@ -38,7 +40,14 @@ struct FlakyStorage {
 
 impl FlakyStorage {
     fn new(disk: MemoryStorage, fault: Fault) -> FlakyStorage {
-        FlakyStorage { disk, calls: Cell::new(0), max_bytes: Cell::new(0), plan: Cell::new(None), fault }
+        FlakyStorage {
+            disk,
+            calls: Cell::new(0),
+            entries_read: Cell::new(0),
+            max_bytes: Cell::new(0),
+            plan: Cell::new(None),
+            fault,
+        }
     }
 
     fn fails(&self) -> Result<bool, StorageError> {
@@ -77,6 +86,7 @@ impl Storage for FlakyStorage {
         let wrong = self.fails()?;
         self.max_bytes.set(self.max_bytes.get().max(max));
         let mut entries = self.disk.entries(range, max)?.to_vec();
+        self.entries_read.set(self.entries_read.get() + entries.len());
         if wrong {
             let last = entries.last().unwrap().clone();
             match self.fault {
@@ -96,13 +106,6 @@ impl Storage for FlakyStorage {
         self.fails()?;
         self.disk.snapshot(at_least, to)
     }
-}
-
-/// Returns the status without its counters, and whether a `Ready` is due.
-fn without_counters(node: &RawNode<FlakyStorage>) -> (Status, bool) {
-    let mut status = node.status();
-    status.basic.counters = Default::default();
-    (status, node.has_ready())
 }
 
 struct Nodes {
@@ -283,16 +286,6 @@ fn unreadable_committed_entries_are_read_again_at_the_next_tick() {
 }
 
 #[test]
-fn decreasing_terms_from_the_storage_are_detected() {
-    let mut disk = MemoryStorage::new_cluster(ids(&[1, 2, 3]));
-    disk.append(&[entry(2, 1), entry(1, 2), entry(2, 3)].into()).unwrap();
-    disk.set_hard_state(HardState { term: term(2), vote: None, commit: index(3), catching_up: false });
-    let mut node = RawNode::builder(Config::new(id(1), 0)).start(disk).unwrap();
-    let error = node.ready().storage_error;
-    assert!(matches!(error, Some(StorageError::Inconsistent(Inconsistency::TermsOutOfOrder))));
-}
-
-#[test]
 fn a_campaign_that_needs_a_failed_read_does_not_start() {
     let mut disk = disk_with(&[1, 2, 3], &[1], 2);
     let change = Entry { term: term(1), index: index(2), payload: Payload::ConfChange(Default::default()) };
@@ -304,6 +297,14 @@ fn a_campaign_that_needs_a_failed_read_does_not_start() {
     let before = without_counters(&node);
     assert!(matches!(node.campaign(), Err(CampaignError::Storage(_))));
     assert_eq!(without_counters(&node), before);
+}
+
+#[test]
+fn a_heartbeat_is_refused_if_the_entry_that_it_counts_on_cannot_be_read() {
+    let mut node = node_on(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 0), Fault::Fails), |_| {});
+    node.storage().plan.set(Some((0, 1)));
+    let result = node.step(message(2, 1, 1, heartbeat_with_match(2, at(1, 2))));
+    assert!(matches!(result, Err(StepError::Storage(_))), "{result:?}");
 }
 
 #[test]
@@ -341,12 +342,7 @@ fn drive(node: &mut RawNode<FlakyStorage>) -> Vec<Message> {
 
 #[test]
 fn fetched_entries_are_sent_to_a_peer_at_once() {
-    let mut config = Config::new(id(1), 0);
-    figure_2(&mut config);
-    let mut node = RawNode::builder(config)
-        .start(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 3), Fault::Fetching))
-        .unwrap();
-    node.vouch_for_storage();
+    let mut node = node_on(FlakyStorage::new(disk_with(&[1, 2, 3], &[1, 1, 1], 3), Fault::Fetching), |_| {});
     drive(&mut node);
     node.campaign().unwrap();
     drive(&mut node);
@@ -416,4 +412,16 @@ fn entries_that_stay_unreadable_are_reported_and_replaced_by_a_snapshot() {
     node.storage_mut().disk.set_snapshot(snapshot(at(2, 4), conf_state(&[1], &[2])));
     assert_eq!(run(&mut node, 2).2, 1);
     assert_eq!(node.inspect().why_paused(id(2)), Some(WhyPaused::SnapshotOnItsWay { pending: index(4) }));
+}
+
+#[test]
+fn a_start_and_a_campaign_read_as_much_of_a_long_log_as_of_a_short_one() {
+    let reads = [100, 100_000].map(|length| {
+        let disk = disk_with(&[1, 2, 3], &vec![1; length], length as u64);
+        let config = Config { applied: index(length as u64 - 5), ..Config::new(id(1), 0) };
+        let mut node = RawNode::builder(config).start(FlakyStorage::new(disk, Fault::Fails)).unwrap();
+        node.campaign().unwrap();
+        (node.storage().calls.get(), node.storage().entries_read.get())
+    });
+    assert_eq!(reads[0], reads[1]);
 }

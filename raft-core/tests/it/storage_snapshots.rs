@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use raft_core::ConfChangeKind::AddLearner;
 use raft_core::{
-    Config, Entries, Entry, HardState, Inconsistency, Index, InitialState, MemoryStorage, Message, NodeId,
-    RawNode, Snapshot, Storage, StorageError, Term, WhyPaused,
+    Config, Entries, Entry, Inconsistency, Index, InitialState, MemoryStorage, Message, NodeId, RawNode,
+    Snapshot, Storage, StorageError, Term, WhyPaused,
 };
 
 use crate::cluster::figure_2;
@@ -85,7 +85,7 @@ fn drive_and_apply(node: &mut RawNode<TestStorage>) -> Vec<Message> {
 fn leader(configure: impl Fn(&mut Config)) -> RawNode<TestStorage> {
     let mut disk = MemoryStorage::default();
     disk.apply_snapshot(snapshot(at(1, 10), conf_state(&[1, 2, 3], &[]))).unwrap();
-    disk.set_hard_state(HardState { term: term(1), vote: None, commit: index(10), catching_up: false });
+    disk.set_hard_state(hard_state(1, None, 10));
     let storage = TestStorage { log: Rc::new(RefCell::new(disk)), ..TestStorage::default() };
     let mut config = Config::new(id(1), 0);
     figure_2(&mut config);

@@ -64,8 +64,7 @@ fn a_voter_that_has_lost_data_takes_part_in_no_survey() {
 
 #[test]
 fn a_quorum_that_lacks_a_commit_group_is_no_evidence() {
-    let mut cluster = Cluster::new(5);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(5, |_| {});
     let groups = (1..=5).map(id).zip([1, 1, 1, 1, 2]);
     cluster.node_mut(1).set_commit_groups(Some(groups.collect()));
     cluster.crash(5);
@@ -78,11 +77,9 @@ fn a_quorum_that_lacks_a_commit_group_is_no_evidence() {
 #[test]
 fn a_follower_tells_a_leader_that_knows_no_surveys_whether_it_is_writing() {
     for (disk, length) in [(Disk::Immediate, 5), (Disk::Held, 6)] {
-        let mut cluster = Cluster::with(3, asynchronous);
-        cluster.elect(1);
+        let mut cluster = Cluster::elected(3, asynchronous);
         cluster.set_disk(2, disk);
-        cluster.propose(1, "x").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "x");
         let query = Heartbeat { context: b"\xffBUSY"[..].into(), ..Heartbeat::default() };
         cluster.deliver(message(1, 2, 1, Body::Heartbeat(query)));
         let reply = cluster.take_all().remove(0);

@@ -70,8 +70,7 @@ fn the_committed_log_does_not_depend_on_when_disks_write() {
             }
             for _ in 0..3 {
                 for n in cluster.numbers() {
-                    cluster.set_disk(n, Disk::Immediate);
-                    cluster.persist_all(n);
+                    cluster.release_disk(n);
                 }
                 cluster.rounds(3);
             }

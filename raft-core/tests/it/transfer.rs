@@ -10,8 +10,7 @@ use crate::cluster::{Cluster, figure_2};
 use crate::helpers::*;
 
 fn elected(configure: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::with(3, configure);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, configure);
     cluster.rounds(2);
     cluster
 }
@@ -57,9 +56,7 @@ fn a_lagging_voter_catches_up_first() {
     // B149, B120. With one entry per message, node 3 needs several messages to catch up.
     let mut cluster = elected(|config| config.max_message_bytes = 0);
     cluster.isolate(3);
-    for command in ["a", "b", "c"] {
-        cluster.propose(1, command).unwrap();
-    }
+    cluster.propose_all(1, &["a", "b", "c"]);
     cluster.settle();
     cluster.heal();
     transfer(&mut cluster, 1, 3).unwrap();
@@ -142,8 +139,7 @@ fn a_transfer_times_out_after_an_election_timeout() {
     assert_eq!((cluster.slot(1).transfers.len(), cluster.status(1).transferee), (0, Some(id(3))));
     cluster.round();
     assert_eq!(cluster.slot(1).transfers, [ended(3, TransferEnd::TimedOut)]);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     assert_eq!(cluster.applied(2), ["x"]);
 }
 
@@ -194,7 +190,6 @@ fn a_leader_without_a_vote_ends_a_transfer_to_a_removed_node() {
     // Found by simulation (seed 203430).
     let mut cluster = Cluster::of(&[1, 2, 3, 4], &[], |config| config.step_down_on_removal = false);
     cluster.elect(1);
-    cluster.settle();
     cluster.change_and_settle(1, change(&[(AddLearner, 1)]));
     cluster.isolate(3);
     cluster.propose_change(1, change(&[(Remove, 3)]));
@@ -205,23 +200,13 @@ fn a_leader_without_a_vote_ends_a_transfer_to_a_removed_node() {
 }
 
 #[test]
-fn a_deposed_leader_reports_the_outcome_of_its_transfer() {
-    let mut cluster = elected(figure_2);
-    cluster.isolate(3);
-    transfer(&mut cluster, 1, 3).unwrap();
-    cluster.elect(2);
-    assert_eq!(cluster.slot(1).transfers, [ended(3, TransferEnd::SteppedDown)]);
-}
-
-#[test]
 fn an_unfinished_transfer_does_not_block_a_leader_that_is_elected_again() {
     let mut cluster = elected(figure_2);
     cluster.isolate(3);
     transfer(&mut cluster, 1, 3).unwrap();
     cluster.elect(2);
     cluster.elect(1);
-    cluster.propose(1, "a").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "a");
     assert_eq!(cluster.applied(1), ["a"]);
 }
 
@@ -248,8 +233,7 @@ fn no_lease_follows_a_transfer_that_sent_timeout_now() {
 fn a_lease_resumes_after_a_transfer_that_sent_no_timeout_now() {
     let mut cluster = elected(|config| config.lease_reads = true);
     cluster.isolate(3);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     for answered in [0, 1] {
         cluster.read(1, "r", ReadMode::Lease).unwrap();
         assert_eq!(cluster.slot(1).reads.len(), answered * 2, "the lease starts with the first round");
@@ -292,15 +276,6 @@ fn a_follower_that_forgot_its_leader_may_vote_at_once() {
 }
 
 #[test]
-fn reads_forwarded_to_a_forgotten_leader_are_dropped() {
-    let mut cluster = elected(|_| {});
-    cluster.read(2, "r", ReadMode::Quorum).unwrap();
-    cluster.node_mut(2).forget_leader().unwrap();
-    cluster.settle();
-    assert_eq!((cluster.slot(2).dropped.len(), cluster.slot(2).reads.len()), (1, 0));
-}
-
-#[test]
 fn forget_leader_needs_a_follower_without_leases() {
     // B070.
     let mut cluster = elected(|config| config.lease_reads = true);
@@ -319,10 +294,8 @@ fn forget_leader_needs_a_follower_without_leases() {
 fn the_best_successor_is_the_active_voter_with_the_longest_log() {
     let mut cluster = Cluster::of(&[1, 2, 3, 4], &[5], figure_2);
     cluster.elect(1);
-    cluster.settle();
     cluster.isolate(2);
-    cluster.propose(1, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "x");
     cluster.heal();
     assert_eq!(cluster.node_mut(2).transfer_leader_to_best(), Err(TransferError::NotLeader));
     assert_eq!(
@@ -337,15 +310,12 @@ fn the_best_successor_is_the_active_voter_with_the_longest_log() {
 
 #[test]
 fn a_leader_without_active_voters_has_no_successor() {
-    let mut cluster = Cluster::with(1, figure_2);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(1, figure_2);
     assert_eq!(cluster.node_mut(1).transfer_leader_to_best(), Err(TransferError::NobodyFit));
     assert_eq!(cluster.status(1).transferee, None);
 
     // Without the quorum check, the leader continues to lead although both followers are down.
-    let mut cluster = Cluster::with(3, figure_2);
-    cluster.elect(1);
-    cluster.settle();
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.crash(2);
     cluster.crash(3);
     cluster.ticks(1, 100);
@@ -366,8 +336,7 @@ fn a_follower_can_cancel_a_transfer() {
 
 #[test]
 fn the_target_needs_the_uncommitted_entries_too() {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.propose(1, "x").unwrap();
     cluster.node_mut(1).transfer_leader(id(2)).unwrap();
     cluster.pump(1);

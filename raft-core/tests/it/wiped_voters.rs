@@ -8,7 +8,7 @@ use raft_core::{
 
 use crate::cluster::{Cluster, Disk, figure_2};
 use crate::helpers::*;
-use crate::newcomers::founder;
+use crate::setups::{founder, grow_to_five};
 
 /// Nodes 1 and 2 are a minority of five, but the majority of the three founders. Node 3 doesn't know yet that
 /// the cluster has grown.
@@ -21,12 +21,7 @@ fn two_wiped_nodes_elect_no_leader_that_missed_the_growth() {
         cluster.elect(1);
         cluster.rounds(3);
         cluster.isolate(3);
-        for n in [4, 5] {
-            cluster.change_and_settle(1, change(&[(ConfChangeKind::AddLearner, n)]));
-            cluster.compact(1);
-            cluster.rounds(5);
-            cluster.change_and_settle(1, change(&[(ConfChangeKind::AddVoter, n)]));
-        }
+        grow_to_five(&mut cluster);
         cluster.propose(1, "x").unwrap();
         cluster.rounds(3);
         assert_eq!(cluster.applied(4), ["x"]);
@@ -62,8 +57,7 @@ fn a_provisional_vote_completes_only_a_quorum_of_both_halves() {
     for (a, b) in [(1, 3), (1, 4), (2, 3), (2, 4)] {
         cluster.cut_link(a, b);
     }
-    cluster.crash(1);
-    cluster.restart(1);
+    cluster.crash_and_restart(1);
     for _ in 0..100 {
         cluster.round();
         assert_eq!(cluster.leader(), None);
@@ -86,8 +80,7 @@ fn the_consent_of_replaced_voters_elects_no_leader() {
     cluster.deliver_if(|message| message.to == id(2));
     cluster.isolate(1);
     cluster.rounds(2);
-    cluster.propose(2, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(2, "x");
     assert_eq!(
         (cluster.applied(2), cluster.conf_state(1)),
         (vec!["x".to_owned()], conf_state(&[1, 2], &[3]))
@@ -108,18 +101,15 @@ fn the_consent_of_replaced_voters_elects_no_leader() {
 /// node 2, and commits "x" with it. Then node 2 loses its disk, and only node 1 reaches it, which still leads
 /// term 1.
 fn with_deposed_leader_and_wiped_voter() -> Cluster {
-    let mut cluster = Cluster::plain(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, figure_2);
     cluster.rounds(2);
     cluster.cut_link(1, 2);
-    cluster.propose(1, "a").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(1, "a");
     cluster.node_mut(1).report_unreachable(id(2));
     cluster.compact(1);
     cluster.isolate(1);
     cluster.elect(3);
-    cluster.propose(3, "x").unwrap();
-    cluster.settle();
+    cluster.propose_and_settle(3, "x");
     assert_eq!(cluster.applied(3), ["a", "x"]);
     cluster.crash(2);
     cluster.replace_disk(2, MemoryStorage::joining());
@@ -152,8 +142,7 @@ fn a_heartbeat_reply_of_a_wiped_node_confirms_no_deposed_leader() {
 fn a_late_reply_of_a_wiped_node_does_not_commit() {
     for late in [accepted(1), accepted(0)] {
         let mut cluster = with_deposed_leader_and_wiped_voter();
-        cluster.propose(1, "y").unwrap();
-        cluster.settle();
+        cluster.propose_and_settle(1, "y");
         assert_eq!(cluster.peer(1, 2).match_index, cluster.status(1).last);
         cluster.step(message(2, 1, 1, late)).unwrap();
         cluster.rounds(3);
@@ -202,8 +191,7 @@ fn a_wiped_node_with_a_slow_disk_confirms_no_stale_read() {
 /// The wiped node 2 has the whole log, but it can't catch up while node 3 is down: together with the leader
 /// it is half of the voters that may have elected another one.
 fn with_voter_that_cannot_catch_up() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.elect(1);
+    let mut cluster = Cluster::elected(3, |_| {});
     cluster.rounds(3);
     cluster.crash(3);
     cluster.wipe(2, founder(&[1, 2, 3]));
@@ -262,14 +250,12 @@ fn a_candidate_says_that_a_provisional_vote_is_not_enough() {
 fn a_new_cluster_names_the_founder_that_it_needs() {
     let mut cluster = Cluster::from_disks((1..=3).map(|n| (n, founder(&[1, 2, 3]))), |_| {});
     cluster.restart_as_new_cluster();
-    cluster.node_mut(1).campaign().unwrap();
-    cluster.pump(1);
+    cluster.campaign(1);
     while cluster.role(1) != RoleKind::Leader {
         assert!(cluster.deliver_next());
     }
     cluster.crash(3);
-    cluster.crash(2);
-    cluster.restart(2);
+    cluster.crash_and_restart(2);
     cluster.rounds(5);
     let waits =
         WhyNotCommitted::VotersCatchingUp { have: ids(&[1]), catching_up: ids(&[2]), lack: ids(&[3]) };

@@ -26,12 +26,14 @@ fn add_voter(t: u64, i: u64, voter: u64) -> Entry {
 
 /// Finishes the next `Ready`. Returns the node that would restart after each of its steps.
 fn restarts(node: &mut RawNode<MemoryStorage>) -> Vec<RawNode<MemoryStorage>> {
+    let taken = node.clone().ready().take_write().unwrap();
     let (ready, mut disk) = (node.ready(), node.storage().clone());
     let write = |step: &Ready| {
         disk.persist(step).unwrap();
         start(disk.clone())
     };
-    let nodes = ready.steps().iter().map(write).collect();
+    assert_eq!(taken.must_sync, ready.must_sync);
+    let nodes = taken.steps().iter().map(write).collect();
     finish(node, ready);
     let contents = |disk: &MemoryStorage| {
         let all = disk.first_index().unwrap()..disk.last_index().unwrap().next();

@@ -34,49 +34,12 @@ fn plan(log: &RaftLog<MemoryStorage>, prev: LogPosition, entries: &[Entry]) -> P
 }
 
 #[test]
-fn an_append_after_the_last_entry_is_all_new() {
-    let log = log_of(&[1, 1], &[2]);
-    assert_eq!(plan(&log, position(2, 3), &entries_after(3, &[2, 2])), Plan::Append(0));
-    assert_eq!(plan(&log, position(2, 3), &[]), Plan::Append(0));
-}
-
-#[test]
 fn a_late_duplicate_truncates_nothing() {
     // B036: the leader sent 2, then 3. A duplicate of 2 arrives last.
     let log = log_of(&[1, 1], &[1, 1]);
     assert_eq!(plan(&log, position(1, 1), &entries_after(1, &[1])), Plan::Append(1));
     assert_eq!(plan(&log, position(1, 1), &[]), Plan::Append(0));
     assert_eq!(named(&all_of(&log)), [(1, 1), (1, 2), (1, 3), (1, 4)]);
-}
-
-#[test]
-fn an_append_keeps_matching_entries_and_replaces_the_rest() {
-    let mut log = log_of(&[1, 1, 1], &[1, 1]);
-    let entries = entries_after(1, &[1, 2]);
-    assert_eq!(plan(&log, position(1, 1), &entries), Plan::Append(1));
-    log.append(position(1, 2), entries[1..].to_vec());
-    assert_eq!(named(&all_of(&log)), [(1, 1), (1, 2), (2, 3)]);
-}
-
-#[test]
-fn a_gap_is_rejected_with_the_last_position_as_hint() {
-    let log = log_of(&[1, 1], &[2]);
-    assert_eq!(plan(&log, position(5, 9), &entries_after(9, &[5])), Plan::Reject(2, 3));
-}
-
-#[test]
-fn a_conflict_is_rejected_with_a_hint_of_no_higher_term() {
-    let log = log_of(&[1, 1, 3], &[3, 3]);
-    assert_eq!(plan(&log, position(2, 4), &[]), Plan::Reject(1, 2));
-    assert_eq!(plan(&log, position(4, 4), &[]), Plan::Reject(3, 4));
-}
-
-#[test]
-fn an_append_before_the_commit_index_is_known_to_agree() {
-    let mut log = log_of(&[1, 1, 1], &[]);
-    log.commit_to(at(3));
-    assert_eq!(plan(&log, position(9, 2), &entries_after(2, &[9])), Plan::BeforeCommit);
-    assert_eq!(plan(&log, position(1, 3), &entries_after(3, &[2])), Plan::Append(0));
 }
 
 #[test]

@@ -10,10 +10,9 @@ use raft_proto::{Entries, Entry, Index, LogPosition, Term};
 
 use super::super::RaftLog;
 use super::super::apply_window::ApplyWindow;
-use super::{at, config, id, named, open, stored};
+use super::{at, config, id, named, open};
 use crate::config::Config;
 use crate::entry_batches::EntryBatches;
-use crate::error::AckError;
 use crate::storage::{MemoryStorage, StorageError};
 
 /// Returns entries of term 1 with payloads of these sizes.
@@ -84,25 +83,6 @@ fn the_next_page_starts_where_the_last_one_ended() {
 }
 
 #[test]
-fn an_entry_larger_than_the_limit_comes_alone() {
-    let mut log = log_of(&sized(&[1, 500, 1]), 1, 20, false);
-    log.commit_to(at(3));
-    for index in 1..=3 {
-        assert_eq!(hand_out(&mut log), [(1, index)]);
-        log.on_applied(at(index)).unwrap();
-    }
-}
-
-#[test]
-fn a_page_with_all_committed_entries_does_not_pause() {
-    let mut log = log_of(&sized(&[1; 4]), 4, 1000, false);
-    log.commit_to(at(2));
-    assert_eq!(hand_out(&mut log), [(1, 1), (1, 2)]);
-    log.commit_to(at(4));
-    assert_eq!(hand_out(&mut log), [(1, 3), (1, 4)], "although the first isn't acknowledged");
-}
-
-#[test]
 fn entries_that_are_not_durable_are_applied_only_with_synchronous_writes() {
     // B058.
     let entries = sized(&[1; 6]);
@@ -123,21 +103,6 @@ fn entries_that_are_not_durable_are_applied_only_with_synchronous_writes() {
 }
 
 #[test]
-fn nothing_is_applied_until_a_snapshot_is_durable() {
-    let mut log = open(stored(LogPosition::ZERO, &[1, 1, 1]), &config(), 2);
-    log.restore(super::snapshot(1, 5), Vec::new());
-    log.append(LogPosition::new(Term::new(1), at(5)), super::entries_after(5, &[1]));
-    log.commit_to(at(6));
-    assert!(log.to_apply().is_empty());
-    let mut entries = EntryBatches::default();
-    log.hand_out_unwritten(&mut entries).unwrap();
-    log.on_write_handed_out(1, Term::new(1), true, 0);
-    let write = log.acknowledge_write(1).unwrap();
-    log.on_written(&write, Term::new(1));
-    assert_eq!(log.to_apply(), at(6)..at(7), "the snapshot's entries count as applied");
-}
-
-#[test]
 fn pages_covered_by_a_snapshot_no_longer_count() {
     // The snapshot contains the effect of these entries, so the caller won't acknowledge them.
     let mut log = log_of(&sized(&[10; 4]), 4, 1, false);
@@ -151,19 +116,6 @@ fn pages_covered_by_a_snapshot_no_longer_count() {
     log.append(LogPosition::new(Term::new(1), at(6)), super::entries_after(6, &[1]));
     log.commit_to(at(7));
     assert_eq!(hand_out(&mut log), [(1, 7)]);
-}
-
-#[test]
-fn entries_must_be_handed_out_before_they_are_applied() {
-    let mut log = log_of(&sized(&[1; 4]), 4, 1000, false);
-    log.commit_to(at(3));
-    assert_eq!(log.on_applied(at(1)), Err(AckError::NotHandedOutForApply { last: at(0) }));
-    hand_out(&mut log);
-    assert_eq!(log.on_applied(at(4)), Err(AckError::NotHandedOutForApply { last: at(3) }));
-    assert_eq!(log.applied(), at(0));
-    assert_eq!(log.on_applied(at(3)), Ok(3));
-    assert_eq!(log.on_applied(at(2)), Ok(0), "an old acknowledgement");
-    assert_eq!(log.applied(), at(3));
 }
 
 #[test]

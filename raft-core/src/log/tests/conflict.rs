@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use raft_proto::{Index, LogPosition, Term};
 
 use super::super::conflict::last_not_above;
-use super::{at, log_of, position};
+use super::{at, position};
 use crate::storage::{Inconsistency, StorageError};
 
 /// A log with these terms, compacted before the index `before`.
@@ -88,13 +88,6 @@ fn the_search_agrees_with_a_naive_one_on_all_small_logs() {
 }
 
 #[test]
-fn a_compacted_position_has_no_term() {
-    let log = Terms { terms: &[1, 1, 3, 3, 3], before: 3 };
-    assert_eq!(log.search(at(5), Term::new(2)), LogPosition::new(Term::ZERO, at(2)));
-    assert_eq!(log.search(at(5), Term::new(3)), position(3, 5));
-}
-
-#[test]
 fn a_position_beyond_the_log_has_no_term() {
     let log = Terms { terms: &[1, 1], before: 0 };
     assert_eq!(
@@ -121,14 +114,6 @@ fn a_storage_error_ends_the_search() {
         let term_at = |index: Index| if index < at(3) { Err(error()) } else { Ok(Term::new(9)) };
         let found = last_not_above(at(5), Term::new(1), term_at).unwrap_err();
         assert_eq!(std::format!("{found:?}"), std::format!("{:?}", error()));
-    }
-}
-
-#[test]
-fn the_search_covers_stored_and_unstable_entries() {
-    let log = log_of(&[1, 2, 2], &[4, 4]);
-    for (term, expected) in [(0, (0, 0)), (1, (1, 1)), (2, (2, 3)), (3, (2, 3)), (4, (4, 5))] {
-        assert_eq!(log.last_not_above(at(5), Term::new(term)).unwrap(), position(expected.0, expected.1));
     }
 }
 

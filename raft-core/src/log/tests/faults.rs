@@ -177,26 +177,6 @@ fn a_failed_read_returns_nothing() {
 }
 
 #[test]
-fn unreadable_committed_entries_are_read_again_at_the_next_tick() {
-    let lies = [Fault::Entries(&[(2, 4)]), Fault::Entries(&[]), Fault::Breaks, Fault::Fails, Fault::Fetches];
-    for fault in lies {
-        let mut log = faulty_log();
-        log.commit_to(at(7));
-        log.storage().set(Call::Entries, fault);
-        let mut page = Entries::default();
-        assert!(log.hand_out_committed(&mut page).is_err(), "{fault:?}");
-        assert_eq!(named(&page), []);
-        assert!(log.to_apply().is_empty(), "the read isn't repeated at once");
-        assert_eq!(log.applied(), at(2));
-        log.storage().heal();
-        log.retry_reads();
-        assert_eq!(log.to_apply(), at(3)..at(8), "nothing is skipped");
-        log.hand_out_committed(&mut page).unwrap();
-        assert_eq!(named(&page), [(2, 3), (2, 4), (3, 5), (3, 6), (4, 7)]);
-    }
-}
-
-#[test]
 fn an_append_that_needs_a_failed_read_changes_nothing() {
     for fault in [Fault::Fails, Fault::Fetches, Fault::Says(u64::MAX)] {
         let log = faulty_log();

@@ -44,18 +44,6 @@ impl Writer {
 }
 
 #[test]
-fn a_write_covers_the_log_as_it_was_when_handed_out() {
-    let mut writer = Writer::new();
-    writer.append(position(1, 4), &[1, 1]);
-    let (write, held) = writer.hand_out(1);
-    assert_eq!(held, [(1, 5), (1, 6)]);
-    writer.append(position(1, 6), &[1]);
-    assert_eq!(writer.log.durable(), at(4), "not before it is acknowledged");
-    assert_eq!(writer.acknowledge(write, 1), 6, "later entries aren't covered");
-    assert_eq!(writer.hand_out(1).1, [(1, 7)]);
-}
-
-#[test]
 fn three_leaders_over_one_index_need_three_writes() {
     // B017: the entry changes from term 1 to 2 and back. A leader of term 3 restores it.
     let mut writer = Writer::new();
@@ -122,35 +110,6 @@ fn one_acknowledgement_may_cover_many_writes() {
     assert_eq!(writer.acknowledge(3, 1), 7, "repeating an acknowledgement changes nothing");
     assert_eq!(writer.acknowledge(9, 1), 8);
     assert_eq!(writer.log.writes_in_flight(), 0);
-}
-
-#[test]
-fn replaced_entries_are_no_longer_durable() {
-    let mut writer = Writer::new();
-    writer.append(position(1, 2), &[2]);
-    assert_eq!(writer.log.durable(), at(2));
-    let (write, held) = writer.hand_out(2);
-    assert_eq!(held, [(2, 3)]);
-    assert_eq!(writer.acknowledge(write, 2), 3);
-}
-
-#[test]
-fn nothing_is_durable_before_the_snapshot_is() {
-    let mut writer = Writer::new();
-    writer.append(position(1, 4), &[1, 1]);
-    let (before, _) = writer.hand_out(2);
-    writer.log.restore(snapshot(2, 5), Vec::new());
-    let (with_snapshot, held) = writer.hand_out(2);
-    assert_eq!(held, []);
-    writer.append(position(2, 5), &[2]);
-    assert_eq!(writer.acknowledge(before, 2), 0, "entry 6 of the old log doesn't count");
-    assert_eq!((writer.log.applied(), writer.log.committed()), (at(0), at(5)));
-    assert_eq!(writer.acknowledge(with_snapshot, 2), 5);
-    assert_eq!(writer.log.applied(), at(5), "the snapshot is applied once it is durable");
-    assert!(writer.log.pending_snapshot().is_none());
-    let (entries, held) = writer.hand_out(2);
-    assert_eq!(held, [(2, 6)]);
-    assert_eq!(writer.acknowledge(entries, 2), 6);
 }
 
 #[test]

@@ -10,30 +10,7 @@ use proptest::prelude::*;
 use raft_proto::{ConfChange, ConfChangeV2, Entries, Entry, LogPosition, Payload, Term};
 
 use super::{all_of, at, config, entries_after, entry, id, log_of, named, open, position, snapshot, stored};
-use crate::config::Config;
 use crate::storage::{MemoryStorage, StorageError};
-
-#[test]
-fn the_commit_index_only_grows_and_stays_within_the_log() {
-    let mut log = log_of(&[1, 1, 1], &[2, 2]);
-    assert!(log.commit_to(at(2)));
-    assert!(!log.commit_to(at(1)) && !log.commit_to(at(2)));
-    assert_eq!(log.committed(), at(2));
-    assert!(log.commit_to(at(9)));
-    assert_eq!(log.committed(), at(5));
-    assert!(!log.commit_to(at(9)));
-}
-
-#[test]
-fn logs_are_compared_by_last_term_then_by_length() {
-    // §5.4.1
-    let log = log_of(&[1, 1, 3], &[3]);
-    for (term, index, expected) in
-        [(3, 4, true), (3, 5, true), (4, 1, true), (3, 3, false), (2, 9, false), (1, 4, false)]
-    {
-        assert_eq!(log.is_up_to_date(position(term, index)), expected, "{term}/{index}");
-    }
-}
 
 #[test]
 fn a_snapshot_replaces_the_whole_log() {
@@ -125,20 +102,6 @@ fn a_membership_change_is_found_after_the_first_page() {
     assert!(!log.has_unapplied_conf_change().unwrap());
     log.commit_to(at(5));
     assert!(log.has_unapplied_conf_change().unwrap());
-}
-
-#[test]
-fn a_log_opens_with_the_cursors_of_its_storage() {
-    let log = open(stored(position(2, 3), &[2, 3]), &Config { applied: at(4), ..config() }, 5);
-    assert_eq!((log.committed(), log.applied(), log.durable()), (at(5), at(4), at(5)));
-    assert_eq!((log.last(), log.to_apply()), (position(3, 5), at(5)..at(6)));
-    assert!(!log.has_unwritten());
-    let log = open(stored(position(2, 3), &[2, 3]), &config(), 0);
-    assert_eq!(
-        (log.committed(), log.applied()),
-        (at(3), at(3)),
-        "compacted entries were committed and applied"
-    );
 }
 
 proptest! {

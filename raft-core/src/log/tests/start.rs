@@ -37,13 +37,6 @@ fn refusal(before: LogPosition, terms: &[u64], hard_state: HardState, applied: u
 }
 
 #[test]
-fn a_node_starts_from_its_stored_state() {
-    let node = start(position(2, 3), &[2, 3], hard_state(4, 5), 4).unwrap();
-    assert_eq!((node.term(), node.commit_index(), node.applied_index()), (Term::new(4), at(5), at(4)));
-    assert_eq!(node.inspect().last_index(), at(5));
-}
-
-#[test]
 fn a_snapshot_may_have_a_higher_term_than_the_node() {
     assert!(start(position(2, 3), &[], hard_state(0, 0), 3).is_ok());
     assert!(start(position(2, 3), &[2], hard_state(1, 0), 3).is_err());

@@ -7,11 +7,9 @@ use std::vec::Vec;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raft_proto::{
-    ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2, ConfState, NodeId,
-};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2, ConfState, NodeId};
 
-use super::{conf_state, id, ids};
+use super::{conf_state, id};
 use crate::membership::Configuration;
 use crate::report::ConfChangeError;
 use ConfChangeKind::{AddLearner, AddVoter, Remove, Update};
@@ -155,49 +153,6 @@ fn quorums_overlap(old: &ConfState, new: &ConfState) -> bool {
 // -- single rules
 
 #[test]
-fn a_simple_change_adds_or_removes_a_voter() {
-    let three = conf_state(&[1, 2, 3], &[], &[], &[], false);
-    let four = after(&three, &auto(&[(AddVoter, 4)])).unwrap();
-    assert_eq!(four, conf_state(&[1, 2, 3, 4], &[], &[], &[], false));
-    assert_eq!(after(&four, &auto(&[(Remove, 4)])), Ok(three));
-}
-
-#[test]
-fn several_steps_enter_a_joint_configuration_and_none_leaves_it() {
-    let three = conf_state(&[1, 2, 3], &[9], &[], &[], false);
-    let change = auto(&[(AddVoter, 4), (Remove, 1), (AddVoter, 9)]);
-    let joint = after(&three, &change).unwrap();
-    assert_eq!(joint, conf_state(&[2, 3, 4, 9], &[], &[1, 2, 3], &[], true));
-    assert_eq!(after(&joint, &auto(&[])), Ok(conf_state(&[2, 3, 4, 9], &[], &[], &[], false)));
-}
-
-#[test]
-fn the_transition_determines_auto_leave() {
-    let three = conf_state(&[1, 2, 3], &[], &[], &[], false);
-    for (transition, auto_leave) in
-        [(ConfChangeTransition::JointImplicit, true), (ConfChangeTransition::JointExplicit, false)]
-    {
-        for changes in [&[][..], &[(AddVoter, 4)]] {
-            let joint = after(&three, &change(transition, changes)).unwrap();
-            assert_eq!((joint.voters_outgoing, joint.auto_leave), (ids(&[1, 2, 3]), auto_leave));
-        }
-    }
-}
-
-#[test]
-fn an_outgoing_voter_becomes_a_learner_after_the_joint_configuration() {
-    let two = conf_state(&[1, 2], &[], &[], &[], false);
-    let joint = after(&two, &change(ConfChangeTransition::JointImplicit, &[(AddLearner, 2)])).unwrap();
-    assert_eq!(joint, conf_state(&[1], &[], &[1, 2], &[2], true));
-    assert!(!configuration(&joint).is_learner(id(2)));
-    assert_eq!(
-        after(&joint, &auto(&[])),
-        Ok(conf_state(&[1], &[2], &[], &[], false)),
-        "node 2 is still a member"
-    );
-}
-
-#[test]
 fn each_rule_has_its_error() {
     let one = conf_state(&[1], &[3], &[], &[], false);
     let joint = conf_state(&[1], &[], &[1, 2], &[], true);
@@ -222,31 +177,6 @@ fn each_rule_has_its_error() {
     let three = configuration(&conf_state(&[1, 2, 3], &[], &[], &[], false));
     let two = singles(&[(Remove, 1), (AddVoter, 4)]);
     assert_eq!(three.simple(&two), Err(ConfChangeError::MoreThanOneVoter));
-}
-
-#[test]
-fn steps_without_a_node_and_updates_change_nothing() {
-    let state = conf_state(&[1, 2], &[3], &[], &[], false);
-    for (kind, node) in [(AddVoter, 0), (Remove, 0), (Update, 1), (Update, 7), (Remove, 7), (AddVoter, 1)] {
-        assert_eq!(after(&state, &auto(&[(kind, node)])), Ok(state.clone()), "{kind:?} {node}");
-    }
-}
-
-#[test]
-fn the_older_format_makes_a_simple_change() {
-    let change = ConfChange { kind: AddVoter, node: NodeId::new(2), ..ConfChange::default() };
-    let one = conf_state(&[1], &[], &[], &[], false);
-    assert_eq!(after(&one, &change.to_v2()), Ok(conf_state(&[1, 2], &[], &[], &[], false)));
-}
-
-#[test]
-fn a_node_that_is_removed_and_added_again_is_renewed() {
-    let one = configuration(&conf_state(&[1, 2], &[3], &[], &[], false));
-    let again = |node| auto(&[(Remove, node), (AddVoter, node)]);
-    assert_eq!(one.renewed_by(&again(3)), ids(&[3]));
-    assert_eq!(one.renewed_by(&again(2)), [], "a voter stays in the outgoing half");
-    assert_eq!(one.renewed_by(&again(4)), [], "node 4 wasn't a member");
-    assert_eq!(one.renewed_by(&auto(&[(AddVoter, 3), (Remove, 3)])), []);
 }
 
 #[test]

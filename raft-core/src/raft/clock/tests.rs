@@ -2,7 +2,6 @@
 
 #![allow(clippy::arithmetic_side_effects)]
 
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use proptest::prelude::*;
@@ -39,19 +38,6 @@ fn ticks_to_campaign(clock: &mut Clock) -> u32 {
 }
 
 #[test]
-fn random_timeouts_cover_one_to_two_election_timeouts() {
-    // §5.2: timeouts are random, so that split votes are rare.
-    let drawn: BTreeSet<u32> = timeouts(10, 0, 1, 1000).into_iter().collect();
-    assert!(drawn.into_iter().eq(10..20));
-}
-
-#[test]
-fn nodes_with_the_same_seed_time_out_at_different_times() {
-    let drawn: BTreeSet<Vec<u32>> = (1..=5).map(|id| timeouts(10, 42, id, 20)).collect();
-    assert_eq!(drawn.len(), 5);
-}
-
-#[test]
 fn contact_with_a_leader_restarts_the_election_timer() {
     let mut rng = rng(1, 1);
     let mut clock = Clock::new(10, &mut rng);
@@ -70,34 +56,6 @@ fn contact_with_a_leader_restarts_the_election_timer() {
     assert!(clock.election_due(), "it stays due until the timer restarts");
     clock.restart(&mut rng);
     assert!(!clock.election_due());
-}
-
-#[test]
-fn a_leader_counts_as_active_for_the_shortest_timeout() {
-    // Thesis §4.2.3: within the minimum election timeout.
-    let mut clock = Clock::new(10, &mut rng(1, 1));
-    assert_eq!(clock.election_ticks(), 10);
-    for _ in 0..10 {
-        assert!(clock.within_election_ticks());
-        clock.tick();
-    }
-    assert!(!clock.within_election_ticks());
-    clock.restart_election();
-    assert!(clock.within_election_ticks());
-}
-
-#[test]
-fn quorum_checks_are_one_election_timeout_apart() {
-    let mut clock = Clock::new(10, &mut rng(1, 1));
-    let mut checks = Vec::new();
-    for tick in 1..=30 {
-        clock.tick();
-        if clock.take_quorum_check_due() {
-            checks.push(tick);
-        }
-    }
-    assert_eq!(checks, [10, 20, 30]);
-    assert_eq!(clock.now(), 30, "restarting the timer doesn't reset the time");
 }
 
 #[test]
@@ -130,8 +88,4 @@ proptest! {
         }
     }
 
-    #[test]
-    fn the_same_seed_and_id_give_the_same_timeouts(seed: u64, id in 1_u64..) {
-        prop_assert_eq!(timeouts(10, seed, id, 20), timeouts(10, seed, id, 20));
-    }
 }

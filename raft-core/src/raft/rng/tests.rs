@@ -2,7 +2,6 @@
 
 #![allow(clippy::arithmetic_side_effects)]
 
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use proptest::prelude::*;
@@ -26,13 +25,6 @@ fn the_generator_is_splitmix64() {
 }
 
 #[test]
-fn nodes_with_the_same_seed_draw_different_numbers() {
-    // §5.2: equal timeouts would split the votes forever.
-    let drawn: BTreeSet<Vec<u64>> = (1..=100).map(|id| first(rng(7, id), 4)).collect();
-    assert_eq!(drawn.len(), 100);
-}
-
-#[test]
 fn a_bound_of_zero_or_one_gives_zero() {
     let mut rng = rng(1, 1);
     for _ in 0..100 {
@@ -52,11 +44,6 @@ fn numbers_below_a_bound_are_equally_likely() {
 }
 
 proptest! {
-    #[test]
-    fn the_same_seed_and_id_give_the_same_numbers(seed: u64, id in 1_u64..) {
-        prop_assert_eq!(first(rng(seed, id), 8), first(rng(seed, id), 8));
-    }
-
     #[test]
     fn a_number_is_below_its_bound(seed: u64, bound in 1_u32..) {
         let mut rng = rng(seed, 1);

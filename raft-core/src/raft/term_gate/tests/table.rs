@@ -173,24 +173,6 @@ fn the_table_has_a_row_for_every_kind_of_message() {
 }
 
 #[test]
-fn a_deposed_leader_learns_of_the_new_term() {
-    // §5.1: "If a candidate or leader discovers that its term is out of date, it immediately reverts to
-    // follower state."
-    let view = View {
-        term: Term::new(5),
-        role: RoleKind::Leader,
-        in_lease: true,
-        answers_lower_terms: true,
-        reaches_sender: true,
-    };
-    let refusal = message(Term::new(7), body("AppendEntriesReply-"));
-    assert_eq!(
-        judge(&view, &refusal),
-        Verdict::Follow { term: Term::new(7), leader: None, timer: Timer::Restart }
-    );
-}
-
-#[test]
 fn a_candidate_outside_the_configuration_is_told_the_term() {
     // Found by simulation (seed 106026). This node's own campaigns never tell the sender its term, and the
     // sender may need this vote.

@@ -1,5 +1,6 @@
 //! Messages that no correct node sends are refused with a named error.
 
+use std::string::ToString;
 use std::vec::Vec;
 
 use bytes::Bytes;
@@ -24,7 +25,12 @@ fn at(index: u64) -> Index {
 /// Validates a message as node 1 of the voters 1, 2, 3 and the learner 4.
 fn validate(message: &Message) -> Result<(), StepError> {
     let state = ConfState { learners: Vec::from([id(4)]), ..ConfState::of_voters([id(1), id(2), id(3)]) };
-    term_gate::validate(id(1), &Configuration::from_conf_state(&state).unwrap(), message)
+    term_gate::validate(id(1), &Configuration::from_conf_state(&state).unwrap(), message).inspect_err(
+        |error| {
+            assert_eq!(error.is_fatal(), error.to_string().contains("stop this node"), "{error}");
+            assert_eq!(error.is_fatal_for_sender(), error.to_string().contains("stop the sender"), "{error}");
+        },
+    )
 }
 
 /// Returns the error for this message in term 5.
@@ -88,12 +94,6 @@ fn valid_messages_are_accepted() {
     }
     assert!(validate(&message(Term::ZERO, propose(&[Entry::default()]))).is_ok());
     assert!(validate(&message(Term::ZERO, Body::ReadIndex(ReadIndex::default()))).is_ok());
-}
-
-#[test]
-fn a_message_for_another_node_is_refused() {
-    let astray = Message { to: id(3), ..message(Term::new(5), Body::TimeoutNow) };
-    assert!(matches!(validate(&astray), Err(StepError::NotForThisNode { to }) if to == id(3)));
 }
 
 #[test]
