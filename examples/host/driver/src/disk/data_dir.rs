@@ -163,12 +163,13 @@ impl DataDir {
         }
         let mut data_dir = DataDir::new(dir, file, None);
         let text = read_around_damage(&data_dir, IDENTITY);
-        match parse(&text.map_err(|error| data_dir.failed("reading", IDENTITY, error))?) {
+        let text = text.map_err(|error| data_dir.failed("reading", IDENTITY, error))?;
+        match parse(&text) {
             Some(Parsed::Known { node, cluster, uid }) => {
                 data_dir.uid = uid;
                 Ok((data_dir, unescaped(&cluster).map(|cluster| Identity { node, cluster })))
             }
-            Some(Parsed::OtherFormat(found)) if stored_uid(dir).is_none() => {
+            Some(Parsed::OtherFormat(found)) if has_valid_checksum(&text) => {
                 Err(DiskError::UnknownFormat { dir: path, found, supported: FORMAT })
             }
             Some(Parsed::OtherFormat(_)) | None => Ok((data_dir, None)),
@@ -396,7 +397,14 @@ fn render(identity: &Identity, uid: Uid) -> Vec<u8> {
     format!("{body}checksum {:016x}\n", xxh3_64(body.as_bytes())).into_bytes()
 }
 
-/// Parses an identity. Checks the format version first, because a later format may have another checksum.
+/// Checks the last line of an identity, which is the same in all formats.
+fn has_valid_checksum(text: &[u8]) -> bool {
+    let parts = str::from_utf8(text).ok().and_then(|text| text.rsplit_once("checksum "));
+    parts.is_some_and(|(body, checksum)| checksum == format!("{:016x}\n", xxh3_64(body.as_bytes())))
+}
+
+/// Parses an identity. Checks the format version first, so that no repair moves files that may be a later
+/// version's.
 fn parse(text: &[u8]) -> Option<Parsed> {
     let text = str::from_utf8(text).ok()?;
     let rest = text.strip_prefix(TITLE)?.strip_prefix("\nformat ")?;
@@ -405,11 +413,7 @@ fn parse(text: &[u8]) -> Option<Parsed> {
     if format != FORMAT {
         return Some(Parsed::OtherFormat(format));
     }
-    let (fields, checksum) = rest.rsplit_once("checksum ")?;
-    let body = text.get(..text.len().checked_sub(checksum.len() + "checksum ".len())?)?;
-    if checksum != format!("{:016x}\n", xxh3_64(body.as_bytes())) {
-        return None;
-    }
+    let (fields, _) = rest.rsplit_once("checksum ").filter(|_| has_valid_checksum(text.as_bytes()))?;
     let (uid, fields) = fields.strip_prefix("uid ")?.split_once("\nnode ")?;
     let uid = Uid(u64::from_str_radix(uid, 16).ok()?);
     let (node, cluster) = fields.split_once("\ncluster ")?;

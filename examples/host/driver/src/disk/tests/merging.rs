@@ -86,8 +86,7 @@ fn history(group: GroupId, random: &mut Rng) -> ([Node; 3], BTreeMap<u64, Vec<En
 fn remains(nodes: &mut [Node]) -> Vec<Remains> {
     nodes.iter_mut().for_each(|node| node.disk = None);
     let read = |node: &Node| match Remains::read(&node.dir) {
-        // An `IDENTITY` with a flipped format number and further damage looks like another format.
-        Err(DiskError::NoNode { .. } | DiskError::UnknownFormat { .. }) => None,
+        Err(DiskError::NoNode { .. }) => None,
         read => Some(read.unwrap()),
     };
     nodes.iter().filter_map(read).collect()

@@ -51,15 +51,22 @@ fn a_directory_with_other_files_is_rejected_and_unchanged() {
 }
 
 #[test]
-fn a_directory_with_a_later_format_is_rejected() {
-    let dir = scratch();
-    drop(open(dir.path()).unwrap());
-    let path = dir.path().join("IDENTITY");
-    let text = fs::read_to_string(&path).unwrap();
-    fs::write(&path, text.replace("format 3", "format 4")).unwrap();
-    assert!(matches!(open(dir.path()), Err(DiskError::UnknownFormat { found: 4, supported: 3, .. })));
-    fs::write(&path, text.replace("node 1", "node 3")).unwrap();
-    assert!(matches!(open(dir.path()), Err(DiskError::Corrupt { what: Corruption::Identity, .. })));
+fn a_later_format_is_rejected_but_a_damaged_identity_does_not_prevent_a_recovery() {
+    let (dir, disk) = written(&[batch(1..4)]);
+    drop(disk);
+    let path = dir.path().join(IDENTITY);
+    let text = fs::read_to_string(&path).unwrap().replace("format 3", "format 4");
+    let (body, _) = text.split_once("checksum").unwrap();
+    let checksum = xxhash_rust::xxh3::xxh3_64(body.as_bytes());
+    fs::write(&path, format!("{body}checksum {checksum:016x}\n")).unwrap();
+    for error in [open(dir.path()).unwrap_err(), Remains::read(&dir).unwrap_err()] {
+        assert!(matches!(error, DiskError::UnknownFormat { found: 4, supported: 3, .. }), "{error}");
+    }
+    for damaged in [&text.replace("node 1", "node 3"), body] {
+        fs::write(&path, damaged).unwrap();
+        let remains = Remains::read(&dir).unwrap();
+        assert_eq!((remains.identity(), remains.last(GroupId::FIRST)), (None, at(1, 3)));
+    }
 }
 
 #[test]
