@@ -266,7 +266,7 @@ fn refuse_orphans(data_dir: &Arc<DataDir>, files: &Arc<dyn Files>) -> Result<(),
 fn check_last_write(data_dir: &DataDir, found: u64) -> Result<LastWrite, DiskError> {
     let failed = |error| data_dir.failed("reading", ACKNOWLEDGED, error);
     let mut last_write = LastWrite::open(&data_dir.volume).map_err(failed)?;
-    let acknowledged = last_write.number().map_err(failed)?;
+    let acknowledged = LastWrite::number_in(&data_dir.volume.read(ACKNOWLEDGED).map_err(failed)?);
     let acknowledged = acknowledged.ok_or_else(|| data_dir.corrupt(Corruption::Witness))?;
     if acknowledged > found {
         return Err(data_dir.corrupt(Corruption::AcknowledgedWriteLost { acknowledged, found }));

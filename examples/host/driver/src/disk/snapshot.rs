@@ -32,7 +32,6 @@ use super::markers::diverged::Quarantine;
 use super::markers::repair::Marks;
 use crate::group::GroupId;
 use catalog::Catalog;
-use descriptor::is_snapshot;
 use unfinished::Unfinished;
 
 pub use descriptor::SnapshotDescriptor;
@@ -196,7 +195,9 @@ impl SnapshotStore {
         let names = complete.iter().flat_map(|(group, files)| files.iter().map(|file| file.name(*group)));
         let keep: BTreeSet<String> = names.collect();
         for name in self.data_dir.names().unwrap_or_default() {
-            if name.ends_with(TEMPORARY) || (is_snapshot(&name) && !keep.contains(&name)) {
+            // The directory may hold other files that an operator has put there.
+            let is_snapshot = SnapshotDescriptor::named(&name, 0).is_some();
+            if name.ends_with(TEMPORARY) || (is_snapshot && !keep.contains(&name)) {
                 self.remove(&name);
             }
         }

@@ -42,20 +42,6 @@ impl LastWrite {
         Ok(LastWrite { file: volume.open(ACKNOWLEDGED, true)? })
     }
 
-    /// Returns the number, if at least one record is intact.
-    pub(crate) fn number(&mut self) -> io::Result<Option<u64>> {
-        let mut highest = None;
-        for slot in [0, SLOT] {
-            let mut bytes = [0; RECORD];
-            match self.file.read(slot, &mut bytes) {
-                Ok(()) => highest = highest.max(parse(&bytes)),
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(highest)
-    }
-
     /// Returns the number in a file with this content, if at least one record is intact.
     pub(crate) fn number_in(content: &[u8]) -> Option<u64> {
         slots(content).into_iter().max().flatten()

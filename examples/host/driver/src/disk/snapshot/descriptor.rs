@@ -68,11 +68,3 @@ impl SnapshotDescriptor {
         format!("{SNAPSHOT_PREFIX}{group}-{}-{}-{:016x}", self.index, self.term, self.digest)
     }
 }
-
-/// Returns whether this is the name of a complete snapshot. The directory may hold other files that an
-/// operator has put there.
-pub(super) fn is_snapshot(name: &str) -> bool {
-    let numbers = name.strip_prefix(SNAPSHOT_PREFIX).map(|rest| rest.split('-').collect::<Vec<_>>());
-    let is_number = |part: &&str| part.parse::<u64>().is_ok();
-    matches!(numbers.as_deref(), Some([group, index, term, _]) if [group, index, term].into_iter().all(is_number))
-}

@@ -15,18 +15,15 @@ fn a_torn_record_of_the_last_write_loses_at_most_one_number() {
     for number in 41..45 {
         let mut last_write = LastWrite::open(&volume).unwrap();
         last_write.set(number).unwrap();
-        assert_eq!(last_write.number().unwrap(), Some(number));
         let whole = std::fs::read(&path).unwrap();
+        assert_eq!(LastWrite::number_in(&whole), Some(number));
         for at in [0, 8, 23, 4096, 4096 + 15] {
             let mut damaged = whole.clone();
             damaged[at] ^= 1;
-            std::fs::write(&path, &damaged).unwrap();
-            assert!(last_write.number().unwrap().is_some_and(|left| left + 1 >= number));
+            assert!(LastWrite::number_in(&damaged).is_some_and(|left| left + 1 >= number));
         }
-        std::fs::write(&path, &whole).unwrap();
     }
-    std::fs::write(&path, []).unwrap();
-    assert_eq!(LastWrite::open(&volume).unwrap().number().unwrap(), None);
+    assert_eq!(LastWrite::number_in(&[]), None);
 }
 
 #[test]

@@ -169,14 +169,14 @@ fn only_the_latest_snapshot_is_kept() {
 
     // A snapshot that was received but never installed is removed at the next start.
     make_snapshot(&disk.snapshots, at(1, 29), b"state");
-    for name in ["snapshot-7.tmp", "RESERVE.tmp", "snapshot-of-monday"] {
+    for name in ["snapshot-7.tmp", "RESERVE.tmp", "snapshot-0-9-1-0123456789abcdef.copy"] {
         fs::write(dir.path().join(name), "unfinished").unwrap();
     }
     drop(disk);
     let disk = open(dir.path()).unwrap();
     let exists = |name| dir.path().join(name).exists();
     assert!(!exists("snapshot-7.tmp") && !exists("RESERVE.tmp"));
-    assert!(exists("snapshot-of-monday"), "a file of the operator");
+    assert!(exists("snapshot-0-9-1-0123456789abcdef.copy"), "a file of the operator");
     assert_eq!(snapshot_files(dir.path()).len(), 2);
     assert_eq!(disk.reader.latest_snapshot(), Some(second));
 }
