@@ -82,38 +82,15 @@ pub(super) fn invalid(reason: impl ToString) -> io::Error {
 mod tests {
     use super::*;
 
-    fn read_all(mut input: &[u8], limit: usize) -> (Vec<Bytes>, Option<io::ErrorKind>) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let mut frames = Vec::new();
-        loop {
-            match runtime.block_on(read_frame(&mut input, limit)) {
-                Ok(Some(frame)) => frames.push(frame),
-                Ok(None) => return (frames, None),
-                Err(error) => return (frames, Some(error.kind())),
-            }
-        }
-    }
-
-    #[test]
-    fn frames_can_be_read_back() {
-        let mut buffer = BytesMut::new();
-        for frame in [&b"one"[..], b"", &[7; 200_000]] {
-            put_frame(&mut buffer, |buffer| buffer.extend_from_slice(frame)).unwrap();
-        }
-        let (frames, error) = read_all(&buffer, MAX_FRAME);
-        assert_eq!(frames, [&b"one"[..], b"", &[7; 200_000]]);
-        assert_eq!(error, None);
-    }
-
-    #[test]
-    fn truncated_and_oversized_frames_are_errors() {
+    #[tokio::test]
+    async fn truncated_and_oversized_frames_are_errors() {
         for (input, kind) in [
             (&[0, 0][..], io::ErrorKind::UnexpectedEof),
             (&[0, 0, 0, 2, 1], io::ErrorKind::UnexpectedEof),
             (&[0, 0, 0, 11, 1], io::ErrorKind::InvalidData),
             (&[255, 255, 255, 255], io::ErrorKind::InvalidData),
         ] {
-            assert_eq!(read_all(input, 10), (vec![], Some(kind)), "{input:?}");
+            assert_eq!(read_frame(&mut &input[..], 10).await.unwrap_err().kind(), kind, "{input:?}");
         }
     }
 

@@ -125,7 +125,7 @@ impl Welcome {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use raft_driver::{AddressBook, Uid};
     use raft_proto::ConfState;
 
@@ -135,7 +135,7 @@ mod tests {
         NodeId::new(id).unwrap()
     }
 
-    fn identity(id: u64) -> Identity {
+    pub(crate) fn identity(id: u64) -> Identity {
         let (addr, service_addr) = (format!("127.0.0.1:{id}"), format!("host:{id}"));
         let (directory, process) = (Uid(id), Uid(0));
         Identity {
@@ -149,7 +149,7 @@ mod tests {
             addr,
             service_addr,
             commands: 2,
-            silence_ms: 3000,
+            silence_ms: 60_000,
             uptime_ms: 0,
             initial_voters: Vec::new(),
             relays: true,
@@ -183,13 +183,6 @@ mod tests {
     }
 
     #[test]
-    fn hello_and_welcome_can_be_decoded() {
-        assert_eq!(decode(encoded(&hello(1, 2))), Ok(hello(1, 2)));
-        let welcome = Welcome::Accepted(identity(2));
-        assert_eq!(decode(encoded(&welcome)), Ok(welcome));
-    }
-
-    #[test]
     fn an_outdated_node_is_refused_with_the_version_to_upgrade_to() {
         let mut old = serde_json::to_value(identity(3)).unwrap();
         for field in ["relays", "silence_ms", "commands", "founding", "your_directory"] {
@@ -204,6 +197,7 @@ mod tests {
     #[test]
     fn a_truncated_hello_and_another_version_are_refused() {
         let whole = encoded(&hello(1, 2));
+        assert_eq!(decode(whole.clone()), Ok(hello(1, 2)));
         for length in 0..whole.len() {
             assert_eq!(decode::<Hello>(whole.slice(..length)), Err(Refusal::NotThisProtocol), "{length}");
         }

@@ -238,38 +238,19 @@ mod tests {
     use std::collections::BTreeMap;
     use std::path::Path;
 
+    use raft_driver::AddressBook;
     use raft_driver::disk::{self, Disk};
-    use raft_driver::{AddressBook, Uid};
     use raft_proto::ConfState;
     use slog::{Discard, Logger};
     use tokio::sync::mpsc;
 
     use super::super::Settings;
+    use super::hello::tests::identity;
     use super::*;
-
-    fn identity(id: u64, cluster_uid: Option<Uid>) -> Identity {
-        Identity {
-            cluster: "one".to_owned(),
-            cluster_uid,
-            founding: false,
-            your_directory: None,
-            id: NodeId::new(id).unwrap(),
-            directory: Uid(id),
-            process: Uid(id),
-            addr: String::new(),
-            service_addr: String::new(),
-            commands: 1,
-            silence_ms: 60_000,
-            uptime_ms: 0,
-            initial_voters: Vec::new(),
-            relays: true,
-            protocol: 0,
-        }
-    }
 
     /// Starts the transport of a new node, with a connection to it.
     async fn start(dir: &Path) -> (Arc<Transport>, TcpStream, mpsc::Receiver<PeerEvent>) {
-        let own = identity(1, None);
+        let own = Identity { cluster_uid: None, ..identity(1) };
         let owner = disk::Identity { node: own.id, cluster: own.cluster.clone() };
         let disk = Disk::open(dir, &owner, disk::Options::default()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -300,8 +281,7 @@ mod tests {
     async fn a_transfer_ends_when_the_node_joins_another_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let (transport, mut sender, _received) = start(dir.path()).await;
-        let hello =
-            Hello { purpose: Purpose::Snapshot, from: identity(2, Some(Uid(7))), to: transport.own.id };
+        let hello = Hello { purpose: Purpose::Snapshot, from: identity(2), to: transport.own.id };
         let mut buffer = BytesMut::new();
         put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer)).unwrap();
         sender.write_all(&buffer).await.unwrap();

@@ -470,11 +470,4 @@ mod tests {
         drop(first);
         DataDir::open(dir.path(), &identity).unwrap();
     }
-
-    #[test]
-    fn a_name_survives_its_escaping() {
-        for name in ["", "raft-kv", "a \"b\" 'c' \\u{1}\n\t\r", "über\u{1F600}\0x"] {
-            assert_eq!(unescaped(&escaped(name)).as_deref(), Some(name));
-        }
-    }
 }

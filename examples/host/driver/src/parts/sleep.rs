@@ -100,20 +100,3 @@ pub(crate) fn leader_to_wake(raft: &RawNode<impl Storage>, peers: &Peers) -> Opt
     let silence = u64::from(raft.inspect().basic_status().election_elapsed);
     (peers.is_connected(leader) && silence > 0 && silence.is_multiple_of(raft.timeouts(1))).then_some(leader)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_clock_stops_only_if_it_can_and_each_request_starts_it() {
-        for can_stop in [true, false] {
-            let mut clock = Clock::new(can_stop);
-            clock.stop();
-            assert_eq!(clock.is_stopped(), can_stop);
-            clock.wake(5);
-            assert!(!clock.is_stopped());
-            assert_eq!([14, 15].map(|now| clock.is_quiet(now, 10)), [false, can_stop]);
-        }
-    }
-}

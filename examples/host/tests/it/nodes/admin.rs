@@ -20,7 +20,9 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
     let (site, mut nodes) = cluster::<InMemory>(3).await;
     nodes.push(site.start(4).await);
     let follower = nodes[1].clone().without_forwarding();
-    assert!(follower.write("+1").await.is_err());
+    // Its client must go to the leader, and shouldn't wait.
+    let refusal = tokio::time::timeout(LIMIT / 2, follower.write("+1")).await.unwrap();
+    assert_eq!(refusal, Err(WriteError::NotProposed(raft_host::ProposeError::NotLeader { leader: id(1) })));
     for (line, part) in [
         ("status", "node 2: follower in term "),
         ("health", "healthy"),

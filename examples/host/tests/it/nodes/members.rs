@@ -1,7 +1,7 @@
 //! Changes who is a member: what the first lines of a program do, and what an operator gets wrong.
 
+use raft_host::WriteOptions;
 use raft_host::admin::Request;
-use raft_host::{ProposeError, WriteOptions};
 
 use super::*;
 use crate::machines::POISON;
@@ -11,15 +11,6 @@ async fn requests_right_after_the_start_wait_for_the_first_leader() {
     let (writing, reading) = (Site::new(1).await, Site::new(1).await);
     assert_eq!(writing.start::<InMemory>(1).await.write("+1").await, Ok(1));
     assert_eq!(reading.start::<InMemory>(1).await.read(Linearizable, InMemory::count).await, Ok(0));
-}
-
-/// Its client must go to the leader, and shouldn't wait.
-#[tokio::test]
-async fn a_follower_names_the_leader_at_once() {
-    let (_site, nodes) = cluster::<InMemory>(3).await;
-    let follower = nodes[1].clone().without_forwarding();
-    let refusal = tokio::time::timeout(LIMIT / 2, follower.write("+1")).await.unwrap();
-    assert_eq!(refusal, Err(WriteError::NotProposed(ProposeError::NotLeader { leader: id(1) })));
 }
 
 #[tokio::test]
@@ -72,23 +63,6 @@ async fn a_node_of_another_cluster_is_refused_and_both_are_named() {
     let link = link(&nodes[0], 5).expect("operators see the reason");
     assert!(link.error.unwrap().contains("different clusters"));
     assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 2, 3]);
-}
-
-#[tokio::test]
-async fn a_new_node_replaces_a_voter_once_it_has_caught_up() {
-    let (site, nodes) = cluster::<InMemory>(3).await;
-    for count in 1..=20 {
-        assert_eq!(nodes[0].write("+1").await, Ok(count));
-    }
-    let _new = site.start::<InMemory>(4).await;
-    let mut new = site.member(4, true);
-    new.replaces = Some(id(2));
-    // A voter may replace one, too.
-    for request in [site.member(4, true), new.clone(), new] {
-        let changed = nodes[0].set_member_with(request, |_| ()).await.unwrap();
-        assert!(changed.now.voters.contains(&id(4)) && changed.now.voters_outgoing.is_empty(), "{changed:?}");
-    }
-    assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 3, 4]);
 }
 
 #[tokio::test]

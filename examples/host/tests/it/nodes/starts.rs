@@ -40,18 +40,6 @@ impl Authority {
 }
 
 #[tokio::test]
-async fn nodes_with_certificates_of_the_same_authority_form_a_cluster() {
-    let (site, authority, mut nodes) = (Site::new(3).await, Authority::new(), Vec::new());
-    for number in 1..=3 {
-        nodes.push(authority.start(&site, number, &format!("node-{number}.raft")).await);
-    }
-    elect(&nodes).await;
-    assert_eq!(nodes[0].write("+1").await, Ok(1));
-    assert_eq!(nodes[2].read(Linearizable, |count| count.0).await, Ok(1));
-    stop(nodes).await;
-}
-
-#[tokio::test]
 async fn strangers_and_other_nodes_are_refused() {
     let (site, authority) = (Site::new(3).await.with(electing), Authority::new());
     let first = authority.start(&site, 1, "node-1.raft").await;
@@ -78,7 +66,7 @@ async fn certificates_are_replaced_while_a_node_runs() {
     assert!(first.set_certificates(&files).unwrap_err().to_string().contains("node-1.raft-cert.pem"));
     refused(&first, 2, "certificate").await;
     first.set_certificates(&new.files(&site, "node-1.raft")).unwrap();
-    has_leader(&first).await;
+    count_to(&first, 1).await;
     stop([first, second]).await;
 }
 

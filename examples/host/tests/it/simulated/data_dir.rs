@@ -1,8 +1,8 @@
 //! Connects the data directory to the simulator, which writes to it and simulates crashes.
 
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
-use std::{fmt, fs, io};
 
 use bytes::Bytes;
 use raft_core::{ConfState, Index, NodeId, Ready, Snapshot};
@@ -22,25 +22,13 @@ pub(crate) struct DataDir {
     dir: TempDir,
 }
 
-/// The message of an error.
-#[derive(Debug)]
-pub(crate) struct Failed(String);
-
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-fn failed(error: impl fmt::Display) -> Failed {
-    Failed(error.to_string())
-}
+type Failed = Box<dyn std::error::Error>;
 
 /// Creates an empty temporary directory, in memory if possible. Thousands of syncs to a real disk would be
 /// slow, and the crashes are only simulated.
 fn empty() -> Result<TempDir, Failed> {
     let in_memory = Path::new("/dev/shm");
-    if in_memory.is_dir() { tempfile::tempdir_in(in_memory) } else { tempfile::tempdir() }.map_err(failed)
+    Ok(if in_memory.is_dir() { tempfile::tempdir_in(in_memory) } else { tempfile::tempdir() }?)
 }
 
 fn open(dir: &Path, node: NodeId, bootstrap: ConfState) -> Result<Disk, Failed> {
@@ -54,15 +42,7 @@ fn open(dir: &Path, node: NodeId, bootstrap: ConfState) -> Result<Disk, Failed> 
         // Each crash copies the reserve.
         reserve_bytes: 1,
     };
-    Disk::open(dir, &identity, options).map_err(failed)
-}
-
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    for file in fs::read_dir(from)? {
-        let file = file?;
-        fs::copy(file.path(), to.join(file.file_name()))?;
-    }
-    Ok(())
+    Ok(Disk::open(dir, &identity, options)?)
 }
 
 impl DataDir {
@@ -74,7 +54,10 @@ impl DataDir {
 
     fn copied(&self) -> Result<TempDir, Failed> {
         let copied = empty()?;
-        copy(self.dir.path(), copied.path()).map_err(failed)?;
+        for file in fs::read_dir(&self.dir)? {
+            let file = file?;
+            fs::copy(file.path(), copied.path().join(file.file_name()))?;
+        }
         Ok(copied)
     }
 
@@ -115,11 +98,11 @@ impl StorageUnderTest for DataDir {
             entries: ready.entries.clone(),
             hard_state: ready.hard_state,
         };
-        self.disk.writer.write(&[batch], ready.must_sync).map_err(failed)
+        Ok(self.disk.writer.write(&[batch], ready.must_sync)?)
     }
 
     fn sync(&mut self) -> Result<(), Failed> {
-        self.disk.writer.write(&[], true).map_err(failed)
+        Ok(self.disk.writer.write(&[], true)?)
     }
 
     fn crash(&mut self) -> Result<(), Failed> {
@@ -132,19 +115,18 @@ impl StorageUnderTest for DataDir {
     fn crash_while_writing(&mut self, ready: &Ready) -> Result<(), Failed> {
         let copied = self.copied()?;
         self.write(ready)?;
-        for file in fs::read_dir(self.dir.path()).map_err(failed)? {
-            let name = file.map_err(failed)?.file_name();
+        for file in fs::read_dir(self.dir.path())? {
+            let name = file?.file_name();
             if !name.to_string_lossy().starts_with("log-") {
                 continue;
             }
-            let after = fs::read(self.dir.path().join(&name)).map_err(failed)?;
+            let after = fs::read(self.dir.path().join(&name))?;
             match fs::read(copied.path().join(&name)) {
                 Ok(before) if before != after => {
-                    fs::write(copied.path().join(&name), torn(&before, &after, ready.number))
-                        .map_err(failed)?;
+                    fs::write(copied.path().join(&name), torn(&before, &after, ready.number))?;
                 }
                 Err(_) if ready.number.is_multiple_of(2) => {
-                    fs::write(copied.path().join(&name), after).map_err(failed)?;
+                    fs::write(copied.path().join(&name), after)?;
                 }
                 _ => {}
             }
@@ -153,20 +135,20 @@ impl StorageUnderTest for DataDir {
     }
 
     fn receive_snapshot(&mut self, snapshot: Snapshot) -> Result<Snapshot, Failed> {
-        let mut writer = self.disk.snapshots.create(snapshot.metadata, Bytes::new()).map_err(failed)?;
-        writer.write_all(&snapshot.data).map_err(failed)?;
-        writer.finish().map_err(failed)
+        let mut writer = self.disk.snapshots.create(snapshot.metadata, Bytes::new())?;
+        writer.write_all(&snapshot.data)?;
+        Ok(writer.finish()?)
     }
 
     fn snapshot_state(&self, snapshot: &Snapshot) -> Result<Bytes, Failed> {
-        let descriptor = SnapshotDescriptor::of(snapshot).map_err(failed)?;
+        let descriptor = SnapshotDescriptor::of(snapshot)?;
         let mut state = Vec::new();
-        self.disk.snapshots.open(&descriptor).map_err(failed)?.read_to_end(&mut state).map_err(failed)?;
+        self.disk.snapshots.open(&descriptor)?.read_to_end(&mut state)?;
         Ok(state.into())
     }
 
     fn save_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Failed> {
-        self.disk.writer.record_snapshot(GroupId::FIRST, snapshot, None).map_err(failed)
+        Ok(self.disk.writer.record_snapshot(GroupId::FIRST, snapshot, None)?)
     }
 
     fn compact(&mut self, _: Index) -> Result<(), Failed> {

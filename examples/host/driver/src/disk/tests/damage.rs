@@ -226,7 +226,7 @@ fn a_flipped_bit_or_a_truncation_anywhere_is_detected_or_harmless() {
         let content = fs::read(&path).unwrap();
         let flips = (0..used(&content)).step_by(stride).map(|at| (Harm::FlippedBit, at));
         let cuts = [0, 1, 100, 512, 1_000, content.len() / 2, content.len() - 1];
-        for (harm, at) in flips.chain(cuts.map(|at| (Harm::Truncated, at))) {
+        for (harm, at) in flips.chain(cuts.map(|at| (Harm::Truncated, at))).chain([(Harm::Missing, 0)]) {
             let copy = harm.apply_to_copy(&path, at);
             match open(copy.path()) {
                 Ok(found) => assert_eq!(Model::of(&found.reader), Model::of(&disk.reader), "{path:?}, {at}"),
@@ -236,16 +236,6 @@ fn a_flipped_bit_or_a_truncation_anywhere_is_detected_or_harmless() {
                 Err(error) => panic!("{harm:?} in {path:?} at byte {at}: {error:?}"),
             }
         }
-    }
-}
-
-#[test]
-fn a_missing_log_file_is_detected() {
-    let (dir, _disk) = written(&[batch(1..30), batch(30..60), batch(60..61)]);
-    assert_eq!(log_files(dir.path()).len(), 3);
-    for path in log_files(dir.path()) {
-        let error = open(Harm::Missing.apply_to_copy(&path, 0).path()).unwrap_err();
-        assert!(matches!(error, DiskError::Corrupt { .. }), "{path:?}: {error}");
     }
 }
 

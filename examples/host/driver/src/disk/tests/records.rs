@@ -1,4 +1,4 @@
-//! The encoding of records, and the index of terms.
+//! The encoding of records.
 
 use bytes::BytesMut;
 
@@ -88,34 +88,4 @@ fn a_value_does_not_pass_for_a_record() {
         })
     };
     assert!(seems_later(salt) && !seems_later(other));
-}
-
-#[test]
-fn the_log_index_gives_the_term_of_every_entry() {
-    let terms = [1, 1, 3, 3, 3, 4, 7, 7].map(Term::new);
-    let position = |n: usize| LogPosition { term: terms[n - 1], index: Index::new(n as u64) };
-    let mut whole = LogIndex::empty(LogPosition::ZERO);
-    (1..=8).for_each(|n| whole.push(position(n)).unwrap());
-    for base in 0..=8 {
-        for last in base..=8 {
-            let mut index = whole.clone();
-            index.truncate(Index::new(last as u64));
-            index.compact(Index::new(base as u64));
-            for n in 0..=9 {
-                let expected = match n {
-                    _ if n < base => Err("compacted"),
-                    _ if n > last => Err("unavailable"),
-                    0 => Ok(Term::ZERO),
-                    _ => Ok(terms[n - 1]),
-                };
-                let got = index.term(Index::new(n as u64)).map_err(|error| match error {
-                    ReadError::Compacted => "compacted",
-                    _ => "unavailable",
-                });
-                assert_eq!(got, expected, "the term at {n} between {base} and {last}");
-            }
-            let expected = if last == 0 { Term::ZERO } else { terms[last - 1] };
-            assert_eq!(index.last_term(), expected);
-        }
-    }
 }

@@ -20,11 +20,11 @@ fn a_directory_of_another_node_or_cluster_is_rejected() {
 
 #[test]
 fn any_text_can_name_a_cluster() {
-    for cluster in ["", "a\nb\nchecksum 0", "checksum x", "Ünïcode\u{0}"] {
+    for cluster in ["", "a\nb\nchecksum 0", "checksum x", "Ü\u{1F600}\0", "\"b\" 'c' \\u{1}\t\r"] {
         let dir = scratch();
         let identity = Identity { node: id(7), cluster: cluster.to_owned() };
         drop(Disk::open(dir.path(), &identity, options()).unwrap());
-        Disk::open(dir.path(), &identity, options()).unwrap();
+        assert_eq!(Disk::open_existing(&dir).unwrap().1, identity);
     }
 }
 

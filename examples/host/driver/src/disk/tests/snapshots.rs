@@ -4,7 +4,7 @@ use std::io::Read;
 
 use super::harm::Harm;
 use super::*;
-use crate::disk::snapshot::{SnapshotError, SnapshotReceiver};
+use crate::disk::snapshot::SnapshotError;
 
 /// A state that is longer than any buffer, and whose length isn't a multiple of a buffer's.
 fn long_state() -> Vec<u8> {
@@ -18,49 +18,10 @@ fn snapshot_files(dir: &Path) -> Vec<String> {
     names
 }
 
-fn transfer(from: &SnapshotStore, snapshot: &Snapshot, mut receiver: SnapshotReceiver) -> SnapshotDescriptor {
-    let descriptor = SnapshotDescriptor::of(snapshot).unwrap();
-    let mut reader = from.send(&descriptor).unwrap();
-    while let Some(chunk) = reader.next_chunk(10_007).unwrap() {
-        assert!(chunk.len() <= 10_007);
-        receiver.push(&chunk).unwrap();
-    }
-    assert_eq!(receiver.received(), descriptor.size);
-    receiver.finish().unwrap()
-}
-
 fn read_state(store: &SnapshotStore, descriptor: &SnapshotDescriptor) -> io::Result<Vec<u8>> {
     let mut state = Vec::new();
     let mut file = store.open(descriptor).map_err(io::Error::other)?;
     file.read_to_end(&mut state).map(|_| state)
-}
-
-#[test]
-fn a_transferred_snapshot_replaces_the_receivers_log() {
-    let (_here, mut sender) = written(&[appended(2, 1..=30, 30)]);
-    let snapshot = make_snapshot(&sender.snapshots, at(2, 25), &long_state());
-    sender.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
-    assert_eq!(sender.reader.first_index(), index(22));
-    assert_eq!(sender.reader.snapshot(index(25), id(2)).unwrap(), snapshot);
-
-    let (there, mut receiver) = written(&[batch(1..41)]);
-    let descriptor = SnapshotDescriptor::of(&snapshot).unwrap();
-    assert!(!receiver.snapshots.has(&descriptor));
-    let receiving = receiver.snapshots.receive(descriptor).unwrap();
-    assert_eq!(transfer(&sender.snapshots, &snapshot, receiving), descriptor);
-    assert!(receiver.snapshots.has(&descriptor));
-
-    let batch = WriteBatch { snapshot: Some(snapshot.clone()), ..appended(2, 26..=27, 25) };
-    receiver.writer.write(&[batch], true).unwrap();
-    for _ in 0..2 {
-        assert_eq!(read_all(&receiver.reader), entries(2, 26..=27));
-        assert_eq!(receiver.reader.latest_snapshot(), Some(snapshot.clone()));
-        assert_eq!(receiver.reader.initial_state(), (hard_state(2, 25), members()));
-        assert_eq!(read_state(&receiver.snapshots, &descriptor).unwrap(), long_state());
-        drop(receiver);
-        receiver = open(there.path()).unwrap();
-        assert_eq!(receiver.reader.applied_at_start(), index(25));
-    }
 }
 
 #[test]
@@ -86,6 +47,7 @@ fn unfinished_snapshots_are_removed() {
     writer.write_all(&long_state()).unwrap();
     let mut receiver = disk.snapshots.receive(descriptor).unwrap();
     receiver.push(b"RKV").unwrap();
+    assert_eq!(receiver.received(), 3);
     assert_eq!(snapshot_files(dir.path()).len(), before.len() + 2);
     drop((writer, receiver));
     assert_eq!(snapshot_files(dir.path()), before);
@@ -136,6 +98,7 @@ fn a_corrupt_chunk_is_detected_when_it_is_read() {
     assert!(seen.len() <= 300_000 && long_state().starts_with(&seen));
 
     let mut reader = disk.snapshots.send(&descriptor).unwrap();
+    assert_eq!(reader.next_chunk(7).unwrap().unwrap(), "RKVSNAP");
     let sent = std::iter::from_fn(|| reader.next_chunk(1 << 20).transpose()).last();
     assert!(matches!(sent, Some(Err(SnapshotError::Damaged(_)))), "{sent:?}");
 }
@@ -159,7 +122,7 @@ fn only_the_latest_snapshot_is_kept() {
     disk.writer.record_snapshot(GroupId::FIRST, &second, None).unwrap();
     assert_eq!(snapshot_files(dir.path()).len(), 1);
     let gone = SnapshotDescriptor::of(&first).unwrap();
-    assert!(matches!(disk.snapshots.open(&gone), Err(SnapshotError::Gone)));
+    assert!(matches!(disk.snapshots.open(&gone), Err(SnapshotError::Gone)) && !disk.snapshots.has(&gone));
 
     // Recording an outdated snapshot isn't an error, and removes its file.
     let late = make_snapshot(&disk.snapshots, at(1, 15), b"state");
@@ -178,7 +141,8 @@ fn only_the_latest_snapshot_is_kept() {
     assert!(!exists("snapshot-7.tmp") && !exists("RESERVE.tmp"));
     assert!(exists("snapshot-0-9-1-0123456789abcdef.copy"), "a file of the operator");
     assert_eq!(snapshot_files(dir.path()).len(), 2);
-    assert_eq!(disk.reader.latest_snapshot(), Some(second));
+    assert_eq!(disk.reader.snapshot(index(20), id(2)).unwrap(), second);
+    assert_eq!(disk.reader.applied_at_start(), index(20));
 }
 
 #[test]

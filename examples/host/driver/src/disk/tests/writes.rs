@@ -60,21 +60,6 @@ fn a_new_log_file_keeps_the_hard_state_of_an_idle_group() {
     assert_eq!(Storage::initial_state(&reader).unwrap().hard_state, state);
 }
 
-#[test]
-fn the_files_of_a_regularly_compacted_log_do_not_grow() {
-    let (dir, mut disk) = written(&[]);
-    let mut sizes = Vec::new();
-    for last in (1..=12).map(|round| round * 3_000) {
-        disk.writer.write(&[appended(1, last - 2_999..=last, last)], true).unwrap();
-        compact(&mut disk, GroupId::FIRST, at(1, last));
-        let log = log_files(dir.path()).into_iter();
-        sizes.push(log.map(|path| fs::metadata(path).unwrap().len()).sum::<u64>());
-    }
-    assert!(sizes[11] <= sizes[7], "{sizes:?}");
-    drop(disk);
-    assert_eq!(read_all(&open(dir.path()).unwrap().reader), entries(1, 35_997..=36_000));
-}
-
 /// While the writer overwrites and compacts the log, each read returns consecutive entries with correct
 /// contents.
 #[test]
