@@ -248,7 +248,9 @@ pub(super) mod tests {
     #[test]
     fn a_node_with_entries_and_no_identity_accepts_its_founders_and_nodes_that_know_its_directory() {
         let mut known = Known::default();
-        known.add_founders([1, 2].map(node).into_iter());
+        for is_new in [true, false] {
+            assert_eq!(known.add_founders([1, 2].map(node).into_iter()), is_new);
+        }
         let check =
             |id, your_directory| identity(1).check(&Identity { your_directory, ..identity(id) }, &known);
         assert_eq!([check(2, None), check(3, Some(Uid(1)))], [Ok(()), Ok(())]);

@@ -69,11 +69,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let owner = Identity { node: NodeId::new(1).unwrap(), cluster: String::new() };
         let store = Disk::open(&dir, &owner, Options::default()).unwrap().snapshots;
-        let mut file = store.create(SnapshotMetadata::default(), Default::default()).unwrap();
+        let metadata = SnapshotMetadata { index: 5.into(), term: 1.into(), ..Default::default() };
+        let mut file = store.create(metadata, Default::default()).unwrap();
         file.write_all(&[7; 1_000]).unwrap();
         let snapshot = file.finish().unwrap();
         let install = || {
             let mut stored = StoredSnapshot::open(&store, &snapshot).unwrap();
+            assert_eq!(*stored.metadata(), snapshot.metadata);
             let _ = stored.state.read_to_end(&mut Vec::new());
             stored.explain(io::Error::other("refused"))
         };

@@ -307,4 +307,16 @@ mod tests {
         part.on_disconnected(id(2));
         assert!(part.is_unverified(&message, &peers));
     }
+
+    #[test]
+    fn only_the_rejection_of_its_challenge_clears_a_suspect() {
+        let (mut part, term) = (Divergence::default(), Term::new(1));
+        part.suspects.insert(id(2), Index::new(9));
+        for (rejected, is_suspect) in [(8, true), (9, false), (8, false)] {
+            let reply =
+                AppendEntriesReply::Rejected { rejected: Index::new(rejected), hint: LogPosition::ZERO };
+            let message = Message { from: id(2), to: id(1), term, body: Body::AppendEntriesReply(reply) };
+            assert_eq!(part.challenges(&message, term), is_suspect);
+        }
+    }
 }

@@ -343,4 +343,19 @@ mod tests {
         assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
         assert!(matches!(outcomes[1].try_recv(), Ok(Err(WriteError::Superseded { .. }))));
     }
+
+    #[test]
+    fn a_refusal_ends_its_batch_with_the_reason() {
+        let mut part = Forwarding::new(0);
+        let mut outcomes = forward(&mut part, b"a");
+        part.on_refused(id(2), 1, Refusal::DiskFull);
+        assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::DiskFull))));
+    }
+
+    #[test]
+    fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
+        let mut part = Forwarding::<()>::new(0);
+        part.on_proposed(id(2), Index::new(5));
+        assert_eq!([4, 5, 6].map(|commit| part.awaits_commit(id(2), commit.into())), [true, true, false]);
+    }
 }

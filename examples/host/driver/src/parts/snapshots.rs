@@ -238,7 +238,9 @@ mod tests {
         snapshots.end(Some(&snapshot(900, 1)), 107, 10);
         snapshots.on_applied(BYTES);
         assert!(snapshots.begin(index(901), 107));
+        assert!(!snapshots.is_awaited());
         snapshots.want();
+        assert!(snapshots.is_awaited());
         snapshots.end(Some(&snapshot(901, 1)), 107, 10);
         assert!(!snapshots.begin(index(902), 107), "the peer has waited for that one");
         snapshots.want();

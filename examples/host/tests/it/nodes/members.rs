@@ -158,3 +158,12 @@ async fn a_returning_node_follows_a_leader_that_it_does_not_know() {
     count_to(&returned, 1).await;
     has_voters(&returned, &[1, 3, 4]).await;
 }
+
+#[tokio::test]
+async fn the_wait_for_a_new_voter_ends_without_progress() {
+    let site = Site::new(1).await.with(|it| it.timeout = Duration::from_millis(500));
+    let (node, mut absent) = (site.start::<InMemory>(1).await, site.member(2, true));
+    absent.may_be_down = true;
+    let add = async || soon(node.set_member_with(absent.clone(), |_| ())).await;
+    until("the learner", async || matches!(add().await, Err(AdminError::StillLearner { .. }))).await;
+}

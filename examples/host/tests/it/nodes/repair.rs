@@ -385,3 +385,39 @@ async fn one_old_node_stops_no_established_cluster_and_two_stop_no_restored_one(
         fs::remove_dir_all(site.data_dir(1)).unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_node_without_a_manifest_waits_for_the_peers_in_its_settings() {
+    let site = Site::new(3).await;
+    damage(&site, 1, "IDENTITY", flip_last);
+    cancel(waits(site.settings(1), "has no healthy majority").await).await;
+}
+
+/// Runs itself again for each fault, because the supervisor ends or replaces its process.
+#[tokio::test]
+async fn the_supervisor_restarts_after_a_lost_directory_but_not_after_a_panic() {
+    const RESTARTED: i32 = 7;
+    let Ok(fault) = std::env::var("TEST_FAULT") else {
+        for (fault, status) in [("directory", RESTARTED), ("panic", 1)] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+            child.arg("repair::the_supervisor").env("TEST_FAULT", fault).env("TMPDIR", dir.path());
+            let output = child.output().unwrap();
+            assert_eq!(output.status.code(), Some(status), "{output:?}");
+        }
+        return;
+    };
+    if fs::File::create_new(std::env::temp_dir().join("started")).is_err() {
+        std::process::exit(RESTARTED);
+    }
+    // The first node knows its peer only from the log.
+    let site = Site::new(1).await.with(electing);
+    let [node, _peer] = [site.start::<InMemory>(1).await, site.start(2).await];
+    until("the voter", async || node.add_voter(id(2), site.addr(2)).await.is_ok()).await;
+    count_to(&node, 1).await;
+    match fault.as_str() {
+        "panic" => site.places[0].is_full.store(true, SeqCst),
+        _ => fs::rename(site.data_dir(1), site.data_dir(3)).unwrap(),
+    }
+    tokio::join!(node.clone().supervise(), count_to(&node, u64::MAX));
+}

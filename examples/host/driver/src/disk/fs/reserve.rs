@@ -72,6 +72,8 @@ mod tests {
         let file = fs::metadata(&path).unwrap();
         assert!(file.len() == 100_000 && file.blocks() * 512 >= 100_000, "{file:?}");
         assert!(!temporary.exists());
+        fill(&path, &temporary, 100_000).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().ino(), file.ino(), "a complete reserve stays");
     }
 
     #[test]

@@ -307,7 +307,7 @@ mod tests {
             assert_eq!(fs::read(aside.join("machine/db")).unwrap(), b"rows");
             let new = open(&dir).unwrap();
             assert!(new.uid() != old && new.reader.initial_state().1.voters.is_empty());
-            assert_eq!(Marks::of(&dir).set_aside().count, 1);
+            assert!(matches!(Marks::of(&dir).set_aside(), SetAside { count: 1, bytes: 4_096.. }));
         }
     }
 

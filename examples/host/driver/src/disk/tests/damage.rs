@@ -1,5 +1,7 @@
 //! Damages the files of running and of stopped nodes.
 
+use std::sync::atomic::Ordering;
+
 use super::harm::{Harm, contents, rot, spoil, used};
 use super::model::Model;
 use super::*;
@@ -36,6 +38,9 @@ fn heal(disk: &mut Disk) -> usize {
     }
     assert!(verifier.verify(u64::MAX));
     assert_eq!(disk.reader.damage(), []);
+    let before = disk.writer.last_write();
+    disk.writer.heal().unwrap();
+    assert_eq!(disk.writer.last_write(), before, "intact files stay");
     snapshots
 }
 
@@ -63,6 +68,15 @@ fn an_entry_in_memory_is_healed_without_a_snapshot() {
     assert_eq!(heal(&mut disk), 0);
     drop(disk);
     assert_complete(&open(dir.path()).unwrap());
+}
+
+#[test]
+fn a_deleted_log_file_with_only_a_vote_is_healed() {
+    let (dir, mut disk) = written(&[voted(hard_state(3, 0))]);
+    fs::remove_file(dir.path().join("log-1")).unwrap();
+    heal(&mut disk);
+    drop(disk);
+    assert_eq!(open(dir.path()).unwrap().reader.initial_state().0, hard_state(3, 0));
 }
 
 #[test]
@@ -160,6 +174,18 @@ fn a_start_does_without_the_last_number_only_if_the_log_ends_cleanly() {
         let opened = Disk::open_healing(dir.path(), &identity(), options());
         let last = opened.ok().map(|disk| disk.reader.last_index().get());
         assert_eq!(last, ["empty", "missing"].contains(&case).then_some(31), "{case}");
+    }
+}
+
+#[test]
+fn a_log_that_ends_with_a_short_record_is_truncated_unless_that_is_its_first() {
+    for (batches, opens) in [(&[][..], true), (&[batch(1..3)], false)] {
+        let (dir, _) = written(batches);
+        let log = dir.path().join("log-1");
+        let end = Remains::read(&dir).unwrap().dir.inventory.logs()[0].end.load(Ordering::Relaxed);
+        Harm::Truncated.apply(&log, end as usize);
+        fs::remove_file(dir.path().join(ACKNOWLEDGED)).unwrap();
+        assert_eq!(Disk::open_healing(&dir, &identity(), options()).is_ok(), opens);
     }
 }
 

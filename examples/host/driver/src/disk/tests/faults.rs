@@ -270,3 +270,14 @@ fn writes_are_refused_after_a_failed_flush() {
     drop(disk);
     assert!([4, 8].contains(&open().reader.last_index().get()));
 }
+
+#[test]
+fn a_start_refuses_a_snapshot_with_other_members_than_the_log_records() {
+    let (_scratch, dir, files) = create();
+    let mut snapshot = make_snapshot(&SnapshotStore::new(Arc::clone(&dir)), at(1, 5), b"");
+    snapshot.metadata.conf_state.voters.pop();
+    let state = State { base: at(1, 5), last: index(5), snapshot: Some(snapshot), ..State::default() };
+    recovered(&files, &dir).unwrap().wal.commit(2, &[first(&state, &[])]).unwrap();
+    let error = Disk::verified(dir, files.shared(), &options()).unwrap_err();
+    assert!(error.to_string().contains("its header differs"), "{error}");
+}

@@ -1,6 +1,6 @@
 //! Writes random histories of Raft to three directories, damages them, and reads what is left.
 
-use super::harm::{contents, rot, spoil};
+use super::harm::{Harm, contents, rot, spoil, used};
 use super::*;
 use crate::address_book::AddressBook;
 
@@ -213,4 +213,31 @@ fn other_clusters_and_other_histories_are_refused() {
     assert_eq!(merge([(5, 1), (5, 1)]), None);
     assert!(matches!(merge([(5, 1), (6, 1)]), Some(MergeError::DifferentClusters(_))));
     assert!(matches!(merge([(5, 1), (5, 2)]), Some(MergeError::Diverged(..))));
+}
+
+#[test]
+fn entries_that_a_shorter_log_or_a_snapshot_has_replaced_stay_replaced() {
+    for as_snapshot in [false, true] {
+        let mut nodes = [Node::new()];
+        nodes[0].accept(OTHER, 1, &entries(1, 1..10), 3, false);
+        nodes[0].accept(OTHER, 2, &[entries(1, 1..4), entries(2, 4..7)].concat(), 6, as_snapshot);
+        let merged = Merged::of(&remains(&mut nodes), OTHER).unwrap();
+        assert_eq!((merged.last(), merged.lost()), (at(2, 6), None));
+    }
+}
+
+#[test]
+fn a_truncated_write_keeps_its_group_and_its_first_entries() {
+    let (dir, _) = written(&[WriteBatch { group: OTHER, ..batch(1..6) }]);
+    let log = dir.path().join("log-1");
+    Harm::Truncated.apply(&log, used(&fs::read(&log).unwrap()) - 100);
+    assert_eq!(Remains::read(&dir).unwrap().last(OTHER), at(1, 4));
+}
+
+#[test]
+fn a_missing_first_log_file_is_damage() {
+    let (dir, _) = written(&[batch(1..30), batch(30..31)]);
+    assert_eq!(Remains::read(&dir).unwrap().damage(), []);
+    fs::remove_file(dir.path().join("log-1")).unwrap();
+    assert_eq!(Remains::read(&dir).unwrap().damage(), [Damage::new(names::ANY_LOG, "missing")]);
 }

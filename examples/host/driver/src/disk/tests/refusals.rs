@@ -121,6 +121,8 @@ fn an_invalid_write_changes_nothing() {
     let nowhere = Snapshot { metadata: metadata(at(2, 30)), data: Bytes::from_static(b"KVS1?") };
     let mut never_made = snapshot.clone();
     never_made.metadata.index = index(12);
+    let mut other_members = snapshot.clone();
+    other_members.metadata.conf_state.voters.pop();
     let mut gap = appended(2, 10..=12, 9);
     let all_but_one = gap.entries.iter().filter(|entry| entry.index != index(11)).cloned();
     gap.entries = all_but_one.collect::<Vec<_>>().into();
@@ -141,6 +143,7 @@ fn an_invalid_write_changes_nothing() {
             WriteBatch { entries: entries(3, 11..=11).into(), ..WriteBatch::default() },
             WriteRefusal::TermBehindLog(index(11)),
         ),
+        (installs(&other_members), WriteRefusal::SnapshotDescriptor),
         (installs(&nowhere), WriteRefusal::SnapshotDescriptor),
         (installs(&never_made), WriteRefusal::SnapshotDescriptor),
     ];

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft_core::Storage;
 
 use super::*;
+use crate::disk::fs::system::simulated;
 
 #[test]
 fn all_batches_of_a_write_share_one_commit() {
@@ -17,6 +18,7 @@ fn all_batches_of_a_write_share_one_commit() {
 
     // A commit index alone isn't synced, but is there after a clean shutdown.
     let commit = voted(hard_state(1, 500));
+    assert!(!commit.is_empty() && WriteBatch::default().is_empty());
     disk.writer.write(&[commit], false).unwrap();
     assert_eq!(disk.writer.last_write(), before + 1);
     drop(disk);
@@ -44,6 +46,7 @@ fn a_vote_and_the_catching_up_flag_are_durable() {
 fn a_new_log_file_keeps_the_hard_state_of_an_idle_group() {
     let (dir, mut disk) = written(&[]);
     let (idle, state) = (OTHER, HardState { catching_up: true, ..hard_state(3, 0) });
+    disk.reader.group(idle, &members());
     let batch = WriteBatch { group: idle, hard_state: Some(state), ..WriteBatch::default() };
     disk.writer.write(&[batch], true).unwrap();
     let first = log_files(dir.path()).remove(0);
@@ -56,8 +59,8 @@ fn a_new_log_file_keeps_the_hard_state_of_an_idle_group() {
     }
     assert!(!first.exists(), "the file with the group's own write is still there");
     drop(disk);
-    let reader = open(dir.path()).unwrap().reader.group(idle, &members());
-    assert_eq!(Storage::initial_state(&reader).unwrap().hard_state, state);
+    let reader = open(dir.path()).unwrap().reader.group(idle, &ConfState::default());
+    assert_eq!(reader.initial_state(), (state, members()));
 }
 
 /// While the writer overwrites and compacts the log, each read returns consecutive entries with correct
@@ -102,4 +105,31 @@ fn reads_during_writes_are_consistent() {
         reading.join().unwrap()
     });
     assert!(reads > 0);
+}
+
+#[test]
+fn a_write_syncs_its_log_file_but_not_its_number() {
+    let _system = simulated::Guard::new(1);
+    let (dir, _) = written(&[batch(1..4)]);
+    simulated::settle(dir.path(), || true).unwrap();
+    assert_eq!(LastWrite::number_in(&fs::read(dir.path().join(ACKNOWLEDGED)).unwrap()), Some(1));
+    assert_eq!(read_all(&open(dir.path()).unwrap().reader), entries(1, 1..4));
+}
+
+/// The rest may be a failed write, whose number the next file uses.
+#[test]
+fn after_a_start_a_full_file_is_truncated_to_its_records() {
+    let (dir, _) = written(&[batch(1..30)]);
+    let len = || fs::metadata(dir.path().join("log-1")).unwrap().len();
+    let before = len();
+    open(dir.path()).unwrap().writer.write(&[batch(30..31)], true).unwrap();
+    assert!(len() < before);
+}
+
+#[test]
+fn entries_at_close_offsets_are_read_from_their_own_files() {
+    let other = |range| WriteBatch { group: OTHER, ..batch(range) };
+    let (dir, disk) = written(&[other(1..2), batch(1..30), batch(30..35), other(2..3)]);
+    assert_eq!(log_files(dir.path()).len(), 2);
+    assert_eq!(read_all(&disk.reader.group(OTHER, &members())), entries(1, 1..3));
 }

@@ -1,6 +1,7 @@
 //! Callers that wait.
 
 use super::*;
+use crate::parts::forwarding::screening::{Forwarded, Screening};
 
 #[test]
 fn the_requests_of_a_replaced_leader_end_in_an_idle_cluster() {
@@ -28,4 +29,15 @@ fn a_request_is_forgotten_when_its_client_is_gone() {
     assert_eq!(driver.waiting(), 3);
     (0..SECOND).for_each(|_| driver.tick());
     assert_eq!(driver.waiting(), 1);
+}
+
+#[test]
+fn a_forwarded_write_waits_for_its_check_unless_the_leader_trusts_versions() {
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
+    let (Driver { raft, peers, .. }, mut screening) = (cluster.driver(leader), Screening::default());
+    let request =
+        Forwarded { from: id(follower), id: 1, term: raft.term(), commands: Vec::new(), refused: Vec::new() };
+    assert!(!screening.skips_check(&request, raft, peers));
+    screening.trust_versions();
+    assert!(screening.skips_check(&request, raft, peers));
 }
