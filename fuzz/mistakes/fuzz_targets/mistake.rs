@@ -1,3 +1,4 @@
+//! Runs the loop with the mistake that `MISTAKE` names, with inputs from libFuzzer.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
