@@ -40,10 +40,14 @@ fn code_that_is_not_tested_has_no_tests() {
             continue;
         }
         let path = Path::new(target["src_path"].as_str().unwrap()).strip_prefix(&root).unwrap();
-        let is_root = path.ends_with("main.rs") || path.ends_with("lib.rs");
-        let directory = if is_root { path.parent().unwrap().to_owned() } else { path.with_extension("") };
+        // A library and a binary can share a directory, so only the declared modules count.
+        let source = std::fs::read_to_string(root.join(path)).unwrap();
+        let declared = source.lines().filter_map(|line| line.split_once("mod ")?.1.strip_suffix(';'));
+        let mut modules: Vec<_> = declared.map(|module| path.with_file_name(module)).collect();
+        modules.push(path.with_extension(""));
         for (name, text) in &texts {
-            if Path::new(name) == path || name.ends_with(".rs") && Path::new(name).starts_with(&directory) {
+            let Some(stem) = name.strip_suffix(".rs") else { continue };
+            if modules.iter().any(|module| Path::new(stem).starts_with(module)) {
                 assert!(is_tested || !text.contains("#[test]"), "{name} has tests that never run");
                 assert!(
                     has_doctests || !is_library || !has_example(text),

@@ -1,5 +1,6 @@
 //! Runs the conformance scripts of this repository, and those of a larger collection if there is one.
-#![allow(missing_docs)]
+
+mod scenario_command;
 
 use std::io::Write;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! Tests the command `scenario`: its output, its totals and its exit code.
-#![allow(missing_docs)]
 
 use std::fs;
 use std::path::Path;
