@@ -84,7 +84,7 @@ spec:
       containers:
         - name: raft-kv
           # Built from Containerfile.
-          image: raft-kv:0.1.1
+          image: raft-kv:0.1.2
           env:
             - name: ID
               valueFrom:
