@@ -50,6 +50,32 @@ fn a_voter_that_is_catching_up_tells_a_candidate_of_a_lower_term() {
     assert_eq!(cluster.leader(), Some(2));
 }
 
+/// Node 3 needs both voters of the pair to commit, whereas node 2 can restore node 1.
+#[test]
+fn a_leader_that_has_missed_its_removal_gives_way_to_the_survivor_of_a_pair() {
+    for each_tick in [true, false] {
+        let mut cluster = led(&[1, 2, 3], &[], |config| {
+            config.check_quorum = true;
+            config.check_quorum_each_tick = each_tick;
+        });
+        cluster.propose_change(1, change(&[(Remove, 3)]));
+        cluster.deliver_if(|message| message.to == id(3));
+        cluster.settle_without(|message| message.to == id(3));
+        cluster.compact(2);
+        for n in [1, 2] {
+            cluster.crash(n);
+            cluster.restart(n);
+        }
+        cluster.node_mut(3).campaign().unwrap();
+        cluster.settle_without(is_append);
+        assert_eq!((cluster.leader(), cluster.commit(3), cluster.commit(2)), (Some(3), 1, 2));
+
+        cluster.wipe(1, MemoryStorage::joining());
+        cluster.rounds(150);
+        assert_eq!((cluster.role(2), cluster.status(1).standing), (RoleKind::Leader, Standing::Full));
+    }
+}
+
 /// Otherwise node 2 would go on without "x" if node 1 lost its disk.
 #[test]
 fn the_entries_after_a_change_to_a_pair_need_both_its_voters() {

@@ -86,6 +86,11 @@ impl Survey {
         }
     }
 
+    /// Returns whether others know that a change of the voters is committed, and the origin doesn't.
+    pub(crate) fn has_missed_change<S: Storage>(&self, common: &Common<S>) -> bool {
+        self.change.as_ref().is_some_and(|it| common.log.committed() < it.index && it.index <= self.commit)
+    }
+
     /// Returns whether a hub could commit with the voters that it reaches, as far as they are `free`.
     pub(crate) fn has_quorum<S: Storage>(&self, common: &Common<S>, free: impl Fn(NodeId) -> bool) -> bool {
         let change = self.change.as_ref().filter(|change| change.index <= self.commit);
@@ -94,8 +99,11 @@ impl Survey {
             let helps = |id| self.routes.get(&(hub, id)) == Some(&true) && free(id);
             let commits_after = |change: &PendingChange| {
                 // The origin may lack nothing but the news that the change is committed.
-                let is_uninformed = common.log.committed() < change.index;
-                commits(common, &change.voters, |id| helps(id) || (id == common.id() && is_uninformed))
+                let is_uninformed = self.has_missed_change(common);
+                // In a pair, the hub could also restore the other voter, which returns no notes until then.
+                let restores = change.voters.is_pair() && change.voters.contains(hub) && helps(hub);
+                let would_help = |id| id == common.id() || (restores && free(id));
+                commits(common, &change.voters, |id| helps(id) || (is_uninformed && would_help(id)))
             };
             commits(common, common.membership.voters(), helps) || change.is_some_and(|it| commits_after(it))
         })

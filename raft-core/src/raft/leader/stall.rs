@@ -53,31 +53,32 @@ pub(super) struct Stall {
 impl Leader {
     /// Checks the progress of the last election timeout. Returns the evidence if this leader must give way.
     pub(super) fn check_progress<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
-        let may_give_way = common.config.check_quorum && common.judges_progress();
+        let judges = common.config.check_quorum && common.judges_progress();
         // With any settings, a fence may need the followers to know of the stall.
-        let awaited = if may_give_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
+        let awaited = if judges || self.catch_ups.is_some() { self.awaited(common) } else { None };
         let (awaited, number) = awaited.map_or((None, 0), |(what, at)| (Some(what), at));
         if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
             self.stall = Stall { awaited, number, ..Stall::default() };
             return None;
         }
-        self.continue_surveys(common, may_give_way)
+        self.continue_surveys(common)
     }
 
     /// Repeats the survey until it has found a quorum, and then begins the next.
     #[cold]
-    fn continue_surveys<S: Storage>(
-        &mut self,
-        common: &mut Common<S>,
-        may_give_way: bool,
-    ) -> Option<Box<Survey>> {
+    fn continue_surveys<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
         let is_new = !self.is_stalled();
         for (_, peer) in self.progress.iter_mut().filter(|(_, peer)| is_new || !peer.recently_active) {
             peer.snapshot_attempts = 0;
         }
         let done = self.stall.survey.take_if(|survey| survey.has_quorum(common, |_| true));
         let is_free = |id| self.progress.get(id).is_none_or(|peer| !self.is_updating(peer));
-        if may_give_way && done.as_ref().is_some_and(|survey| survey.has_quorum(common, is_free)) {
+        if let Some(survey) = &done
+            && common.config.check_quorum
+            // Even with etcd's settings, outdated voters must not keep a node from catching up.
+            && (common.judges_progress() || survey.has_missed_change(common))
+            && survey.has_quorum(common, is_free)
+        {
             self.stall.strikes = self.stall.strikes.saturating_add(1);
             if self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
                 && !self.may_be_in_transit(common)
