@@ -62,6 +62,7 @@ fn a_leader_that_has_missed_its_removal_gives_way_to_the_survivor_of_a_pair() {
         cluster.deliver_if(|message| message.to == id(3));
         cluster.settle_without(|message| message.to == id(3));
         cluster.compact(2);
+        cluster.compact(3);
         for n in [1, 2] {
             cluster.crash(n);
             cluster.restart(n);
