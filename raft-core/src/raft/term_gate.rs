@@ -17,8 +17,8 @@
 //! 1. Only with pre-vote or check-quorum, or if the node can't campaign. Otherwise a stale leader might never
 //!    learn of the higher term (thesis §9.6).
 //! 2. A candidate or pre-candidate becomes a follower of the sender first, because it has lost the election.
-//! 3. Refused if this node can't campaign, or if the sender isn't a voter in its configuration. The sender may
-//!    need this vote, and no campaign of this node would ever tell it the term.
+//! 3. Refused if this node can't campaign, or if the sender isn't a voter in its configuration. The sender
+//!    may need this vote, and no campaign of this node would ever tell it the term.
 //! 4. Dropped while a leader is active, to keep disruptive nodes from deposing it (thesis §4.2.3). Only with
 //!    check-quorum, and not if the leader itself requested the campaign.
 //! 5. A grant repeats the term that the pre-candidate asked for, which is the one after its own. A grant of
