@@ -10,7 +10,7 @@
 //! | keep the state in memory | [`StateMachine`] |
 //! | keep it in a database or in files | [`DurableMachine`] |
 //!
-//! raft-host adds `Host` and its `Options`, which run all of this on tokio. It exports the items of this
+//! raft-host adds `Host` and its `Settings`, which run all of this on tokio. It exports the items of this
 //! crate under the same paths, so in an example you can replace `raft_host` with `raft_driver`.
 //!
 //! # Features
