@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use raft_driver::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
 use raft_driver::{AddressBook, GroupId, Machine};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, NodeId};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::Host;
 use super::remote::Operation;
@@ -106,12 +106,13 @@ impl<M: Machine> Host<M> {
     }
 
     /// Removes a node. Stop it once this succeeds: the others then don't need it, even if they all crash. It
-    /// can't return with its data.
+    /// can't return with its data. If the leader is new or another change is in progress, this retries for
+    /// up to [`Settings::timeout`](crate::Settings::timeout).
     ///
-    /// A node that leaves the first group leaves
-    /// all others before, however long that takes while there is progress. Each needs a leader and another
-    /// voter. An error names the group that lacks them, and the node may have left others by then. Use
-    /// [`set_member_with`](Host::set_member_with) to keep the number of voters.
+    /// A node that leaves the first group leaves all others before, however long that takes while there is
+    /// progress. Each needs a leader and another voter. An error names the group that lacks them, and the
+    /// node may have left others by then. Use [`set_member_with`](Host::set_member_with) to keep the number
+    /// of voters.
     ///
     /// # Errors
     /// Returns an [`AdminError`], for example if this node doesn't lead.
@@ -119,8 +120,16 @@ impl<M: Machine> Host<M> {
         if self.node.starter.settings.protections.manage_groups {
             self.leave_groups(id, None, None, |_| ()).await?;
         }
-        self.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), false, self.deadline())
-            .await
+        let until = self.deadline();
+        loop {
+            let changes = ConfChangeV2::remove(id).changes;
+            match self.change_own(changes, AddressBook::default(), false, self.deadline()).await {
+                Err(AdminError::NotDone(_)) if Instant::now() < until => {
+                    sleep(self.node.starter.settings.tick).await;
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Proposes a change of one member, or a joint change of several, and waits until the leader has applied

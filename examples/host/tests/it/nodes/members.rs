@@ -167,3 +167,10 @@ async fn the_wait_for_a_new_voter_ends_without_progress() {
     let add = async || soon(node.set_member_with(absent.clone(), |_| ())).await;
     until("the learner", async || matches!(add().await, Err(AdminError::StillLearner { .. }))).await;
 }
+
+#[tokio::test]
+async fn a_removal_waits_for_an_earlier_change() {
+    let (_site, nodes) = cluster::<InMemory>(5).await;
+    tokio::try_join!(nodes[0].remove(id(4)), nodes[0].remove(id(5))).unwrap();
+    assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 2, 3]);
+}
