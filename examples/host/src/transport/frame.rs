@@ -32,15 +32,14 @@ where
             n => have += n,
         }
     }
-    if length == *b"HTTP" {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "an HTTP server answers at this address"));
-    }
-    let length = u32::from_be_bytes(length) as usize;
+    let length = match &length {
+        b"HTTP" => return Err(invalid("an HTTP server answers at this address")),
+        // The header of a TLS alert or handshake. As a length, it would exceed every limit.
+        [21 | 22, 3, ..] => return Err(invalid("the peer uses TLS: give this node its certificates too")),
+        _ => u32::from_be_bytes(length) as usize,
+    };
     if length > limit {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("a frame of {length} bytes is too large (limit {limit})"),
-        ));
+        return Err(invalid(format!("a frame of {length} bytes is too large (limit {limit})")));
     }
     let mut frame = BytesMut::with_capacity(length.min(FIRST_RESERVE));
     while frame.len() < length {
@@ -100,5 +99,13 @@ mod tests {
         let put = put_frame(&mut buffer, |buffer| buffer.resize(buffer.len() + MAX_FRAME + 1, 0));
         assert_eq!(put, Err(MAX_FRAME + 1));
         assert_eq!(buffer, b"before"[..]);
+    }
+
+    #[tokio::test]
+    async fn another_protocol_is_named() {
+        for (input, name) in [(*b"HTTP", "HTTP"), ([22, 3, 1, 5], "TLS"), ([21, 3, 3, 0], "TLS")] {
+            let error = read_frame(&mut &input[..], MAX_FRAME).await.unwrap_err();
+            assert!(error.to_string().contains(name), "{error}");
+        }
     }
 }
