@@ -41,6 +41,9 @@ fn the_previous_voters_elect_a_leader_after_a_restart() {
         cluster.settle();
         cluster.crash(3);
         restart_both(&mut cluster);
+        let leader = cluster.elect_among_others(4);
+        let limit = cluster.node(leader).inspect().compaction_index(index(1_000), 1_000);
+        assert_eq!(limit, Some(index(1)), "the next restart needs the addition too");
         assert_new_voter_catches_up(&mut cluster);
     }
 }
@@ -82,6 +85,14 @@ fn adding_another_voter_again_is_a_change_of_the_electorate() {
     restart_both(&mut cluster);
     cluster.rounds(100);
     assert_eq!(cluster.leader(), None);
+}
+
+#[test]
+fn an_update_does_not_make_a_voter_the_newest() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    cluster.change_and_settle(1, change(&[(raft_core::ConfChangeKind::Update, 2)]));
+    cluster.crash(3);
+    assert_new_voter_catches_up(&mut cluster);
 }
 
 #[test]

@@ -103,6 +103,7 @@ fn why_paused_gives_the_reason() {
         Some(WhyPaused::WindowFull { messages: 2, .. })
     ));
     cluster.node_mut(1).report_unreachable(id(2));
+    assert_eq!(cluster.node(1).inspect().why_paused(id(2)), None, "no probe is sent yet");
     cluster.propose(1, "d").unwrap();
     let why = cluster.node(1).inspect().why_paused(id(2)).unwrap();
     assert_eq!(why, WhyPaused::ProbeUnanswered { next: index(2) });
@@ -115,6 +116,7 @@ fn why_read_waits_gives_the_reason() {
     cluster.read(1, "r", ReadMode::Quorum).unwrap();
     let round = WhyReadWaits::Round { answered: ids(&[1]), silent: ids(&[2, 3]) };
     assert_eq!(cluster.node(1).inspect().why_read_waits(b"r"), Some(round));
+    assert_eq!([1, 2].map(|n| cluster.node(n).inspect().pending_reads()), [1, 0]);
     assert_eq!(cluster.node(1).inspect().why_read_waits(b"other"), None);
     cluster.settle();
     assert_eq!(cluster.node(1).inspect().why_read_waits(b"r"), None);

@@ -92,15 +92,14 @@ fn a_leader_whose_quorum_includes_a_hung_disk_gives_way() {
     assert_replaced(&mut cluster);
 }
 
-/// Node 1 is elected by a pair, and doesn't know that the promotion of node 3 is committed.
-#[test]
-fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
-    let mut cluster = Cluster::of(&[1, 2], &[3], |_| {});
+/// Node 1 leads, and doesn't know that the promotion of node 3 is committed. Node 2 has lost its disk.
+fn with_inherited_change(voters: &[u64]) -> Cluster {
+    let mut cluster = Cluster::of(voters, &[3], |_| {});
     cluster.elect(2);
     cluster.lose_if(|message| match &message.body {
         Body::AppendEntries(append) => message.to == id(1) && append.commit.get() > 1,
         Body::Heartbeat(heartbeat) => message.to == id(1) && heartbeat.commit.get() > 1,
-        body => message.from == id(2) && matches!(body, Body::AppendEntriesReply(_)),
+        body => message.to == id(1) && message.from != id(3) && matches!(body, Body::AppendEntriesReply(_)),
     });
     cluster.change_and_settle(2, ConfChangeV2::add_voter(id(3)));
     cluster.step(message(2, 1, 1, Body::TimeoutNow)).unwrap();
@@ -108,7 +107,19 @@ fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
     assert_eq!((cluster.leader(), cluster.commit(1), cluster.commit(3)), (Some(1), 1, 2));
     cluster.wipe(2, MemoryStorage::joining());
     cluster.lose_if(|_| false);
-    assert_replaced(&mut cluster);
+    cluster
+}
+
+#[test]
+fn a_leader_that_needs_a_voter_only_for_an_inherited_change_gives_way() {
+    assert_replaced(&mut with_inherited_change(&[1, 2]));
+}
+
+#[test]
+fn a_leader_stays_if_the_voters_after_an_inherited_change_have_no_quorum_either() {
+    let mut cluster = with_inherited_change(&[1, 2, 4]);
+    cluster.crash(4);
+    assert_eq!(ticks_in_office(&mut cluster), 200);
 }
 
 #[test]
@@ -295,8 +306,13 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
         let mut cluster = with_lagging_followers(|config| config.snapshot_retry_ticks = retry);
         cluster.compact(1);
         cluster.lose_if(is_snapshot);
+        // Attempts before the stall don't count.
+        for n in [2, 3, 2, 3] {
+            cluster.rounds(2);
+            cluster.node_mut(1).report_snapshot(id(n), SnapshotStatus::Failed);
+        }
         // The two transfers never begin together.
-        cluster.rounds(15);
+        cluster.rounds(7);
         cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Failed);
         assert_eq!(ticks_in_office(&mut cluster) == 200, stays);
     }

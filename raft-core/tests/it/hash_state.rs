@@ -63,6 +63,8 @@ fn different_states_have_different_hashes() {
     let mut other = node();
     receive(&mut other, 3, 5, Body::RequestVote(RequestVote::default()));
     seen.push(hash(&other));
+    other.interop().vouch_for_peers();
+    seen.push(hash(&other));
     let mut leader = node();
     leader.campaign().unwrap();
     seen.push(hash(&leader));

@@ -139,7 +139,7 @@ fn a_loss_is_reported_once_and_stored_in_the_hard_state() {
     let Some(Body::ReadIndex(question)) = ready.messages.first().map(|message| &message.body) else {
         panic!("the node doesn't ask the new leader for the commit index: {ready:?}")
     };
-    let answer = ReadIndexReply { id: question.id, context: question.context.clone(), index: index(5) };
+    let answer = ReadIndexReply { id: 0, context: question.context.clone(), index: index(5) };
     node.storage_mut().persist(&ready).unwrap();
     node.advance(ready).unwrap();
     // A reply without an id belongs to the request only if it has its context.

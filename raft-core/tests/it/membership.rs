@@ -183,6 +183,14 @@ fn without_validation_changes_are_not_checked_when_proposed() {
     assert_eq!(cluster.conf_state(1), conf_state(&[1, 2, 3, 4, 5], &[]));
 }
 
+#[test]
+fn without_validation_a_leader_changes_the_voters_before_its_first_commit() {
+    let mut cluster = Cluster::with(3, |config| config.disable_conf_change_validation = true);
+    cluster.campaign(1);
+    cluster.settle_without(is_append);
+    assert_eq!(cluster.change(1, change(&[(Remove, 3)])), appended(2));
+}
+
 // -- invalid changes
 
 #[test]
@@ -542,17 +550,13 @@ fn a_change_applied_during_a_snapshot_updates_the_previous_configuration() {
     node.on_applied(index(2)).unwrap();
     node.storage_mut().persist(&ready).unwrap();
     // Once the snapshot is durable, changes apply to its configuration, even if other writes are in flight.
-    node.step(message(2, 1, 1, append(at(1, 9), entries(10, &[1]), 9))).unwrap();
-    let later = node.ready();
-    node.on_persisted(ready.number).unwrap();
-    node.storage_mut().persist(&later).unwrap();
-    let payload = Payload::ConfChangeV2(change(&[(Remove, 5)]).into());
-    let removal = [Entry { term: term(1), index: index(11), payload }];
-    node.step(message(2, 1, 1, append(at(1, 10), removal.to_vec().into(), 11))).unwrap();
-    let ready = node.ready();
-    node.storage_mut().persist(&ready).unwrap();
-    node.on_persisted(ready.number).unwrap();
-    assert!(crate::node::persist(&mut node).must_sync, "the commit index of the removal");
+    let removal = Entry { payload: Payload::ConfChangeV2(change(&[(Remove, 5)]).into()), ..entry(1, 10) };
+    for (next, prev) in [removal, entry(1, 11), entry(1, 12), entry(1, 13)].into_iter().zip(9..) {
+        node.step(message(2, 1, 1, append(at(1, prev), [next].into(), 10))).unwrap();
+        let ready = node.ready();
+        node.storage_mut().persist(&ready).unwrap();
+        node.on_persisted(ready.number - 1).unwrap();
+    }
     let handed_out = node.ready().committed_entries;
     let removal = handed_out.last().unwrap().payload.as_conf_change().unwrap();
     assert_eq!(node.apply_conf_change(&removal), Ok(conf_state(&[1, 2, 3, 4], &[])));

@@ -366,7 +366,9 @@ fn a_leader_learns_that_a_node_has_caught_up_although_the_message_was_lost() {
     answers.into_iter().for_each(|answer| cluster.deliver(answer));
     assert_eq!(cluster.take_if(is_append_reply).len(), 1);
     assert_eq!(cluster.status(2).standing, Standing::Full);
+    assert!(!cluster.peer(1, 2).caught_up);
     cluster.rounds(3);
+    assert!(cluster.peer(1, 2).caught_up);
     assert_eq!(cluster.applied(1), ["x"]);
 }
 
@@ -524,4 +526,18 @@ fn a_leader_that_vouches_for_its_peers_adds_one_voter_right_after_the_other() {
     cluster.node_mut(1).interop().vouch_for_peers();
     cluster.propose_change(1, third);
     assert!(cluster.node(1).inspect().has_pending_conf_change());
+}
+
+#[test]
+fn a_new_voter_confirms_reads_before_its_snapshot_arrives_if_the_leader_vouches_for_it() {
+    let mut cluster = Cluster::with_spares(&[1], &[2], |_| {});
+    cluster.elect(1);
+    cluster.node_mut(1).interop().vouch_for_peers();
+    cluster.lose_if(is_snapshot);
+    cluster.propose_change(1, ConfChangeV2::add_voter(id(2)));
+    cluster.compact(1);
+    cluster.rounds(2);
+    cluster.read(1, "r", ReadMode::Quorum).unwrap();
+    cluster.settle();
+    assert_eq!((cluster.last(2), cluster.slot(1).reads.len()), (0, 1));
 }

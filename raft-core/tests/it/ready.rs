@@ -116,7 +116,9 @@ fn changes_of_role_and_leader_are_reported() {
 #[test]
 fn readys_are_numbered_and_can_be_reused() {
     let mut node = follower(|_| {});
+    node.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1]), 1))).unwrap();
     let mut ready = node.ready();
+    assert!(ready.hard_state.is_some());
     let first = ready.number;
     for n in 1..=3 {
         node.step(message(2, 1, 1, heartbeat(0))).unwrap();

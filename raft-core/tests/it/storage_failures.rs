@@ -358,6 +358,7 @@ fn fetched_entries_are_sent_to_a_peer_at_once() {
     assert!(node.status().counters.storage_failures > 0);
     node.on_entries_fetched();
     assert_eq!(drive(&mut node), [], "the entries aren't available yet");
+    assert_eq!(node.inspect().why_paused(id(3)), None, "they don't count as unreadable");
 
     node.storage().plan.set(None);
     node.on_entries_fetched();

@@ -26,6 +26,14 @@ fn is_survey(message: &Message) -> bool {
 }
 
 #[test]
+fn a_leader_with_the_quorum_check_of_etcd_holds_no_survey() {
+    let mut cluster = stalled(1);
+    cluster.node_mut(1).reconfigure(|config| config.check_quorum_each_tick = false).unwrap();
+    cluster.rounds(50);
+    assert!(!cluster.sent.iter().any(is_survey));
+}
+
+#[test]
 fn the_echo_of_a_node_that_knows_no_surveys_is_no_evidence() {
     let mut cluster = stalled(1);
     for _ in 0..100 {

@@ -24,10 +24,14 @@ fn a_vote_that_was_not_stored_is_refused_in_a_known_and_in_a_new_term() {
     for t in [1, 2] {
         let mut node = voter(true);
         let ready = vote(&mut node, t);
+        assert_eq!(node.status().writes_in_flight, 1);
         node.storage_mut().set_hard_state(HardState { vote: None, ..ready.hard_state.unwrap() });
         assert_eq!(node.advance(&ready), Err(AckError::VoteNotStored { term: term(t) }));
         node.storage_mut().persist(&ready).unwrap();
         node.advance(ready).unwrap();
+        // A new leader alone is nothing to write.
+        node.step(message(2, 1, t, heartbeat(0))).unwrap();
+        assert!(!node.ready().needs_acknowledgement());
         assert_eq!(node.status().writes_in_flight, 0);
     }
 }

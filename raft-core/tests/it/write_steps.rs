@@ -32,7 +32,7 @@ fn restarts(node: &mut RawNode<MemoryStorage>) -> Vec<RawNode<MemoryStorage>> {
         disk.persist(step).unwrap();
         start(disk.clone())
     };
-    assert_eq!(taken.must_sync, ready.must_sync);
+    assert_eq!((taken.number, taken.must_sync), (ready.number, ready.must_sync));
     let nodes = taken.steps().iter().map(write).collect();
     finish(node, ready);
     let contents = |disk: &MemoryStorage| {
