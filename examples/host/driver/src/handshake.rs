@@ -65,11 +65,22 @@ impl Identity {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_node_that_would_not_notice_its_rollback_is_refused() {
+    fn earlier() -> Identity {
         let earlier = r#"{"cluster":"","id":2,"directory":2,"process":2,"addr":"","service_addr":"",
             "commands":2,"relays":true}"#;
-        let earlier: Identity = serde_json::from_str(earlier).unwrap();
+        serde_json::from_str(earlier).unwrap()
+    }
+
+    #[test]
+    fn other_voters_are_a_change_even_with_the_same_book() {
+        let (own, mut known, book) = (earlier(), Known::default(), Default::default());
+        let state = raft_proto::ConfState::of_voters([own.id]);
+        assert_eq!([(); 2].map(|()| known.set_members(&own, &state, &book)), [true, false]);
+    }
+
+    #[test]
+    fn a_node_that_would_not_notice_its_rollback_is_refused() {
+        let earlier = earlier();
         let current = Identity { protocol: 1, ..earlier.clone() };
         for (commands, stamps, is_refused) in [(2, false, false), (3, false, true), (2, true, true)] {
             let mut known = Known::default();

@@ -292,6 +292,8 @@ mod tests {
         fn copies(self) -> [Sessions; 3] {
             let mut snapshot = Vec::new();
             self.sessions.freeze().unwrap()(&mut snapshot).unwrap();
+            let mut truncated = &snapshot[..snapshot.len() - 1];
+            assert!(Sessions::read_before(Layout::SessionsAndState, &mut truncated).is_err());
             let restored = Sessions::read_before(Layout::SessionsAndState, &mut &snapshot[..]).unwrap();
             let loaded = Sessions::from_records(&self.records.into_values().collect::<Vec<_>>()).unwrap();
             [self.sessions, loaded, restored]

@@ -309,6 +309,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_replaced_leader_may_lack_committed_entries() {
+        let (mut raft, term, last) = (core(), Term::new(3), Index::new(1));
+        let entries = vec![Entry::normal(term, last, bytes::Bytes::new())].into();
+        let body = Body::AppendEntries(AppendEntries { prev: LogPosition::ZERO, entries, commit: last });
+        raft.step(Message { from: id(3), to: id(1), term, body }).unwrap();
+        for led in [2, 4].map(Term::new) {
+            let (mut part, mut own, mut other) = <(Divergence, Timeline, Timeline)>::default();
+            own.begin_term(LogPosition::new(term, last));
+            other.begin_term(LogPosition::new(led, last));
+            part.on_timeline(id(2), led, Index::ZERO, &other, (own, last), &raft);
+            assert_eq!(part.work().is_ok(), led < term);
+        }
+    }
+
+    #[test]
     fn only_the_rejection_of_its_challenge_clears_a_suspect() {
         let (mut part, term) = (Divergence::default(), Term::new(1));
         part.suspects.insert(id(2), Index::new(9));

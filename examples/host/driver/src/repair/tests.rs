@@ -87,7 +87,19 @@ fn one_of_two_voters_needs_the_other_with_its_data() {
 }
 
 #[test]
+fn a_pair_consists_of_the_only_two_voters() {
+    let (mut manifest, book) = (Manifest::default(), AddressBook::founded_by(id(1), CLUSTER));
+    let two = ConfState::of_voters([1, 2].map(id));
+    let joint = ConfState { voters_outgoing: [1, 3, 4].map(id).into(), ..two.clone() };
+    for (me, state, other) in [(2, &two, Some(1)), (3, &two, None), (1, &joint, None)] {
+        manifest.note(FIRST, id(me), state, &book);
+        assert_eq!(manifest.groups[&0], other.map(id).map_or(Membership::Member, Membership::Pair));
+    }
+}
+
+#[test]
 fn the_only_member_of_a_group_keeps_its_files() {
+    assert_eq!(after(DISCOVERY_TICKS - 1, &mut waiting(&[&[1]])), Err(Wait::Listening));
     assert_eq!(after(DISCOVERY_TICKS, &mut waiting(&[&[1]])), Err(Wait::Alone));
     let mut repair = waiting(&[&[1, 2, 3], &[1]]);
     confirm(&mut repair, FIRST);

@@ -5,6 +5,8 @@ use std::sync::atomic::Ordering;
 use super::harm::{Harm, contents, rot, spoil, used};
 use super::model::Model;
 use super::*;
+use crate::disk::fs::files::shows_damage;
+use crate::disk::log::record;
 
 /// Writes two entries of an idle group, and 30 of the first one with a snapshot at index 20.
 fn filled(dir: &Path, options: Options) -> Disk {
@@ -93,6 +95,32 @@ fn a_failed_read_is_reported_once() {
 }
 
 #[test]
+fn a_read_beyond_a_truncation_finds_damage() {
+    let (dir, disk) = written(&[batch(1..4)]);
+    Harm::Truncated.apply(&dir.path().join("log-1"), 100);
+    let read = disk.reader.entries(index(1)..index(4), u64::MAX, &mut Vec::new());
+    assert!(matches!(read, Err(ReadError::Disk(error)) if error.is_damage()));
+}
+
+#[test]
+fn a_write_that_copies_a_damaged_entry_fails_unless_the_node_heals() {
+    for heals in [false, true] {
+        let (dir, mut disk) = written(&[batch(1..3)]);
+        let _verifier = heals.then(|| disk.writer.verifier());
+        rot(dir.path(), 1, 1);
+        let votes = (2..300).try_for_each(|term| disk.writer.write(&[voted(hard_state(term, 0))], true));
+        assert_eq!((votes.is_ok(), disk.reader.damage().len()), (heals, usize::from(heals)));
+    }
+}
+
+#[test]
+fn a_record_that_is_read_in_part_asks_for_more() {
+    let mut bytes = bytes::BytesMut::new();
+    record::encode(7, 1, &[first(&State::default(), &[])], &mut bytes);
+    assert!((0..bytes.len()).all(|len| record::verify(&bytes[..len], 7, 1) > Some(len)));
+}
+
+#[test]
 fn verification_keeps_to_its_budget() {
     let dir = scratch();
     let mut disk = Disk::open(dir.path(), &identity(), Options::default()).unwrap();
@@ -156,6 +184,29 @@ fn a_start_refuses_a_damaged_write_that_has_the_last_vote_of_a_group() {
 }
 
 #[test]
+fn a_damaged_entry_does_not_hide_the_loss_of_the_next_write() {
+    let dir = scratch();
+    let mut disk = filled(dir.path(), Options::default());
+    disk.writer.write(&[batch(31..32)], true).unwrap();
+    let log = dir.path().join("log-1");
+    let before = fs::read(&log).unwrap();
+    disk.writer.write(&[WriteBatch { group: OTHER, ..voted(hard_state(2, 0)) }], true).unwrap();
+    let vote = fs::read(&log).unwrap().into_iter().zip(before).position(|(new, old)| new != old).unwrap();
+    compact(&mut disk, GroupId::FIRST, at(1, 31));
+    drop(disk);
+    rot(dir.path(), 31, 1);
+    Harm::Noise.apply(&log, vote);
+    assert!(Disk::open_healing(&dir, &identity(), Options::default()).unwrap_err().is_damage());
+}
+
+#[test]
+fn a_damaged_salt_costs_no_write() {
+    let (dir, _) = written(&[batch(1..4)]);
+    Harm::FlippedBit.apply(&dir.path().join("log-1"), 8);
+    assert_eq!(read_all(&Disk::open_healing(&dir, &identity(), options()).unwrap().reader), entries(1, 1..4));
+}
+
+#[test]
 fn a_start_does_without_the_last_number_only_if_the_log_ends_cleanly() {
     for case in ["empty", "missing", "flipped", "truncated", "without its last file"] {
         let dir = scratch();
@@ -215,6 +266,14 @@ fn a_deleted_group_frees_its_files_and_leaves_the_others_intact() {
     let disk = open(dir.path()).unwrap();
     assert_eq!(disk.reader.open_groups(), [GroupId::FIRST, OTHER]);
     assert_complete(&disk);
+}
+
+#[test]
+fn a_limit_of_the_process_is_not_damage() {
+    use rustix::io::Errno;
+    for errno in [Errno::MFILE, Errno::NOMEM, Errno::ACCESS, Errno::ROFS, Errno::IO] {
+        assert_eq!(shows_damage(&errno.into()), errno == Errno::IO, "{errno}");
+    }
 }
 
 #[test]

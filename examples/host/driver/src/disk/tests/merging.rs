@@ -227,6 +227,26 @@ fn entries_that_a_shorter_log_or_a_snapshot_has_replaced_stay_replaced() {
 }
 
 #[test]
+fn a_snapshot_without_its_log_rules_out_the_entries_that_it_has_replaced() {
+    let mut nodes = [Node::new(), Node::new()];
+    nodes[0].accept(OTHER, 1, &entries(1, 1..10), 3, false);
+    nodes[1].accept(OTHER, 2, &[entries(1, 1..4), entries(2, 4..7)].concat(), 6, true);
+    fs::remove_file(nodes[1].dir.path().join("log-1")).unwrap();
+    assert_eq!(Merged::of(&remains(&mut nodes), OTHER).unwrap().last(), at(2, 6));
+}
+
+#[test]
+fn a_snapshot_that_can_not_be_opened_does_not_prevent_a_recovery() {
+    let (dir, mut disk) = written(&[batch(1..4)]);
+    let file = SnapshotDescriptor::of(&compact(&mut disk, GroupId::FIRST, at(1, 2))).unwrap();
+    drop(disk);
+    let path = dir.path().join(file.name(GroupId::FIRST));
+    fs::remove_file(&path).unwrap();
+    std::os::unix::fs::symlink(&path, &path).unwrap();
+    assert_eq!(Remains::read(&dir).unwrap().damage().len(), 1);
+}
+
+#[test]
 fn a_truncated_write_keeps_its_group_and_its_first_entries() {
     let (dir, _) = written(&[WriteBatch { group: OTHER, ..batch(1..6) }]);
     let log = dir.path().join("log-1");

@@ -51,6 +51,15 @@ fn a_directory_with_other_files_is_rejected_and_unchanged() {
 }
 
 #[test]
+fn a_directory_with_a_link_is_rejected() {
+    let ((dir, _), elsewhere) = (written(&[]), scratch());
+    let [link, target] = [&dir, &elsewhere].map(|it| it.path().join("log-1"));
+    fs::rename(&link, &target).unwrap();
+    std::os::unix::fs::symlink(target, &link).unwrap();
+    assert!(matches!(open(dir.path()), Err(DiskError::Link { path }) if path == link));
+}
+
+#[test]
 fn a_later_format_is_rejected_but_a_damaged_identity_does_not_prevent_a_recovery() {
     let (dir, disk) = written(&[batch(1..4)]);
     drop(disk);
@@ -146,6 +155,7 @@ fn an_invalid_write_changes_nothing() {
         (installs(&other_members), WriteRefusal::SnapshotDescriptor),
         (installs(&nowhere), WriteRefusal::SnapshotDescriptor),
         (installs(&never_made), WriteRefusal::SnapshotDescriptor),
+        (installs(&make_snapshot(&disk.snapshots, at(2, 8), b"")), WriteRefusal::SnapshotOutdated(at(2, 8))),
     ];
     for (batch, expected) in cases {
         // A valid batch before it isn't written either.

@@ -127,6 +127,17 @@ fn the_followers_of_a_leader_with_a_full_disk_serve_only_reads() {
 }
 
 #[test]
+fn a_failed_read_is_a_problem_for_a_while() {
+    let (mut cluster, [_, follower, _]) = led(three(CURRENT));
+    let Driver { disk, raft, ticks, .. } = cluster.driver(follower);
+    disk.on_unreadable(&raft_core::StorageError::Unavailable, raft.storage(), *ticks, SECOND);
+    assert!(cluster.driver(follower).health().has(ProblemKind::Damaged));
+    // The clock of a sleeping group stands still.
+    cluster.write(follower);
+    cluster.recovers();
+}
+
+#[test]
 fn a_node_that_has_missed_its_removal_from_a_further_group_is_healthy() {
     let (mut cluster, [leader, removed, _]) = led(Plan { group: 1, ..three(CURRENT) });
     cluster.change(leader, ConfChangeV2::remove(id(removed)), true);

@@ -32,6 +32,29 @@ fn a_request_is_forgotten_when_its_client_is_gone() {
 }
 
 #[test]
+fn a_call_ends_at_once_if_it_is_not_sent_or_loses_its_connection() {
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
+    let driver = cluster.driver(follower);
+    let [(first, mut unsent), (second, mut lost)] = [(); 2].map(|()| oneshot::channel());
+    driver.call("".into(), first);
+    driver.relays().iter().for_each(|(to, relay)| driver.unsent(*to, relay));
+    assert!(matches!(unsent.try_recv(), Ok(Err(AdminError::NotLeader))));
+    driver.call("".into(), second);
+    driver.on_disconnected(id(leader));
+    assert!(matches!(lost.try_recv(), Ok(Err(AdminError::Unknown(_)))));
+}
+
+#[test]
+fn a_leader_takes_forwarded_writes_only_from_members_and_for_its_term() {
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
+    let raft = &cluster.driver(leader).raft;
+    let taken = [(follower, raft.term()), (follower, Term::ZERO), (9, raft.term())].map(|(from, term)| {
+        Forwarded { from: id(from), id: 1, term, commands: Vec::new(), refused: Vec::new() }.is_for(raft)
+    });
+    assert_eq!(taken, [true, false, false]);
+}
+
+#[test]
 fn a_forwarded_write_waits_for_its_check_unless_the_leader_trusts_versions() {
     let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
     let (Driver { raft, peers, .. }, mut screening) = (cluster.driver(leader), Screening::default());
@@ -40,4 +63,17 @@ fn a_forwarded_write_waits_for_its_check_unless_the_leader_trusts_versions() {
     assert!(!screening.skips_check(&request, raft, peers));
     screening.trust_versions();
     assert!(screening.skips_check(&request, raft, peers));
+}
+
+/// If the batch ended before it, a single large write would never be proposed.
+#[test]
+fn a_batch_ends_with_the_write_that_fills_it() {
+    let (mut cluster, [_, follower, _]) = led(three(CURRENT));
+    let write = |len| Write { number: 0, command: vec![0; len].into(), answer: oneshot::channel().0 };
+    cluster.driver(follower).submit([4 << 20, 4 << 20, 8].map(write).into(), true);
+    let batches = cluster.driver(follower).relays().into_iter().filter_map(|(_, relay)| match relay {
+        Relay::Propose { commands, .. } => Some(commands.len()),
+        _ => None,
+    });
+    assert_eq!(batches.collect::<Vec<_>>(), [2, 1]);
 }

@@ -189,6 +189,14 @@ mod tests {
     use crate::fixtures::{core, id};
 
     #[test]
+    fn a_request_is_declined_only_if_no_digest_will_follow() {
+        let (mut part, index) = (Digests::default(), Index::new(5));
+        assert!(matches!(part.on_wanted(id(1), index, false), Some(Step::Digest(5, None))));
+        assert!(part.on_wanted(id(1), index, true).is_none() && part.begin(index));
+        assert!(part.on_wanted(id(1), index, false).is_none());
+    }
+
+    #[test]
     fn digests_of_other_versions_and_indexes_are_not_compared() {
         let (mut part, mut peers, own) = (Digests::default(), Peers::default(), Index::new(5));
         let log = Logger::root(slog::Discard, slog::o!());
