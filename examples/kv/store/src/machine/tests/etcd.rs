@@ -214,6 +214,7 @@ fn a_lease_gets_an_id_and_enough_time_to_outlast_an_election() {
     let Ok(Written::LeaseGrant(granted)) = written else { panic!("{written:?}") };
     assert!(granted.id != 0 && granted.ttl == 2, "{granted:?}");
     assert!(at.view().leases().keys().eq([&granted.id]));
+    assert_eq!(at.view().leases()[&granted.id].granted, at.0.applied());
 }
 
 #[test]

@@ -48,6 +48,17 @@ fn a_key_remembers_only_its_latest_calls() {
 }
 
 #[test]
+fn the_claims_to_deleted_keys_do_not_pile_up() {
+    let mut at = start();
+    for call in 0..10 {
+        let key = format!("lock-{call}/1");
+        at.apply(&Claim::new([1, 2, call], bytes(&key)).encode(&JOIN));
+        assert!((1..=2).contains(&at.0.claims().count()));
+        at.write(txn(vec![delete(&key, "", false)])).unwrap();
+    }
+}
+
+#[test]
 fn a_late_write_does_not_bring_a_key_back() {
     let mut at = start();
     assert!(!at.claim(1, 1, Action::Withdraw) && !at.claim(1, 0, JOIN));

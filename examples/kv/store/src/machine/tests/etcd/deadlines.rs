@@ -68,6 +68,15 @@ fn a_snapshot_keeps_the_remaining_time_and_each_lease_ends_in_its_own_revision()
 }
 
 #[test]
+fn a_tick_of_another_length_is_refused() {
+    let tick = At(Machine::new(), 0).next_tick(1);
+    let padded = [&LeaseCommand::Tick(tick).encode()[..], &[0]].concat();
+    for len in [padded.len(), padded.len() - 2] {
+        assert!(matches!(LeaseCommand::decode(&padded[..len]), Some(Err(_))));
+    }
+}
+
+#[test]
 fn a_tick_ends_a_limited_number_of_leases_and_keys() {
     let mut at = At(Machine::new(), 0);
     (1..=10_001).for_each(|id| at.grant(id, 2));
