@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::host::disk_queue::DiskQueue;
-use crate::host::disk_thread::Job;
+use crate::host::disk_thread::{Job, RETRY};
 use crate::host::pool::Pool;
 use crate::host::raft_threads::{Running, serve};
 use crate::host::standby::Standby;
@@ -175,4 +175,20 @@ fn the_standby_thread_takes_over_while_the_disk_is_full_and_then_recovers_or_sto
             assert!(!matches!(answer.try_recv(), Ok(Ok(_))), "the entry was never durable");
         }
     }
+}
+
+#[test]
+fn a_full_disk_is_checked_for_space_even_if_nothing_is_written() {
+    let mut leader = Leader::elected();
+    leader.disk_thread.full_at = Some(Instant::now() - RETRY);
+    leader.disk_thread.write_queued().unwrap();
+    assert_eq!(leader.disk_thread.full_at, None);
+}
+
+#[test]
+fn a_lasting_failure_to_heal_stops_the_disk_thread() {
+    let mut leader = Leader::elected();
+    fs::remove_dir_all(leader._dir.path()).unwrap();
+    leader.disk_thread.next.push_back(Job::Heal(std::sync::mpsc::channel().0));
+    assert!(leader.disk_thread.write_queued().is_err());
 }

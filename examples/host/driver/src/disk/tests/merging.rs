@@ -236,11 +236,14 @@ fn a_snapshot_without_its_log_rules_out_the_entries_that_it_has_replaced() {
 }
 
 #[test]
-fn a_snapshot_that_can_not_be_opened_does_not_prevent_a_recovery() {
+fn a_snapshot_that_can_not_be_opened_counts_as_damaged_unless_a_permission_is_missing() {
     let (dir, mut disk) = written(&[batch(1..4)]);
     let file = SnapshotDescriptor::of(&compact(&mut disk, GroupId::FIRST, at(1, 2))).unwrap();
     drop(disk);
     let path = dir.path().join(file.name(GroupId::FIRST));
+    fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o000)).unwrap();
+    // Root needs no permission.
+    assert_eq!(Remains::read(&dir).is_ok(), fs::read(&path).is_ok());
     fs::remove_file(&path).unwrap();
     std::os::unix::fs::symlink(&path, &path).unwrap();
     assert_eq!(Remains::read(&dir).unwrap().damage().len(), 1);
