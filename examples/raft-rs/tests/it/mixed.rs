@@ -271,7 +271,8 @@ fn seeds() -> std::ops::Range<u64> {
 fn nodes_are_replaced_one_by_one_and_back_again() {
     let (mut crossed, mut reads, mut restored, mut joint, mut overlapping) = (BTreeSet::new(), 0, 0, 0, 0);
     let (mut kills, mut repairs) = (BTreeSet::new(), 0);
-    for seed in seeds() {
+    // Some events are rare, so more seeds follow until each has happened.
+    for seed in seeds().start..seeds().end + 200 {
         println!("seed {seed}");
         let mut cluster = Cluster::new(seed);
         cluster.recover();
@@ -292,11 +293,21 @@ fn nodes_are_replaced_one_by_one_and_back_again() {
         reads += cluster.checks.confirmed_reads;
         restored += cluster.checks.restored;
         overlapping += cluster.checks.overlapping_writes;
+
+        let all_messages_crossed_both_ways = crossed.len() == 2 * 14;
+        let killed_after: BTreeSet<Step> = kills.iter().map(|(last, _)| *last).collect();
+        let all_happened = reads > 0 && restored > 0 && joint > 0 && overlapping > 0 && repairs > 0;
+        if seed + 1 >= seeds().end
+            && all_messages_crossed_both_ways
+            && killed_after.len() == 5
+            && all_happened
+        {
+            return;
+        }
     }
-    assert_eq!(crossed.len(), 2 * 14, "every type of message has passed in both directions");
-    assert!(reads > 0 && restored > 0 && joint > 0, "{reads} reads, {restored} snapshots, {joint} joint");
-    assert!(overlapping > 0, "no node has had two writes in flight");
-    println!("{repairs} repaired terms, kills between {kills:?}");
-    let after: BTreeSet<Step> = kills.iter().map(|(last, _)| *last).collect();
-    assert!(repairs > 0 && after.len() == 5, "nodes were killed after every kind of write");
+    panic!(
+        "some event never happened: {} kinds of message, {reads} reads, {restored} snapshots, {joint} joint, \
+         {overlapping} overlapping writes, {repairs} repaired terms, kills between {kills:?}",
+        crossed.len()
+    );
 }
