@@ -15,6 +15,10 @@ fn a_restored_node_keeps_up() {
     for count in 1..=3 {
         servers.isolate(behind);
         other.create(&format!("k-missed-{count}"));
+        // A leader whose snapshot isn't acknowledged keeps the entries after it, but its successor doesn't.
+        let leader = servers.leader_among(&[(behind + 1) % 3, (behind + 2) % 3]);
+        let successor = servers.cluster.nodes[3 - leader - behind].id;
+        servers.administer(leader, "POST", "/transfer", &format!(r#"{{"to": {successor}}}"#));
         servers.leave_behind(behind);
         servers.heal(behind);
         // The node may have no leader yet.
