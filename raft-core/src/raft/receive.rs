@@ -92,8 +92,11 @@ impl<S: Storage> Raft<S> {
         };
         let Some(note) = note else { return self.step_rare(message) };
         match term_gate::validate(self.common.id(), &self.common.membership, message) {
-            // The sender may have become a member by a change that this node hasn't applied.
-            Err(StepError::UnknownPeer(_)) if matches!(note, Note::Commit(..) | Note::Survey(_)) => {}
+            // The sender may have become a member by a change that this node hasn't applied. This error comes
+            // before the check of the term, which a survey passes on.
+            Err(StepError::UnknownPeer(_))
+                if matches!(note, Note::Commit(..) | Note::Survey(_))
+                    && (Term::new(1)..=Term::LIMIT).contains(&message.term) => {}
             Err(error) => return self.refuse(message, error),
             Ok(()) => {}
         }

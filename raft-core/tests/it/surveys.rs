@@ -94,3 +94,15 @@ fn a_follower_tells_a_leader_that_knows_no_surveys_whether_it_is_writing() {
         assert!(matches!(&reply.body, Body::HeartbeatReply(it) if it.context.len() == length), "{reply}");
     }
 }
+
+#[test]
+fn the_note_of_an_unknown_node_is_passed_on_only_with_a_valid_term() {
+    let mut cluster = after_giving_way(1);
+    let is_relayed =
+        |it: &&Message| (it.from, it.to) == (id(2), id(3)) && matches!(it.body, Body::HeartbeatReply(_));
+    let note = cluster.sent.iter().find(is_relayed).unwrap().clone();
+    for (of_term, is_valid) in [(1, true), (0, false), (u64::MAX, false)] {
+        let result = cluster.node_mut(3).step(Message { from: id(9), term: term(of_term), ..note.clone() });
+        assert_eq!(result.is_ok(), is_valid, "term {of_term}");
+    }
+}
