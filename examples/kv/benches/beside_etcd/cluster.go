@@ -44,7 +44,7 @@ func raftKVArgs(self node, all []node) []string {
 		members = append(members, node.id+"/"+node.peer)
 	}
 	return []string{
-		"serve", "--id", self.id, "--cluster", strings.Join(members, ","), "--data-dir", self.dir,
+		"--id", self.id, "--cluster", strings.Join(members, ","), "--data-dir", self.dir,
 		"--etcd-addr", self.client, "--raft-addr", self.peer, "--http-addr", self.http, "--log-to", "stderr",
 	}
 }
@@ -98,7 +98,15 @@ func (c *cluster) start(s server, parent string) (err error) {
 			return err
 		}
 		defer log.Close()
-		process := exec.Command(s.binary, s.args(node, c.nodes)...)
+		args := s.args(node, c.nodes)
+		if s.name == raftKVName {
+			bootstrap := exec.Command(s.binary, append([]string{"bootstrap"}, args...)...)
+			if output, err := bootstrap.CombinedOutput(); err != nil {
+				return fmt.Errorf("can't bootstrap node %s: %w\n%s", node.id, err, output)
+			}
+			args = append([]string{"start"}, args...)
+		}
+		process := exec.Command(s.binary, args...)
 		process.Stdout, process.Stderr = log, log
 		process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		if err := process.Start(); err != nil {
