@@ -101,20 +101,17 @@
 //! as one with several groups, can run any [`Program`] on it. That checks no duties.
 
 mod cluster;
-mod from_bytes;
 mod hardware;
 mod kit;
-mod service;
+mod legacy;
 
 pub use cluster::{Cluster, Traffic};
-#[allow(deprecated)]
-pub use from_bytes::run_bytes;
 pub use hardware::{Event, Flight, Hardware};
 #[cfg(feature = "proptest")]
 pub use kit::plans;
 pub use kit::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Store, Summary, fuzz, replay};
 #[allow(deprecated)]
-pub use service::{Service, run};
+pub use legacy::{Service, run, run_bytes};
 
 use bytes::Bytes;
 use raft_core::{Index, Message, NodeId};

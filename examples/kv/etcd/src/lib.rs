@@ -11,12 +11,11 @@ pub mod error;
 pub mod hub;
 pub mod json;
 mod keys;
-#[doc(hidden)]
-pub mod lessor;
+mod legacy;
 pub mod messages;
-#[doc(hidden)]
-pub mod watches;
 pub mod wire;
 
 pub use error::{Code, Error};
 pub use keys::Keys;
+#[doc(hidden)]
+pub use legacy::{lessor, watches};

@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod launcher;
+mod legacy;
 pub mod machines;
 pub mod scenario;
 pub mod torture;

@@ -136,15 +136,6 @@ impl Machines {
         read(&self.path(id, ".log"))
     }
 
-    /// Starts a server with the program and arguments of `command`, and with `--data-dir`.
-    #[deprecated(note = "use `Node::start` on a node of `cluster`")]
-    #[doc(hidden)]
-    pub fn start(&mut self, id: u64, command: &Command) -> Result<(), Exit> {
-        self.kill(id);
-        self.cluster[id].set_command(Some(command.get_program().as_ref()), command.get_args());
-        self.cluster[id].start()
-    }
-
     /// Kills a server, like `kill -9`.
     pub fn kill(&mut self, id: u64) {
         // The tracer ends first, because a traced process can't be reaped.

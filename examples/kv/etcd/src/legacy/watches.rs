@@ -1,7 +1,5 @@
 //! The watches of a single stream. The server uses a [`Hub`](crate::hub::Hub) instead.
 
-#![allow(deprecated)]
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

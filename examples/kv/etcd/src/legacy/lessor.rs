@@ -1,7 +1,5 @@
 //! Decides when leases expire.
 
-#![allow(deprecated)]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 

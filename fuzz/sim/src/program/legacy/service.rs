@@ -7,11 +7,11 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::Index;
 
-use super::{Cluster, Program};
 use crate::Failure;
 use crate::invariant::Invariant;
 use crate::network::NetworkConditions;
 use crate::parts::{CLIENTS, Command, StateMachine};
+use crate::program::{Cluster, Program};
 use crate::simulation::random::AnyIndex;
 use crate::violation::{Check, broken};
 

@@ -1,8 +1,4 @@
 //! Decides whether a server tries a request again, and what it then tells the client.
-//!
-//! The server no longer uses this, because [`raft_host::Host::write_with`] makes these decisions.
-
-#![allow(deprecated, reason = "the deprecated types refer to each other")]
 
 use raft_host::WriteError;
 
