@@ -125,10 +125,12 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let owes_digests =
             self.divergence.is_enabled() && self.digests.owes_round(self.raft.inspect().last_index());
+        let is_healthy =
+            |id| self.verdict_on(id).is_none() && !self.peers.report(id).is_some_and(|it| it.unreadable);
         if self.membership.is_book_complete(self.raft.term())
             && !owes_digests
             && self.is_settled()
-            && let Some(sleep) = Sleep::of_leader(&self.raft, &self.peers, |id| self.verdict_on(id).is_none())
+            && let Some(sleep) = Sleep::of_leader(&self.raft, &self.peers, is_healthy)
         {
             self.stop_clock();
             return Some(sleep);
@@ -179,6 +181,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.delivery.applied() == last
             && self.disk.is_idle()
             && !self.disk.is_full()
+            // Only ticks end this problem.
+            && !self.disk.is_unreadable(self.raft.storage(), self.ticks)
             && !waiting
             && self.listing.is_idle()
             && !self.leadership.is_waiting()

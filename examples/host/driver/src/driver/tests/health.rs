@@ -1,5 +1,7 @@
 //! Nodes that get heartbeats, but are of no use.
 
+use raft_core::{Ready, StorageError};
+
 use super::*;
 use crate::health::{ClusterHealth, DETECTION_TIMEOUTS, ProblemKind};
 
@@ -127,14 +129,21 @@ fn the_followers_of_a_leader_with_a_full_disk_serve_only_reads() {
 }
 
 #[test]
-fn a_failed_read_is_a_problem_for_a_while() {
-    let (mut cluster, [_, follower, _]) = led(three(CURRENT));
-    let Driver { disk, raft, ticks, .. } = cluster.driver(follower);
-    disk.on_unreadable(&raft_core::StorageError::Unavailable, raft.storage(), *ticks, SECOND);
-    assert!(cluster.driver(follower).health().has(ProblemKind::Damaged));
-    // The clock of a sleeping group stands still.
-    cluster.write(follower);
-    cluster.recovers();
+fn a_failed_read_is_a_problem_for_a_while_even_in_an_idle_group() {
+    for place in [0, 1] {
+        let (mut cluster, nodes) = led(three(CURRENT));
+        cluster.write_many(nodes[0], 1);
+        let mut ready = Ready::default();
+        ready.storage_error = Some(StorageError::Unreadable("a wrong checksum".into()));
+        cluster.driver(nodes[place]).report(&ready);
+        let is_disturbed = |it: &mut Cluster| {
+            let driver = it.driver(nodes[place]);
+            driver.view().leader != Some(id(nodes[0])) || !driver.health().has(ProblemKind::Damaged)
+        };
+        assert!(!cluster.within(30 * SECOND, is_disturbed));
+        cluster.until(Cluster::is_asleep);
+        cluster.recovers();
+    }
 }
 
 #[test]
