@@ -65,6 +65,30 @@ fn a_reported_removal_survives_a_crash_of_all_nodes() {
     }
 }
 
+/// The leader removes itself last. No pause is as long as an election timeout.
+#[test]
+fn writes_continue_while_the_members_change() {
+    let program = Program { policy: Some(LeaderPolicy::new()), ..CURRENT };
+    for seed in 0..8 {
+        let (mut cluster, [leader, removed, writer]) = led(Plan { seed, has_spare: true, ..three(program) });
+        cluster.install(4, program, 2);
+        cluster.revive(4);
+        let additions = [ConfChangeV2::add_learner(id(4)), ConfChangeV2::add_voter(id(4))];
+        for change in additions.into_iter().chain([removed, leader].map(id).map(ConfChangeV2::remove)) {
+            let outcome = cluster.change(leader, change.clone(), false);
+            for _ in 0..5 {
+                let is_applied = (1..SECOND).any(|_| {
+                    let mut write = cluster.write(writer);
+                    cluster.run(1);
+                    matches!(write.try_recv(), Ok(Ok(_)))
+                });
+                assert!(is_applied, "seed {seed}: {change:?}");
+            }
+            cluster.result_of(outcome).unwrap();
+        }
+    }
+}
+
 #[test]
 fn a_removal_that_only_the_removed_leader_knows_is_not_reported_as_done() {
     let (mut cluster, [leader, ..]) = led(three(CURRENT));

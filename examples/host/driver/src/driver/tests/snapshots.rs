@@ -21,7 +21,7 @@ fn a_snapshot_of_a_replaced_leader_is_installed() {
 /// If a leader fails while it sends a snapshot, the next one can continue.
 #[test]
 fn all_nodes_make_the_same_snapshots() {
-    for seed in 0..4 {
+    for seed in 0..8 {
         let (mut cluster, nodes) = led(Plan { seed, ..three(CURRENT) });
         // Each node applies batches of its own, which are shorter than the time between snapshots.
         nodes.into_iter().for_each(|node| cluster.set_sync_time(node, 0..=node));

@@ -5,7 +5,7 @@ use raft_proto::{ConfChangeKind, ConfChangeSingle};
 use super::*;
 
 fn clusters(leases: bool) -> impl Iterator<Item = (Cluster, [u64; 3])> {
-    (0..10).map(move |seed| {
+    (0..20).map(move |seed| {
         println!("seed {seed}");
         led(Plan { seed, leases, ..three(if seed % 2 == 0 { CURRENT } else { EARLIER }) })
     })
