@@ -8,6 +8,7 @@
 //! Do the same for nodes 2 and 3. Type `+1`, `get` or an admin request such as `status` on any node. To
 //! replace a machine, start node 4, and type `replace 2 4 127.0.0.1:7304`.
 
+// Only serves an earlier command line. In a copy, leave it out, and call `respond` directly.
 mod legacy;
 
 use std::error::Error;
