@@ -129,6 +129,17 @@ fn the_followers_of_a_leader_with_a_full_disk_serve_only_reads() {
 }
 
 #[test]
+fn an_unavailable_log_is_a_brief_problem() {
+    let (mut cluster, [_, follower, _]) = led(three(CURRENT));
+    let Driver { disk, raft, ticks, .. } = cluster.driver(follower);
+    disk.on_unreadable(&StorageError::Unavailable, raft.storage(), *ticks, SECOND);
+    assert!(cluster.driver(follower).health().has(ProblemKind::Damaged));
+    // Unlike a real read, this one hasn't woken the group.
+    cluster.write(follower);
+    cluster.recovers();
+}
+
+#[test]
 fn a_failed_read_is_a_problem_for_a_while_even_in_an_idle_group() {
     for place in [0, 1] {
         let (mut cluster, nodes) = led(three(CURRENT));
