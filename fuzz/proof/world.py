@@ -26,8 +26,7 @@ who = Function("who", Campaign, Node)
 term = Function("term", Campaign, Number)
 base = Function("base", Campaign, Entry)  # The candidate's log.
 
-is_change = Function("is_change", Entry, Flag)  # The entry changes the voters, or the newest voter.
-repeats = Function("repeats", Entry, Flag)  # The change only makes an existing voter the newest one.
+is_change = Function("is_change", Entry, Flag)  # The entry changes the voters, or would unless it is cancelled.
 config = Function("config", Entry, Entry)  # The last configuration of a log.
 previous = Function("previous", Entry, Entry)  # The configuration before a configuration.
 quorum = Function("quorum", Quorum, Entry, Flag)

@@ -42,7 +42,8 @@ pub enum StartError {
     /// The stored membership lacks the last change before [`Config::applied`](crate::Config::applied). The
     /// node would act by the configuration of its past: store the membership that
     /// [`apply_conf_change`](crate::RawNode::apply_conf_change) returns, together with the applied index. A
-    /// node looks for that change only in the last 64 applied entries.
+    /// node looks for that change only in the last 64 applied entries, and returns this error only with
+    /// [`verify_storage`](crate::NodeBuilder::verify_storage).
     OutdatedConfState {
         /// The index of the change.
         index: Index,
@@ -295,7 +296,7 @@ impl fmt::Display for StartError {
             }
             StartError::OutdatedConfState { index } => write!(
                 f,
-                "the stored membership lacks the change at index {index}, which is applied: store what apply_conf_change returns together with the applied index"
+                "the stored membership lacks the change at index {index}, which is applied: store what apply_conf_change returns together with the applied index, or turn verify_storage off if you cancel changes"
             ),
             StartError::SnapshotWithoutMembers { applied } => write!(
                 f,

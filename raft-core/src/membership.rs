@@ -12,7 +12,7 @@ use core::fmt;
 
 use raft_proto::{ConfState, NodeId};
 
-pub(crate) use history::{Addition, History, PendingChange};
+pub(crate) use history::{History, PendingChange};
 
 use crate::quorum::{JointQuorum, MajorityQuorum};
 

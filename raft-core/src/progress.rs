@@ -67,10 +67,10 @@ pub(crate) struct Progress {
     promises: Promises,
     /// Whether the window was lowered below the number of messages in flight, and is still exceeded.
     draining: bool,
-    /// Whether the match index has grown since the last survey began, or a snapshot was being taken for it.
-    pub(crate) is_served: bool,
-    /// The number of snapshots sent during the leader's present stall, since the peer was last unresponsive.
-    pub(crate) snapshot_attempts: u8,
+    /// Whether the match index has grown since the last survey began.
+    pub(crate) has_advanced: bool,
+    /// Whether the storage was still taking a snapshot for the peer since then.
+    pub(crate) lacks_snapshot: bool,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
     /// How the transfer of a requested snapshot ended, while earlier requests may still be in flight.
@@ -132,8 +132,8 @@ impl Progress {
             max_bytes: window.bytes,
             promises: Promises::Unknown,
             draining: false,
-            is_served: false,
-            snapshot_attempts: 0,
+            has_advanced: false,
+            lacks_snapshot: false,
             has_retried: false,
             snapshot_end: None,
             log_reads: LogReads::Succeed,
@@ -188,6 +188,14 @@ impl Progress {
         self.next_index
     }
 
+    /// Returns the index from which the peer still needs the log.
+    pub(crate) fn first_unacknowledged(&self) -> Index {
+        match &self.state {
+            ProgressState::Replicate(_) => self.match_index.next(),
+            ProgressState::Probe | ProgressState::Snapshot { .. } => self.next_index,
+        }
+    }
+
     pub(crate) fn state(&self) -> &ProgressState {
         &self.state
     }
@@ -213,6 +221,10 @@ impl Progress {
             LogReads::Fail => LogReads::StillFail,
             LogReads::StillFail | LogReads::Broken | LogReads::Reported => LogReads::Broken,
         };
+    }
+
+    pub(crate) fn begin_survey(&mut self) {
+        (self.has_advanced, self.lacks_snapshot) = (false, false);
     }
 
     pub(crate) fn last_active(&self) -> u64 {
@@ -278,7 +290,6 @@ impl Progress {
     pub(crate) fn become_snapshot(&mut self, index: Index, now: u64) {
         self.enter(ProgressState::Snapshot { pending: index }, self.match_index.max(index).next());
         self.sent_commit = index;
-        self.snapshot_attempts = self.snapshot_attempts.saturating_add(1);
         self.log_reads = LogReads::Succeed;
         self.on_snapshot_sent(now);
     }
@@ -339,7 +350,7 @@ impl Progress {
         let advanced = index > self.match_index;
         if advanced {
             self.match_index = index;
-            self.is_served = true;
+            self.has_advanced = true;
             self.paused = false;
         }
         self.next_index = self.next_index.max(index.next());

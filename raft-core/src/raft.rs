@@ -256,9 +256,8 @@ impl<S: Storage> Raft<S> {
     /// Applies the next committed membership change. Returns the resulting configuration.
     pub(crate) fn apply_conf_change(&mut self, change: &ConfChangeV2) -> Result<ConfState, ConfChangeError> {
         let common = &mut self.common;
-        let index = common.log.on_change_applied().ok_or(ConfChangeError::NotCommitted)?;
-        let (delivered, tail) = (common.log.delivered(), common.log.last().index);
-        let (state, renewed) = common.membership.apply_at(change, index, delivered, tail)?;
+        common.log.on_change_applied().ok_or(ConfChangeError::NotCommitted)?;
+        let (state, renewed) = common.membership.apply_at(change, common.log.delivered())?;
         let Some(renewed) = renewed else { return Ok(state) };
         info!(common.trace, "membership", "voters" => Ids(&state.voters), "outgoing" => Ids(&state.voters_outgoing),
             "learners" => Ids(&state.learners), "learners_next" => Ids(&state.learners_next));

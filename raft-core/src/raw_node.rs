@@ -369,6 +369,10 @@ impl<S: Storage> RawNode<S> {
     /// Call this for each membership change in `committed_entries`, in order, before you acknowledge the
     /// entry. [`propose_conf_change`](RawNode::propose_conf_change) has an example.
     ///
+    /// To cancel the change, set the `node` of each of its steps to `None` first. All nodes must decide
+    /// alike, so decide only by the replicated state. Alter a change in no other way, and leave
+    /// [`NodeBuilder::verify_storage`] off.
+    ///
     /// # Errors
     /// Returns a [`ConfChangeError`] if the change breaks a rule. All nodes get the same error and ignore the
     /// change. Continue with the next entry.

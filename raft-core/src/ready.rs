@@ -256,7 +256,7 @@ impl ReadyState {
         let promised = raft.common.election.is_changed() && self.report_state(raft, ready);
         let common = &mut raft.common;
         // A node that doesn't know of any committed entry takes its cluster for a new one.
-        let first_commit = self.hard_state.commit.is_zero() && !common.log.committed().is_zero();
+        let first_commit = reported.is_zero() && !common.log.committed().is_zero();
         if common.log.committed() != self.hard_state.commit {
             ready.hard_state = Some(HardState { commit: common.log.committed(), ..self.hard_state });
             self.hard_state.commit = common.log.committed();

@@ -11,7 +11,7 @@ from messages import about, header, m, out, sender, sent_in, subject, to
 from nodes import accepted_index
 from rule import committed_by
 from world import N, Node, c, config, e, index
-from world import is_recent, n, owner, prefix, q, quorum, repeats, root
+from world import is_recent, n, owner, prefix, q, quorum, root
 from world import term, who
 from z3 import And, BoolVal, Function, If, Not, Or
 
@@ -83,11 +83,8 @@ def knows_committed(s: State) -> Expr:
 
 def fallback_ends(s: State, log: Expr, is_exception: Expr) -> list[Condition]:
     """Checks that q is an ordinary quorum if the log holds a change that isn't applied."""
-    holds, is_repeated = Or(is_exception, quorum(q, s.applied(c)), s.applied(c) == config(log)), repeats(config(log))
-    return [
-        Condition("promises::supports", "previous_voters_despite_change", Or(holds, is_repeated)),
-        Condition("history::is_changed_by", "repeated_voter_is_no_change", Or(holds, Not(is_repeated))),
-    ]
+    holds = Or(is_exception, quorum(q, s.applied(c)), s.applied(c) == config(log))
+    return [Condition("promises::supports", "previous_voters_despite_change", holds)]
 
 
 def commit_unless(s: State, is_done: Expr, configuration: Expr) -> Move:

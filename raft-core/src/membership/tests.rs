@@ -2,6 +2,7 @@
 
 #![allow(clippy::arithmetic_side_effects)]
 
+mod axioms;
 mod changer;
 
 use std::collections::BTreeSet;

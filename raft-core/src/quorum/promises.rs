@@ -15,7 +15,8 @@
 //! New voters can leave a configuration without a quorum that has full standing. The *previous* voters then
 //! elect a leader and commit the fences, as they would if they were slow to apply the change. That is safe
 //! until the log holds the next change. A joint configuration names them. Otherwise they are all voters but
-//! the *newest*, which the last change has added, and which a restarted node looks up in its log.
+//! the *newest*, which the last change has added. A node knows that one only if it has applied the change
+//! since its start.
 //!
 //! # The exception
 //!

@@ -202,60 +202,6 @@ fn a_joint_group_commit_needs_both_halves() {
 
 // -- voters that may have forgotten their promises
 
-/// Returns whether the sets have a common element. Each bit stands for a node.
-fn meet(a: u64, b: u64) -> bool {
-    a & b != 0
-}
-
-fn bit(id: NodeId) -> u64 {
-    1 << (id.get() - 1)
-}
-
-/// Returns all pairs of a configuration and its successor: simple ones of nodes 1 to 5, and joint ones of
-/// nodes 1 to 4.
-fn neighbours() -> Vec<[JointQuorum; 2]> {
-    let mut pairs = Vec::new();
-    for old in subsets(5).iter().filter(|old| !old.is_empty()) {
-        for new in subsets(5).iter().filter(|new| !new.is_empty()) {
-            if set(old).symmetric_difference(&set(new)).count() == 1 {
-                pairs.push([joint(old, &[]), joint(new, &[])]);
-            }
-            if !old.contains(&5) && !new.contains(&5) {
-                pairs.push([joint(old, &[]), joint(new, old)]);
-                pairs.push([joint(new, old), joint(new, &[])]);
-            }
-        }
-    }
-    pairs
-}
-
-/// The proof assumes this of every configuration and its successor.
-#[test]
-fn the_quorums_of_neighbouring_configurations_meet() {
-    for pair in neighbours() {
-        let quorums: Vec<u64> = pair
-            .iter()
-            .flat_map(|voters| (0..1 << 5).filter(|set| voters.is_quorum(|id| meet(*set, bit(id)))))
-            .collect();
-        assert!(quorums.iter().all(|a| quorums.iter().all(|b| meet(*a, *b))), "{pair:?}");
-    }
-}
-
-/// The proof assumes this too, even if the newest voter was a voter before.
-#[test]
-fn the_quorums_without_the_newest_voter_meet_those_before_and_after_its_addition() {
-    for voters in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 5, 6]] {
-        let (present, before) = (joint(voters, &[]), joint(&voters[1..], &[]));
-        let electorate = Electorate { newest: Some(id(1)), present: &present, next: None };
-        let supports = |set: u64| electorate.supports(id(2), |id| meet(set, bit(id)));
-        for set in 0..1 << voters.len() {
-            assert!(supports(set) || !present.is_quorum(|id| meet(set, bit(id))));
-            assert_eq!(supports(set), before.is_quorum(|id| meet(set, bit(id))));
-            assert!(!(supports(set) && supports(!set)));
-        }
-    }
-}
-
 /// The page of the lab follows the same table.
 #[test]
 fn voters_decide_as_in_the_table() {

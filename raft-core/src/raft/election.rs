@@ -57,7 +57,7 @@ pub(crate) fn on_request<S: Storage>(
     // node that can't campaign itself always yields.
     let yields = request.last > common.log.last()
         || common.config.priority <= request.priority
-        || common.check_electable().is_err();
+        || may_campaign(common).is_err();
     if !(may_vote && yields && accepts_log(common, request.last)) {
         debug!(common.trace, "vote refused", "to" => from, "term" => term, "their_last" => request.last,
             "our_last" => common.log.last(), "may_vote" => may_vote);

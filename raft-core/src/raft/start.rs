@@ -33,11 +33,6 @@ impl<S: Storage> Raft<S> {
         if membership.is_empty() && log.lacks_first_configuration()? {
             log.request_snapshot();
         }
-        if let Ok(Some((index, change))) = log.last_change(log.applied(), CHECKED_ENTRIES)
-            && membership.apply(&change).is_ok_and(|next| next != membership)
-        {
-            return Err(StartError::OutdatedConfState { index });
-        }
         let standing = if initial.hard_state.catching_up {
             Standing::CatchingUp
         } else if log.last() == LogPosition::ZERO {
@@ -55,7 +50,7 @@ impl<S: Storage> Raft<S> {
             lost: None,
             next_read: rng.next().max(1),
             election: ElectionState::new(initial.hard_state, standing),
-            membership: History::new(membership, log.applied(), log.last().index),
+            membership: History::new(membership, log.applied()),
             log,
             outbox: Outbox::default(),
             clock,
@@ -68,5 +63,13 @@ impl<S: Storage> Raft<S> {
         info!(common.trace, "started", "term" => term, "last" => common.log.last(), "commit" => common.log.committed(),
             "applied" => common.log.applied());
         Ok(Raft { common, role: Role::Follower(Follower::default()) })
+    }
+
+    /// Returns the index of the last applied membership change if the stored configuration lacks it. The
+    /// caller has either cancelled the change or failed to store its result.
+    pub(crate) fn missing_change(&self) -> Option<Index> {
+        let Common { log, membership, .. } = &self.common;
+        let (index, change) = log.last_change(log.applied(), CHECKED_ENTRIES).ok()??;
+        membership.apply(&change).is_ok_and(|next| next != **membership).then_some(index)
     }
 }

@@ -116,12 +116,15 @@ impl<S: Storage> NodeBuilder<S> {
         NodeBuilder { sync_changes: sync, ..self }
     }
 
-    /// Sets whether the node refuses two mistakes that would otherwise show only after a crash:
+    /// Sets whether the node refuses three mistakes that would otherwise show only after a crash:
     ///
     /// - A new term or vote is acknowledged, but isn't in the storage:
     ///   [`AckError::VoteNotStored`](crate::AckError::VoteNotStored).
     /// - The node starts from a state without its members: [`StartError::SnapshotWithoutMembers`]. Otherwise
     ///   this is a warning in the log, and [`why_not_leader`](crate::Inspect::why_not_leader) reports it.
+    /// - The stored members lack a recently applied change: [`StartError::OutdatedConfState`]. Otherwise this
+    ///   is a warning in the log. A [cancelled change](RawNode::apply_conf_change) looks the same, so **leave
+    ///   this off if you cancel changes**.
     ///
     /// Default false. Set it if [`Storage::initial_state`] always returns the hard state that was written
     /// last, as that of [`MemoryStorage`](crate::MemoryStorage) does. The node then calls that method once
@@ -138,6 +141,13 @@ impl<S: Storage> NodeBuilder<S> {
     pub fn start(self, storage: S) -> Result<RawNode<S>, StartError> {
         let raft = Raft::new(self.config, storage, self.trace)?;
         let mut node = RawNode { ready_state: ReadyState::at_start(&raft), raft };
+        if let Some(index) = node.raft.missing_change() {
+            if self.verify_storage {
+                return Err(StartError::OutdatedConfState { index });
+            }
+            warn!(node.raft.common.trace, "the stored members lack an applied change: unsafe unless it was cancelled",
+                "index" => index);
+        }
         if node.raft.common.has_lost_members() {
             let applied = node.applied_index();
             if self.verify_storage {

@@ -135,8 +135,6 @@ impl<'a, S: Storage> Inspect<'a, S> {
     /// `snapshot` is the last index that your durable snapshot or state machine covers. The result is never
     /// higher, and is always applied and durable. A leader also keeps the entries that a peer still needs,
     /// including those after a snapshot in flight. Otherwise that peer would get snapshot after snapshot.
-    /// Within `max_lag`, every node keeps the change that has added a voter while
-    /// [a restart may need it](crate::guide::membership#adding-a-machine).
     ///
     /// No peer can pin the log forever. It is ignored in two cases:
     ///

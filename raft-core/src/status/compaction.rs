@@ -2,7 +2,7 @@
 
 use raft_proto::Index;
 
-use crate::progress::{Progress, ProgressState};
+use crate::progress::Progress;
 use crate::raft::Raft;
 use crate::storage::Storage;
 
@@ -15,33 +15,16 @@ pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_
     let index = peers
         .filter(|(id, _)| *id != raft.common.id())
         .filter_map(|(_, peer)| continues_after(raft, peer))
-        .chain(before_addition(raft, compacted))
         // A peer that the log no longer serves needs a snapshot in any case.
         .filter(|index| *index >= compacted && limit.since(*index) <= max_lag)
         .fold(limit, Index::min);
     (index > compacted).then_some(index)
 }
 
-/// Returns the index before the change that has added the newest voter, while a restart may need it: until
-/// the new voters have committed an entry, and on a leader until that voter has caught up.
-fn before_addition<S: Storage>(raft: &Raft<S>, compacted: Index) -> Option<Index> {
-    let addition = raft.common.membership.addition().filter(|_| !raft.common.election.trusts_peers)?;
-    let mut newest =
-        raft.common.membership.voters().voters().filter(|id| addition.voter.is_none_or(|voter| voter == *id));
-    let is_needed = match raft.leader() {
-        Some(leader) => newest.any(|id| !leader.progress.is_full(id)),
-        None => raft.common.log.committed() <= addition.tail,
-    };
-    is_needed.then(|| addition.voter.map_or(compacted, |_| addition.index.prev()))
-}
-
 /// Returns the index after which a peer needs the log, or `None` if the peer is unresponsive.
 fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index> {
     let config = &raft.common.config;
-    let index = match peer.state() {
-        ProgressState::Replicate(_) => peer.match_index(),
-        ProgressState::Probe | ProgressState::Snapshot { .. } => peer.next_index().prev(),
-    };
+    let index = peer.first_unacknowledged().prev();
     // A snapshot can block the peer's connection while it travels, and its loop while it is restored. A peer
     // that has never responded to this leader has got none.
     let may_be_blocked = peer.awaits_snapshot() || (index > peer.match_index() && peer.last_active() > 0);

@@ -15,12 +15,9 @@ fn with_empty_voter(voters: &[u64]) -> Cluster {
     cluster
 }
 
-/// Restarts nodes 1 and 2 with durable state machines, so that they apply no change again.
+/// Restarts nodes 1 and 2, which then apply their logs again.
 fn restart_both(cluster: &mut Cluster) {
-    for n in [1, 2] {
-        let applied = cluster.node(n).applied_index();
-        cluster.start(n, |config| config.applied = applied);
-    }
+    [1, 2].into_iter().for_each(|n| cluster.restart(n));
 }
 
 #[track_caller]
@@ -34,49 +31,29 @@ fn assert_new_voter_catches_up(cluster: &mut Cluster) {
 }
 
 #[test]
-fn the_previous_voters_elect_a_leader_after_a_restart() {
-    for writes in [0, 600] {
-        let mut cluster = with_empty_voter(&[1, 2, 3]);
-        (0..writes).for_each(|_| _ = cluster.propose(1, "x").unwrap());
-        cluster.settle();
-        cluster.crash(3);
-        restart_both(&mut cluster);
-        let leader = cluster.elect_among_others(4);
-        let limit = cluster.node(leader).inspect().compaction_index(index(1_000), 1_000);
-        assert_eq!(limit, Some(index(1)), "the next restart needs the addition too");
-        assert_new_voter_catches_up(&mut cluster);
-    }
-}
-
-/// The election needed no previous voters, so the candidate didn't look for them.
-#[test]
-fn the_previous_voters_commit_a_fence_after_a_restart() {
+fn the_previous_voters_elect_a_leader_and_commit_the_fence() {
     let mut cluster = with_empty_voter(&[1, 2, 3]);
-    cluster.crash(4);
-    restart_both(&mut cluster);
-    cluster.restart(3);
-    cluster.elect(1);
-    cluster.crash(3);
-    cluster.restart(4);
-    cluster.node_mut(1).storage_mut().set_snapshot(snapshot(at(2, 3), conf_state(&[1, 2, 3, 4], &[])));
-    assert_eq!(cluster.node(1).inspect().compaction_index(index(3), 100), None);
-    cluster.heal();
-    cluster.rounds(60);
-    assert_eq!((cluster.status(4).standing, cluster.term(1)), (Standing::Full, 2));
-}
-
-#[test]
-fn compaction_keeps_the_addition_of_a_voter_until_it_has_caught_up() {
-    let mut cluster = with_empty_voter(&[1, 2, 3]);
-    let limit = |cluster: &Cluster, n| cluster.node(n).inspect().compaction_index(index(100), 100);
-    assert_eq!([limit(&cluster, 1), limit(&cluster, 2)], [Some(index(1)); 2]);
-    restart_both(&mut cluster);
-    assert_eq!(limit(&cluster, 2), None);
+    cluster.crash(1);
+    cluster.elect_among(&[2, 3]);
     assert_new_voter_catches_up(&mut cluster);
-    assert_eq!(limit(&cluster, 2), Some(index(cluster.last(2))));
 }
 
-/// Otherwise nodes 1 and 2 could decide without node 4, and nodes 3 and 4 without node 2.
+/// The entry may have repeated an addition, or the caller may have cancelled it.
+#[test]
+fn a_restarted_node_takes_no_newest_voter_from_its_applied_entries() {
+    let mut cluster = with_empty_voter(&[1, 2, 3]);
+    cluster.crash(3);
+    for n in [1, 2] {
+        let applied = cluster.node(n).applied_index();
+        cluster.start(n, |config| config.applied = applied);
+    }
+    cluster.rounds(100);
+    assert_eq!(cluster.leader(), None);
+    cluster.restart(3);
+    assert_new_voter_catches_up(&mut cluster);
+}
+
+/// Otherwise nodes 1 and 2 could decide without node 4, and with 0.1.2 nodes 3 and 4 without node 2.
 #[test]
 fn adding_another_voter_again_is_a_change_of_the_electorate() {
     let mut cluster = with_empty_voter(&[1, 2, 3]);
@@ -232,4 +209,21 @@ fn a_candidate_that_has_backed_off_waits_no_longer_than_usual_after_a_refusal() 
     cluster.step(message(2, 1, term, refused())).unwrap();
     cluster.ticks(1, 19);
     assert_eq!(cluster.term(1), term + 1);
+}
+
+#[test]
+fn a_voter_with_a_change_to_apply_ignores_priorities() {
+    let disk = crate::setups::disk_with_change(&[1, 2, 3], (raft_core::ConfChangeKind::AddLearner, 4), 2);
+    let mut node = crate::node::node_on(disk, |config| config.priority = 1);
+    let (me, last) = (node.id().get(), node.inspect().last_position());
+    node.step(message(3, me, 5, request_vote(last))).unwrap();
+    assert_eq!(node.ready().persisted_messages, [message(me, 3, 5, granted())]);
+}
+
+#[test]
+fn the_first_commit_index_is_synced_even_if_it_comes_from_a_new_leader() {
+    let mut node = crate::node::node_on(disk_with(&[1, 2, 3], &[1], 0), |_| {});
+    node.step(message(3, node.id().get(), 1, heartbeat_with_match(1, at(1, 1)))).unwrap();
+    let ready = node.ready();
+    assert!(ready.soft_state.is_some() && ready.must_sync);
 }

@@ -578,7 +578,11 @@ impl Cluster {
     fn configure(&mut self, n: u64, index: Index, change: &ConfChangeV2) {
         self.check(n);
         let before = self.status(n);
-        let configured = self.node_mut(n).apply_conf_change(change);
+        let mut change = change.clone();
+        if change.context == "cancel" {
+            change.changes.iter_mut().for_each(|step| step.node = None);
+        }
+        let configured = self.node_mut(n).apply_conf_change(&change);
         if configured.is_err() {
             assert_eq!(self.status(n), before, "an invalid change has no effect");
         }

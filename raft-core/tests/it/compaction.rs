@@ -43,13 +43,24 @@ fn only_applied_entries_that_a_snapshot_covers_are_removed() {
     }
 }
 
-/// With four voters, it would keep the entry that may have added the newest one.
 #[test]
-fn a_restarted_node_of_two_or_three_voters_can_compact_at_once() {
-    for voters in [2, 3] {
+fn a_restarted_node_can_compact_at_once() {
+    for voters in 2..=4 {
         let mut cluster = Cluster::elected(voters, |_| {});
         cluster.start(1, |config| config.applied = index(1));
         assert_eq!(limit(&cluster, 100), Some(1));
+    }
+}
+
+#[test]
+fn a_voter_that_a_new_leader_never_reaches_pins_no_log() {
+    for voters in 3..=6 {
+        let mut cluster = Cluster::new(voters);
+        cluster.crash(2);
+        cluster.elect(1);
+        cluster.propose_and_settle(1, "x");
+        cluster.rounds(11);
+        assert_eq!(limit(&cluster, 100), Some(2));
     }
 }
 

@@ -306,7 +306,7 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
         let mut cluster = with_lagging_followers(|config| config.snapshot_retry_ticks = retry);
         cluster.compact(1);
         cluster.lose_if(is_snapshot);
-        // Attempts before the stall don't count.
+        // Earlier attempts don't count.
         for n in [2, 3, 2, 3] {
             cluster.rounds(2);
             cluster.node_mut(1).report_snapshot(id(n), SnapshotStatus::Failed);
@@ -319,10 +319,40 @@ fn a_leader_waits_for_a_long_snapshot_but_not_for_many_lost_ones() {
 }
 
 #[test]
-fn a_leader_stays_while_it_takes_a_snapshot_for_a_follower_that_it_needs() {
+fn a_leader_stays_while_it_takes_a_snapshot_for_a_follower_that_it_needs_but_not_forever() {
     let mut cluster = with_lagging_followers(|_| {});
     cluster.node_mut(1).storage_mut().compact(index(31)).unwrap();
     assert_eq!((ticks_in_office(&mut cluster), cluster.commit(1)), (200, 31));
+    assert!(ticks_in_office(&mut cluster) < 150);
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_gives_way_although_it_owes_a_snapshot() {
+    let mut cluster = with_lagging_followers(|_| {});
+    cluster.node_mut(1).storage_mut().compact(index(31)).unwrap();
+    cluster.set_disk(1, Disk::Held);
+    cluster.propose(1, "stuck").unwrap();
+    assert_replaced(&mut cluster);
+}
+
+/// The quorum needs two of three lagging voters, and the transport refuses all snapshots or all but one.
+#[test]
+fn a_leader_stays_while_snapshots_wait_for_a_running_transfer() {
+    for (refused, stays) in [(6..=7, true), (5..=7, false)] {
+        let mut cluster = elected(7, |config| config.snapshot_retry_ticks = 1_000);
+        (5..=7).for_each(|n| cluster.isolate(n));
+        cluster.propose_and_settle(1, "x");
+        cluster.compact(1);
+        [3, 4].into_iter().for_each(|n| cluster.crash(n));
+        cluster.heal();
+        cluster.lose_if(is_snapshot);
+        cluster.propose(1, "waits").unwrap();
+        for _ in 0..100 {
+            refused.clone().for_each(|n| cluster.node_mut(1).report_snapshot(id(n), SnapshotStatus::Failed));
+            cluster.round();
+        }
+        assert_eq!(cluster.leader() == Some(1), stays);
+    }
 }
 
 /// Node 1 leads, and has an entry that needs node 3, the only voter of the second commit group.
@@ -603,7 +633,7 @@ fn a_leader_waits_longer_for_a_large_append_but_not_forever() {
     let mut cluster = elected(3, |_| {});
     cluster.lose_if(is_append);
     cluster.node_mut(1).propose(vec![0; 1 << 20].into()).unwrap();
-    cluster.rounds(80);
+    cluster.rounds(100);
     assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
     cluster.rounds(30);
     assert_ne!(cluster.role(1), RoleKind::Leader);

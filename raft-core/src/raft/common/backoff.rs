@@ -99,7 +99,7 @@ impl<S: Storage> Common<S> {
         let turns = if self.term() > term { MAX_DEFERRAL } else { 1 };
         if let Some((skipped, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
             && skipped < turns.saturating_mul(self.backoff_factor().into())
-            && survey.has_quorum(self, |_| true)
+            && survey.has_quorum(self)
         {
             self.yield_again(skipped.saturating_add(1), survey);
         }

@@ -23,14 +23,11 @@ use raft_proto::{AppendEntriesReply, Index, LogPosition, NodeId};
 
 use super::Common;
 use super::election_state::Provenance;
-use crate::membership::{Addition, PendingChange};
+use crate::membership::PendingChange;
 use crate::raft::rng::Rng;
 use crate::report::{DataLoss, Standing};
 use crate::storage::{Storage, StorageError};
 use crate::trace::{info, warn};
-
-/// The number of entries that one step of the search for the newest voter reads.
-const SEARCH_STEP: u64 = 256;
 
 impl<S: Storage> Common<S> {
     /// Returns the number that tells this run of the node from all others. It is never zero.
@@ -122,9 +119,6 @@ impl<S: Storage> Common<S> {
         if self.membership.voters().is_only(self.id()) {
             return counts(self.id());
         }
-        if !self.membership.voters().is_quorum(&counts) {
-            self.recall_newest_voter();
-        }
         match self.binding_change() {
             Ok(pending) => self.membership.electorate(pending.as_deref()).supports(self.id(), counts),
             Err(error) => {
@@ -132,27 +126,6 @@ impl<S: Storage> Common<S> {
                 false
             }
         }
-    }
-
-    /// Looks up the newest voter in the log, once after a restart. A failed search continues with the next
-    /// call.
-    #[cold]
-    pub(crate) fn recall_newest_voter(&mut self) {
-        while let Some(search @ Addition { voter: None, .. }) = self.membership.addition() {
-            match self.search_further(search) {
-                Ok(next) => self.membership.set_addition(next),
-                Err(error) => return self.storage_failed(&error),
-            }
-        }
-    }
-
-    fn search_further(&self, search: Addition) -> Result<Option<Addition>, StorageError> {
-        if let Some((index, change)) = self.log.last_change(search.index, SEARCH_STEP)? {
-            let voter = self.membership.added_by(&change);
-            return Ok(voter.is_some().then_some(Addition { voter, index, ..search }));
-        }
-        let index = search.index.minus(SEARCH_STEP);
-        Ok((index > self.log.first_index()?.prev()).then_some(Addition { index, ..search }))
     }
 
     /// Returns the unapplied change of the voters in the log, unless it doesn't matter because no node ever

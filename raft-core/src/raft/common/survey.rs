@@ -91,29 +91,23 @@ impl Survey {
         self.change.as_ref().is_some_and(|it| common.log.committed() < it.index && it.index <= self.commit)
     }
 
-    /// Returns whether a hub could commit with the voters that it reaches, as far as they are `free`.
-    pub(crate) fn has_quorum<S: Storage>(&self, common: &Common<S>, free: impl Fn(NodeId) -> bool) -> bool {
+    /// Returns whether a hub could commit with the voters that it reaches.
+    pub(crate) fn has_quorum<S: Storage>(&self, common: &Common<S>) -> bool {
         let change = self.change.as_ref().filter(|change| change.index <= self.commit);
         let mut hubs = self.routes.keys().filter(|(hub, voter)| hub == voter);
         hubs.any(|&(hub, _)| {
-            let helps = |id| self.routes.get(&(hub, id)) == Some(&true) && free(id);
+            let helps = |id| self.routes.get(&(hub, id)) == Some(&true);
             let commits_after = |change: &PendingChange| {
                 // The origin may lack nothing but the news that the change is committed.
                 let is_uninformed = self.has_missed_change(common);
                 // In a pair, the hub could also restore the other voter, which returns no notes until then.
                 let restores = change.voters.is_pair() && change.voters.contains(hub) && helps(hub);
-                let would_help = |id| id == common.id() || (restores && free(id));
-                commits(common, &change.voters, |id| helps(id) || (is_uninformed && would_help(id)))
+                let would_help = |id| id == common.id() || restores;
+                common.commits(&change.voters, |id| helps(id) || (is_uninformed && would_help(id)))
             };
-            commits(common, common.membership.voters(), helps) || change.is_some_and(|it| commits_after(it))
+            common.commits(common.membership.voters(), helps) || change.is_some_and(|it| commits_after(it))
         })
     }
-}
-
-/// Returns whether an entry is committed once these voters hold it.
-fn commits<S>(common: &Common<S>, voters: &JointQuorum, holds: impl Fn(NodeId) -> bool) -> bool {
-    let group = |id| common.groups.as_ref().map_or(1, |groups| groups.of(id));
-    voters.group_committed_index(|id| (Index::new(holds(id).into()), group(id))) > Some(Index::ZERO)
 }
 
 /// Returns the message for a note. Nodes that know no surveys ignore it.
@@ -122,6 +116,12 @@ fn body(route: Route) -> Body {
 }
 
 impl<S: Storage> Common<S> {
+    /// Returns whether an entry is committed once these voters hold it.
+    pub(crate) fn commits(&self, voters: &JointQuorum, holds: impl Fn(NodeId) -> bool) -> bool {
+        let group = |id| self.groups.as_ref().map_or(1, |groups| groups.of(id));
+        voters.group_committed_index(|id| (Index::new(holds(id).into()), group(id))) > Some(Index::ZERO)
+    }
+
     /// Passes on the note of another node's survey, in the origin's term.
     pub(crate) fn pass_on(&mut self, from: NodeId, term: Term, route: Route) {
         // Two nodes must not leave the next campaign to each other, so the earlier leader gets no help.

@@ -45,9 +45,6 @@ impl Leader {
         let mut requests = self.catch_ups.iter_mut().flat_map(|all| &mut all.requests);
         if let Some(asked) = requests.find(|asked| (asked.from, asked.id) == (from, id)) {
             asked.context = Some(context);
-            if self.is_stalled() {
-                common.recall_newest_voter();
-            }
             return self.answer_catch_ups(common);
         }
         // The target of a transfer needs the whole log to win.

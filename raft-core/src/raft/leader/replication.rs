@@ -218,7 +218,7 @@ fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Prog
     let snapshot = match read_snapshot(common, to, at_least) {
         Ok(snapshot) => snapshot,
         Err(error) => {
-            peer.is_served |= matches!(error, StorageError::SnapshotTemporarilyUnavailable);
+            peer.lacks_snapshot |= matches!(error, StorageError::SnapshotTemporarilyUnavailable);
             common.storage_failed(&error);
             return false;
         }

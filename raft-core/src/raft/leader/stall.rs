@@ -4,24 +4,23 @@
 //! reach it. Meanwhile the heartbeats keep it from electing another leader. So once per election timeout,
 //! the leader checks whether it still waits for the same thing. If so, it holds one [`Survey`] after another.
 //!
-//! A survey counts against the leader if it finds a quorum of others. Voters that the leader is still
-//! bringing up to date are left out, because another leader would have to wait for them too.
+//! Each survey that finds a quorum of others puts one question to the leader: **will the work that it has in
+//! flight end the wait?** If so, another leader would only have to begin that work again. After the third
+//! no, the leader steps down.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use raft_proto::NodeId;
 
 use super::Leader;
-use crate::progress::Progress;
+use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Survey};
 use crate::raft::note::Route;
 use crate::storage::Storage;
 
 /// The number of surveys that must count against a leader until it gives way.
 const MAX_STRIKES: u32 = 3;
-
-/// The number of snapshots for a peer after which they seem to get lost.
-const MAX_SNAPSHOT_ATTEMPTS: u8 = 3;
 
 /// A link that carries this many bytes per election timeout is slow, not broken.
 const MIN_LINK_BYTES: u64 = 128 << 10;
@@ -47,7 +46,15 @@ pub(super) struct Stall {
     number: u64,
     /// `None` unless the check before had the same result.
     survey: Option<Box<Survey>>,
-    strikes: u32,
+    /// The number of surveys that have found a quorum. Each has taken at least one election timeout.
+    surveys: u32,
+    /// The number of those that count against the leader.
+    strikes: u8,
+}
+
+/// Returns how many strikes a leader takes, and for how many snapshot transfers it waits.
+fn patience<S: Storage>(common: &Common<S>) -> u32 {
+    MAX_STRIKES.saturating_mul(common.backoff_factor())
 }
 
 impl Leader {
@@ -67,56 +74,70 @@ impl Leader {
     /// Repeats the survey until it has found a quorum, and then begins the next.
     #[cold]
     fn continue_surveys<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
-        let is_new = !self.is_stalled();
-        for (_, peer) in self.progress.iter_mut().filter(|(_, peer)| is_new || !peer.recently_active) {
-            peer.snapshot_attempts = 0;
-        }
-        let done = self.stall.survey.take_if(|survey| survey.has_quorum(common, |_| true));
-        let is_free = |id| self.progress.get(id).is_none_or(|peer| !self.is_updating(peer));
+        let done = self.stall.survey.take_if(|survey| survey.has_quorum(common));
         if let Some(survey) = &done
             && common.config.check_quorum
             // Even with etcd's settings, outdated voters must not keep a node from catching up.
             && (common.judges_progress() || survey.has_missed_change(common))
-            && survey.has_quorum(common, is_free)
         {
-            self.stall.strikes = self.stall.strikes.saturating_add(1);
-            if self.stall.strikes >= MAX_STRIKES.saturating_mul(common.backoff_factor())
-                && !self.may_be_in_transit(common)
-            {
+            self.stall.surveys = self.stall.surveys.saturating_add(1);
+            if !self.expects_quorum(common) {
+                self.stall.strikes = self.stall.strikes.saturating_add(1);
+            }
+            if u32::from(self.stall.strikes) >= patience(common) {
                 return done;
             }
         }
         let survey = self.stall.survey.get_or_insert_with(|| {
-            self.progress.iter_mut().for_each(|(_, peer)| peer.is_served = false);
+            self.progress.iter_mut().for_each(|(_, peer)| peer.begin_survey());
             Box::new(Survey::new(common))
         });
         survey.send(common);
         None
     }
 
-    /// Returns whether this leader is bringing a peer up to date.
-    fn is_updating(&self, peer: &Progress) -> bool {
-        let restores =
-            peer.is_snapshot() && peer.recently_active && peer.snapshot_attempts < MAX_SNAPSHOT_ATTEMPTS;
-        restores || (peer.is_served && self.waits_for(peer))
+    /// Returns whether the work in flight will end the wait: this leader's disk works, and a quorum has what
+    /// the leader waits for, or is receiving it.
+    fn expects_quorum<S: Storage>(&self, common: &mut Common<S>) -> bool {
+        let (me, number) = (common.id(), self.stall.number);
+        let has = |peer: &Progress| match self.stall.awaited {
+            Some(Awaited::Round) => peer.answers_fully() && peer.acked_round() >= number,
+            _ => peer.counted_match().get() >= number,
+        };
+        let disk_works = matches!(self.stall.awaited, Some(Awaited::Entry | Awaited::Round))
+            && (common.log.durable() == common.log.last().index
+                || self.progress.get(me).is_some_and(|own| own.has_advanced));
+        let lacking = self.progress.iter().filter(|(id, peer)| *id != me && !has(peer));
+        let receiving: Vec<NodeId> =
+            lacking.filter(|(_, peer)| self.is_receiving(common, peer)).map(|(id, _)| id).collect();
+        let will_have = |id| id == me || receiving.contains(&id) || self.progress.get(id).is_some_and(has);
+        disk_works && !receiving.is_empty() && common.commits(common.membership.voters(), will_have)
     }
 
-    fn waits_for(&self, peer: &Progress) -> bool {
-        self.stall.awaited == Some(Awaited::Entry) && peer.match_index().get() < self.stall.number
-    }
-
-    /// Returns whether the next append to an awaited voter is so large that a slow link may still carry it.
-    #[cold]
-    fn may_be_in_transit<S: Storage>(&self, common: &mut Common<S>) -> bool {
-        let carried = MIN_LINK_BYTES.saturating_mul(u64::from(self.stall.strikes));
-        let limit = common.config.max_message_bytes;
-        self.progress.iter().any(|(id, peer)| {
-            let next = if peer.is_probe() { peer.next_index() } else { peer.match_index().next() };
-            common.membership.is_voter(id)
-                && peer.recently_active
-                && self.waits_for(peer)
-                && common.log.batch_from(next, limit).is_ok_and(|entries| entries.payload_len() > carried)
-        })
+    /// Returns whether a peer that counts is advancing, or needs more than could have arrived by now.
+    fn is_receiving<S: Storage>(&self, common: &mut Common<S>, peer: &Progress) -> bool {
+        if !peer.recently_active || peer.promises() == Promises::Provisional {
+            return false;
+        }
+        let timeouts = u64::from(self.stall.surveys);
+        if peer.has_advanced && self.stall.awaited == Some(Awaited::Entry) {
+            return true;
+        }
+        match common.log.batch_from(peer.first_unacknowledged(), common.config.max_message_bytes) {
+            Ok(append) if !peer.is_snapshot() => {
+                append.payload_len() > MIN_LINK_BYTES.saturating_mul(timeouts)
+            }
+            Ok(_) | Err(_) => {
+                // The transport may send one snapshot after the other, so any will do that doesn't fail soon.
+                let (now, timeout) = (common.clock.now(), common.clock.election_ticks());
+                let is_running = |(_, any): (_, &Progress)| {
+                    any.recently_active && (any.lacks_snapshot || any.is_snapshot_overdue(now, timeout))
+                };
+                let limit =
+                    u64::from(common.config.snapshot_retry_ticks).saturating_mul(patience(common).into());
+                self.progress.iter().any(is_running) && timeouts.saturating_mul(timeout.into()) < limit
+            }
+        }
     }
 
     fn awaited<S: Storage>(&self, common: &Common<S>) -> Option<(Awaited, u64)> {
@@ -130,11 +151,6 @@ impl Leader {
         } else {
             self.reads.oldest_round().map(|round| (Awaited::Round, round))
         }
-    }
-
-    /// Returns whether this leader has waited for the same thing for a whole election timeout.
-    pub(super) fn is_stalled(&self) -> bool {
-        self.stall.survey.is_some()
     }
 
     pub(crate) fn on_survey_return(&mut self, hub: NodeId, route: Route) {
