@@ -284,6 +284,7 @@ impl Config {
 
     /// Returns whether all three settings are off that [`like_etcd`](Config::like_etcd) turns off. As in etcd,
     /// **the node then doesn't [sync membership changes](crate::NodeBuilder::sync_changes)** unless you ask.
+    #[inline]
     pub fn is_like_etcd(&self) -> bool {
         !(self.check_quorum_each_tick || self.batch_messages || self.step_down_on_removal)
     }

@@ -84,6 +84,7 @@ mod raft;
 mod raw_node;
 mod ready;
 mod report;
+mod rules;
 mod status;
 mod storage;
 mod trace;
@@ -96,6 +97,8 @@ pub use error::{
 };
 pub use membership::{ConfStateError, Configuration};
 pub use pending::{Pending, WriteFailure};
+#[doc(hidden)]
+pub use raft::context::is_note;
 #[cfg(any(test, feature = "testing"))]
 pub use raft::invariants::Violation;
 pub use raw_node::{Inspect, Interop, NodeBuilder, RawNode};

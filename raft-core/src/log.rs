@@ -271,11 +271,6 @@ impl<S: Storage> RaftLog<S> {
         conflict::last_not_above(from, term, |index| self.term(index))
     }
 
-    /// Returns whether a log that ends at `last` is at least as up to date as this one (§5.4.1).
-    pub(crate) fn is_up_to_date(&self, last: LogPosition) -> bool {
-        last >= self.last()
-    }
-
     /// Returns entries from `first` on, up to `max_bytes` but at least one if there is one.
     pub(crate) fn batch_from(&mut self, first: Index, max_bytes: u64) -> Result<Entries, StorageError> {
         self.tail.seal();

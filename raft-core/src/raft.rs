@@ -4,6 +4,7 @@
 pub(crate) mod candidate;
 pub(crate) mod clock;
 pub(crate) mod common;
+pub(crate) mod context;
 pub(crate) mod election;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod invariants;
@@ -13,7 +14,6 @@ mod catch_up;
 mod follower;
 mod leader;
 mod message_kind;
-mod note;
 mod outbox;
 mod receive;
 mod roll_call;
@@ -22,6 +22,7 @@ mod settings;
 mod snapshot;
 mod start;
 mod term_gate;
+mod vote;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -76,8 +76,8 @@ def vote(s: State) -> Step:
         [RequestVote(m), answers(s), Or(Granted(out), Provisional(out))],
         [
             same_term(s, "stale_vote_request_granted"),
-            Condition("election::on_request", "vote_twice", every([V], s.vote(n, V), V == sender(m))),
-            Condition("election::accepts_log", "uptodate_skipped", is_up_to_date(s, RequestVote)),
+            Condition("vote::decide", "vote_twice", every([V], s.vote(n, V), V == sender(m))),
+            Condition("vote::accepts", "uptodate_skipped", is_up_to_date(s, RequestVote)),
             Condition("standing::votes_fully", "forgetful_vote_counts", Implies(Granted(out), s.full(n))),
         ],
         send(s),

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use raft_proto::{Body, HeartbeatReply, LogPosition, Message, NodeId, RequestVote, Term, VoteReply};
 
 use super::common::{Common, Next, Timer};
+use super::context::{Confirmation, Context};
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
-use super::note::{Confirmation, Note};
 use super::outbox;
 use super::roll_call::RollCall;
 use super::self_acks::SelfReply;
@@ -145,7 +145,7 @@ impl Candidate {
 
     /// Waits for another timeout if votes may still be in flight. Returns whether it does.
     fn extend<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        if self.ballot != Ballot::Vote || self.roll_call.is_some() {
+        if self.ballot != Ballot::Vote {
             return false;
         }
         if common.is_casting_vote() {
@@ -256,9 +256,9 @@ impl Candidate {
         Next::Stay
     }
 
-    /// Leads, or holds a roll call first.
+    /// Leads, or holds a roll call first. After a backoff, that also shows that heartbeats get replies.
     fn on_enough_votes<S: Storage>(&mut self, common: &mut Common<S>, tally: Tally) -> Next {
-        if tally == Tally::Elected && !common.may_have_lost_a_disk() && !common.has_lost_quorum() {
+        if tally == Tally::Elected && !common.may_have_lost_a_disk() && common.backoff_factor() == 1 {
             return Next::Lead;
         }
         // Late votes can arrive before this node's own is durable.
@@ -302,7 +302,7 @@ fn keeps_vote<S: Storage>(common: &mut Common<S>) -> bool {
 /// membership change. It may be a promoted learner with the longest log, which is the only node that can win.
 fn tell_commit<S: Storage>(common: &mut Common<S>, to: NodeId, term: Term, known: LogPosition) {
     if known.index < common.membership.changed_at() {
-        let note = Note::Commit(common.last_committed(), common.term());
+        let note = Context::Commit(common.last_committed(), common.term());
         // etcd's refusals name no commit index.
         let context = if known.index.is_zero() { note.encode_for_any() } else { note.encode() };
         // In the voter's own term, so that a node that knows no notes ignores it.

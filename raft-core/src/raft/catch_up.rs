@@ -9,9 +9,10 @@
 
 use alloc::boxed::Box;
 
-use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
+use raft_proto::{Body, Index, NodeId, ReadIndexReply};
 
 use super::common::Common;
+use super::context::CatchUpRequest;
 use crate::report::Standing;
 use crate::storage::Storage;
 
@@ -27,22 +28,6 @@ struct Pending {
     asked: Option<u64>,
     /// The leader's answer.
     index: Option<Index>,
-}
-
-/// A request to catch up. Its context is its number as a big-endian word, and a byte for the flag. Any bytes
-/// between them are ignored.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Request {
-    /// Whether the follower knows the members but no committed entry, or doesn't report that.
-    pub(crate) is_founder: bool,
-}
-
-impl Request {
-    /// Returns the request if this is one: its context begins with its number, which no caller knows.
-    pub(crate) fn of(read: &ReadIndex) -> Option<Request> {
-        let rest = read.context.strip_prefix(&read.id.to_be_bytes()).filter(|_| read.id != 0)?;
-        Some(Request { is_founder: rest.last() != Some(&0) })
-    }
 }
 
 impl CatchUp {
@@ -75,9 +60,8 @@ impl CatchUp {
             }
             None if request.asked != now => {
                 request.asked = now;
-                let id = request.id;
-                let context = id.to_be_bytes().into_iter().chain([u8::from(common.is_founder())]).collect();
-                common.forward(common.id(), leader, Body::ReadIndex(ReadIndex { id, context, lease: false }));
+                let read = CatchUpRequest { is_founder: common.is_founder() }.encode(request.id);
+                common.forward(common.id(), leader, Body::ReadIndex(read));
             }
             Some(_) | None => {}
         }
@@ -91,7 +75,7 @@ impl CatchUp {
         reply: &ReadIndexReply,
     ) -> bool {
         let is_answer =
-            |id: u64| reply.id == id || reply.id == 0 && reply.context.starts_with(&id.to_be_bytes());
+            |id: u64| reply.id == id || reply.id == 0 && CatchUpRequest::decode(id, &reply.context).is_some();
         let Some(request) = self.0.as_mut().filter(|request| is_answer(request.id)) else { return false };
         // Under load, later answers of a leader that sends its commit index would stay ahead of this log.
         request.index.get_or_insert(reply.index);

@@ -54,11 +54,6 @@ impl Clock {
         self.wake();
     }
 
-    /// Replaces the election timeout by the longest random one.
-    pub(crate) fn use_longest_timeout(&mut self) {
-        self.set_election_timeout(self.election_ticks.saturating_mul(2).saturating_sub(1));
-    }
-
     /// Lets the election timer end with the next tick, or later if the node has just started.
     pub(crate) fn end_election_timeout(&mut self) {
         self.election_since = self.now.saturating_add(1).saturating_sub(u64::from(self.election_timeout));

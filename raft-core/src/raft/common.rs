@@ -17,6 +17,7 @@ use raft_proto::{
 };
 
 use super::clock::Clock;
+use super::context;
 use super::outbox::Outbox;
 use super::rng::Rng;
 use super::self_acks::{SelfAck, SelfReply};
@@ -25,6 +26,7 @@ use crate::error::CampaignError;
 use crate::log::RaftLog;
 use crate::membership::History;
 use crate::report::{DataLoss, DroppedRead, Standing};
+use crate::rules::{Rules, Switches};
 use crate::storage::{Storage, StorageError};
 use crate::trace::{Trace, debug, trace};
 
@@ -35,13 +37,6 @@ pub(crate) use survey::Survey;
 
 /// The maximum number of reads that may wait on a node.
 pub(crate) const MAX_PENDING_READS: usize = 65_536;
-
-/// Marks the number of a round of heartbeats on which no lease depends.
-pub(crate) const WITHOUT_PROMISE: u64 = 1 << 63;
-
-/// The context with which a stalled leader of 0.1.1 asks whether the follower is writing. Unless the reply
-/// has one more byte, that leader steps down.
-const BUSY_QUERY: &[u8] = b"\xffBUSY";
 
 /// The commit group of each node.
 #[derive(Clone, Debug, Hash)]
@@ -58,6 +53,7 @@ impl Groups {
 #[derive(Clone, Debug)]
 pub(crate) struct Common<S> {
     pub(crate) config: Config,
+    pub(crate) switches: Switches,
     pub(crate) election: ElectionState,
     pub(crate) log: RaftLog<S>,
     pub(crate) membership: History,
@@ -121,6 +117,7 @@ impl<S> Hash for Common<S> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Common {
             config: _,
+            switches,
             election,
             log,
             membership,
@@ -136,28 +133,8 @@ impl<S> Hash for Common<S> {
             diagnostics: _,
             trace: _,
         } = self;
-        (election, log, membership, outbox, clock, backoff).hash(state);
+        (switches, election, log, membership, outbox, clock, backoff).hash(state);
         (lease_promise_until, durable_term, next_read, groups, lost).hash(state);
-    }
-}
-
-/// Marks the context of a heartbeat reply as that of a node which may have forgotten its promises. Leaders of
-/// other implementations ignore such a reply, which is safe.
-#[cold]
-fn provisional(context: &[u8]) -> Bytes {
-    context.iter().copied().chain([0]).collect()
-}
-
-/// Returns the context of a round on which a lease depends: its number, and the ticks of the promise. The
-/// leader sends zero ticks, so a node that merely repeats the context promises nothing.
-pub(crate) fn lease_context(round: [u8; 8], ticks: u32) -> Bytes {
-    [round.as_slice(), &ticks.to_be_bytes()].concat().into()
-}
-
-#[inline(never)]
-fn fill_in_promise(context: &mut Bytes, ticks: u32) {
-    if let Some((round, [0, 0, 0, 0])) = context.split_first_chunk() {
-        *context = lease_context(*round, ticks);
     }
 }
 
@@ -203,26 +180,19 @@ impl<S: Storage> Common<S> {
         self.durable_term >= self.term()
     }
 
-    /// Returns whether leadership depends on progress, and not only on replies as in etcd.
-    pub(crate) fn judges_progress(&self) -> bool {
-        self.config.check_quorum_each_tick && !self.election.ignores_gray_failures
+    /// Returns the added rules that run on this node.
+    #[inline(always)]
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::of(&self.config, &self.switches)
     }
 
-    /// Returns whether a leader leaves out the repetitions that etcd sends.
-    pub(crate) fn saves_messages(&self) -> bool {
-        self.config.batch_messages && !self.election.ignores_gray_failures
-    }
-
-    /// Handles the context of a heartbeat, which may be the number of a round. If the leader's lease relies
-    /// on this round, promises not to vote for another node for one election timeout, and fills in that
-    /// duration if the context has room for it.
+    /// Handles the context of a heartbeat. If the leader's lease may rely on the reply, promises not to vote
+    /// for another node for one election timeout.
     #[inline]
     pub(crate) fn promise_vote(&mut self, context: &mut Bytes) {
-        // The number is big-endian, so the first byte has the mark.
-        let is_asked = context.first().is_some_and(|byte| *byte < 0x80);
-        if is_asked && self.config.lease_reads {
+        if context::asks_for_promise(context) && self.config.lease_reads {
             self.lease_promise_until = self.clock.now().saturating_add(u64::from(self.config.election_ticks));
-            fill_in_promise(context, self.config.election_ticks);
+            context::fill_in_promise(context, self.config.election_ticks);
         }
     }
 
@@ -267,20 +237,12 @@ impl<S: Storage> Common<S> {
         self.outbox.push_heartbeat(|| Message { from, to, term, body: Body::Heartbeat(heartbeat()) });
     }
 
-    /// Returns whether this node is writing or waits for a snapshot.
-    #[cold]
-    fn is_busy(&self) -> bool {
-        self.log.is_writing() || self.log.is_frozen(self.term())
-    }
-
     /// Replies to a heartbeat. If the node is bound by a lease, the reply is a promise to the leader of this
     /// term. It then waits until the term is durable, so that a crash can't make the node forget the promise.
     #[inline]
     pub(crate) fn answer_heartbeat(&mut self, to: NodeId, mut context: Bytes) {
-        if !context.is_empty()
-            && (self.standing() != Standing::Full || (context == BUSY_QUERY && self.is_busy()))
-        {
-            context = provisional(&context);
+        if !context.is_empty() && self.standing() != Standing::Full {
+            context = context::provisional(&context);
         }
         let message = Message {
             from: self.id(),

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use raft_proto::{Body, LogPosition, NodeId, RequestVote, Term, VoteReply};
 
 use super::common::{Common, Next};
+use super::vote::{Log, Verdict, Voter};
 use crate::error::CampaignError;
 use crate::membership::PendingChange;
 use crate::report::Standing;
@@ -27,9 +28,6 @@ pub(crate) fn may_campaign<S: Storage>(common: &Common<S>) -> Result<(), Campaig
 
 /// Replies to a vote request of the current term, or to a pre-vote request of the current or a later term.
 /// `leader` is the leader that this node knows.
-///
-/// A voter doesn't check whether the candidate is in its configuration, because its own configuration may be
-/// outdated (thesis §4.1).
 pub(crate) fn on_request<S: Storage>(
     common: &mut Common<S>,
     leader: Option<NodeId>,
@@ -38,49 +36,37 @@ pub(crate) fn on_request<S: Storage>(
     term: Term,
     request: RequestVote,
 ) {
-    // The candidate already has this node's vote. Since its log is empty, it may have led this term and then
-    // lost its disk, so it must ask again in a new term. A refusal would harm a candidate whose request the
-    // network merely duplicated.
-    if ballot == Ballot::Vote && common.vote() == Some(from) && request.last.index.is_zero() {
-        return common.count_dropped();
-    }
-    if ballot == Ballot::PreVote && common.is_casting_vote() {
-        return common.count_dropped();
-    }
-    // The gate drops requests of a higher term while a lease may rely on this node. But the node may have
-    // entered this term before the request arrived.
-    let bound = common.is_bound() && !request.by_transfer;
-    let free = common.vote().is_none() && leader.is_none() && !bound;
-    let ahead = ballot == Ballot::PreVote && term > common.term();
-    let may_vote = common.vote() == Some(from) || free || ahead;
-    // Priority decides only between equal logs, because a candidate with a longer log must be able to win. A
-    // node that can't campaign itself always yields.
-    let yields = request.last > common.log.last()
-        || common.config.priority <= request.priority
-        || may_campaign(common).is_err();
-    if !(may_vote && yields && accepts_log(common, request.last)) {
-        debug!(common.trace, "vote refused", "to" => from, "term" => term, "their_last" => request.last,
-            "our_last" => common.log.last(), "may_vote" => may_vote);
+    // A node has no vote and no leader in a term that it hasn't entered.
+    let is_current = term == common.term();
+    let voter = Voter {
+        vote: common.vote().filter(|_| is_current),
+        has_leader: leader.is_some() && is_current,
+        log: voters_log(common),
+        is_bound: common.is_bound(),
+        is_casting_vote: common.is_casting_vote(),
+        has_priority: common.config.priority > request.priority
+            && !common.is_yielding()
+            && may_campaign(common).is_ok(),
+    };
+    match voter.decide(from, request, ballot == Ballot::PreVote) {
+        Verdict::Grant => {
+            let vote =
+                if common.votes_fully(request.last) { VoteReply::Granted } else { VoteReply::Provisional };
+            common.send_in_term(from, term, reply(ballot, vote));
+            if ballot == Ballot::Vote {
+                info!(common.trace, "vote granted", "to" => from, "term" => term);
+                common.defer_campaign();
+                common.election.vote_for(from);
+            }
+        }
         // A node in term zero has no term to refuse in, and nothing to tell the candidate.
-        if common.term().is_zero() {
-            return common.count_dropped();
+        Verdict::Refuse(why) if !common.term().is_zero() => {
+            debug!(common.trace, "vote refused", "to" => from, "term" => term, "their_last" => request.last,
+                "our_last" => common.log.last(), "why" => why);
+            let commit = common.last_committed();
+            common.send(from, reply(ballot, VoteReply::Refused { commit }));
         }
-        // The requests of this node don't reach a rival that it doesn't know as a voter, so the two could
-        // split the votes of term after term. The one with the longer log gets the next.
-        let is_rival = ballot == Ballot::Vote && common.vote() == Some(common.id()) && leader.is_none();
-        if is_rival && !common.membership.is_voter(from) && request.last > common.log.last() {
-            common.defer_campaign();
-            common.clock.use_longest_timeout();
-        }
-        let commit = common.last_committed();
-        return common.send(from, reply(ballot, VoteReply::Refused { commit }));
-    }
-    let vote = if common.votes_fully(request.last) { VoteReply::Granted } else { VoteReply::Provisional };
-    common.send_in_term(from, term, reply(ballot, vote));
-    if ballot == Ballot::Vote {
-        info!(common.trace, "vote granted", "to" => from, "term" => term);
-        common.defer_campaign();
-        common.election.vote_for(from);
+        Verdict::Refuse(_) | Verdict::Ignore => common.count_dropped(),
     }
 }
 
@@ -120,15 +106,12 @@ pub(crate) fn take_office<S: Storage>(common: &mut Common<S>) -> Office {
     }
 }
 
-/// Returns whether this node may vote for a log that ends at `last` (§5.4.1).
-///
-/// Without full standing, the vote is provisional. It counts only beside votes with full standing, and those
-/// voters compare their logs. This node's own log proves nothing, and must not block the only node that may
-/// campaign. But a node that knows a committed entry doesn't help to found another cluster.
-pub(crate) fn accepts_log<S: Storage>(common: &Common<S>, last: LogPosition) -> bool {
-    match common.standing() {
-        Standing::Full => common.log.is_up_to_date(last),
-        Standing::Blank | Standing::CatchingUp => common.log.committed().is_zero() || !last.index.is_zero(),
+/// Returns the log with which this node compares a candidate's.
+pub(crate) fn voters_log<S: Storage>(common: &Common<S>) -> Log {
+    Log {
+        last: common.log.last(),
+        has_full_standing: common.standing() == Standing::Full,
+        has_committed: !common.log.committed().is_zero(),
     }
 }
 

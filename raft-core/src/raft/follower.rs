@@ -49,7 +49,7 @@ struct ForwardedRead {
 /// the entries when their leader sent them, and all of them are committed. A leader that still lacks the
 /// acknowledgement repeats the append, which then commits nothing new and is answered.
 fn may_skip_reply<S: Storage>(common: &Common<S>, append: &AppendEntries) -> bool {
-    common.election.skips_commit_replies
+    common.rules().skips_commit_replies
         && append.prev == LogPosition::new(common.term(), append.commit)
         && common.standing() == Standing::Full
 }

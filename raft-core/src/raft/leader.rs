@@ -246,7 +246,7 @@ impl Leader {
             let silent: Vec<NodeId> = common.membership.voters().voters().filter(silent).collect();
             info!(common.trace, "quorum lost", "term" => common.term(), "silent" => Ids(&silent));
             if !self.has_committed_in_term(common) {
-                common.on_quorum_lost();
+                common.back_off();
             }
             return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
         }
@@ -350,7 +350,7 @@ impl Leader {
     fn queue_read_round<S: Storage>(&mut self, common: &mut Common<S>) {
         if !(self.heartbeat_due && common.config.batch_messages) {
             self.queue_heartbeats(common);
-            self.only_for_reads = common.saves_messages();
+            self.only_for_reads = common.rules().saves_messages;
         }
     }
 

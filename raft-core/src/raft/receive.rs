@@ -9,9 +9,9 @@ use raft_proto::{
 };
 
 use super::common::{Next, Timer};
+use super::context::{self, Context};
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
-use super::note::Note;
 use super::roll_call;
 use super::snapshot::{self, SnapshotPlan};
 use super::term_gate::{self, Verdict, View};
@@ -48,11 +48,11 @@ impl<S: Storage> Raft<S> {
             }
             Body::Heartbeat(_) => self.step_frequent(
                 message,
-                |body| matches!(body, Body::Heartbeat(heartbeat) if !Note::may_be(&heartbeat.context)),
+                |body| matches!(body, Body::Heartbeat(heartbeat) if !context::may_be_note(&heartbeat.context)),
             ),
             Body::HeartbeatReply(_) => self.step_frequent(
                 message,
-                |body| matches!(body, Body::HeartbeatReply(reply) if !Note::may_be(&reply.context)),
+                |body| matches!(body, Body::HeartbeatReply(reply) if !context::may_be_note(&reply.context)),
             ),
             Body::RequestVote(_)
             | Body::RequestVoteReply(_)
@@ -79,23 +79,19 @@ impl<S: Storage> Raft<S> {
         self.process(message)
     }
 
-    /// Handles a heartbeat or its reply that may carry a [`Note`]. Notes don't pass the gate: their senders
+    /// Handles a heartbeat or its reply that may carry a note. Notes don't pass the gate: their senders
     /// don't lead.
     #[cold]
     fn step_note(&mut self, message: &mut Message) -> Result<(), StepError> {
-        let note = if let Body::Heartbeat(heartbeat) = &message.body {
-            Note::in_heartbeat(&heartbeat.context)
-        } else if let Body::HeartbeatReply(reply) = &message.body {
-            Note::in_reply(&reply.context)
-        } else {
-            None
+        let note = match Context::of(&message.body) {
+            Some(Context::Round(_)) | None => return self.step_rare(message),
+            Some(note) => note,
         };
-        let Some(note) = note else { return self.step_rare(message) };
         match term_gate::validate(self.common.id(), &self.common.membership, message) {
             // The sender may have become a member by a change that this node hasn't applied. This error comes
             // before the check of the term, which a survey passes on.
             Err(StepError::UnknownPeer(_))
-                if matches!(note, Note::Commit(..) | Note::Survey(_))
+                if matches!(note, Context::Commit(..) | Context::Survey(_))
                     && (Term::new(1)..=Term::LIMIT).contains(&message.term) => {}
             Err(error) => return self.refuse(message, error),
             Ok(()) => {}
@@ -103,23 +99,25 @@ impl<S: Storage> Raft<S> {
         let Raft { common, role } = self;
         let mut next = Next::Stay;
         match (note, role) {
-            (Note::Call(call), Role::Follower(_) | Role::Candidate(_)) => {
+            (Context::Call(call), Role::Follower(_) | Role::Candidate(_)) => {
                 roll_call::on_call(common, message.from, message.term, call)
             }
-            (Note::Confirmation(reply), Role::Candidate(candidate)) if message.term == common.term() => {
+            (Context::Confirmation(reply), Role::Candidate(candidate)) if message.term == common.term() => {
                 next = candidate.on_confirmation(common, message.from, reply);
             }
             // A configuration must not be used in a term before the one in which it was committed.
-            (Note::Commit(commit, term), Role::Candidate(_) | Role::Follower(_)) if term > common.term() => {
+            (Context::Commit(commit, term), Role::Candidate(_) | Role::Follower(_))
+                if term > common.term() =>
+            {
                 if term <= Term::LIMIT && election::learn_commit(common, commit) {
                     next = Next::Follow { term, leader: None, timer: Timer::Keep };
                 }
             }
-            (Note::Commit(commit, _), Role::Candidate(candidate)) => {
+            (Context::Commit(commit, _), Role::Candidate(candidate)) => {
                 next = candidate.on_commit(common, commit)
             }
-            (Note::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
-            (Note::Survey(route), role) if route.origin != common.id() => {
+            (Context::Commit(commit, _), Role::Follower(_)) => _ = election::learn_commit(common, commit),
+            (Context::Survey(route), role) if route.origin != common.id() => {
                 let Body::Heartbeat(heartbeat) = &message.body else {
                     common.pass_on(message.from, message.term, route);
                     return Ok(());
@@ -131,9 +129,11 @@ impl<S: Storage> Raft<S> {
                     .all_in(&heartbeat.context)
                     .for_each(|route| common.pass_on(message.from, message.term, route));
             }
-            (Note::Survey(route), Role::Leader(leader)) => leader.on_survey_return(message.from, route),
-            (Note::Survey(route), _) => common.on_survey_return(message.from, route),
-            (Note::Call(_) | Note::Confirmation(_) | Note::Commit(..), _) => common.count_dropped(),
+            (Context::Survey(route), Role::Leader(leader)) => leader.on_survey_return(message.from, route),
+            (Context::Survey(route), _) => common.on_survey_return(message.from, route),
+            (Context::Round(_) | Context::Call(_) | Context::Confirmation(_) | Context::Commit(..), _) => {
+                common.count_dropped()
+            }
         }
         self.become_next(next);
         Ok(())

@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 use raft_proto::{Body, Heartbeat, HeartbeatReply, Message, NodeId, Term};
 
 use super::common::Common;
+use super::context::{Call, Confirmation, Context};
 use super::election;
-use super::note::{Call, Confirmation, Note};
 use crate::report::Standing;
 use crate::storage::Storage;
 use crate::trace::info;
@@ -137,7 +137,7 @@ impl RollCall {
 fn call<S: Storage>(common: &mut Common<S>, to: NodeId, voter: Option<u64>) {
     let call =
         Call { candidate: common.incarnation(), last: common.log.last(), voter, founds: voter.is_some() };
-    let context = Note::Call(call).encode();
+    let context = Context::Call(call).encode();
     common.send(to, Body::Heartbeat(Heartbeat { context, ..Heartbeat::default() }));
 }
 
@@ -151,12 +151,12 @@ pub(crate) fn on_call<S: Storage>(common: &mut Common<S>, from: NodeId, term: Te
     if call.founds && call.voter.is_some() && common.is_founder() {
         common.found_cluster();
     }
-    if !election::accepts_log(common, call.last) {
+    if !election::voters_log(common).accepts(call.last) {
         return common.count_dropped();
     }
     common.defer_campaign();
     let reply = confirmation(common, call.candidate, common.votes_fully(call.last), call.voter.is_some());
-    let body = Body::HeartbeatReply(HeartbeatReply { context: Note::Confirmation(reply).encode() });
+    let body = Body::HeartbeatReply(HeartbeatReply { context: Context::Confirmation(reply).encode() });
     // A late vote can cause a call before the present one is durable.
     common.outbox.held.push(Message { from: common.id(), to: from, term, body });
 }

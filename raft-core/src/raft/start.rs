@@ -13,6 +13,7 @@ use crate::error::StartError;
 use crate::log::RaftLog;
 use crate::membership::{Configuration, History};
 use crate::report::Standing;
+use crate::rules::Switches;
 use crate::storage::{Inconsistency, Storage, StorageError};
 use crate::trace::{Trace, info};
 
@@ -21,7 +22,12 @@ use crate::trace::{Trace, info};
 const CHECKED_ENTRIES: u64 = 64;
 
 impl<S: Storage> Raft<S> {
-    pub(crate) fn new(config: Config, storage: S, trace: Trace) -> Result<Raft<S>, StartError> {
+    pub(crate) fn new(
+        config: Config,
+        switches: Switches,
+        storage: S,
+        trace: Trace,
+    ) -> Result<Raft<S>, StartError> {
         config.validate()?;
         let initial = storage.initial_state()?;
         let term = initial.hard_state.term;
@@ -59,6 +65,7 @@ impl<S: Storage> Raft<S> {
             diagnostics: Diagnostics::default(),
             trace,
             config,
+            switches,
         };
         info!(common.trace, "started", "term" => term, "last" => common.log.last(), "commit" => common.log.committed(),
             "applied" => common.log.applied());

@@ -10,6 +10,7 @@ use crate::config::Config;
 use crate::error::StartError;
 use crate::raft::Raft;
 use crate::ready::ReadyState;
+use crate::rules::Switches;
 use crate::storage::Storage;
 use crate::trace::{Trace, warn};
 
@@ -36,11 +37,8 @@ pub struct NodeBuilder<S> {
     config: Config,
     trace: Trace,
     vouch_for_storage: bool,
-    vouch_for_peers: bool,
-    sync_changes: bool,
     verify_storage: bool,
-    ignore_gray_failures: bool,
-    skip_commit_replies: bool,
+    switches: Switches,
     commit_groups: Option<BTreeMap<NodeId, u64>>,
     /// Lets the compiler infer the `S` in `RawNode::builder` from the argument of `start`.
     storage: PhantomData<fn(S)>,
@@ -51,10 +49,7 @@ impl<S: Storage> NodeBuilder<S> {
         NodeBuilder {
             trace: Trace::new(config.id),
             vouch_for_storage: false,
-            vouch_for_peers: false,
-            ignore_gray_failures: false,
-            skip_commit_replies: false,
-            sync_changes: !config.is_like_etcd(),
+            switches: Switches::default(),
             verify_storage: false,
             commit_groups: None,
             storage: PhantomData,
@@ -80,13 +75,13 @@ impl<S: Storage> NodeBuilder<S> {
     /// Sets whether the node assumes that all others vouch for their storage at each start, as in plain Raft.
     /// Default false. See [`Interop::vouch_for_peers`](crate::Interop::vouch_for_peers).
     pub fn vouch_for_peers(self, vouch: bool) -> Self {
-        NodeBuilder { vouch_for_peers: vouch, ..self }
+        NodeBuilder { switches: Switches { vouch_for_peers: vouch, ..self.switches }, ..self }
     }
 
     /// Sets whether the rules against [gray failures](crate::guide::network#gray-failures) are off, as with
     /// [`Config::like_etcd`]. Default false. For layers that imitate another library.
     pub fn ignore_gray_failures(self, ignore: bool) -> Self {
-        NodeBuilder { ignore_gray_failures: ignore, ..self }
+        NodeBuilder { switches: Switches { ignore_gray_failures: ignore, ..self.switches }, ..self }
     }
 
     /// Sets whether a follower omits its reply to an append that only commits the entries which it has
@@ -96,7 +91,7 @@ impl<S: Storage> NodeBuilder<S> {
     /// The leader needs no setting, so the nodes of a cluster may differ. If the earlier acknowledgement was
     /// lost, the leader learns the follower's match index with the next entry or within two heartbeats.
     pub fn skip_commit_replies(self, skip: bool) -> Self {
-        NodeBuilder { skip_commit_replies: skip, ..self }
+        NodeBuilder { switches: Switches { skip_commit_replies: skip, ..self.switches }, ..self }
     }
 
     /// Assigns nodes to groups, such as zones, so that an entry is committed only when two groups hold it. By
@@ -113,7 +108,7 @@ impl<S: Storage> NodeBuilder<S> {
     /// or the new configuration yourself. Otherwise a node can restart with the earlier voters, and wait
     /// forever for one that was removed.
     pub fn sync_changes(self, sync: bool) -> Self {
-        NodeBuilder { sync_changes: sync, ..self }
+        NodeBuilder { switches: Switches { sync_changes: Some(sync), ..self.switches }, ..self }
     }
 
     /// Sets whether the node refuses three mistakes that would otherwise show only after a crash:
@@ -139,7 +134,7 @@ impl<S: Storage> NodeBuilder<S> {
     /// Returns a [`StartError`] that names the invalid setting, or the part of the storage that can't be
     /// used.
     pub fn start(self, storage: S) -> Result<RawNode<S>, StartError> {
-        let raft = Raft::new(self.config, storage, self.trace)?;
+        let raft = Raft::new(self.config, self.switches, storage, self.trace)?;
         let mut node = RawNode { ready_state: ReadyState::at_start(&raft), raft };
         if let Some(index) = node.raft.missing_change() {
             if self.verify_storage {
@@ -160,15 +155,10 @@ impl<S: Storage> NodeBuilder<S> {
         if self.vouch_for_storage {
             node.vouch_for_storage();
         }
-        if self.vouch_for_peers {
-            node.interop().vouch_for_peers();
-        }
-        if self.sync_changes {
+        if node.raft.common.rules().syncs_changes {
             node.raft.common.log.sync_changes();
         }
         node.set_commit_groups(self.commit_groups);
-        node.raft.common.election.ignores_gray_failures = self.ignore_gray_failures;
-        node.raft.common.election.skips_commit_replies = self.skip_commit_replies;
         Ok(node)
     }
 }

@@ -28,7 +28,7 @@ impl<S: Storage> Interop<'_, S> {
     /// other. As there, the cluster then stalls if a majority of the new voters doesn't run. The effect ends
     /// with a restart.
     pub fn vouch_for_peers(&mut self) {
-        self.node.raft.common.election.trusts_peers = true;
+        self.node.raft.common.switches.vouch_for_peers = true;
     }
 
     /// Reports that another node knows the entry at `position` to be committed. The nodes of raft-rs say so

@@ -153,32 +153,6 @@ fn a_leader_whose_state_machine_hangs_can_transfer_its_leadership() {
     assert_eq!(cluster.applied(3), ["first", "second"]);
 }
 
-/// Node 2 has the longer log and needs node 1, whose outdated membership has the dead node 3 instead.
-#[test]
-fn an_outdated_candidate_leaves_the_next_term_to_a_rival_that_it_does_not_know() {
-    let disks = [(1, disk_with(&[1, 3], &[1], 1)), (2, disk_with(&[1, 2], &[1, 1], 1))];
-    let mut cluster = Cluster::from_disks(disks, figure_2);
-    for (n, timeout) in [(1, 10), (2, 18)] {
-        cluster.node_mut(n).campaign().unwrap();
-        cluster.node_mut(n).set_election_timeout(timeout);
-        cluster.pump(n);
-    }
-    cluster.settle();
-    cluster.rounds(18);
-    assert_eq!((cluster.leader(), cluster.term(2)), (Some(2), 3));
-}
-
-#[test]
-fn a_candidate_does_not_wait_for_an_unknown_rival_with_an_equal_log_or_a_pre_vote() {
-    for request in [request_vote(at(1, 1)), pre_vote(at(1, 2))] {
-        let mut cluster = Cluster::with_logs(&[&[1], &[1]], figure_2);
-        cluster.campaign(1);
-        cluster.ticks(1, 5);
-        cluster.deliver(message(9, 1, 2, request));
-        assert_eq!(cluster.status(1).election_elapsed, 5);
-    }
-}
-
 /// The candidate may be unable to win, for example because it doesn't know of a change.
 #[test]
 fn a_follower_with_the_longest_timeout_does_not_grant_votes_forever() {

@@ -191,12 +191,12 @@ fn ticks_out_of_office(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn a_leader_that_gave_way_lets_the_others_campaign_first_while_they_can_do_without_it() {
-    for (dead, ticks) in [(None, 170..340), (Some(3), 10..40)] {
+    for (dead, ticks) in [(None, 810..1_001), (Some(3), 10..40)] {
         let mut cluster = with_eager_leader();
         for _ in 0..3 {
             ticks_in_office(&mut cluster);
             [2, 3].into_iter().for_each(|n| cluster.restart(n));
-            cluster.elect_among(&[1]);
+            cluster.elect(1);
         }
         assert!(ticks_in_office(&mut cluster) + ticks_in_office(&mut cluster) < 400);
         dead.into_iter().for_each(|n| cluster.crash(n));
@@ -221,7 +221,7 @@ fn a_leader_that_is_elected_again_waits_longer_until_it_has_committed() {
     for timeouts in [5, 8, 14] {
         assert_eq!(ticks_in_office(&mut cluster).div_ceil(10), timeouts);
         [2, 3].into_iter().for_each(|n| cluster.restart(n));
-        cluster.elect_among(&[1]);
+        cluster.elect(1);
     }
     cluster.heal();
     cluster.rounds(10);

@@ -2,7 +2,7 @@
 
 use raft_core::{Body, Heartbeat, Message, RoleKind};
 
-use crate::cluster::{Cluster, Disk, asynchronous};
+use crate::cluster::{Cluster, asynchronous};
 use crate::helpers::*;
 
 /// Node `n` leads three voters, and its appends are lost.
@@ -79,20 +79,6 @@ fn a_quorum_that_lacks_a_commit_group_is_no_evidence() {
     cluster.propose(1, "waits").unwrap();
     cluster.rounds(60);
     assert_eq!((cluster.leader(), cluster.commit(1)), (Some(1), 1));
-}
-
-/// A stalled leader of 0.1.1 steps down unless the reply is one byte longer than its query.
-#[test]
-fn a_follower_tells_a_leader_that_knows_no_surveys_whether_it_is_writing() {
-    for (disk, length) in [(Disk::Immediate, 5), (Disk::Held, 6)] {
-        let mut cluster = Cluster::elected(3, asynchronous);
-        cluster.set_disk(2, disk);
-        cluster.propose_and_settle(1, "x");
-        let query = Heartbeat { context: b"\xffBUSY"[..].into(), ..Heartbeat::default() };
-        cluster.deliver(message(1, 2, 1, Body::Heartbeat(query)));
-        let reply = cluster.take_all().remove(0);
-        assert!(matches!(&reply.body, Body::HeartbeatReply(it) if it.context.len() == length), "{reply}");
-    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use alloc::boxed::Box;
 use raft_proto::{Index, NodeId, Term};
 
 use super::{Common, Survey};
-use crate::raft::note::Route;
+use crate::raft::context::Route;
 use crate::storage::Storage;
 
 const MAX_FACTOR: u32 = 16;
@@ -24,8 +24,6 @@ pub(crate) struct Backoff {
     factor: u32,
     term: Term,
     commit: Index,
-    /// Whether the node has lost its quorum as a leader since it began to back off.
-    lost_quorum: bool,
     /// After giving way: how many campaigns the node has skipped, and the survey that decides the next.
     yields: Option<(u64, Survey)>,
 }
@@ -45,25 +43,12 @@ impl<S: Storage> Common<S> {
     /// Doubles the factor, at most once per term.
     #[cold]
     pub(crate) fn back_off(&mut self) {
-        if self.judges_progress() && self.current_backoff().is_none_or(|backoff| backoff.term != self.term())
+        if self.rules().backs_off && self.current_backoff().is_none_or(|backoff| backoff.term != self.term())
         {
             let factor = self.backoff_factor().saturating_mul(2).min(MAX_FACTOR);
-            let (term, commit, lost_quorum) = (self.term(), self.log.committed(), self.has_lost_quorum());
-            self.backoff = Some(Box::new(Backoff { factor, term, commit, lost_quorum, yields: None }));
+            let (term, commit) = (self.term(), self.log.committed());
+            self.backoff = Some(Box::new(Backoff { factor, term, commit, yields: None }));
         }
-    }
-
-    /// Backs off because this leader has lost its quorum before it has committed anything.
-    #[cold]
-    pub(crate) fn on_quorum_lost(&mut self) {
-        self.back_off();
-        self.backoff.iter_mut().for_each(|backoff| backoff.lost_quorum = true);
-    }
-
-    /// Returns whether that has happened during this backoff. The node then holds a roll call before it
-    /// leads again, which shows that heartbeats and their replies arrive.
-    pub(crate) fn has_lost_quorum(&self) -> bool {
-        self.current_backoff().is_some_and(|backoff| backoff.lost_quorum)
     }
 
     /// Backs off because this leader makes no progress, and lets the others campaign first.
@@ -85,6 +70,10 @@ impl<S: Storage> Common<S> {
         self.current_backoff().filter(|backoff| backoff.yields.is_some()).map(|backoff| backoff.term)
     }
 
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.yields_after().is_some()
+    }
+
     /// Handles a note that returns to this node after it has given way.
     pub(crate) fn on_survey_return(&mut self, hub: NodeId, route: Route) {
         if let Some(Backoff { yields: Some((_, survey)), .. }) = self.backoff.as_deref_mut() {
@@ -94,22 +83,23 @@ impl<S: Storage> Common<S> {
 
     /// Handles an election timeout. Returns whether the node leaves the campaign to the others.
     pub(crate) fn keeps_yielding(&mut self) -> bool {
-        let Some(term) = self.yields_after() else { return false };
-        // A campaign that has raised the term may have deferred the only node that can win.
-        let turns = if self.term() > term { MAX_DEFERRAL } else { 1 };
+        if !self.is_yielding() {
+            return false;
+        }
+        // The campaigns of a broken node may defer the only one that can win.
         if let Some((skipped, survey)) = self.backoff.as_mut().and_then(|it| it.yields.take())
-            && skipped < turns.saturating_mul(self.backoff_factor().into())
+            && skipped < MAX_DEFERRAL.saturating_mul(self.backoff_factor().into())
             && survey.has_quorum(self)
         {
             self.yield_again(skipped.saturating_add(1), survey);
         }
-        self.yields_after().is_some()
+        self.is_yielding()
     }
 
     /// Returns whether the node is still writing its vote. It then neither begins nor supports another
     /// campaign, which would end the present one before the vote has counted.
     pub(crate) fn is_casting_vote(&self) -> bool {
-        !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.judges_progress()
+        !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.rules().backs_off
     }
 
     /// Restarts the election timer for another node's campaign (§5.2), but not forever: a candidate with a
@@ -122,7 +112,7 @@ impl<S: Storage> Common<S> {
         }
         if now < self.election.defers_until {
             self.clock.restart_election();
-        } else if !self.judges_progress() {
+        } else if !self.rules().backs_off {
             // As in etcd, the node gets its turn by drawing a shorter timeout than the candidate.
             self.clock.restart(&mut self.rng);
         }

@@ -27,12 +27,6 @@ pub(crate) struct ElectionState {
     vote: Option<NodeId>,
     standing: Standing,
     pub(super) provenance: Provenance,
-    /// Whether the caller has vouched that no other node ever forgets anything.
-    pub(crate) trusts_peers: bool,
-    /// Whether the caller has switched the rules against gray failures off.
-    pub(crate) ignores_gray_failures: bool,
-    /// Whether the caller has switched off the replies to appends that only commit.
-    pub(crate) skips_commit_replies: bool,
     /// The tick until which the campaigns of others defer this node's own. Zero if there was none since the
     /// node last campaigned or had a leader.
     pub(crate) defers_until: u64,
@@ -42,20 +36,8 @@ pub(crate) struct ElectionState {
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState {
-            term,
-            vote,
-            standing,
-            provenance,
-            trusts_peers,
-            ignores_gray_failures,
-            skips_commit_replies,
-            defers_until,
-            changed: _,
-        } = self;
-        defers_until.hash(state);
-        (term, vote, standing, provenance, trusts_peers, ignores_gray_failures, skips_commit_replies)
-            .hash(state);
+        let ElectionState { term, vote, standing, provenance, defers_until, changed: _ } = self;
+        (term, vote, standing, provenance, defers_until).hash(state);
     }
 }
 
@@ -67,9 +49,6 @@ impl ElectionState {
             vote,
             standing,
             provenance: Provenance::Unknown,
-            trusts_peers: false,
-            ignores_gray_failures: false,
-            skips_commit_replies: false,
             defers_until: 0,
             changed: false,
         }

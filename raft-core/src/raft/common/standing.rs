@@ -133,7 +133,7 @@ impl<S: Storage> Common<S> {
     #[inline]
     pub(crate) fn binding_change(&self) -> Result<Option<Box<PendingChange>>, StorageError> {
         let last = self.log.last().index;
-        if self.election.trusts_peers || last == self.log.applied() {
+        if !self.rules().doubts_peers || last == self.log.applied() {
             Ok(None)
         } else {
             self.pending_change(last)

@@ -18,7 +18,7 @@ use raft_proto::{Body, Heartbeat, HeartbeatReply, Index, Message, NodeId, Term};
 use super::Common;
 use crate::membership::PendingChange;
 use crate::quorum::JointQuorum;
-use crate::raft::note::{Note, Route};
+use crate::raft::context::{Context, Route};
 use crate::report::Standing;
 use crate::storage::Storage;
 
@@ -112,7 +112,7 @@ impl Survey {
 
 /// Returns the message for a note. Nodes that know no surveys ignore it.
 fn body(route: Route) -> Body {
-    Body::HeartbeatReply(HeartbeatReply { context: Note::Survey(route).encode_for_any() })
+    Body::HeartbeatReply(HeartbeatReply { context: Context::Survey(route).encode_for_any() })
 }
 
 impl<S: Storage> Common<S> {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use raft_proto::{Body, Entry, Index, NodeId, Payload, ReadIndex, ReadIndexReply};
 
 use super::Leader;
-use crate::raft::catch_up::Request;
 use crate::raft::common::Common;
+use crate::raft::context::CatchUpRequest;
 use crate::storage::Storage;
 use crate::trace::info;
 
@@ -26,7 +26,7 @@ struct Asked {
     from: NodeId,
     id: u64,
     fence: Index,
-    request: Request,
+    request: CatchUpRequest,
     /// The context that the answer repeats. `None` once the answer is sent.
     context: Option<Bytes>,
 }
@@ -39,7 +39,7 @@ impl Leader {
         common: &mut Common<S>,
         from: NodeId,
         read: ReadIndex,
-        request: Request,
+        request: CatchUpRequest,
     ) {
         let ReadIndex { id, context, .. } = read;
         let mut requests = self.catch_ups.iter_mut().flat_map(|all| &mut all.requests);

@@ -31,8 +31,8 @@ use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
 
 use super::Leader;
 use crate::progress::Progress;
-use crate::raft::catch_up::Request;
-use crate::raft::common::{Common, MAX_PENDING_READS, WITHOUT_PROMISE, lease_context};
+use crate::raft::common::{Common, MAX_PENDING_READS};
+use crate::raft::context::{CatchUpRequest, Context, Round};
 use crate::report::{ReadError, ReadMode, ReadState};
 use crate::storage::Storage;
 use crate::trace::debug;
@@ -159,7 +159,7 @@ impl Leader {
         if from == common.id() {
             return;
         }
-        if let Some(request) = Request::of(&read) {
+        if let Some(request) = CatchUpRequest::decode(read.id, &read.context) {
             return self.on_catch_up(common, from, read, request);
         }
         let lease = read.lease && common.config.lease_reads;
@@ -229,8 +229,9 @@ impl Leader {
             return None;
         }
         reads.round = reads.round.saturating_add(1);
+        let round = Round { number: reads.round, promise: None, is_provisional: false };
         let Some(Lease { sent, .. }) = lease.map(AsMut::as_mut) else {
-            return Some(Bytes::copy_from_slice(&(reads.round | WITHOUT_PROMISE).to_be_bytes()));
+            return Some(Context::Round(round).encode());
         };
         if sent.back().is_none_or(|(_, tick)| *tick < now) {
             sent.push_back((reads.round, now));
@@ -239,7 +240,7 @@ impl Leader {
         while sent.front().is_some_and(|(_, tick)| *tick < common.clock.one_timeout_ago()) {
             sent.pop_front();
         }
-        Some(lease_context(reads.round.to_be_bytes(), 0))
+        Some(Context::Round(Round { promise: Some(0), ..round }).encode())
     }
 
     /// Handles the context of a heartbeat reply. A round that this leader never sent proves nothing.
@@ -249,21 +250,17 @@ impl Leader {
         from: NodeId,
         context: &[u8],
     ) {
-        let (round, rest) = context.split_at_checked(size_of::<u64>()).unwrap_or_default();
-        let Ok(number) = round.try_into().map(u64::from_be_bytes) else { return };
-        let round = number & !WITHOUT_PROMISE;
+        let Some(Round { number: round, promise, is_provisional }) = Round::decode(context) else { return };
         if round > self.reads.round {
             return;
         }
         let Some(peer) = self.progress.get_mut(from) else { return };
-        // A node without full standing appends a byte.
-        let (ticks, mark) = rest.split_first_chunk().unwrap_or((&[0; 4], rest));
-        peer.on_round(round, !mark.is_empty());
+        peer.on_round(round, is_provisional);
         if let Some(lease) = &mut self.reads.lease
             && let Some((_, sent_at)) = lease.sent.iter().rfind(|(first, _)| *first <= round)
-            && mark.is_empty()
+            && !is_provisional
         {
-            let ticks = u32::from_be_bytes(*ticks).min(common.clock.election_ticks());
+            let ticks = promise.unwrap_or(0).min(common.clock.election_ticks());
             let until = lease.promises.entry(from).or_default();
             *until = sent_at.saturating_add(u64::from(ticks)).max(*until);
         }

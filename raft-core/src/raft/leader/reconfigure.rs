@@ -65,7 +65,7 @@ fn check_caught_up<S: Storage>(
     next: &Configuration,
 ) -> Result<(), ConfChangeRefusal> {
     let (voters, next, progress) = (common.membership.voters(), next.voters(), &leader.progress);
-    if common.election.trusts_peers {
+    if !common.rules().doubts_peers {
         return Ok(());
     }
     // Without validation, a new leader needn't wait for its first commit, so it presumes full standing.
@@ -100,7 +100,7 @@ impl Leader {
         if let Some(change) = change
             && let Ok(next) = common.membership.apply(&change)
             && common.membership.is_changed_by(&change, &next)
-            && !common.election.trusts_peers
+            && common.rules().doubts_peers
         {
             self.voter_change = Some(Box::new(PendingChange { index, voters: next.voters().clone() }));
         }
@@ -180,7 +180,7 @@ impl Leader {
             known.filter(|_| !renewed.contains(&id)).unwrap_or_else(|| {
                 let mut progress = Progress::new(next, window);
                 progress.mark_active(common.clock.now());
-                if !common.election.trusts_peers {
+                if common.rules().doubts_peers {
                     progress.must_catch_up();
                 }
                 progress

@@ -144,7 +144,7 @@ fn on_read_failed<S: Storage>(
     common.storage_failed(error);
     let next = peer.next_index();
     peer.log_reads = match peer.log_reads {
-        _ if matches!(error, StorageError::Fetching) || common.election.ignores_gray_failures => {
+        _ if matches!(error, StorageError::Fetching) || !common.rules().replaces_unreadable => {
             return Sent::No;
         }
         LogReads::Succeed => LogReads::Fail,
@@ -166,7 +166,7 @@ fn on_read_failed<S: Storage>(
 /// because the first one may still be in flight.
 #[inline(never)]
 fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
-    if common.saves_messages()
+    if common.rules().saves_messages
         && peer.is_probe()
         && peer.is_paused()
         && let Ok(probe) = small_probe(common, peer)
@@ -210,7 +210,7 @@ fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Prog
         debug!(common.trace, "no snapshot for an inactive peer", "to" => to);
         return false;
     }
-    if common.election.trusts_peers {
+    if !common.rules().doubts_peers {
         // Reads may need its heartbeat replies long before it accepts the snapshot.
         peer.trust();
     }
@@ -432,7 +432,7 @@ impl Leader {
         if peer.awaits_snapshot() && peer.is_snapshot_overdue(now, snapshot_interval(&common.config, peer)) {
             on_snapshot_ended(common, from, peer, SnapshotStatus::Failed);
         }
-        if !context.is_empty() && peer.has_retried && common.saves_messages() {
+        if !context.is_empty() && peer.has_retried && common.rules().saves_messages {
             return self.on_round_answered(common, from, context);
         }
         peer.has_retried = true;
@@ -440,7 +440,7 @@ impl Leader {
         let must_accept = peer.is_probe() || peer.promises() == Promises::Provisional;
         if must_accept || peer.match_index() < common.log.last().index {
             retry_append(common, from, peer);
-        } else if self.transferee.is_some() && common.judges_progress() {
+        } else if self.transferee.is_some() && common.rules().watches_transfers {
             self.continue_transfer(common, from);
         }
         if !context.is_empty() {
@@ -590,7 +590,7 @@ impl Leader {
             // The peer repeats its request with each heartbeat, which a tick or a read causes.
             let is_repeated = progress.is_snapshot_overdue(common.clock.now(), 0) || self.reads.had_rounds();
             let is_requested = progress.awaits_snapshot() && !progress.is_snapshot();
-            if common.saves_messages() && is_requested && is_repeated {
+            if common.rules().saves_messages && is_requested && is_repeated {
                 return progress.hold_snapshot_requests(common.clock.now(), status);
             }
             on_snapshot_ended(common, peer, progress, status);

@@ -16,7 +16,7 @@ use raft_proto::NodeId;
 use super::Leader;
 use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Survey};
-use crate::raft::note::Route;
+use crate::raft::context::Route;
 use crate::storage::Storage;
 
 /// The number of surveys that must count against a leader until it gives way.
@@ -60,9 +60,9 @@ fn patience<S: Storage>(common: &Common<S>) -> u32 {
 impl Leader {
     /// Checks the progress of the last election timeout. Returns the evidence if this leader must give way.
     pub(super) fn check_progress<S: Storage>(&mut self, common: &mut Common<S>) -> Option<Box<Survey>> {
-        let judges = common.config.check_quorum && common.judges_progress();
         // With any settings, a fence may need the followers to know of the stall.
-        let awaited = if judges || self.catch_ups.is_some() { self.awaited(common) } else { None };
+        let awaited =
+            if common.rules().gives_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
         let (awaited, number) = awaited.map_or((None, 0), |(what, at)| (Some(what), at));
         if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
             self.stall = Stall { awaited, number, ..Stall::default() };
@@ -78,7 +78,7 @@ impl Leader {
         if let Some(survey) = &done
             && common.config.check_quorum
             // Even with etcd's settings, outdated voters must not keep a node from catching up.
-            && (common.judges_progress() || survey.has_missed_change(common))
+            && (common.rules().gives_way || survey.has_missed_change(common))
         {
             self.stall.surveys = self.stall.surveys.saturating_add(1);
             if !self.expects_quorum(common) {

@@ -30,7 +30,8 @@ impl Leader {
     /// the last heartbeats before the transfer began.
     pub(super) fn may_take_over<S: Storage>(&self, common: &Common<S>, to: NodeId) -> bool {
         let since = common.clock.election_since().saturating_sub(u64::from(common.config.heartbeat_ticks));
-        !common.judges_progress() || self.progress.get(to).is_some_and(|peer| peer.last_active() >= since)
+        !common.rules().watches_transfers
+            || self.progress.get(to).is_some_and(|peer| peer.last_active() >= since)
     }
 
     /// Transfers leadership to a voter.

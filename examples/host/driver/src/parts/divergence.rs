@@ -217,8 +217,8 @@ impl Divergence {
 /// Returns whether only a leader sends such a message.
 pub(crate) fn is_from_leader(body: &Body) -> bool {
     match body {
-        // The core's notes have this mark. With them, a candidate asks its voters to confirm their votes.
-        Body::Heartbeat(heartbeat) => heartbeat.context.get(8..15) != Some(b"RAFTNOT"),
+        // With a note, a candidate asks its voters to confirm their votes.
+        Body::Heartbeat(_) => !raft_core::is_note(body),
         Body::AppendEntries(_) | Body::InstallSnapshot(_) | Body::ReadIndexReply(_) | Body::TimeoutNow => {
             true
         }

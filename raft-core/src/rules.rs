@@ -1,0 +1,52 @@
+//! Which of the rules that this core adds to Raft run on a node. `ARCHITECTURE.md` lists them with their
+//! reasons. Those that aren't named here always run.
+
+use crate::config::Config;
+
+/// The settings of [`NodeBuilder`](crate::NodeBuilder) that select rules, under the same names.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Switches {
+    pub(crate) vouch_for_peers: bool,
+    pub(crate) ignore_gray_failures: bool,
+    pub(crate) skip_commit_replies: bool,
+    pub(crate) sync_changes: Option<bool>,
+}
+
+/// The rules that run. They are derived for each use, so they follow changes of the settings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    /// Membership changes allow for peers that lose their disks.
+    pub(crate) doubts_peers: bool,
+    /// The commit index of a membership change is synced before the change is applied. Read only at the start.
+    pub(crate) syncs_changes: bool,
+    /// A stalled leader gives way.
+    pub(crate) gives_way: bool,
+    /// Elections wait for slow disks, but not for a candidate that can't win.
+    pub(crate) backs_off: bool,
+    /// A leadership transfer waits until its target responds, and is repeated.
+    pub(crate) watches_transfers: bool,
+    /// A snapshot replaces entries that the leader can't read.
+    pub(crate) replaces_unreadable: bool,
+    /// A leader leaves out the repetitions that etcd sends.
+    pub(crate) saves_messages: bool,
+    /// A follower doesn't reply to an append that only commits.
+    pub(crate) skips_commit_replies: bool,
+}
+
+impl Rules {
+    #[inline(always)]
+    pub(crate) fn of(config: &Config, switches: &Switches) -> Rules {
+        let imitates = switches.ignore_gray_failures;
+        let judges_progress = config.check_quorum_each_tick && !imitates;
+        Rules {
+            doubts_peers: !switches.vouch_for_peers,
+            syncs_changes: switches.sync_changes.unwrap_or(!config.is_like_etcd()),
+            gives_way: judges_progress && config.check_quorum,
+            backs_off: judges_progress,
+            watches_transfers: judges_progress,
+            replaces_unreadable: !imitates,
+            saves_messages: config.batch_messages && !imitates,
+            skips_commit_replies: switches.skip_commit_replies,
+        }
+    }
+}
