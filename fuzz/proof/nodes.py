@@ -7,7 +7,7 @@ from messages import Heartbeat, HeartbeatReply, InstallSnapshot, M, Message, Pro
 from messages import ReadIndexReply, Refused, RequestVote, about, sender, sent_in, subject, to
 from rule import committed_by, forgot, never
 from world import C, Campaign, E, Entry, Flag, N, Node, Number, V, base, config, index, is_change, is_recent
-from world import member, owner, paired, prefix, previous, root, single, term, term_of, who
+from world import member, names_pair, owner, paired, prefix, previous, root, single, term, term_of, who
 from z3 import And, If, Implies, Not, Or
 
 VARIABLES = declare(
@@ -36,8 +36,8 @@ HISTORY = declare(
 
 
 def is_growth(entry: Expr) -> Expr:
-    """States that an entry changes a single voter to a pair, of which V is a voter."""
-    return And(is_change(entry), paired(V, entry), single(previous(entry)))
+    """States that an entry would change a single voter to a pair, of which V is a voter."""
+    return And(is_change(entry), names_pair(V, entry), single(previous(entry)))
 
 
 def confirms(message: Expr) -> Expr:

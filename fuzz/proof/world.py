@@ -35,6 +35,7 @@ fallback = Function("fallback", Quorum, Entry, Flag)
 member = Function("member", Node, Quorum, Flag)
 shared = Function("shared", Quorum, Quorum, Node)
 paired = Function("paired", Node, Entry, Flag)  # The configuration is a pair with this voter.
+names_pair = Function("names_pair", Node, Entry, Flag)  # The change leads to such a pair, unless it is cancelled.
 both = Function("both", Entry, Quorum)
 single = Function("single", Entry, Flag)  # The configuration has one voter.
 

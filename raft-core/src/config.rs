@@ -76,7 +76,8 @@ pub struct Config {
     // -- Timing
     /// The shortest election timeout, in ticks: a follower that doesn't hear from a leader for this long
     /// starts an election (§5.2). The actual timeout is drawn at random from
-    /// `election_ticks .. 2 * election_ticks`.
+    /// `election_ticks .. 2 * election_ticks`. A node that has a leader
+    /// [usually](crate::guide::network#ticks-and-timeouts) draws from the first two fifths of that range.
     ///
     /// Default 10. Must be greater than `heartbeat_ticks`, and at most 1,000,000. Lower values replace a
     /// failed leader faster. Raise it if nodes start elections while the leader is alive, for example because
@@ -110,8 +111,8 @@ pub struct Config {
     pub check_quorum: bool,
 
     /// The node's priority in elections. A voter rejects a candidate whose log equals its own and whose
-    /// priority is lower. So a node with a low priority leads only if no other node can. Voters that can't
-    /// lead themselves ignore priorities.
+    /// priority is lower. So between equal logs, the winner has the highest priority of some majority. Voters
+    /// that can't campaign, or that have given way, ignore priorities.
     ///
     /// Default 0. Change it if some nodes are better leaders, for example because they are closer to the
     /// clients.
@@ -203,15 +204,16 @@ pub struct Config {
     /// Whether a leader checks at every tick that a quorum is active, and so steps down after one election
     /// timeout. Otherwise it checks once per election timeout, and can take two. Only with `check_quorum`.
     ///
-    /// This also enables the rules for leaders, campaigns and transfers under
-    /// [gray failures](crate::guide::network#gray-failures).
+    /// This also enables the [order of succession](crate::guide::network#ticks-and-timeouts), and the rules
+    /// for leaders, campaigns and transfers under [gray failures](crate::guide::network#gray-failures).
     ///
     /// Default true; etcd's behaviour is false.
     pub check_quorum_each_tick: bool,
 
     /// Whether everything that was appended and committed since the last [`Ready`](crate::Ready) is sent in
     /// one message per follower, up to `max_message_bytes`. Reads share a round of heartbeats in the same
-    /// way. They send nothing to learners, and repeat no appends or snapshots. A repeated probe is small.
+    /// way. They send nothing to learners, and repeat no appends or snapshots. A repeated probe is small, and
+    /// a new leader sends entries to its voters without a probe.
     ///
     /// Default true; etcd's behaviour is false, with a message for each proposal, read and new commit index.
     pub batch_messages: bool,
@@ -270,7 +272,8 @@ impl Config {
         }
     }
 
-    /// Returns the settings with which a node behaves like one of etcd, message by message. They differ from
+    /// Returns the settings with which a node behaves like one of etcd: message by message, if you also
+    /// [vouch for its storage](crate::NodeBuilder::vouch_for_storage) and for its peers. They differ from
     /// [`new`](Config::new) in `check_quorum_each_tick`, `batch_messages` and `step_down_on_removal`, which
     /// are off. See [`guide::from_etcd`](crate::guide::from_etcd).
     pub fn like_etcd(id: NodeId, seed: u64) -> Config {

@@ -12,7 +12,8 @@
 //!                            the end of the transfer is reported
 //! ```
 //!
-//! The states have the names and the rules of etcd's `Progress`.
+//! The states have the names and the rules of etcd's `Progress`. But a new leader begins in `Replicate`
+//! with the peers that have voted for it, because their logs nearly always end where its own does.
 
 mod inflights;
 mod table;
@@ -50,6 +51,8 @@ pub(crate) struct Progress {
     state: ProgressState,
     /// Whether nothing more may be sent until the peer responds.
     paused: bool,
+    /// Whether the pipeline began without a probe, and nothing is acknowledged yet.
+    is_presumed: bool,
     /// The commit index that was sent last.
     sent_commit: Index,
     /// Whether the peer responded since the last quorum check.
@@ -122,6 +125,7 @@ impl Progress {
             next_index: next,
             state: ProgressState::Probe,
             paused: false,
+            is_presumed: false,
             sent_commit: Index::ZERO,
             recently_active: false,
             snapshot_since: 0,
@@ -191,6 +195,10 @@ impl Progress {
     /// Returns the index from which the peer still needs the log.
     pub(crate) fn first_unacknowledged(&self) -> Index {
         match &self.state {
+            // The first message of a term has one entry.
+            ProgressState::Replicate(inflights) if self.is_presumed => {
+                inflights.oldest().unwrap_or(self.next_index)
+            }
             ProgressState::Replicate(_) => self.match_index.next(),
             ProgressState::Probe | ProgressState::Snapshot { .. } => self.next_index,
         }
@@ -276,13 +284,20 @@ impl Progress {
     pub(crate) fn become_probe(&mut self) {
         let next = match self.state {
             ProgressState::Snapshot { pending } => self.match_index.max(pending).next(),
-            ProgressState::Probe | ProgressState::Replicate(_) => self.match_index.next(),
+            ProgressState::Replicate(_) => self.first_unacknowledged(),
+            ProgressState::Probe => self.match_index.next(),
         };
         self.enter(ProgressState::Probe, next);
     }
 
     pub(crate) fn become_replicate(&mut self) {
         self.enter(ProgressState::Replicate(Inflights::default()), self.match_index.next());
+    }
+
+    /// Starts the pipeline at the next index, before the peer has confirmed that the logs agree up to there.
+    pub(crate) fn presume_agreement(&mut self) {
+        self.enter(ProgressState::Replicate(Inflights::default()), self.next_index);
+        self.is_presumed = true;
     }
 
     /// Notes that a snapshot up to `index` was sent. It may be older than the peer's log, because a storage
@@ -340,6 +355,7 @@ impl Progress {
         }
         self.state = state;
         self.paused = false;
+        self.is_presumed = false;
         self.draining = false;
         self.next_index = next;
         self.sent_commit = self.sent_commit.min(next.prev());
@@ -351,6 +367,7 @@ impl Progress {
         if advanced {
             self.match_index = index;
             self.has_advanced = true;
+            self.is_presumed = false;
             self.paused = false;
         }
         self.next_index = self.next_index.max(index.next());
@@ -423,7 +440,10 @@ impl Progress {
                 return false;
             }
             self.become_probe();
-            return true;
+            // Only a presumed pipeline can be rejected at its start. Its first message was as good as a probe.
+            if rejected != self.next_index.prev() {
+                return true;
+            }
         }
         if rejected != self.next_index.prev() {
             return false;

@@ -21,6 +21,7 @@ mod self_acks;
 mod settings;
 mod snapshot;
 mod start;
+mod succession;
 mod term_gate;
 mod vote;
 
@@ -30,7 +31,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use raft_proto::{ConfChangeV2, ConfState, Entry, Index, LogPosition, Message, NodeId};
 
-use self::candidate::{Candidate, Vote};
+use self::candidate::Candidate;
 use self::common::{Common, Next, Timer};
 use self::election::{Ballot, Office};
 use self::follower::Follower;
@@ -159,6 +160,9 @@ impl<S: Storage> Raft<S> {
                 }
             } else if let Role::Candidate(candidate) = &mut self.role {
                 candidate.timed_out = true;
+                if self.common.rules().orders_successors {
+                    self.common.clock.restart(&mut self.common.rng);
+                }
             }
         }
     }
@@ -449,6 +453,9 @@ impl<S: Storage> Raft<S> {
                     Timer::End => common.clock.end_election_timeout(),
                     Timer::Keep => {}
                 }
+                if leader.is_some() {
+                    succession::on_leader_found(common);
+                }
                 Role::Follower(Follower::of(leader))
             }
             Next::PreCampaign => {
@@ -468,11 +475,11 @@ impl<S: Storage> Raft<S> {
                     return self.change_role(Next::Follow { term, leader: None, timer: Timer::End });
                 };
                 self.common.clock.restart(&mut self.common.rng);
-                let provisional = |id| match &self.role {
-                    Role::Candidate(candidate) => candidate.vote_of(id) == Some(Vote::Provisional),
-                    Role::Follower(_) | Role::Leader(_) => false,
+                let vote_of = |id| match &self.role {
+                    Role::Candidate(candidate) => candidate.vote_of(id),
+                    Role::Follower(_) | Role::Leader(_) => None,
                 };
-                Role::Leader(Box::new(Leader::new(&mut self.common, pending, provisional)))
+                Role::Leader(Box::new(Leader::new(&mut self.common, pending, vote_of)))
             }
         };
         self.common.clock.wake();

@@ -19,6 +19,11 @@ pub(crate) struct Rules {
     pub(crate) doubts_peers: bool,
     /// The commit index of a membership change is synced before the change is applied. Read only at the start.
     pub(crate) syncs_changes: bool,
+    /// Voters replace a leader in the order of succession. Its short timeouts need pre-votes and
+    /// check-quorum, which protect a leader that works.
+    pub(crate) orders_successors: bool,
+    /// A new leader sends entries to its voters without waiting for a probe.
+    pub(crate) skips_first_probe: bool,
     /// A stalled leader gives way.
     pub(crate) gives_way: bool,
     /// Elections wait for slow disks, but not for a candidate that can't win.
@@ -41,6 +46,8 @@ impl Rules {
         Rules {
             doubts_peers: !switches.vouch_for_peers,
             syncs_changes: switches.sync_changes.unwrap_or(!config.is_like_etcd()),
+            orders_successors: judges_progress && config.check_quorum && config.pre_vote,
+            skips_first_probe: config.batch_messages && !imitates,
             gives_way: judges_progress && config.check_quorum,
             backs_off: judges_progress,
             watches_transfers: judges_progress,

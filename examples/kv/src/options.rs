@@ -260,7 +260,7 @@ pub(crate) struct Tuning {
     #[arg(long, default_value_t = 100, value_name = "MS", value_parser = time::millis(1..=60_000))]
     pub(crate) tick_ms: u64,
     /// Ticks without contact from a leader before a node campaigns. Each timeout is random, from this value
-    /// to twice it.
+    /// to 1.4 times it, or to twice it while no leader is known.
     #[arg(long, default_value_t = 10, value_name = "TICKS", value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     pub(crate) election_ticks: u32,
     /// Ticks between heartbeats.

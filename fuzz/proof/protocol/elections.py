@@ -9,8 +9,8 @@ from messages import Refused, RequestVote, about, header, m, out, sender, sent_i
 from nodes import confirms
 from rule import committed_by
 from world import N, V, base, c, config, e, fallback, flag, index
-from world import is_change, is_recent, k, member, n, paired, prefix, previous, q, quorum, single
-from world import t, term, term_of, who
+from world import is_change, is_recent, k, member, n, names_pair, paired, prefix, previous, q, quorum, single
+from world import t, term, term_of, v, who
 from z3 import And, If, Implies, Not, Or
 
 from protocol.common import answers, campaigns, commit_unless, later, receives, replied, reply, resign
@@ -136,7 +136,7 @@ def win(s: State) -> Step:
             Condition(
                 "election::take_office",
                 "only_voter_leads_a_pair",
-                every([N], is_bound, single(s.applied(c)), s.applied(c) == last),
+                every([N], names_pair(N, last), single(s.applied(c)), s.applied(c) == last),
             ),
         ],
         dict(reached=put(s.reached, c, s.commit(n))),
@@ -147,9 +147,9 @@ def win(s: State) -> Step:
 
 @step
 def commit_alone(s: State) -> Step:
-    """A candidate finds the change e in its log, which the caller may cancel. Its own disk is the quorum q."""
+    """A candidate finds the change e to a pair in its log. Its own disk is the quorum q."""
     return Step(
-        [campaigns(s), e == config(s.log(n)), e != s.applied(c), every([N], member(N, q), N == n)],
+        [campaigns(s), e == config(s.log(n)), e != s.applied(c), names_pair(v, e), every([N], member(N, q), N == n)],
         [
             Condition(
                 "election::take_office", "any_voter_commits_alone", And(single(s.applied(c)), quorum(q, s.applied(c)))

@@ -125,7 +125,7 @@ invariants! {
     LeaseExclusivity, "Lease Exclusivity":
         "at most one node holds a lease, and no leader of a later term is elected and no other node commits meanwhile";
     PreVotePurity, "Pre-Vote Purity":
-        "a pre-vote changes nothing on the voter, and a term begins only after a quorum of pre-votes or a transfer";
+        "a pre-vote at most delays the voter's own campaign, and a term begins only after a quorum of pre-votes or a transfer";
     UncommittedBytes, "Uncommitted Bytes":
         "a leader counts exactly the bytes of its proposals that aren't applied, and accepts none beyond the limit";
     MessageBound, "Message Bound": "a node sends at most a few messages to each peer in one event";

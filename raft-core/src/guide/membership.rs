@@ -14,7 +14,7 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [`why_not_leader`]: crate::Inspect::why_not_leader
-//! [`compaction_index`]: crate::Inspect::compaction_index
+//! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [`why_not_committed`]: crate::Inspect::why_not_committed
 //! [`cancel_snapshot_request`]: crate::RawNode::cancel_snapshot_request
 //! [`request_covering_snapshot`]: crate::RawNode::request_covering_snapshot

@@ -34,6 +34,11 @@ impl Inflights {
         }
     }
 
+    /// Returns the last index of the oldest message.
+    pub(crate) fn oldest(&self) -> Option<Index> {
+        self.messages.iter().next().map(|(last, _)| *last)
+    }
+
     pub(crate) fn shrink_to_fit(&mut self) {
         self.messages.shrink_to_fit();
     }

@@ -7,7 +7,7 @@ use raft_proto::{Body, HeartbeatReply, LogPosition, Message, NodeId, RequestVote
 
 use super::common::{Common, Next, Timer};
 use super::context::{Confirmation, Context};
-use super::election::{self, Ballot};
+use super::election::{self, Ballot, Vote};
 use super::message_kind::MessageKind;
 use super::outbox;
 use super::roll_call::RollCall;
@@ -19,15 +19,6 @@ use crate::trace::info;
 
 /// The number of election timeouts over which candidates with slow disks spread their next campaigns.
 const MAX_SPREAD: u32 = 6;
-
-/// The reply of a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Vote {
-    Granted,
-    /// It doesn't replace that of a voter with full standing.
-    Provisional,
-    Refused,
-}
 
 /// The result of an election so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +64,7 @@ impl Candidate {
         term: Term,
         by_transfer: bool,
     ) -> Candidate {
-        let request = RequestVote { last: common.log.last(), by_transfer, priority: common.config.priority };
+        let request = RequestVote { by_transfer, ..election::own_request(common) };
         let me = common.id();
         common.election.defers_until = 0;
         // Taken out while the messages are sent, because `common` can't be borrowed twice. Sending doesn't
@@ -163,14 +154,13 @@ impl Candidate {
         }
         self.extra_time.get_or_insert_default().timeouts = timeouts;
         common.clock.restart_election();
-        let request =
-            RequestVote { last: common.log.last(), by_transfer: false, priority: common.config.priority };
-        let others: Vec<NodeId> =
-            common.membership.voters().voters().filter(|id| *id != common.id()).collect();
-        others
-            .into_iter()
-            .for_each(|to| common.send_in_term(to, common.term().next(), Body::PreVote(request)));
+        request_pre_votes(common, |_| true);
         true
+    }
+
+    /// Repeats the pre-vote requests that have got no reply.
+    pub(crate) fn ask_again<S: Storage>(&self, common: &mut Common<S>) {
+        request_pre_votes(common, |id| self.vote_of(id).is_none());
     }
 
     /// Returns the first tick at which something may be due.
@@ -285,6 +275,14 @@ impl Candidate {
         let Some(roll_call) = &mut self.roll_call else { return Next::Stay };
         roll_call.on_confirmation(common, from, reply);
         if roll_call.proceed(common) { Next::Lead } else { Next::Stay }
+    }
+}
+
+/// Asks some of the other voters for their pre-votes.
+fn request_pre_votes<S: Storage>(common: &mut Common<S>, is_asked: impl Fn(NodeId) -> bool) {
+    let voters = common.membership.voters().voters();
+    for to in voters.filter(|id| *id != common.id() && is_asked(*id)).collect::<Vec<_>>() {
+        common.send_in_term(to, common.term().next(), Body::PreVote(election::own_request(common)));
     }
 }
 

@@ -103,8 +103,8 @@ pub(crate) enum Next {
 pub(crate) enum Timer {
     /// It restarts with a new random timeout.
     Restart,
-    /// It ends with the next tick. The node lost an election only because it didn't know the term. After a
-    /// whole timeout, the voter that told it might be in the next one.
+    /// It ends with the next tick, because the node's campaign hasn't failed on its merits. It didn't know
+    /// the term, for example.
     End,
     /// It keeps running. It restarts only when the node grants a vote or a leader contacts it (§5.2). If
     /// refused vote requests restarted it too, a candidate that can't win would keep the others from

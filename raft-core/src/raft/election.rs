@@ -19,11 +19,25 @@ pub(crate) enum Ballot {
     Vote,
 }
 
+/// The reply of a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Vote {
+    Granted,
+    /// It doesn't replace that of a voter with full standing.
+    Provisional,
+    Refused,
+}
+
 /// Checks whether this node may campaign now.
 pub(crate) fn may_campaign<S: Storage>(common: &Common<S>) -> Result<(), CampaignError> {
     common.check_electable()?;
     // The node must campaign in the configuration that results from all committed entries.
     if common.log.has_unapplied_conf_change()? { Err(CampaignError::UnappliedConfChange) } else { Ok(()) }
+}
+
+/// Returns the request with which this node campaigns.
+pub(crate) fn own_request<S: Storage>(common: &Common<S>) -> RequestVote {
+    RequestVote { last: common.log.last(), by_transfer: false, priority: common.config.priority }
 }
 
 /// Replies to a vote request of the current term, or to a pre-vote request of the current or a later term.
@@ -35,7 +49,7 @@ pub(crate) fn on_request<S: Storage>(
     from: NodeId,
     term: Term,
     request: RequestVote,
-) {
+) -> Verdict {
     // A node has no vote and no leader in a term that it hasn't entered.
     let is_current = term == common.term();
     let voter = Voter {
@@ -48,7 +62,8 @@ pub(crate) fn on_request<S: Storage>(
             && !common.is_yielding()
             && may_campaign(common).is_ok(),
     };
-    match voter.decide(from, request, ballot == Ballot::PreVote) {
+    let verdict = voter.decide(from, request, ballot == Ballot::PreVote);
+    match verdict {
         Verdict::Grant => {
             let vote =
                 if common.votes_fully(request.last) { VoteReply::Granted } else { VoteReply::Provisional };
@@ -68,6 +83,7 @@ pub(crate) fn on_request<S: Storage>(
         }
         Verdict::Refuse(_) | Verdict::Ignore => common.count_dropped(),
     }
+    verdict
 }
 
 /// Campaigns at once, because the leader requested it (thesis §3.10).

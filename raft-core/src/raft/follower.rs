@@ -13,6 +13,7 @@ use raft_proto::{
 use super::catch_up::CatchUp;
 use super::common::{Common, MAX_PENDING_READS};
 use super::snapshot::{self, SnapshotPlan};
+use super::succession;
 use crate::error::{ProposeError, TransferError};
 use crate::log::AppendPlan;
 use crate::report::{DroppedRead, ReadError, ReadMode, ReadState, Standing};
@@ -26,6 +27,8 @@ pub(crate) struct Follower {
     /// Whether the leader was silent for a whole election timeout. The election timer can't tell: it also
     /// restarts when this node isn't allowed to campaign.
     pub(crate) leader_is_silent: bool,
+    /// The tick until which this node leaves the campaign to a rival.
+    pub(crate) stands_back_until: u64,
     /// Reads that were forwarded to the leader. `None` until there is one.
     reads: Option<Box<ForwardedReads>>,
     catch_up: CatchUp,
@@ -63,12 +66,13 @@ impl Follower {
     #[inline]
     fn on_leader_contact<S: Storage>(&mut self, common: &mut Common<S>, leader: NodeId) {
         common.clock.restart_election();
-        common.election.defers_until = 0;
+        common.election.forget_campaigns();
         self.leader_is_silent = false;
         if self.leader != Some(leader) {
             // A term has one leader (§5.2). So this is either the first contact with it, or the caller made
             // the node forget it in the meantime.
             self.leader = Some(leader);
+            succession::on_leader_found(common);
             common.election.mark_changed();
             info!(common.trace, "leader found", "leader" => leader, "term" => common.term());
         }
@@ -272,7 +276,12 @@ impl Follower {
         {
             common.drop_read(DroppedRead { context: read.context, reason: ReadError::TimedOut });
         }
-        common.clock.election_due() && common.check_electable().is_ok()
+        common.clock.now() >= self.campaigns_at(common) && common.check_electable().is_ok()
+    }
+
+    /// Returns the tick at which this node campaigns.
+    pub(crate) fn campaigns_at<S: Storage>(&self, common: &Common<S>) -> u64 {
+        common.clock.election_at().max(self.stands_back_until)
     }
 
     /// Returns the tick at which the oldest read times out.
@@ -284,7 +293,7 @@ impl Follower {
 
     /// Returns the first tick at which something may be due.
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
-        common.clock.election_at().min(self.read_gives_up_at(common))
+        self.campaigns_at(common).min(self.read_gives_up_at(common))
     }
 
     /// Returns the contexts of the reads that still wait for an answer.

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use raft_proto::{Entries, Entry, Index, NodeId, Payload};
 
 use super::common::{Common, Next, Timer};
+use super::election::Vote;
 use super::outbox;
 use super::self_acks::SelfReply;
 use crate::config::Config;
@@ -90,12 +91,12 @@ pub(crate) struct Appended {
 }
 
 impl Leader {
-    /// Starts a leader's term. Of the peers it only knows which ones voted provisionally. An empty entry
+    /// Starts a leader's term. Of the peers it only knows how they have voted. An empty entry
     /// starts the term, because counting replicas commits only entries of the current term (§5.4.2, §8).
     pub(crate) fn new<S: Storage>(
         common: &mut Common<S>,
         voter_change: Option<Box<PendingChange>>,
-        voted_provisionally: impl Fn(NodeId) -> bool,
+        vote_of: impl Fn(NodeId) -> Option<Vote>,
     ) -> Leader {
         let last = common.log.last().index;
         let window = window(&common.config);
@@ -104,8 +105,10 @@ impl Leader {
                 return Progress::of_leader(last, window);
             }
             let mut progress = Progress::new(last.next(), window);
-            if voted_provisionally(id) {
-                progress.must_catch_up();
+            match vote_of(id) {
+                Some(Vote::Granted) if common.rules().skips_first_probe => progress.presume_agreement(),
+                Some(Vote::Provisional) => progress.must_catch_up(),
+                Some(Vote::Granted | Vote::Refused) | None => {}
             }
             progress
         });

@@ -4,8 +4,8 @@
 use alloc::boxed::Box;
 
 use raft_proto::{
-    AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, Message, NodeId, Snapshot,
-    Term,
+    AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, Message, NodeId, RequestVote,
+    Snapshot, Term,
 };
 
 use super::common::{Next, Timer};
@@ -14,7 +14,9 @@ use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
 use super::roll_call;
 use super::snapshot::{self, SnapshotPlan};
+use super::succession::{self, Rank};
 use super::term_gate::{self, Verdict, View};
+use super::vote;
 use super::{Raft, Role};
 use crate::error::StepError;
 use crate::log::{AppendError, AppendPlan};
@@ -276,10 +278,7 @@ impl<S: Storage> Raft<S> {
                 let leader = role.leader(common.id());
                 election::on_request(common, leader, Ballot::Vote, from, term, *request);
             }
-            (Prepared::Plain(Body::PreVote(request)), role) => {
-                let leader = role.leader(common.id());
-                election::on_request(common, leader, Ballot::PreVote, from, term, *request);
-            }
+            (Prepared::Plain(Body::PreVote(request)), _) => self.on_pre_vote(from, term, *request),
             (Prepared::Plain(Body::RequestVoteReply(reply)), Role::Candidate(candidate)) => {
                 let next = candidate.on_reply(common, Ballot::Vote, from, term, *reply);
                 self.become_next(next);
@@ -327,6 +326,35 @@ impl<S: Storage> Raft<S> {
             ) => common.count_dropped(),
         }
         Ok(())
+    }
+
+    /// Replies to a pre-vote request, and applies the [order of succession](succession).
+    fn on_pre_vote(&mut self, from: NodeId, term: Term, request: RequestVote) {
+        let Raft { common, role } = self;
+        let verdict =
+            election::on_request(common, role.leader(common.id()), Ballot::PreVote, from, term, request);
+        let own = Rank::of(common.id(), common.term().next(), election::own_request(common));
+        let is_granted = verdict == vote::Verdict::Grant;
+        match role {
+            Role::Follower(_) if is_granted && succession::meets(common, from) => {}
+            Role::Candidate(candidate)
+                if candidate.ballot() == Ballot::PreVote && succession::meets(common, from) =>
+            {
+                if !is_granted {
+                    return candidate.ask_again(common);
+                }
+                if Rank::of(from, term, request) < own {
+                    return;
+                }
+                self.become_next(Next::Follow { term: self.common.term(), leader: None, timer: Timer::End });
+            }
+            Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => return,
+        }
+        if let Role::Follower(follower) = &mut self.role {
+            debug!(self.common.trace, "standing back", "for" => from);
+            follower.stands_back_until =
+                follower.stands_back_until.max(succession::end_of_turn(&mut self.common));
+        }
     }
 
     fn view(&self, from: NodeId) -> View {

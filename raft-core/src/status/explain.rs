@@ -10,8 +10,8 @@ use raft_proto::{Index, NodeId};
 
 use crate::error::CampaignError;
 use crate::progress::{LogReads, Progress, ProgressState};
-use crate::raft::candidate::Vote;
 use crate::raft::common::NoSnapshot;
+use crate::raft::election::Vote;
 use crate::raft::election::{self, Ballot};
 use crate::raft::{Raft, Role};
 use crate::storage::{Inconsistency, Storage};
@@ -233,7 +233,7 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
             (Some(leader), _) => WhyNotLeader::Follows { leader },
             (None, Err(reason)) => WhyNotLeader::CannotCampaign { reason },
             (None, Ok(())) => {
-                let ticks = common.clock.election_at().saturating_sub(common.clock.now());
+                let ticks = follower.campaigns_at(common).saturating_sub(common.clock.now());
                 WhyNotLeader::WillCampaign { ticks: u32::try_from(ticks).unwrap_or(u32::MAX) }
             }
         }),

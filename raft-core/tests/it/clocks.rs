@@ -61,7 +61,7 @@ fn a_clock_that_runs_too_fast_is_noticed_on_its_node() {
             }
         }
         let late = nodes.each_ref().map(|node| node.inspect().late_messages());
-        assert!(nodes[0].term() > term(10) && nodes.iter().all(|node| node.leader().is_none()));
+        assert!(nodes[0].term() > term(10), "{late:?}");
         assert!(late[0] > 20 && late[1..] == [0, 0], "{late:?}");
     }
 }

@@ -446,7 +446,8 @@ impl Cluster {
         self.oracle.on_start(id(n));
         let slot = self.slots.get_mut(&n).unwrap();
         configure(&mut slot.config);
-        slot.config.seed = starts;
+        // The upper half is the test's own choice.
+        slot.config.seed = slot.config.seed >> 32 << 32 | starts;
         let applied = slot.config.applied.max(slot.durable.first_index().unwrap().prev());
         slot.config.applied = applied;
         slot.applied = self.oracle.state_at(applied);

@@ -64,6 +64,7 @@ mod start;
 mod status;
 mod storage_failures;
 mod storage_snapshots;
+mod succession;
 mod surveys;
 mod sync_async;
 mod transfer;

@@ -115,8 +115,10 @@ fn a_new_leader_resets_the_progress_of_all_peers() {
     assert_eq!(cluster.role(1), RoleKind::Leader);
     for peer in [2, 3, 4, 5] {
         let known = cluster.peer(1, peer);
-        assert_eq!((known.match_index, known.state), (index(0), PeerState::Probe));
-        assert_eq!(known.next_index, index(cluster.last(1)), "the leader first tries the end of its own log");
+        // Nodes 2 and 3 have completed the quorum, so they get a pipeline at once.
+        let (state, sent) = if peer <= 3 { (PeerState::Replicate, 1) } else { (PeerState::Probe, 0) };
+        assert_eq!((known.match_index, known.state), (index(0), state));
+        assert_eq!(known.next_index, index(cluster.last(1) + sent), "the leader tries the end of its log");
     }
     cluster.settle();
 }

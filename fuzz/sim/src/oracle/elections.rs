@@ -217,6 +217,14 @@ impl Elections {
         if let Some(mut whole) = before.whole {
             let now = raw.status();
             whole.basic.counters = now.basic.counters;
+            if (whole.basic.role, now.basic.role) == (RoleKind::PreCandidate, RoleKind::Follower) {
+                // It stands back for its rival, and may campaign again soon.
+                (whole.basic.role, whole.basic.election_elapsed) =
+                    (now.basic.role, now.basic.election_elapsed);
+                let campaigner = &mut self.campaigners[cx.at];
+                let least = u64::from(raw.inspect().config().election_ticks);
+                campaigner.quiet_since = campaigner.ticks.wrapping_sub(least);
+            }
             if now != whole {
                 return broken(Invariant::PreVotePurity, format!("a pre-vote changed node {id}"));
             }

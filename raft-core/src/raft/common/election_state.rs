@@ -30,14 +30,17 @@ pub(crate) struct ElectionState {
     /// The tick until which the campaigns of others defer this node's own. Zero if there was none since the
     /// node last campaigned or had a leader.
     pub(crate) defers_until: u64,
+    /// A bit for each voter on whose pre-vote request this node has acted, since its term began or it last had
+    /// a leader.
+    rivals: u32,
     changed: bool,
 }
 
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState { term, vote, standing, provenance, defers_until, changed: _ } = self;
-        (term, vote, standing, provenance, defers_until).hash(state);
+        let ElectionState { term, vote, standing, provenance, defers_until, rivals, changed: _ } = self;
+        (term, vote, standing, provenance, defers_until, rivals).hash(state);
     }
 }
 
@@ -50,6 +53,7 @@ impl ElectionState {
             standing,
             provenance: Provenance::Unknown,
             defers_until: 0,
+            rivals: 0,
             changed: false,
         }
     }
@@ -71,7 +75,20 @@ impl ElectionState {
 
     /// Enters a later term, in which the node hasn't voted.
     pub(crate) fn enter(&mut self, term: Term) {
-        *self = ElectionState { term, vote: None, changed: true, ..*self };
+        *self = ElectionState { term, vote: None, rivals: 0, changed: true, ..*self };
+    }
+
+    /// Forgets the campaigns of others, because the leader is active.
+    #[inline]
+    pub(crate) fn forget_campaigns(&mut self) {
+        (self.defers_until, self.rivals) = (0, 0);
+    }
+
+    /// Records a rival by its place among the voters. Returns whether it is new.
+    pub(crate) fn meet_rival(&mut self, place: usize) -> bool {
+        let before = self.rivals;
+        self.rivals |= 1 << (place % 32);
+        self.rivals != before
     }
 
     /// Records the vote of this term.

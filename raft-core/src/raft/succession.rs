@@ -1,0 +1,67 @@
+//! The order of succession, which lets the voters replace a leader at the same time without splitting the
+//! vote.
+//!
+//! The paper avoids split votes by spreading the timeouts widely (§5.2), so a failover waits for the luck of
+//! the draw. A pre-vote commits no node to anything, so rivals can use it to find out which goes first. The
+//! followers of a leader therefore draw short timeouts, and a node acts on the pre-vote request of a rival:
+//!
+//! | its verdict | a follower | a pre-candidate |
+//! |---|---|---|
+//! | granted | stands back for a few ticks | stands back too, if the rival has the higher [`Rank`] |
+//! | refused | | asks again, because voters that still had a leader have ignored its own request |
+//!
+//! No voter has a turn of its own, so a dead or outdated one delays no other, and the draw spreads the leaders
+//! of many groups. A node acts once for each rival and term, because the rival may be unable to receive
+//! votes. If a campaign fails, the next timeout is the paper's.
+
+use raft_proto::{LogPosition, NodeId, RequestVote, Term};
+
+use super::common::Common;
+use super::rng::Rng;
+use crate::storage::Storage;
+
+/// A pre-candidate's place in the order of succession. The fields are compared from top to bottom, and the
+/// higher rank goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    last: LogPosition,
+    priority: i64,
+    term: Term,
+    /// A number that all nodes compute alike, and that favours no id.
+    lot: u64,
+}
+
+impl Rank {
+    pub(crate) fn of(id: NodeId, term: Term, RequestVote { last, priority, .. }: RequestVote) -> Rank {
+        let lot = Rng::new(term.get().rotate_left(32) ^ last.index.get(), id).next();
+        Rank { last, priority, term, lot }
+    }
+}
+
+/// Returns a fifth of the election timeout. That is twice the time which the guide allows for a round trip
+/// and a sync.
+fn fifth<S>(common: &Common<S>) -> u32 {
+    common.clock.election_ticks().div_ceil(5)
+}
+
+/// Draws a short election timeout, because this node has found a leader.
+#[cold]
+pub(crate) fn on_leader_found<S: Storage>(common: &mut Common<S>) {
+    if common.rules().orders_successors {
+        let extra = common.rng.below(fifth(common).saturating_mul(2));
+        common.clock.set_election_timeout(common.clock.election_ticks().saturating_add(extra));
+    }
+}
+
+/// Returns whether this node acts on the request of a rival.
+pub(crate) fn meets<S: Storage>(common: &mut Common<S>, rival: NodeId) -> bool {
+    let place = common.membership.voters().voters().position(|id| id == rival);
+    common.rules().orders_successors && place.is_some_and(|place| common.election.meet_rival(place))
+}
+
+/// Returns the tick until which this node stands back. By then, a rival that can win has asked for votes.
+pub(crate) fn end_of_turn<S: Storage>(common: &mut Common<S>) -> u64 {
+    // The next tick may come at once.
+    let least = fifth(common).saturating_add(1);
+    common.clock.now().saturating_add(least.saturating_add(common.rng.below(least)).into())
+}
