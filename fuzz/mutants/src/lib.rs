@@ -12,6 +12,7 @@ mod catalogue;
 mod child;
 mod cover;
 mod explorer;
+mod patch;
 mod report;
 mod scratch;
 mod suite;

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use super::child::{self, Finished, Limits, Stop};
+use super::patch::{self, Changed};
 use super::switched::Switched;
 use super::{Mutant, Package, TestKind, catalogue};
 
@@ -71,25 +72,10 @@ impl Scratch {
     /// # Errors
     /// Returns an error if a patch doesn't apply, or if a file can't be read or written.
     pub fn holding(mut self, mutants: &[Mutant]) -> Result<Scratch, String> {
-        let read = |file: &Path| {
-            let file = self.tree.join(file);
-            std::fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))
-        };
         let mut switched = Switched::default();
         let mut held = BTreeMap::new();
         for (number, mutant) in (1..).zip(mutants) {
-            let patch = std::fs::read_to_string(&mutant.patch)
-                .map_err(|error| format!("{}: {error}", mutant.patch.display()))?;
-            let files = patch.lines().filter_map(|line| line.strip_prefix("+++ b/")).map(PathBuf::from);
-            let before = files.map(|file| Ok((read(&file)?, file))).collect::<Result<Vec<_>, String>>()?;
-            git_apply(&self.tree, &mutant.patch, &[])?;
-            let changes = before.into_iter().map(|(before, file)| {
-                let after = read(&file)?;
-                Ok((file, before, after))
-            });
-            let changes = changes.collect::<Result<Vec<_>, String>>()?;
-            git_apply(&self.tree, &mutant.patch, &["--reverse"])?;
-            if switched.add(number, &changes) {
+            if switched.add(number, &changes(&self.origin, mutant)?) {
                 held.insert(mutant.name.clone(), number);
             }
         }
@@ -147,7 +133,7 @@ impl Scratch {
     /// Applies a mutant. There must be no other changes.
     ///
     /// # Errors
-    /// Returns git's message if the patch doesn't apply.
+    /// Returns an error if the patch doesn't apply, or if a file can't be written.
     pub fn apply(&self, mutant: &Mutant) -> Result<(), String> {
         if let Some(number) = self.held.get(&mutant.name) {
             self.current().mutant = Some(*number);
@@ -157,8 +143,9 @@ impl Scratch {
         if mutant.package == Package::Core {
             self.switched.keys().try_for_each(|file| self.write_original(file))?;
         }
-        self.current().built.clear();
-        git_apply(&self.tree, &mutant.patch, &[])
+        changes(&self.tree, mutant)?
+            .iter()
+            .try_for_each(|(file, _, after)| self.write(file, after.as_bytes()))
     }
 
     /// Builds the programs that a kind of test needs, and returns their paths.
@@ -297,33 +284,16 @@ fn remove_others(tree: &Path, inside: &Path, files: &BTreeSet<PathBuf>) -> Resul
     Ok(())
 }
 
-fn git_apply(tree: &Path, patch: &Path, options: &[&str]) -> Result<(), String> {
-    let mut command = Command::new("git");
-    command.arg("apply").args(options).arg(patch).current_dir(tree);
-    if let Some(above) = tree.parent() {
-        // Otherwise git would find the repository above, and silently skip files that the patch doesn't name
-        // relative to its root.
-        command.env("GIT_CEILING_DIRECTORIES", above);
-    }
-    let applied = command.output().map_err(|error| format!("can't run git: {error}"))?;
-    if applied.status.success() {
-        return Ok(());
-    }
-    let why = String::from_utf8_lossy(&applied.stderr);
-    Err(format!("the patch doesn't apply: {}", why.trim().replace('\n', "; ")))
+fn changes(root: &Path, mutant: &Mutant) -> Result<Vec<Changed>, String> {
+    patch::changes(root, &mutant.patch).map_err(|why| format!("{}: {why}", mutant.name))
 }
 
 /// Checks that every mutant in `directory` applies to the tree at `root`.
 ///
 /// # Errors
-/// Returns a line for each mutant that doesn't apply, or an error if git can't be run.
+/// Returns a line for each mutant that doesn't apply, or the error of [`catalogue()`].
 pub fn checks_out(root: &Path, directory: &Path) -> Result<(), String> {
-    let wrong: Vec<String> = catalogue(directory)?
-        .iter()
-        .filter_map(|mutant| {
-            let error = git_apply(root, &mutant.patch, &["--check"]).err()?;
-            Some(format!("{}: {error}", mutant.name))
-        })
-        .collect();
+    let wrong: Vec<String> =
+        catalogue(directory)?.iter().filter_map(|mutant| changes(root, mutant).err()).collect();
     if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n")) }
 }

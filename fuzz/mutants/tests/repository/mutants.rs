@@ -73,8 +73,6 @@ fn a_mutant_changes_only_the_copy_and_can_be_undone() {
 
 #[test]
 fn a_copy_inside_the_repository_can_be_patched() {
-    // If git finds a repository above the copy, it silently skips files that the patch doesn't name relative
-    // to that repository.
     let root = repository(&[("wrong_sum", patch("1 + 1 = 2"))]);
     let mutants = catalogue(&root.path().join("mutants")).unwrap();
     std::fs::write(root.path().join(".gitignore"), "/target\n").unwrap();
@@ -85,11 +83,16 @@ fn a_copy_inside_the_repository_can_be_patched() {
 }
 
 #[test]
-fn a_patch_that_does_not_apply_is_named() {
+fn each_patch_that_does_not_apply_is_named() {
     let fits = patch("1 + 1 = 2");
-    let root = repository(&[("fits", fits.clone()), ("stale", patch("2 + 2 = 4"))]);
+    let root = repository(&[
+        ("fits", fits.clone()),
+        ("stale", patch("2 + 2 = 4")),
+        ("moved", fits.replace("sum.txt", "old.txt")),
+    ]);
     let wrong = checks_out(root.path(), &root.path().join("mutants")).unwrap_err();
-    assert!(wrong.starts_with("stale: ") && !wrong.contains("fits: "), "{wrong}");
+    let names: Vec<_> = wrong.lines().filter_map(|line| line.split(':').next()).collect();
+    assert_eq!(names, ["moved", "stale"], "{wrong}");
     let headless = fits.replace("severity: S0\n", "");
     let root = repository(&[("headless", headless)]);
     let wrong = catalogue(&root.path().join("mutants")).unwrap_err();
