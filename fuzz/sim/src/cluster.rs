@@ -455,7 +455,7 @@ impl<P: Parts> Node<P> {
     /// As [`Disk::keep_snapshot`].
     pub fn make_snapshot(&mut self, keep_entries: u64) -> Check {
         let index = self.machine.index();
-        if index.is_zero() || self.damaged || !self.is_durable() {
+        if index.is_zero() || self.damaged || self.disk.is_hung() || !self.is_durable() {
             return Ok(());
         }
         let compact = index.minus(keep_entries);

@@ -162,13 +162,23 @@ marks! {
     Lease: "a node crashes between two steps while a leader holds a lease",
 }
 
+marks! {
+    /// A behaviour of the application, its transport or its disk that the runs should cover.
+    #[non_exhaustive]
+    enum InputMark;
+    SnapshotFromHungDisk: "a leader needs a snapshot while its disk hangs",
+}
+
 /// How often each mark was hit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage(Vec<Cell<u64>>);
 
+/// The position of the first [`InputMark`] among the counts.
+const FIRST_INPUT: usize = Mark::ALL.len() + StepMark::ALL.len();
+
 impl Default for Coverage {
     fn default() -> Coverage {
-        Coverage(vec![Cell::new(0); Mark::ALL.len() + StepMark::ALL.len()])
+        Coverage(vec![Cell::new(0); FIRST_INPUT + InputMark::ALL.len()])
     }
 }
 
@@ -194,6 +204,15 @@ impl Coverage {
     /// Returns the marks of writes in steps with their counts.
     pub fn step_counts(&self) -> impl Iterator<Item = (StepMark, u64)> {
         StepMark::ALL.iter().copied().zip(self.0[Mark::ALL.len()..].iter().map(Cell::get))
+    }
+
+    pub(crate) fn hit_input(&self, hit: bool, mark: InputMark) {
+        self.0[FIRST_INPUT + mark as usize].update(|count| count + u64::from(hit));
+    }
+
+    /// Returns the marks of the application's behaviour with their counts.
+    pub fn input_counts(&self) -> impl Iterator<Item = (InputMark, u64)> {
+        InputMark::ALL.iter().copied().zip(self.0[FIRST_INPUT..].iter().map(Cell::get))
     }
 
     /// Adds the counts of another run.

@@ -54,6 +54,8 @@ struct DiskState<S> {
     wants_snapshot: bool,
     /// The number of times that the core asked for a snapshot.
     snapshots_asked: u64,
+    /// Whether the disk hangs, so that no snapshot can be taken or sent.
+    is_hung: bool,
     /// The error of a read that should have succeeded.
     failure: Option<String>,
 }
@@ -210,6 +212,7 @@ impl<S: Store> Disk<S> {
             was_fetching: false,
             wants_snapshot: false,
             snapshots_asked: 0,
+            is_hung: false,
             failure: None,
         })))
     }
@@ -417,6 +420,14 @@ impl<S: Store> Disk<S> {
         std::mem::replace(&mut self.0.borrow_mut().failing, count)
     }
 
+    pub(crate) fn set_hung(&self, is_hung: bool) {
+        self.0.borrow_mut().is_hung = is_hung;
+    }
+
+    pub(crate) fn is_hung(&self) -> bool {
+        self.0.borrow().is_hung
+    }
+
     fn read<T>(&self, look: impl FnOnce(&S::Reads) -> Result<T, StorageError>) -> Result<T, StorageError> {
         let mut state = self.0.borrow_mut();
         if state.failing > 0 {
@@ -470,7 +481,11 @@ impl<S: Store> Storage for Disk<S> {
 
     fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
         self.0.borrow_mut().snapshots_asked += 1;
-        let result = self.read(|stored| stored.snapshot(at_least, to));
+        let result = if self.is_hung() {
+            Err(StorageError::SnapshotTemporarilyUnavailable)
+        } else {
+            self.read(|stored| stored.snapshot(at_least, to))
+        };
         if matches!(result, Err(StorageError::SnapshotTemporarilyUnavailable)) {
             self.0.borrow_mut().wants_snapshot = true;
         }

@@ -14,7 +14,6 @@ use super::trigger::Trigger;
 use super::world::World;
 use crate::coverage::Mark;
 use crate::invariant::Invariant;
-use crate::members::Set;
 use crate::network::{Kind, Links, NetworkConditions};
 use crate::parts::{CLIENTS, Parts};
 use crate::violation::{Check, broken};
@@ -82,9 +81,8 @@ pub(super) struct Driver {
     pub(super) conditions: NetworkConditions,
     pub(super) links: Links,
     pub(super) holds: Holds,
-    /// The links and the disks that stay broken while a bare majority must make progress.
+    /// The links that stay broken while a bare majority must make progress.
     pub(super) defects: BTreeMap<(usize, usize), Defect>,
-    pub(super) hung: Set,
     /// The time that a snapshot takes, and the time by which the last one has arrived or is repeated.
     pub(super) transfer: u64,
     pub(super) transfers_until: u64,
@@ -119,7 +117,6 @@ impl Driver {
             links: Links::default(),
             holds: Holds::default(),
             defects: BTreeMap::new(),
-            hung: Set::EMPTY,
             transfer: 0,
             transfers_until: 0,
             armed: Vec::new(),
@@ -470,7 +467,7 @@ impl Driver {
                 if self.watches[at].write_due == Some(incarnation) {
                     self.watches[at].write_due = None;
                 }
-                if world.nodes[at].incarnation != incarnation || self.hung.contains(world.nodes[at].id) {
+                if world.nodes[at].incarnation != incarnation || world.nodes[at].disk.is_hung() {
                     return Ok(());
                 }
                 let count = if self.chaos { self.rng.index(1..=4) } else { usize::MAX };

@@ -5,7 +5,7 @@ use raft_core::{ConfState, Entry, Index, ReadError, Ready, RoleKind, Snapshot, T
 
 use super::world::World;
 use crate::cluster::{CrashPoint, Raw};
-use crate::coverage::Mark;
+use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::oracle::{Cause, Outcome};
 use crate::parts::{Command, Parts, StateMachine};
@@ -182,6 +182,8 @@ impl<P: Parts> World<P> {
         let Some(raw) = &nodes[at].raw else { return Ok(()) };
         coverage.hit_if(ready.data_loss.is_some(), Mark::LossNoticed);
         coverage.hit_if(ready.storage_error.is_some(), Mark::ReadFailed);
+        let is_owed = ready.snapshot_needed.is_some() && nodes[at].disk.is_hung();
+        coverage.hit_input(is_owed, InputMark::SnapshotFromHungDisk);
         for outcome in ready.transfers.drain(..) {
             coverage.hit(match outcome.end {
                 TransferEnd::SteppedDown => Mark::TransferDone,

@@ -106,6 +106,11 @@ impl Driver {
             self.perform(world, Action::Change { at, change, old_format: false })?;
             self.run_until(world, world.now + election)?;
         }
+        if let Some(leader) =
+            world.leader().filter(|_| self.plan.has(Fault::Crash) && self.rng.u32(0..3) == 0)
+        {
+            self.leave_behind(world, leader, election)?;
+        }
         self.cut_power(world)?;
         self.check_majority(world, election)
     }

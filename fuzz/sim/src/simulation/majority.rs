@@ -64,7 +64,7 @@ impl Driver {
             self.check_write(world, election, spared)?;
         }
         self.defects.clear();
-        self.hung = Set::EMPTY;
+        world.nodes.iter().for_each(|node| node.disk.set_hung(false));
         (0..count).for_each(|at| self.schedule_work(world, at));
         Ok(())
     }
@@ -72,7 +72,8 @@ impl Driver {
     /// Lets a node run with a lost or hung disk, with defective links, or both.
     fn impair<P: Parts>(&mut self, world: &mut World<P>, at: usize) -> Check {
         match self.rng.u32(0..4) {
-            0 if self.plan.has(Fault::Stuck) => self.hung = self.hung.with(world.nodes[at].id),
+            // A synchronous node would stop with its disk.
+            0 if self.plan.has(Fault::Stuck) => world.nodes[at].disk.set_hung(world.nodes[at].is_async()),
             1 if self.plan.has(Fault::Wiped) && world.nodes[at].raw.is_some() => {
                 self.empty_disk(world, at)?
             }
@@ -163,7 +164,7 @@ impl Driver {
             format!(
                 "no write succeeds within {PATIENCE} election timeouts, though all nodes but [{spared}] are healthy: {}\n    hung disks: [{}]{}",
                 describe_cluster(&world.nodes),
-                self.hung,
+                world.nodes_that(|node| node.disk.is_hung()),
                 self.defects.iter().map(|(link, it)| defect((*link, it))).collect::<String>()
             ),
         )

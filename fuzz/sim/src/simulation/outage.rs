@@ -88,7 +88,12 @@ impl Driver {
     }
 
     /// Stops some followers while the others compact their logs. Returns them.
-    fn leave_behind<P: Parts>(&mut self, world: &mut World<P>, leader: usize, election: u64) -> Check<Set> {
+    pub(super) fn leave_behind<P: Parts>(
+        &mut self,
+        world: &mut World<P>,
+        leader: usize,
+        election: u64,
+    ) -> Check<Set> {
         let mut behind = Set::EMPTY;
         for at in [(); 3].map(|()| self.rng.index(0..world.nodes.len())) {
             let id = world.nodes[at].id;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use raft_sim::coverage::{Mark, StepMark};
+use raft_sim::coverage::{InputMark, Mark, StepMark};
 use raft_sim::simulation::with_remarks;
 use raft_sim::{Failure, Fault, Options, Report, run};
 
@@ -138,7 +138,8 @@ fn main() -> ExitCode {
     println!("{}", summary(runs, failed, &sum, start.elapsed()));
     let mut missing: Vec<_> = sum.coverage.missing().map(|mark| mark.text()).collect();
     missing.extend(sum.coverage.step_counts().filter(|(_, count)| *count == 0).map(|(mark, _)| mark.text()));
-    let marks = Mark::ALL.len() + StepMark::ALL.len();
+    missing.extend(sum.coverage.input_counts().filter(|(_, count)| *count == 0).map(|(mark, _)| mark.text()));
+    let marks = Mark::ALL.len() + InputMark::ALL.len() + StepMark::ALL.len();
     println!("{:<10} {} of {marks} marks reached", "coverage", marks - missing.len());
     // After only a few runs, the list would be long.
     if args.all_met || missing.len() < marks / 5 {
