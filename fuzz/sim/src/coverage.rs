@@ -167,6 +167,8 @@ marks! {
     #[non_exhaustive]
     enum InputMark;
     SnapshotFromHungDisk: "a leader needs a snapshot while its disk hangs",
+    TransferRefused: "a snapshot is reported as failed because another is in flight",
+    LongTransferRefused: "a snapshot fails because of another that takes an election timeout or more",
 }
 
 /// How often each mark was hit.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use fastrand::Rng;
+use raft_core::Term;
 
 use super::action::{Action, MessageId, Sent};
 use super::delays::{Archive, Defect, Holds};
@@ -12,7 +13,7 @@ use super::random::AnyIndex;
 use super::setup::{Ending, Plan};
 use super::trigger::Trigger;
 use super::world::World;
-use crate::coverage::Mark;
+use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::network::{Kind, Links, NetworkConditions};
 use crate::parts::{CLIENTS, Parts};
@@ -71,6 +72,8 @@ struct Watch {
     applies_from: u64,
     /// The time until which its clock is skewed, and the time between two ticks until then.
     skew: (u64, u64),
+    /// The term of the last snapshot that it has sent, and the time at which that transfer ends.
+    sending: (Term, u64),
 }
 
 /// Draws events from the seed and performs them in the order of simulated time.
@@ -258,6 +261,12 @@ impl Driver {
 
     fn send<P: Parts>(&mut self, world: &mut World<P>, sent: Sent) {
         let (from, to) = (sent.id.from, sent.id.to);
+        if sent.id.kind == Kind::Snapshot && self.is_transport_busy(world, &sent) {
+            world.coverage.hit_input(true, InputMark::TransferRefused);
+            world.coverage.hit_input(self.transfer > 0, InputMark::LongTransferRefused);
+            world.report.lost += 1;
+            return self.schedule(world.now + 10_000, Due::Report { at: from, peer: to, finished: false });
+        }
         if self.chaos {
             self.watch(world, &sent);
         }
@@ -280,6 +289,14 @@ impl Driver {
         self.transmit(world, sent);
     }
 
+    /// Returns whether another snapshot of the same term occupies the sender's transport. Beside a broken
+    /// minority there is no limit, because its nodes could take every turn.
+    fn is_transport_busy<P: Parts>(&self, world: &World<P>, sent: &Sent) -> bool {
+        let (term, until) = self.watches[sent.id.from].sending;
+        let is_limited = self.plan.limits_transfers && (self.chaos || self.transfer > 0);
+        is_limited && term == sent.message.term && world.now < until
+    }
+
     fn transmit<P: Parts>(&mut self, world: &World<P>, sent: Sent) {
         let (mut delay, straggles) = self.conditions.delay(&mut self.rng);
         if sent.id.kind == Kind::Snapshot {
@@ -287,6 +304,7 @@ impl Driver {
             self.transfers_until =
                 world.now + u64::from(options.config.snapshot_retry_ticks) * options.tick_every;
             delay += self.transfer;
+            self.watches[sent.id.from].sending = (sent.message.term, world.now + delay);
         }
         world.coverage.hit_if(straggles, Mark::Straggler);
         let slot = self.store(sent);

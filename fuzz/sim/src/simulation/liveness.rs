@@ -97,7 +97,9 @@ impl Driver {
             }
         }
         self.check_repaired(world, election)?;
-        if self.plan.has(Fault::Crash) && self.rng.bool() {
+        // Large clusters are rare, and only they can leave many voters behind.
+        let is_large = world.oracle.newest_members().voters.len() >= 7;
+        if self.plan.has(Fault::Crash) && (is_large || self.rng.bool()) {
             self.check_hard_outage(world, election)?;
         }
         if let Some(at) = world.leader().filter(|_| self.plan.changes) {

@@ -95,7 +95,9 @@ impl Driver {
         election: u64,
     ) -> Check<Set> {
         let mut behind = Set::EMPTY;
-        for at in [(); 3].map(|()| self.rng.index(0..world.nodes.len())) {
+        // With many draws, nearly always as many stop as the cluster can spare.
+        for _ in 0..[3, 20, 20][self.rng.index(0..3)] {
+            let at = self.rng.index(0..world.nodes.len());
             let id = world.nodes[at].id;
             let is_follower = at != leader && world.nodes[at].raw.is_some();
             if is_follower && world.oracle.newest_members().is_voter(id) && world.can_spare(behind.with(id)) {
@@ -124,13 +126,21 @@ impl Driver {
             return Ok(());
         }
         let (count, first) = (world.nodes.len(), self.rng.index(0..world.nodes.len()));
-        // With one voter more, the leader isn't needed, but no other node would do better.
-        let mut has_extra = needed.len() > 1 && self.rng.bool();
+        // With more voters, the leader and some of the `needed` are spare, but no other node would do better.
+        let mut bare = left;
+        let most = needed.len().saturating_sub(1);
+        let mut extra = if self.rng.bool() { most } else { self.rng.u32(0..=most / 2) };
         for at in (first..first + count).map(|at| at % count) {
             let id = world.nodes[at].id;
-            let is_spare = !needed.contains(id) && world.is_majority(left.without(id));
+            let is_spare = !needed.contains(id) && world.is_majority(bare.without(id));
             let may_stay = left.contains(id) && world.oracle.newest_members().is_voter(id);
-            if is_spare && !(may_stay && std::mem::take(&mut has_extra)) {
+            if !is_spare {
+                continue;
+            }
+            bare = bare.without(id);
+            if may_stay && extra > 0 {
+                extra -= 1;
+            } else {
                 left = left.without(id);
                 self.perform(world, Action::Crash { at, keep: 0, torn: false })?;
             }
@@ -155,6 +165,8 @@ impl Driver {
         let mut proposed = vec![LogPosition::ZERO; world.nodes.len()];
         let (begun, step) = (world.now, election / 4);
         let (mut allowed, mut working) = (SLACK * election, 0);
+        // The snapshots may be sent one after the other.
+        let longest = PATIENCE * election + self.transfer * u64::from(running.len());
         let work_done = |world: &World<P>| -> u64 {
             world.nodes.iter().map(|node| node.disk.last().get() + node.machine.index().get()).sum()
         };
@@ -171,7 +183,7 @@ impl Driver {
             } else if world.now < self.transfers_until || work_done(world) > done {
                 working += step;
             }
-            if world.now - begun < (allowed + working).min(PATIENCE * election) {
+            if world.now - begun < (allowed + working).min(longest) {
                 continue;
             }
             if !world.is_majority(running) || world.is_exception() {

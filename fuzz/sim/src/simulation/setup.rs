@@ -62,6 +62,8 @@ pub(super) struct Plan {
     pub(super) groups: bool,
     /// Whether the results of sending snapshots are reported.
     pub(super) reports: bool,
+    /// Whether a leader sends one snapshot at a time, and the others are reported as failed.
+    pub(super) limits_transfers: bool,
     /// The number of clients.
     pub(super) clients: usize,
     /// The time between two actions of a client, and of the operator.
@@ -114,6 +116,7 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         leases: shared.lease_reads,
         groups: rng.u32(0..8) == 0,
         reports: rng.u32(0..3) > 0,
+        limits_transfers: rng.bool(),
         clients: rng.index(1..=CLIENTS),
         think: [(50_000, 600_000), (20_000, 150_000), (300_000, 3_000_000)][rng.index(0..3)],
         operator: (100_000, if wanted_voters.is_some() || rng.bool() { 1_000_000 } else { 5_000_000 }),
