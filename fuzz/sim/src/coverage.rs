@@ -169,6 +169,8 @@ marks! {
     SnapshotFromHungDisk: "a leader needs a snapshot while its disk hangs",
     TransferRefused: "a snapshot is reported as failed because another is in flight",
     LongTransferRefused: "a snapshot fails because of another that takes an election timeout or more",
+    ChangeCancelled: "a committed membership change is cancelled",
+    CancelledIntoJoint: "a cancelled change enters a joint configuration with equal halves",
 }
 
 /// How often each mark was hit.

@@ -98,6 +98,7 @@
 //! [`simulation::run_bytes_with`] lets a fuzzer choose the faults instead of a seed. To test your event loop
 //! as well, use the module [`program`]. The chapters on testing and fuzzing in raft-core's guide show both.
 
+mod cancel;
 pub mod choices;
 pub mod cluster;
 pub mod coverage;

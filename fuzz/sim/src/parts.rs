@@ -24,6 +24,11 @@ pub trait Parts: Clone {
     /// The storage to test: a [`StorageUnderTest`](crate::storage_suite::StorageUnderTest), or `()` for none.
     type Storage: Store;
 
+    /// Whether all nodes cancel some committed membership changes, by clearing the node ids before
+    /// `apply_conf_change`. [`StateMachine::skip`] then gets the entry as it was proposed, with the
+    /// configuration that resulted.
+    const CANCELS_CHANGES: bool = false;
+
     /// Returns a state machine that has applied nothing.
     fn machine(&self, node: NodeId) -> Self::Machine;
 
@@ -42,6 +47,8 @@ pub struct Own;
 impl Parts for Own {
     type Machine = ();
     type Storage = ();
+
+    const CANCELS_CHANGES: bool = true;
 
     fn machine(&self, _: NodeId) {}
 

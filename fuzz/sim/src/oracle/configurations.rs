@@ -5,7 +5,7 @@ use raft_core::{ConfChangeV2, ConfState, EntryBatches, Index, LogPosition, RoleK
 use super::history::History;
 use super::{Check, Context, broken};
 use crate::cluster::{LogModel, Node, Raw};
-use crate::coverage::Mark;
+use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::members::Members;
 use crate::parts::Parts;
@@ -223,6 +223,9 @@ impl Configurations {
 }
 
 fn count<P: Parts>(cx: &Context<P>, before: &Members, after: &Members, change: &ConfChangeV2, made: bool) {
+    let is_cancelled = made && change.changes.iter().any(|single| single.node.is_none());
+    cx.coverage.hit_input(is_cancelled, InputMark::ChangeCancelled);
+    cx.coverage.hit_input(is_cancelled && after.is_joint(), InputMark::CancelledIntoJoint);
     cx.coverage.hit_if(!made, Mark::ChangeImpossible);
     cx.coverage.hit_if(after.is_joint() && !before.is_joint(), Mark::JointEntered);
     cx.coverage.hit_if(before.is_joint() && !made, Mark::ChangeInJoint);

@@ -1,8 +1,10 @@
 //! The actions that make up a run. An action that isn't possible has no effect, so any part of a run can be
 //! left out when a failure is shrunk.
 
+use bytes::Bytes;
 use raft_core::{ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfChangeV2, Message, NodeId};
 
+use crate::cancel::CANCELLED;
 use crate::cluster::{CrashPoint, Occasion};
 use crate::disk::ReadFault;
 use crate::network::Kind;
@@ -34,22 +36,26 @@ pub struct Change {
     pub transition: ConfChangeTransition,
     /// The steps.
     pub steps: [Option<(ConfChangeKind, NodeId)>; 4],
+    /// Whether the nodes cancel it once it is committed.
+    pub is_cancelled: bool,
 }
 
 impl Change {
     /// Leaves a joint configuration.
-    pub const LEAVE: Change = Change { transition: ConfChangeTransition::Auto, steps: [None; 4] };
+    pub const LEAVE: Change =
+        Change { transition: ConfChangeTransition::Auto, steps: [None; 4], is_cancelled: false };
 
     /// Returns a change of one node.
     pub fn of(kind: ConfChangeKind, id: NodeId) -> Change {
-        Change { transition: ConfChangeTransition::Auto, steps: [Some((kind, id)), None, None, None] }
+        Change { steps: [Some((kind, id)), None, None, None], ..Change::LEAVE }
     }
 
     /// Converts the change to the core's type.
     pub fn to_v2(self) -> ConfChangeV2 {
         let step = |(kind, id)| ConfChangeSingle { kind, node: Some(id) };
         let changes = self.steps.into_iter().flatten().map(step).collect();
-        ConfChangeV2 { transition: self.transition, changes, ..ConfChangeV2::default() }
+        let context = if self.is_cancelled { CANCELLED } else { Bytes::new() };
+        ConfChangeV2 { transition: self.transition, changes, context }
     }
 }
 

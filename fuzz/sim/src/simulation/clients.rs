@@ -123,9 +123,16 @@ impl Driver {
         }
     }
 
+    /// Draws a membership change, and whether the nodes cancel it.
+    pub(super) fn any_change<P: Parts>(&mut self, world: &World<P>) -> Change {
+        let change = self.any_steps(world);
+        let is_cancelled = self.rng.u32(0..3) == 0 && self.plan.cancels && change != Change::LEAVE;
+        Change { is_cancelled, ..change }
+    }
+
     /// Draws a membership change of one or more nodes, sensible or not. A change that leaves no voters is
     /// rejected when it is applied. While a disk is corrupt, most changes remove its node.
-    pub(super) fn any_change<P: Parts>(&mut self, world: &World<P>) -> Change {
+    fn any_steps<P: Parts>(&mut self, world: &World<P>) -> Change {
         let members = world.oracle.newest_members();
         let corrupt = world.nodes.iter().find(|node| node.corrupt && members.contains(node.id));
         if let Some(corrupt) = corrupt.filter(|_| self.rng.u32(0..4) > 0) {
@@ -158,7 +165,7 @@ impl Driver {
             };
             *step = Some((kind, id));
         }
-        Change { transition, steps }
+        Change { transition, steps, is_cancelled: false }
     }
 
     /// Draws a change as the guide advises: it adds a learner, promotes one, replaces a voter by one, or
@@ -176,6 +183,7 @@ impl Driver {
                 Change {
                     transition: ConfChangeTransition::Auto,
                     steps: [Some(add), Some(remove), None, None],
+                    is_cancelled: false,
                 }
             }
             (Some(learner), _, _) => Change::of(ConfChangeKind::AddVoter, learner),
@@ -196,6 +204,7 @@ impl Driver {
         Change {
             transition: ConfChangeTransition::Auto,
             steps: [Some((ConfChangeKind::Remove, id)), Some((again, id)), None, None],
+            is_cancelled: false,
         }
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft_core::{ConfState, Entry, Index, ReadError, Ready, RoleKind, Snapshot, TransferEnd};
 
 use super::world::World;
+use crate::cancel::applied_change;
 use crate::cluster::{CrashPoint, Raw};
 use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
@@ -357,7 +358,7 @@ impl<P: Parts> World<P> {
     /// Applies a membership change. Returns the new configuration if the change took effect.
     fn configure(&mut self, at: usize, entry: &Entry) -> Check<Option<ConfState>> {
         let node = &mut self.nodes[at];
-        let (Some(change), Some(raw)) = (entry.payload.as_conf_change(), &mut node.raw) else {
+        let (Some(change), Some(raw)) = (applied_change(entry), &mut node.raw) else {
             return Ok(None);
         };
         let before = raw.status();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{Body, Config, LogPosition, MemoryStorage, Message, RawNode, Snapshot};
 
+use crate::cancel::applied_change;
 use crate::cluster::Node;
 use crate::parts::Parts;
 
@@ -94,7 +95,7 @@ impl PlainNode {
                     return Ok(true);
                 }
                 // An invalid change has no effect.
-                let _ = entry.payload.as_conf_change().map(|change| raw.apply_conf_change(&change));
+                let _ = applied_change(entry).map(|change| raw.apply_conf_change(&change));
                 *applied = entry.position();
             }
             raw.advance(ready)?;

@@ -103,9 +103,14 @@ impl<P: Parts> World<P> {
             }
         }
         let result = match (old_format, change.steps) {
-            (true, [Some((kind, id)), None, None, None]) => raw
-                .interop()
-                .propose_conf_change_v1(ConfChange { kind, node: Some(id), ..ConfChange::default() }),
+            (true, [Some((kind, id)), None, None, None]) => {
+                raw.interop().propose_conf_change_v1(ConfChange {
+                    kind,
+                    node: Some(id),
+                    context: change.to_v2().context,
+                    ..ConfChange::default()
+                })
+            }
             _ => raw.propose_conf_change(change.to_v2()),
         };
         let refused = matches!(result, Ok(ConfChangeProposal::Refused { .. }));

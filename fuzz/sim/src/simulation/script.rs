@@ -224,6 +224,7 @@ struct InWords(Change);
 
 impl fmt::Display for InWords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_cancelled { "cancelled-" } else { "" })?;
         f.write_str(name(TRANSITIONS, &self.0.transition))?;
         let mut steps = self.0.steps.iter().flatten();
         steps.try_for_each(|(kind, id)| write!(f, " {} {id}", name(STEPS, kind)))
@@ -263,7 +264,11 @@ impl<'a> Words<'a> {
 
     /// Reads a membership change, up to the end of the line or the word `then`.
     fn change(&mut self) -> Option<Change> {
-        let mut change = Change { transition: value(TRANSITIONS, self.word()?)?, steps: [None; 4] };
+        let word = self.word()?;
+        let (transition, is_cancelled) =
+            word.strip_prefix("cancelled-").map_or((word, false), |it| (it, true));
+        let mut change =
+            Change { transition: value(TRANSITIONS, transition)?, steps: [None; 4], is_cancelled };
         let mut steps = change.steps.iter_mut();
         while let Some(kind) = self.word().filter(|word| *word != "then") {
             *steps.next()? = Some((value(STEPS, kind)?, NodeId::new(self.number()?)?));

@@ -47,6 +47,8 @@ pub(super) struct Plan {
     /// If set, the operator makes many changes, mostly as the guide advises, and removes a voter whenever
     /// there are more than this.
     pub(super) wanted_voters: Option<u32>,
+    /// Whether the nodes cancel some committed changes.
+    pub(super) cancels: bool,
     /// Whether most faults are lost disks.
     pub(super) loses_disks: bool,
     /// The time from which disks are lost even if the cluster can't recover from that.
@@ -101,6 +103,7 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         faults: options.faults.clone(),
         changes,
         wanted_voters,
+        cancels: rng.u32(0..3) == 0 && P::CANCELS_CHANGES,
         loses_disks: options.faults.contains(&Fault::Wiped) && rng.u32(0..3) == 0,
         reckless_from: [
             0,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{ConfChangeKind, ConfChangeV2, Entry, Index, LogPosition, NodeId, Term};
 
+use crate::cancel::applied_change;
 use crate::members::{Members, Set};
 
 /// A change of the voters or of the newest voter: its entry, and the configuration after it.
@@ -69,7 +70,7 @@ impl Terms {
         let branch = self.branches.get_mut(&entry.term).filter(|it| it.last < entry.index)?;
         branch.last = entry.index;
         let (previous, before) = *branch.changes.last().unwrap_or(&self.root);
-        let change = entry.payload.as_conf_change()?;
+        let change = applied_change(entry)?;
         let after = before.after(&change)?;
         let newest = newest_voter(&change, after);
         let keeps_newest = newest.is_none_or(|id| self.newest.get(&previous) == Some(&id));

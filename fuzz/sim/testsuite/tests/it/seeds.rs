@@ -95,6 +95,13 @@ fn a_schedule_keeps_a_crash_between_the_steps_of_a_write() {
     assert!(schedule.to_string().contains(action), "{schedule}");
 }
 
+#[test]
+fn a_schedule_keeps_a_cancelled_change() {
+    let action = "1200 changes 2 1 0 cancelled-auto voter 4 then auto remove 3";
+    let schedule: Schedule = format!("{TITLE}\nseed 17\n----\n{action}\n").parse().unwrap();
+    assert!(schedule.to_string().contains(action), "{schedule}");
+}
+
 /// Uses disks that lose votes, so that a node can vote twice.
 #[test]
 fn a_failure_is_reduced_to_a_short_schedule() {
