@@ -171,6 +171,7 @@ marks! {
     LongTransferRefused: "a snapshot fails because of another that takes an election timeout or more",
     ChangeCancelled: "a committed membership change is cancelled",
     CancelledIntoJoint: "a cancelled change enters a joint configuration with equal halves",
+    UnresponsivePeer: "a leader is asked for its compaction index while an unresponsive peer lacks entries",
 }
 
 /// How often each mark was hit.

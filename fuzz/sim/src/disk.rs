@@ -56,6 +56,9 @@ struct DiskState<S> {
     snapshots_asked: u64,
     /// Whether the disk hangs, so that no snapshot can be taken or sent.
     is_hung: bool,
+    /// The number of entries up to `counted_up_to` that were read.
+    counted_reads: u64,
+    counted_up_to: Index,
     /// The error of a read that should have succeeded.
     failure: Option<String>,
 }
@@ -213,6 +216,8 @@ impl<S: Store> Disk<S> {
             wants_snapshot: false,
             snapshots_asked: 0,
             is_hung: false,
+            counted_reads: 0,
+            counted_up_to: Index::ZERO,
             failure: None,
         })))
     }
@@ -428,6 +433,16 @@ impl<S: Store> Disk<S> {
         self.0.borrow().is_hung
     }
 
+    /// Begins a new count of the entries up to `index` that are read.
+    pub(crate) fn count_reads_up_to(&self, index: Index) {
+        let mut state = self.0.borrow_mut();
+        (state.counted_reads, state.counted_up_to) = (0, index);
+    }
+
+    pub(crate) fn counted_reads(&self) -> u64 {
+        self.0.borrow().counted_reads
+    }
+
     fn read<T>(&self, look: impl FnOnce(&S::Reads) -> Result<T, StorageError>) -> Result<T, StorageError> {
         let mut state = self.0.borrow_mut();
         if state.failing > 0 {
@@ -474,8 +489,10 @@ impl<S: Store> Storage for Disk<S> {
     }
 
     fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
-        let page = self.0.borrow().page;
+        let (page, start) = (self.0.borrow().page, range.start);
         let entries = self.read(|stored| stored.entries(range, max_bytes))?;
+        let mut state = self.0.borrow_mut();
+        state.counted_reads += state.counted_up_to.next().since(start).min(entries.len().min(page) as u64);
         Ok(if entries.len() > page { entries.slice(..page) } else { entries })
     }
 

@@ -128,6 +128,7 @@ invariants! {
         "a pre-vote at most delays the voter's own campaign, and a term begins only after a quorum of pre-votes or a transfer";
     UncommittedBytes, "Uncommitted Bytes":
         "a leader counts exactly the bytes of its proposals that aren't applied, and accepts none beyond the limit";
+    /// Unless it leads, it also reads at most a few applied entries for one message.
     MessageBound, "Message Bound": "a node sends at most a few messages to each peer in one event";
 
     // Liveness, after a majority or everything is repaired
@@ -158,7 +159,8 @@ invariants! {
         "a node notices that it lost acknowledged entries, and doesn't campaign until a leader has restored them";
     SnapshotRequest, "Snapshot Request":
         "a node that requested a snapshot is given nothing to apply until it arrives";
-    UnreachablePeer, "Unreachable Peer": "a leader probes a peer that was reported as unreachable";
+    UnreachablePeer, "Unreachable Peer":
+        "a leader probes a peer that was reported as unreachable, and keeps no entries for an unresponsive one";
     Reconfiguration, "Reconfiguration": "a running node accepts valid settings";
     StorageContract, "Storage Contract": "a storage works unless a fault is simulated";
     NoPanic, "No Panic": "nothing panics, and a tested program never ends with an error";

@@ -11,6 +11,7 @@ mod from_bytes;
 mod handle;
 mod lease_race;
 mod liveness;
+mod log_bounds;
 mod majority;
 mod observe;
 mod outage;

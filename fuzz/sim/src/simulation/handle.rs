@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use raft_core::{ConfState, Entry, Index, ReadError, Ready, RoleKind, Snapshot, TransferEnd};
 
+use super::log_bounds::Activity;
 use super::world::World;
 use crate::cancel::applied_change;
 use crate::cluster::{CrashPoint, Raw};
@@ -383,6 +384,7 @@ impl<P: Parts> World<P> {
         if let Some(state) = &state {
             node.on_configured(&change, state);
             self.report.changes_applied += 1;
+            self.activity[at] = Activity::default();
         }
         let (oracle, cx) = self.look(at);
         oracle.on_configured(&cx, entry.index, &change, state.as_ref())?;

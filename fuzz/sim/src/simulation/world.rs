@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft_core::{Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
 
 use super::action::{Action, Limits, MessageId, Sent};
+use super::log_bounds::Activity;
 use super::observe::{Moment, Observer};
 use super::report::Report;
 use super::trail::Trail;
@@ -39,6 +40,7 @@ pub(super) struct World<P: Parts> {
     /// Called after each action, if there is an observer.
     pub(super) observer: Option<Observer<P>>,
     pub(super) ready: Box<raft_core::Ready>,
+    pub(super) activity: Vec<Activity>,
     numbers: Vec<u32>,
 }
 
@@ -59,6 +61,7 @@ impl<P: Parts> World<P> {
             trail: None,
             observer: None,
             ready: Box::default(),
+            activity: vec![Activity::default(); count],
             numbers: vec![0; count * count * Kind::ALL.len()],
         }
     }
@@ -225,18 +228,20 @@ impl<P: Parts> World<P> {
         let Some(raw) = &mut node.raw else { return Ok(()) };
         raw.tick();
         node.make_wanted_snapshot()?;
+        self.check_compaction(at)?;
         let (oracle, cx) = self.look(at);
         oracle.on_tick(&cx);
         self.drain_unless_busy(at, Cause::Tick)
     }
 
     fn deliver(&mut self, sent: &mut Option<Sent>) -> Check {
-        let Some(Sent { id: MessageId { to: at, .. }, message }) = sent else { return Ok(()) };
+        let Some(Sent { id: MessageId { from, to: at, .. }, message }) = sent else { return Ok(()) };
         let at = *at;
         if self.nodes[at].raw.is_none() {
             return Ok(());
         }
         self.report.delivered += 1;
+        self.activity[at].note(*from);
         let summary = Summary::of(message);
         let (oracle, cx) = self.look(at);
         oracle.before_step(&cx, &summary, message);
@@ -244,7 +249,11 @@ impl<P: Parts> World<P> {
         let (Some(raw), Some(Sent { message, .. })) = (&mut self.nodes[at].raw, sent.take()) else {
             return Ok(());
         };
+        // A leader reads applied entries for its peers.
+        let leads = raw.role() == RoleKind::Leader;
+        raw.storage().count_reads_up_to(if leads { Index::ZERO } else { raw.applied_index() });
         let result = raw.step(message);
+        self.check_rereads(at)?;
         let (oracle, cx) = self.look(at);
         oracle.after_step(&cx, &summary, &result)?;
         match result {

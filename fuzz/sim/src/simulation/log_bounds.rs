@@ -1,0 +1,80 @@
+//! Checks that the log, and the work on it, stay bounded (`UnreachablePeer`, `MessageBound`).
+
+use raft_core::{Index, PeerStatus, RoleKind, Storage, Term};
+
+use super::world::World;
+use crate::coverage::InputMark;
+use crate::invariant::Invariant;
+use crate::parts::Parts;
+use crate::store::Store;
+use crate::violation::{Check, broken};
+
+/// The number of ticks between two checks of a node's compaction index.
+const CHECK_INTERVAL: u32 = 8;
+
+/// The number of applied entries that one `step` may read on a node that doesn't lead.
+const MAX_REREAD: u64 = 64;
+
+/// A node's ticks since its term or its members changed, and the last at which each peer was active.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Activity {
+    state: Option<(Term, RoleKind)>,
+    ticks: u32,
+    active_at: [u32; 16],
+}
+
+impl Activity {
+    pub(super) fn note(&mut self, peer: usize) {
+        self.active_at[peer] = self.ticks;
+    }
+}
+
+impl<P: Parts> World<P> {
+    /// Counts a tick, and checks that only an active peer which lacks entries holds back `compaction_index`.
+    pub(super) fn check_compaction(&mut self, at: usize) -> Check {
+        let (node, activity) = (&self.nodes[at], &mut self.activity[at]);
+        // A user's storage may have to fetch, and then there is no compaction index.
+        let Some(raw) = node.raw.as_ref().filter(|_| P::Storage::NONE) else { return Ok(()) };
+        let state = Some((raw.term(), raw.role()));
+        if activity.state != state {
+            *activity = Activity { state, ..Activity::default() };
+        }
+        activity.ticks += 1;
+        if !activity.ticks.is_multiple_of(CHECK_INTERVAL) || raw.role() != RoleKind::Leader {
+            return Ok(());
+        }
+        let (inspect, failing) = (raw.inspect(), node.disk.set_failing(0));
+        let limit = raw.applied_index().min(inspect.basic_status().durable);
+        let compacted = node.disk.first_index().map_or(Index::ZERO, Index::prev);
+        let index = inspect.compaction_index(limit, u64::MAX).unwrap_or(compacted);
+        node.disk.set_failing(failing);
+        let timeout = inspect.config().election_ticks + inspect.config().snapshot_retry_ticks;
+        let is_active =
+            |peer: &PeerStatus| activity.ticks - activity.active_at[peer.id.get() as usize - 1] <= timeout;
+        let mut behind = inspect.progress();
+        behind.retain(|peer| peer.id != node.id && peer.match_index < limit);
+        self.coverage.hit_input(!behind.iter().all(is_active), InputMark::UnresponsivePeer);
+        if index >= limit || behind.iter().any(|peer| is_active(peer) && peer.match_index <= index) {
+            return Ok(());
+        }
+        broken(
+            Invariant::UnreachablePeer,
+            format!(
+                "node {} may compact only up to {index} instead of {limit}, though no active peer needs those entries",
+                node.id
+            ),
+        )
+    }
+
+    /// Checks the reads of a `step` on a node that didn't lead before it.
+    pub(super) fn check_rereads(&self, at: usize) -> Check {
+        let (id, count) = (self.nodes[at].id, self.nodes[at].disk.counted_reads());
+        if count <= MAX_REREAD {
+            return Ok(());
+        }
+        broken(
+            Invariant::MessageBound,
+            format!("node {id} reads {count} applied entries for one message (limit {MAX_REREAD})"),
+        )
+    }
+}
