@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use raft_core::{
-    Body, ConfChangeKind, ConfChangeTransition, ConfChangeV2, ConfState, Config, Entries, HardState, Index,
-    LogPosition, MemoryStorage, Message, NodeId, RawNode, Snapshot, StartError, Storage,
+    Body, ConfChangeKind, ConfChangeV2, ConfState, Config, Entries, HardState, Index, LogPosition,
+    MemoryStorage, Message, NodeId, RawNode, Snapshot, StartError, Storage,
 };
 
 use crate::disk::{Disk, ReadFault};
@@ -239,20 +239,18 @@ impl<P: Parts> Node<P> {
     /// Records the result of a membership change.
     pub(crate) fn on_configured(&mut self, change: &ConfChangeV2, state: &ConfState) {
         let before = std::mem::replace(&mut self.machine.conf_state, state.clone());
-        let has_same_voters = before.voters == state.voters && state.voters_outgoing.is_empty();
-        self.added = added_by(change).or(self.added.filter(|_| has_same_voters));
+        let (before, after) = (Members::of_state(&before), Members::of_state(state));
+        self.added = after.added_since(&before).or(self.added.filter(|id| keeps_newest(*id, before, change)));
     }
 
-    /// Returns the voter that the last change has added, if the node remembers it or finds it in its log,
-    /// and the addition of no other is in progress.
+    /// Returns the voter that the last change has added, if the node has applied that change since its start,
+    /// and its log holds no further change of the voters.
     pub(crate) fn newest_voter(&self) -> Option<NodeId> {
+        let (newest, members) = (self.added?, Members::of_state(&self.machine.conf_state));
         self.disk.look(|log| {
-            let changes =
-                log.all_entries().filter_map(|entry| Some((entry.index, entry.payload.as_conf_change()?)));
-            let (applied, pending): (Vec<_>, Vec<_>) =
-                changes.partition(|(at, _)| *at <= self.machine.index());
-            let newest = self.added.or_else(|| added_by(&applied.last()?.1))?;
-            pending.iter().filter_map(|(_, change)| added_by(change)).all(|id| id == newest).then_some(newest)
+            let unapplied = log.all_entries().filter(|entry| entry.index > self.machine.index());
+            let mut changes = unapplied.filter_map(|entry| entry.payload.as_conf_change());
+            changes.all(|change| keeps_newest(newest, members, &change)).then_some(newest)
         })
     }
 
@@ -478,12 +476,13 @@ impl<P: Parts> Node<P> {
     }
 }
 
-/// Returns the voter that a change adds without a joint configuration.
-fn added_by(change: &ConfChangeV2) -> Option<NodeId> {
-    let (ConfChangeTransition::Auto, [step]) = (change.transition, change.changes.as_slice()) else {
-        return None;
-    };
-    step.node.filter(|_| step.kind == ConfChangeKind::AddVoter)
+/// Returns whether a change leaves the voters as they are, and repeats the addition of none but the `newest`.
+fn keeps_newest(newest: NodeId, before: Members, change: &ConfChangeV2) -> bool {
+    before.after(change).is_none_or(|after| after.voters == before.voters && !after.is_joint())
+        && change
+            .changes
+            .iter()
+            .all(|step| step.kind != ConfChangeKind::AddVoter || step.node == Some(newest))
 }
 
 /// Returns an empty disk.

@@ -142,6 +142,11 @@ impl Members {
         [self.voters, self.outgoing].iter().all(|half| (half.0 & some.0).count_ones() * 2 >= half.len())
     }
 
+    /// Returns the voter that a simple change from `before` to this configuration has added.
+    pub(crate) fn added_since(&self, before: &Members) -> Option<NodeId> {
+        self.voters.iter().find(|id| !self.is_joint() && !before.is_voter(*id))
+    }
+
     /// Returns whether the two configurations have quorums that don't overlap.
     pub fn is_apart_from(&self, other: &Members) -> bool {
         let all = self.all().or(other.all()).0;

@@ -40,7 +40,7 @@ impl<P: Parts> World<P> {
             *activity = Activity { state, ..Activity::default() };
         }
         activity.ticks += 1;
-        if !activity.ticks.is_multiple_of(CHECK_INTERVAL) || raw.role() != RoleKind::Leader {
+        if !activity.ticks.is_multiple_of(CHECK_INTERVAL) {
             return Ok(());
         }
         let (inspect, failing) = (raw.inspect(), node.disk.set_failing(0));

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ConfChangeKind, ConfChangeV2, Entry, Index, LogPosition, NodeId, Term};
+use raft_core::{Entry, Index, LogPosition, NodeId, Term};
 
 use crate::cancel::applied_change;
 use crate::members::{Members, Set};
 
-/// A change of the voters or of the newest voter: its entry, and the configuration after it.
+/// A change of the voters: its entry, and the configuration after it.
 pub(super) type Change = (LogPosition, Members);
 
 /// The entries of one term.
@@ -41,13 +41,6 @@ pub(super) struct Terms {
     newest: BTreeMap<LogPosition, NodeId>,
 }
 
-/// Returns the voter that a simple change adds or repeats, if that leaves an even number of at least four.
-fn newest_voter(change: &ConfChangeV2, after: Members) -> Option<NodeId> {
-    let [single] = change.changes.as_slice() else { return None };
-    let has_fallback = !after.is_joint() && after.voters.len() >= 4 && after.voters.len().is_multiple_of(2);
-    single.node.filter(|_| has_fallback && single.kind == ConfChangeKind::AddVoter)
-}
-
 impl Terms {
     pub(super) fn new(root: Change) -> Terms {
         Terms { root, branches: BTreeMap::new(), counted: Vec::new(), newest: BTreeMap::new() }
@@ -72,11 +65,11 @@ impl Terms {
         let (previous, before) = *branch.changes.last().unwrap_or(&self.root);
         let change = applied_change(entry)?;
         let after = before.after(&change)?;
-        let newest = newest_voter(&change, after);
-        let keeps_newest = newest.is_none_or(|id| self.newest.get(&previous) == Some(&id));
-        if keeps_newest && (after.voters, after.outgoing) == (before.voters, before.outgoing) {
+        if (after.voters, after.outgoing) == (before.voters, before.outgoing) {
             return None;
         }
+        let has_fallback = after.voters.len() >= 4 && after.voters.len().is_multiple_of(2);
+        let newest = after.added_since(&before).filter(|_| has_fallback);
         self.newest.extend(newest.map(|id| (entry.position(), id)));
         branch.changes.push((entry.position(), after));
         Some(previous)

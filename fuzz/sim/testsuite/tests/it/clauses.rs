@@ -195,18 +195,13 @@ fn a_node_applies_only_entries_that_are_committed_by_its_durable_term() -> Check
 }
 
 #[test]
-fn a_repeated_voter_becomes_the_newest_one() -> Check {
-    // Nodes 1 and 2 hold entry 5. They are a fallback quorum unless one of them is the newest voter.
-    for (repeated, is_committed, counts) in
-        [(4, false, true), (3, false, false), (3, true, true), (2, true, false)]
-    {
+fn a_repeated_voter_does_not_become_the_newest_one() -> Check {
+    // Node 1 and the holder are a fallback quorum for entry 5 unless the holder is the newest voter.
+    for (holder, counts) in [(2, true), (4, false)] {
         let mut f = Forge::new(3)?;
-        apply_fourth_voter(&mut f).and(f.change(4, AddVoter, repeated))?;
-        for node in 1..=if is_committed { 3 } else { 2 } {
-            f.write(node, |disk| (disk.hard.commit, disk.log) = (Index::new(3), at(1, 4)))?;
-        }
-        f.append(1).and(f.copy(2, 1, at(1, 5)))?;
-        assert_eq!(f.run(1, Leader, 5).is_ok(), counts, "voter {repeated}, committed: {is_committed}");
+        apply_fourth_voter(&mut f).and(f.change(4, AddVoter, 2)).and(f.append(1))?;
+        f.copy(holder, 1, at(1, 5))?;
+        assert_eq!(f.run(1, Leader, 5).is_ok(), counts, "holder {holder}");
     }
     Ok(())
 }
