@@ -457,7 +457,7 @@ impl Oracle {
                     );
                 }
             }
-            Body::PreVote(_) => self.elections.on_pre_vote_sent(cx.at),
+            Body::PreVote(_) => self.elections.on_pre_vote_sent(cx.at, message.to),
             Body::TimeoutNow => self.flow.on_timeout_now(raw, message.to)?,
             Body::Propose(_)
             | Body::RequestVote(_)

@@ -146,8 +146,9 @@ impl Elections {
         self.on_configured(at);
     }
 
-    pub(super) fn on_pre_vote_sent(&mut self, at: usize) {
-        self.campaigners[at].pre_grants = Set::EMPTY;
+    pub(super) fn on_pre_vote_sent(&mut self, at: usize, to: NodeId) {
+        let pre_grants = &mut self.campaigners[at].pre_grants;
+        *pre_grants = pre_grants.without(to);
     }
 
     /// Records an incoming message.

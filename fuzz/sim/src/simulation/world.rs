@@ -394,7 +394,10 @@ impl<P: Parts> World<P> {
         let before = raw.inspect().peer(id);
         raw.report_unreachable(id);
         if let (Some(before), Some(after)) = (before, raw.inspect().peer(id)) {
-            let ahead = after.next_index != after.match_index.next() || after.state != PeerState::Probe;
+            // Until the first acknowledgement, a probe begins with the first entry of the term.
+            let prev = after.next_index.prev();
+            let starts_term = after.match_index.is_zero() && raw.inspect().term_at(prev) != Some(raw.term());
+            let ahead = !(prev == after.match_index || starts_term) || after.state != PeerState::Probe;
             if before.state == PeerState::Replicate && ahead && peer != at {
                 return broken(
                     Invariant::UnreachablePeer,
