@@ -1,8 +1,6 @@
 //! Nodes that respond and yet make no progress, and clusters that are merely slow.
 
-use raft_core::{
-    Body, ConfChangeV2, Config, MemoryStorage, Message, PeerState, ReadMode, RoleKind, SnapshotStatus,
-};
+use raft_core::{Body, ConfChangeV2, Config, MemoryStorage, Message, ReadMode, RoleKind, SnapshotStatus};
 
 use crate::cluster::{Cluster, Disk, asynchronous};
 use crate::helpers::*;
@@ -355,6 +353,15 @@ fn a_leader_stays_while_snapshots_wait_for_a_running_transfer() {
     }
 }
 
+#[test]
+fn a_leader_waits_anew_whenever_another_voter_has_received_the_entry() {
+    let mut cluster = elected(5, |_| {});
+    lose_appends(&mut cluster);
+    cluster.rounds(35);
+    cluster.lose_if(|message| message.to != id(2) && is_append(message));
+    assert!((40..50).contains(&ticks_in_office(&mut cluster)));
+}
+
 /// Node 1 leads, and has an entry that needs node 3, the only voter of the second commit group.
 fn waiting_for_a_group(fault: fn(&mut Cluster)) -> Cluster {
     let mut cluster = elected(3, |_| {});
@@ -593,92 +600,4 @@ fn a_transfer_succeeds_once_its_target_has_applied_a_membership_change() {
     assert_eq!(cluster.leader(), Some(1));
     cluster.round();
     assert_eq!(cluster.leader(), Some(3));
-}
-
-// -- the cost of reads
-
-fn read_often(cluster: &mut Cluster) {
-    for _ in 0..10 {
-        cluster.read_checked(1, ReadMode::Quorum).unwrap();
-        cluster.settle();
-    }
-}
-
-fn sent_to(cluster: &Cluster, to: u64, is: impl Fn(&Message) -> bool) -> usize {
-    cluster.sent.iter().filter(|message| message.to == id(to) && is(message)).count()
-}
-
-#[test]
-fn a_large_probe_is_repeated_without_its_entries_and_once_per_heartbeat_interval() {
-    let mut cluster = elected(3, |_| {});
-    cluster.set_disk(3, Disk::Held);
-    cluster.node_mut(1).report_unreachable(id(3));
-    cluster.sent.clear();
-    cluster.node_mut(1).propose(vec![0; 10_000].into()).unwrap();
-    cluster.settle();
-    for _ in 0..3 {
-        // The heartbeats of the tick confirm a read too.
-        cluster.node_mut(1).read_index("r".into(), ReadMode::Quorum).unwrap();
-        cluster.round();
-        read_often(&mut cluster);
-    }
-    assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (1, 4));
-    cluster.persist_all(3);
-    cluster.settle();
-    assert_eq!(cluster.peer(1, 3).state, PeerState::Replicate);
-}
-
-#[test]
-fn a_leader_waits_longer_for_a_large_append_but_not_forever() {
-    let mut cluster = elected(3, |_| {});
-    cluster.lose_if(is_append);
-    cluster.node_mut(1).propose(vec![0; 1 << 20].into()).unwrap();
-    cluster.rounds(100);
-    assert_eq!((cluster.role(1), cluster.term(1)), (RoleKind::Leader, 1));
-    cluster.rounds(30);
-    assert_ne!(cluster.role(1), RoleKind::Leader);
-}
-
-#[test]
-fn repeated_probes_count_towards_the_window() {
-    let mut cluster = elected(3, |config| config.max_inflight_bytes = 1000);
-    cluster.set_disk(3, Disk::Held);
-    cluster.node_mut(1).report_unreachable(id(3));
-    cluster.sent.clear();
-    cluster.node_mut(1).propose(vec![0; 300].into()).unwrap();
-    cluster.settle();
-    cluster.rounds(8);
-    assert_eq!((sent_to(&cluster, 3, has_entries), sent_to(&cluster, 3, is_append)), (3, 9));
-    cluster.node_mut(1).reconfigure(|config| config.batch_messages = false).unwrap();
-    cluster.round();
-    assert_eq!(sent_to(&cluster, 3, has_entries), 4, "without batching, as in etcd, they don't");
-}
-
-#[test]
-fn requests_that_crossed_a_snapshot_do_not_bring_another() {
-    for (end, ticks) in [(SnapshotStatus::Finished, 11), (SnapshotStatus::Failed, 1)] {
-        let mut cluster = elected(3, |_| {});
-        cluster.compact(1);
-        cluster.lose_if(is_snapshot);
-        cluster.node_mut(3).request_snapshot().unwrap();
-        read_often(&mut cluster);
-        cluster.node_mut(1).report_snapshot(id(3), end);
-        cluster.rounds(ticks - 1);
-        read_often(&mut cluster);
-        assert_eq!(sent_to(&cluster, 3, is_snapshot), 1);
-        cluster.round();
-        assert_eq!(sent_to(&cluster, 3, is_snapshot), 2);
-    }
-}
-
-#[test]
-fn a_read_sends_nothing_to_learners() {
-    let mut cluster = Cluster::of(&[1, 2, 3], &[4], |_| {});
-    cluster.elect(1);
-    cluster.sent.clear();
-    read_often(&mut cluster);
-    assert_eq!((cluster.slot(1).reads.len(), sent_to(&cluster, 4, |_| true)), (10, 0));
-    cluster.node_mut(1).tick();
-    read_often(&mut cluster);
-    assert_eq!(sent_to(&cluster, 4, is_heartbeat), 1, "a read doesn't displace the heartbeat of a tick");
 }

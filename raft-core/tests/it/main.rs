@@ -57,6 +57,7 @@ mod proof_conditions;
 mod proposals;
 mod reads;
 mod ready;
+mod repetitions;
 mod replication;
 mod snapshot_requests;
 mod snapshots;

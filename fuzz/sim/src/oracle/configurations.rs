@@ -86,11 +86,17 @@ impl Configurations {
     pub(super) fn since(&self, index: Index, history: &History) -> Vec<Members> {
         let first = self.applied.iter().rposition(|configured| configured.at <= index).unwrap_or(0);
         let last_term = history.committed(history.last_committed()).map(|last| last.record.term);
-        let may_follow = |position: &LogPosition| match history.committed(position.index) {
-            Some(committed) => committed.record.term == position.term && position.index > self.changed_at(),
+        let may_follow = |(position, members): &&(LogPosition, Members)| match history
+            .committed(position.index)
+        {
+            Some(committed) => {
+                // A cancelled change binds the nodes that haven't applied it yet.
+                let is_cancelled = position.index > index && self.at(position.index) != *members;
+                committed.record.term == position.term && (position.index > self.changed_at() || is_cancelled)
+            }
             None => Some(position.term) >= last_term,
         };
-        let pending = self.appended.iter().filter(|(position, _)| may_follow(position));
+        let pending = self.appended.iter().filter(may_follow);
         let applied = self.applied[first..].iter().map(|configured| configured.members);
         applied.chain(pending.map(|(_, members)| *members)).collect()
     }

@@ -44,6 +44,8 @@ pub(super) struct Stall {
     awaited: Option<Awaited>,
     /// The index of the entry, or the number of the round.
     number: u64,
+    /// The number of nodes that have the entry.
+    holders: u16,
     /// `None` unless the check before had the same result.
     survey: Option<Box<Survey>>,
     /// The number of surveys that have found a quorum. Each has taken at least one election timeout.
@@ -64,8 +66,15 @@ impl Leader {
         let awaited =
             if common.rules().gives_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
         let (awaited, number) = awaited.map_or((None, 0), |(what, at)| (Some(what), at));
-        if awaited.is_none() || (awaited, number) != (self.stall.awaited, self.stall.number) {
-            self.stall = Stall { awaited, number, ..Stall::default() };
+        let holds = |(_, peer): &(NodeId, &Progress)| peer.match_index().get() >= number;
+        let holders =
+            if awaited == Some(Awaited::Entry) { self.progress.iter().filter(holds).count() } else { 0 };
+        let holders = u16::try_from(holders).unwrap_or(u16::MAX);
+        if awaited.is_none()
+            || (awaited, number) != (self.stall.awaited, self.stall.number)
+            || holders > self.stall.holders
+        {
+            self.stall = Stall { awaited, number, holders, ..Stall::default() };
             return None;
         }
         self.continue_surveys(common)
