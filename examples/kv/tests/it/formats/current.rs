@@ -22,6 +22,19 @@ fn kept() -> Vec<PathBuf> {
     kept
 }
 
+/// Returns a copy of a kept data directory, and the settings for its node.
+fn copy_of(kept: &Path) -> (tempfile::TempDir, Settings) {
+    let dir = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(kept.join("data")).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
+    }
+    let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
+    (settings.cluster, settings.tick) = ("raft-kv".to_owned(), Duration::from_millis(10));
+    settings.log = slog::Logger::root(slog::Discard, slog::o!());
+    (dir, settings)
+}
+
 /// Checks the data that `make` has written to `dir`.
 fn check(machine: &Machine, dir: &Path) {
     let mut expected: Vec<(String, &str)> = (1..1500).map(|n| (format!("key-{n}"), "a value")).collect();
@@ -69,16 +82,25 @@ fn the_labels_of_repairs_can_be_read() {
 }
 
 #[tokio::test]
+async fn marker_files_keep_their_meaning() {
+    let marked: Vec<_> = kept().into_iter().filter(|dir| dir.join("markers").is_dir()).collect();
+    assert!(!marked.is_empty());
+    for kept in marked {
+        let marks = raft_host::disk::Marks::of(&kept.join("markers"));
+        assert!(marks.is_established());
+        assert!(marks.damage().unwrap().contains("another data directory"));
+
+        let (dir, settings) = copy_of(&kept);
+        fs::copy(kept.join("markers/DIVERGED"), dir.path().join("DIVERGED")).unwrap();
+        let error = settings.start(Machine::new()).await.unwrap_err().to_string();
+        assert!(error.contains("has diverged"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn data_directories_of_each_format_can_be_opened() {
     for kept in kept() {
-        let dir = tempfile::tempdir().unwrap();
-        for entry in fs::read_dir(kept.join("data")).unwrap() {
-            let entry = entry.unwrap();
-            fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
-        }
-        let mut settings = Settings::new(1, dir.path(), [(1, "127.0.0.1:0")]);
-        (settings.cluster, settings.tick) = ("raft-kv".to_owned(), Duration::from_millis(10));
-        settings.log = slog::Logger::root(slog::Discard, slog::o!());
+        let (_dir, settings) = copy_of(&kept);
         let node = settings.start(Machine::new()).await.unwrap();
 
         // The second write of the client is recognised, so the value isn't compared again.
