@@ -60,13 +60,22 @@ pub enum Fatal {
         /// The members of the other cluster that have tried to connect.
         claimed_by: Vec<NodeId>,
     },
+    /// A majority of this node's voters counts other voters than it does, because of a bootstrap with another
+    /// list. It must not start again with this data.
+    OtherVoters,
 }
 
 impl Fatal {
     /// Returns whether this node's data differs from its cluster's, and needs a
     /// [quarantine](crate::disk::Quarantine).
     pub fn is_divergence(&self) -> bool {
-        matches!(self, Fatal::Diverged { .. } | Fatal::DigestMismatch { .. } | Fatal::SecondCluster { .. })
+        matches!(
+            self,
+            Fatal::Diverged { .. }
+                | Fatal::DigestMismatch { .. }
+                | Fatal::SecondCluster { .. }
+                | Fatal::OtherVoters
+        )
     }
 
     /// Returns a function that describes an error of the state machine during an operation.
@@ -102,6 +111,11 @@ impl fmt::Display for Fatal {
                 f,
                 "this node has diverged from its cluster: a majority has another state at index {index}, because \
                  the nodes began with different data, data is damaged or a command isn't deterministic; {KEEP_FILES}"
+            ),
+            Fatal::OtherVoters => write!(
+                f,
+                "this node has diverged from its cluster: a majority counts other voters, because the nodes were \
+                 bootstrapped with different members; {KEEP_FILES}"
             ),
             Fatal::UnknownCommand { index, reason } => write!(
                 f,

@@ -1,4 +1,4 @@
-//! Connects the comparisons of logs and of digests with the peers and the applier.
+//! Connects the comparisons of logs, voters and digests with the peers and the applier.
 
 use std::io;
 
@@ -8,6 +8,7 @@ use slog::warn;
 
 use super::{Comparison, DigestJob, Driver};
 use crate::machine::Machine;
+use crate::parts::divergence::voters::{self, Mismatch, Objection};
 use crate::parts::divergence::{leader_timeline, timeline};
 use crate::parts::raft_ext::RaftExt;
 use crate::protocol::comparison::{Digest, Step};
@@ -16,6 +17,14 @@ use crate::protocol::comparison::{Digest, Step};
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Queues the comparisons that a leader begins.
     pub(super) fn begin_comparisons(&mut self) {
+        // The followers of a new group need the report ahead of their first entries.
+        if self.raft.leads() && self.raft.commit_index().is_zero() {
+            let sent = self.reporting.sent();
+            if (sent.term, sent.leader) != (self.raft.term(), self.raft.leader()) {
+                let next = self.ticks.saturating_add(self.raft.timeouts(1));
+                self.reporting.send(&self.own_report(), next, &self.roster, &self.peers, &mut self.outbox);
+            }
+        }
         if !self.divergence.is_enabled() || !self.raft.leads() {
             return;
         }
@@ -72,6 +81,28 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         self.wake();
         self.divergence.hold(message, self.raft.inspect().last_index(), self.ticks, &mut self.outbox)
+    }
+
+    /// Returns whether a message fits this node's initial voters. If not, requests a report or a snapshot. The
+    /// leader repeats the message, and thereby the request.
+    pub(super) fn check_initial_voters(&mut self, message: &Message) -> bool {
+        let Some(objection) = voters::objection(message, &self.raft, &self.roster, &self.peers) else {
+            return true;
+        };
+        if objection == Objection::NoReport {
+            self.report_to(message.from);
+        } else if self.raft.request_snapshot().is_ok() {
+            // A lasting request would keep this node from campaigning, although the leader may be wrong.
+            self.raft.cancel_snapshot_request();
+        }
+        if objection == Objection::OtherVoters && self.peers.set_refusal(message.from, "other voters") {
+            warn!(self.log, "the leader has other initial voters"; "peer" => message.from.get());
+        }
+        false
+    }
+
+    pub(super) fn voters_mismatch(&self) -> Option<Mismatch> {
+        voters::mismatch(self.delivery.applied(), &self.raft, &self.roster, &self.peers)
     }
 
     pub(super) fn on_digest_wanted(&mut self, index: Index) {

@@ -9,6 +9,7 @@ use crate::group::GroupId;
 use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::parts::leadership::succession::has_stepped_down;
+use crate::parts::raft_ext::RaftExt;
 
 /// # The other nodes
 impl<M: Machine, S: Storage> Driver<M, S> {
@@ -86,7 +87,16 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if self.leadership.has_policy() && has_stepped_down(from, &report, &self.raft, &self.peers) {
             self.begin_succession(from, true);
         }
+        // A follower needs this leader's report before its first entry.
+        if self.raft.leads()
+            && report.commit.is_zero()
+            && report.voters.is_some()
+            && report.leader != Some(from)
+        {
+            self.report_to(from);
+        }
         self.peers.on_report(from, report, self.ticks);
+        self.divergence.on_voters_compared(self.voters_mismatch(), &self.roster, &self.log);
     }
 
     /// Returns the version of the [protocol](super::PROTOCOL) with which another node has last connected.

@@ -94,6 +94,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if self.lost_appends.ignores(&message, &self.raft) {
             return;
         }
+        if !self.check_initial_voters(&message) {
+            return;
+        }
         let (now, new) = (self.raft.term().get(), message.term.get());
         let refused = if new.saturating_sub(now) > LONGEST_LEAP {
             Err(format!("it has term {new}, which can't follow term {now}"))

@@ -169,8 +169,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Ok(driver)
     }
 
-    /// Compares this node's log with that of each leader, and its [digest](crate::StateMachine::digest) with
-    /// those of the other members. If this node differs, [`work`](Driver::work) returns a
+    /// Compares this node's log with that of each leader, and its [digest](crate::StateMachine::digest) and
+    /// voters with those of the other members. If this node differs, [`work`](Driver::work) returns a
     /// [divergence](crate::Fatal::is_divergence). Call this on all nodes, before the first input.
     ///
     /// Your loop must send the [`relays`](Driver::relays), report the peers' connections and protocols, and

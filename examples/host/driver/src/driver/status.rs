@@ -3,7 +3,7 @@
 use raft_core::{RawNode, Standing, Storage};
 use raft_proto::{Index, NodeId};
 
-use super::{Driver, Members, Report, Shared, Status, SyncTime, View};
+use super::{Driver, Members, Relay, Report, Shared, Status, SyncTime, View};
 use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::machine::Machine;
 use crate::parts::health::Diagnosis;
@@ -29,6 +29,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             raised: &self.raised,
             applied: self.delivery.applied(),
             disputed_digest: self.digests.disputed(),
+            other_voters: self.voters_mismatch().filter(|it| it.is_suspect).map(|it| it.peer),
             is_asleep: self.is_asleep(),
             now: self.ticks,
         }
@@ -89,7 +90,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             lagging: self.machine_health.is_lagging(now, period),
             priority: self.leadership.priority(),
             requested_term: self.transfers.requested_term(),
+            voters: self.roster.voters_hash(),
         }
+    }
+
+    /// Sends a report to one node, apart from the schedule.
+    pub(super) fn report_to(&mut self, id: NodeId) {
+        self.outbox.push((id, Relay::Report(Box::new(self.own_report()))));
     }
 
     /// Sends a report if one is due. Returns the present one in any case.

@@ -32,7 +32,7 @@ kinds! {
     Unreachable = "unreachable",
     /// The node has stopped, because its data differs from that of the cluster.
     Diverged = "diverged",
-    /// The states of the nodes differ, and no majority shows which one is right.
+    /// The states of the nodes or their lists of voters differ, and no majority confirms that of this node.
     DigestMismatch = "digest_mismatch",
     /// The node was removed from the cluster, or isn't added yet.
     NotMember = "not_member",

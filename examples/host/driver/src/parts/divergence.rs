@@ -9,11 +9,13 @@
 //! acknowledges more than the leader has, and then [challenges](Divergence::challenges) it.
 
 pub(crate) mod digests;
+pub(crate) mod voters;
 
 use std::collections::BTreeMap;
 
 use raft_core::{RawNode, StepError, Storage};
 use raft_proto::{AppendEntries, AppendEntriesReply, Body, Entry, Index, LogPosition, Message, NodeId, Term};
+use slog::{Logger, error};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::peers::Peers;
@@ -24,6 +26,7 @@ use crate::address_book::{AddressBook, change_of};
 use crate::fatal::Fatal;
 use crate::protocol::comparison::Step;
 use crate::protocol::relay::Outbox;
+use voters::Mismatch;
 
 /// The number of messages that wait for a leader's timeline. The leader repeats those that are dropped.
 const MAX_HELD: usize = 8;
@@ -46,6 +49,8 @@ pub(crate) struct Divergence {
     suspects: BTreeMap<NodeId, Index>,
     /// The challenges that aren't sent yet.
     challenges: Vec<Message>,
+    /// Whether the last comparison of the voters has found a difference.
+    has_other_voters: bool,
     /// The reason why this node must stop.
     found: Option<Fatal>,
 }
@@ -71,6 +76,19 @@ impl Divergence {
     /// Notes that this node's state differs from that of a majority.
     pub(crate) fn on_digest_mismatch(&mut self, index: Index) {
         self.found = Some(Fatal::DigestMismatch { index });
+    }
+
+    /// Handles the result of a comparison of the voters.
+    pub(crate) fn on_voters_compared(&mut self, mismatch: Option<Mismatch>, roster: &Roster, log: &Logger) {
+        let is_known = std::mem::replace(&mut self.has_other_voters, mismatch.is_some());
+        let Some(Mismatch { peer, is_outvoted, .. }) = mismatch else { return };
+        if !is_known {
+            let own: Vec<u64> = roster.conf_state().voters.iter().map(|id| id.get()).collect();
+            error!(log, "the nodes count different voters"; "peer" => peer.get(), "own" => ?own);
+        }
+        if is_outvoted && self.is_enabled {
+            self.found = Some(Fatal::OtherVoters);
+        }
     }
 
     /// Forgets a node's timeline, because the node may return with another disk and lead the same term again.

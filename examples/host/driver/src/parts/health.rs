@@ -36,6 +36,8 @@ pub(crate) struct Diagnosis<'a, S> {
     pub(crate) raised: &'a [Problem],
     pub(crate) applied: Index,
     pub(crate) disputed_digest: Option<Index>,
+    /// A peer that counts other voters, unless most nodes agree with this one.
+    pub(crate) other_voters: Option<NodeId>,
     pub(crate) is_asleep: bool,
     pub(crate) now: u64,
 }
@@ -106,6 +108,10 @@ impl<S: Storage> Diagnosis<'_, S> {
         }
         if let Some(index) = self.disputed_digest {
             let detail = format!("node {id} and another voter have different states at entry {index}");
+            add(ProblemKind::DigestMismatch, detail);
+        }
+        if let Some(peer) = self.other_voters {
+            let detail = format!("nodes {id} and {peer} count different voters, so writes can be lost");
             add(ProblemKind::DigestMismatch, detail);
         }
         if self.disk.is_full() {

@@ -4,6 +4,7 @@ use raft_proto::{ConfState, Index, LogPosition, NodeId};
 
 use crate::address_book::timeline::Timeline;
 use crate::address_book::{AddressBook, Layout, members};
+use crate::protocol::report::VotersHash;
 
 /// The members and the facts about them. The core's configuration may already be that of a snapshot that
 /// isn't durable yet.
@@ -15,17 +16,20 @@ pub(crate) struct Roster {
     has_changed: bool,
     /// The last entry that has changed the members or their roles.
     members_since: Index,
+    voters_hash: Option<VotersHash>,
 }
 
 impl Roster {
     /// Takes over the members of a snapshot at this position.
     pub(crate) fn replace(&mut self, conf_state: ConfState, mut book: AddressBook, at: LogPosition) {
+        self.voters_hash = VotersHash::of(&conf_state, at.index);
         book.layout = Layout::State;
         book.timeline.resume_at(at);
         (self.conf_state, self.book, self.has_changed) = (conf_state, book, true);
     }
 
     pub(crate) fn bootstrap(&mut self, voters: ConfState) {
+        self.voters_hash = VotersHash::of(&voters, Index::ZERO);
         (self.conf_state, self.has_changed) = (voters, true);
     }
 
@@ -33,6 +37,10 @@ impl Roster {
     pub(crate) fn on_change_applied(&mut self, index: Index, now: &ConfState, facts: AddressBook) {
         if *now != self.conf_state {
             self.members_since = index;
+        }
+        let new = VotersHash::of(now, index);
+        if new.map(|it| it.hash) != self.voters_hash.map(|it| it.hash) {
+            self.voters_hash = new;
         }
         self.book.update(facts, now);
         (self.conf_state, self.has_changed) = (now.clone(), true);
@@ -60,6 +68,10 @@ impl Roster {
 
     pub(crate) fn members_since(&self) -> Index {
         self.members_since
+    }
+
+    pub(crate) fn voters_hash(&self) -> Option<VotersHash> {
+        self.voters_hash
     }
 
     pub(crate) fn contains(&self, id: NodeId) -> bool {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use raft_proto::{Index, NodeId, Term};
+use raft_proto::{ConfState, Index, NodeId, Term};
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::health::ProblemKind;
 use crate::health::sync_times::SyncTime;
@@ -73,6 +74,29 @@ pub struct Report {
     /// The other members that aren't connected to the node.
     #[serde(skip_serializing_if = "is_default")]
     pub disconnected: BTreeSet<NodeId>,
+    /// The voters at the applied index, if the node knows any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) voters: Option<VotersHash>,
+}
+
+/// The hash of a configuration's voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VotersHash {
+    pub(crate) hash: u64,
+    /// The index from which the voters are known to be these, or zero for the initial ones.
+    pub(crate) since: Index,
+}
+
+impl VotersHash {
+    /// Returns `None` if there are no voters. All releases must compute the same hash.
+    pub(crate) fn of(state: &ConfState, since: Index) -> Option<VotersHash> {
+        let hash = [&state.voters, &state.voters_outgoing].into_iter().fold(0, |seed, voters| {
+            let sorted: BTreeSet<&NodeId> = voters.iter().collect();
+            let bytes: Vec<u8> = sorted.iter().flat_map(|id| id.get().to_le_bytes()).collect();
+            xxh3_64_with_seed(&bytes, seed)
+        });
+        (!state.voters.is_empty()).then_some(VotersHash { hash, since })
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -110,6 +134,14 @@ mod tests {
         let decoded = Report::decode(br#"{"disk_full":true,"later":[{"field":1}]}"#);
         assert_eq!(decoded, Some(Report { disk_full: true, ..Report::default() }));
         assert_eq!(Report::decode(format!("{{{}}}", " ".repeat(MAX_REPORT)).as_bytes()), None);
+    }
+
+    #[test]
+    fn the_hash_of_the_voters_is_fixed_and_ignores_their_order() {
+        for voters in [[1, 2, 3], [3, 1, 2]] {
+            let state = ConfState { voters: voters.map(crate::fixtures::id).into(), ..ConfState::default() };
+            assert_eq!(VotersHash::of(&state, Index::ZERO).unwrap().hash, 332_095_901_785_835_005);
+        }
     }
 
     #[test]

@@ -72,6 +72,34 @@ async fn nodes_with_different_initial_voters_refuse_each_other() {
     }
 }
 
+/// Adds a node that was bootstrapped with only itself and node 1.
+async fn add_stray<M: Kind>(leader: usize) {
+    let site = Site::new(3).await;
+    let members = [1, 4].map(|number| (number as u64, site.addr(number).to_owned()));
+    let mistake = |settings: &mut Settings| settings.members = members.clone().into();
+    let mut settings = site.settings(4);
+    mistake(&mut settings);
+    settings.bootstrap().await.unwrap();
+    let nodes = site.run::<M>().await;
+    if leader != 1 {
+        level(&nodes, leader).await;
+        nodes[0].transfer(Some(id(leader)), deadline()).await.unwrap();
+    }
+    for count in 1..=2 {
+        let stray = site.start_with::<M>(4, mistake).await;
+        until("the voter", async || nodes[0].add_voter(id(4), site.addr(4)).await.is_ok()).await;
+        count_to(&nodes[0], count).await;
+        has_count(&stray, count).await;
+        assert_eq!(status(&stray).await.conf_state.voters, [1, 2, 3, 4]);
+        stop([stray]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_node_with_other_initial_voters_takes_those_of_the_cluster_that_adds_it() {
+    tokio::join!(add_stray::<InMemory>(1), add_stray::<InMemory>(2), add_stray::<Durable>(1));
+}
+
 #[tokio::test]
 async fn a_volume_that_is_mounted_under_a_running_node_stays_untouched() {
     let (site, volume) = (Site::empty(1..=2).with(electing), Site::new(1).await);

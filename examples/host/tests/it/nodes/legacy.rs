@@ -179,3 +179,19 @@ fn a_new_cluster_has_everything_that_the_survivor_has() {
         assert_eq!(machine.ok().map(|it| it.0), expected);
     }
 }
+
+#[tokio::test]
+async fn a_group_that_is_opened_with_different_voters_gets_those_of_its_leader() {
+    let (site, mut nodes) = (Site::empty(1..=3), Vec::new());
+    for number in 1..=3 {
+        nodes.push(start(options(&site, number)).await);
+    }
+    // The third node can't win, because node 4 doesn't exist.
+    let third = open(&nodes[2..], 7, &[1, 3, 4]).await.remove(0);
+    has_voters(&third, &[1, 3, 4]).await;
+    let groups = open(&nodes[..2], 7, &[1, 2, 3]).await;
+    elect(&groups).await;
+    count_to(&groups[0], 1).await;
+    has_count(&third, 1).await;
+    assert_eq!(status(&third).await.conf_state.voters, [1, 2, 3]);
+}

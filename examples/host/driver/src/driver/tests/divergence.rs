@@ -167,3 +167,33 @@ fn a_write_during_the_pause_after_a_slow_digest_is_compared_before_the_group_sle
         cluster.until(|it| if differs { it.diverged() == [1] } else { it.is_asleep() });
     }
 }
+
+/// Returns a cluster in which node 3 has replayed the log of a group on top of these initial voters.
+fn with_other_voters(program: Program, group: usize, voters: &[u64]) -> Cluster {
+    let (mut cluster, [leader, ..]) = led(Plan { group, ..three(program) });
+    cluster.allow_divergence();
+    let voters = raft_proto::ConfState::of_voters(voters.iter().copied().map(id));
+    cluster.driver(3).raft.storage().log().set_bootstrap(voters);
+    cluster.write_many(leader, 1);
+    cluster.restart_all();
+    cluster.run(8 * SECOND);
+    cluster
+}
+
+#[test]
+fn a_node_stops_if_a_majority_of_its_voters_counts_others() {
+    for group in [0, 1] {
+        assert_eq!(with_other_voters(DETECTING, group, &[1, 2]).diverged(), [3]);
+    }
+}
+
+#[test]
+fn a_node_with_other_voters_that_does_not_stop_is_the_only_unhealthy_one() {
+    for (program, voters) in [(DETECTING, [1, 3]), (CURRENT, [1, 2])] {
+        let mut cluster = with_other_voters(program, 0, &voters);
+        for node in 1..=3 {
+            let health = format!("{:?}", cluster.driver(node).health());
+            assert_eq!(health.contains("different voters"), node == 3, "{health}");
+        }
+    }
+}

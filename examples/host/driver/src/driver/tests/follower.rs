@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use raft_core::{Config, Storage};
-use raft_proto::{AppendEntries, ConfState, Entry, Heartbeat, LogPosition, Snapshot};
+use raft_proto::{AppendEntries, AppendEntriesReply, ConfState, Entry, Heartbeat, LogPosition, Snapshot};
 
 use super::*;
 use crate::disk::{self, Disk, Identity, LogReader, Need};
 use crate::fixtures::scratch;
+use crate::protocol::report::VotersHash;
 
 fn open_disk(dir: &tempfile::TempDir) -> Disk {
     let options = disk::Options { bootstrap: ConfState::of_voters([1, 2, 3].map(id)), ..Default::default() };
@@ -121,4 +122,39 @@ fn a_legacy_driver_applies_commands_and_snapshots_itself() {
     let (answer, mut outcome) = oneshot::channel();
     driver.write(vec![Write { number: 0, command: vec![1].into(), answer }]);
     assert!(matches!(outcome.try_recv(), Ok(Err(WriteError::NotProposed(_)))), "it doesn't forward");
+}
+
+#[test]
+fn a_log_begins_only_on_top_of_the_leaders_initial_voters() {
+    let reported = |last, since| VotersHash::of(&ConfState::of_voters((1..=last).map(id)), Index::new(since));
+    for (voters, commit, expected) in [
+        (None, 0, "report"),
+        (Some(reported(3, 0)), 9, "entries"),
+        (Some(reported(2, 0)), 0, "snapshot"),
+        (Some(reported(3, 5)), 9, "snapshot"),
+        // An earlier release reports no voters.
+        (Some(None), 0, "entries"),
+        (Some(None), 9, "snapshot"),
+    ] {
+        let (dir, term) = (scratch(), Term::new(1));
+        let disk = open_disk(&dir);
+        let (mut driver, _applier) = open(&disk, Config::new(id(1), 1));
+        driver.knows_protocol(id(2), PROTOCOL);
+        driver.on_connected(id(2), Uid(2));
+        if let Some(voters) = voters {
+            driver.on_relay(id(2), Relay::Report(Box::new(Report { term, voters, ..Report::default() })));
+        }
+        let entries = vec![Entry::normal(term, Index::new(1), Bytes::from(vec![1]))].into();
+        let append = AppendEntries { prev: LogPosition::ZERO, entries, commit: Index::new(commit) };
+        driver.step(from_leader(Body::Heartbeat(Default::default())));
+        driver.step(from_leader(Body::AppendEntries(append)));
+
+        let ready = driver.raft.ready();
+        let request =
+            Body::AppendEntriesReply(AppendEntriesReply::SnapshotWanted { at_least: Index::new(1) });
+        let mut sent = ready.messages.iter().chain(&ready.persisted_messages);
+        assert_eq!(sent.any(|it| it.body == request), expected == "snapshot", "{voters:?}");
+        assert_eq!(!ready.entries.is_empty(), expected == "entries", "{voters:?}");
+        assert_eq!(!driver.relays().is_empty(), expected == "report", "{voters:?}");
+    }
 }
