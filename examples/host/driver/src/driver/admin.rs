@@ -180,7 +180,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     pub(super) fn replace_leader(&mut self) {
         let may_begin = self.leadership.has_policy() && !self.succession.has_begun();
-        self.succession.tick(&mut self.raft, &self.roster, &self.peers, self.ticks);
+        self.succession.tick(&mut self.raft, &self.roster, &self.peers, self.group, self.ticks);
         if may_begin && let Some(leader) = removed_leader(&self.raft, &self.roster, &self.peers) {
             self.begin_succession(leader, true);
         }

@@ -83,8 +83,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.divergence.hold(message, self.raft.inspect().last_index(), self.ticks, &mut self.outbox)
     }
 
-    /// Returns whether a message fits this node's initial voters. If not, requests a report or a snapshot. The
-    /// leader repeats the message, and thereby the request.
+    /// Returns whether a message fits this node's initial voters. If not, requests a report or a snapshot.
+    /// The leader repeats the message, and thereby the request.
     pub(super) fn check_initial_voters(&mut self, message: &Message) -> bool {
         let Some(objection) = voters::objection(message, &self.raft, &self.roster, &self.peers) else {
             return true;

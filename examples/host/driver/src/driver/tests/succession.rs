@@ -82,3 +82,15 @@ fn a_transfer_succeeds_while_a_membership_change_is_in_progress() {
         cluster.result_of(transfer).unwrap();
     }
 }
+
+#[test]
+fn the_groups_of_a_leader_that_disconnects_choose_different_successors() {
+    let chooses_higher_id = |group| {
+        let (mut cluster, [leader, a, b]) = led(Plan { group, ..three(CURRENT) });
+        cluster.write_many(leader, 1);
+        cluster.kill(leader);
+        cluster.until(|it| it.leader().is_some());
+        cluster.leader() == Some(a.max(b))
+    };
+    assert_ne!(chooses_higher_id(0), chooses_higher_id(3));
+}

@@ -3,7 +3,8 @@
 //! The connections of a process close as soon as it ends. The other voters then ask for votes in turn, one
 //! in each tick. A voter that still follows the leader ignores such a request, so the first ones only give up
 //! the leader. The one that completes a majority wins. With a leader policy, the best voter gets that turn,
-//! and a leader that has stepped down is replaced in the same way.
+//! and a leader that has stepped down is replaced in the same way. If two turns overlap, the core's order of
+//! succession decides.
 //!
 //! The voters that hear from a leader protect it. So one that still works is replaced only if its connections
 //! to a majority break together, and aren't back after a tick or two.
@@ -95,6 +96,7 @@ impl Succession {
         raft: &mut RawNode<impl Storage>,
         roster: &Roster,
         peers: &Peers,
+        group: GroupId,
         now: u64,
     ) {
         if self.first_campaign == Some(now) && raft.term() == Term::ZERO {
@@ -104,6 +106,11 @@ impl Succession {
         let Some(LostLeader { leader, term, at, has_ended, favourite }) = self.lost else { return };
         let elapsed = now.saturating_sub(at);
         let mut heirs: Vec<_> = heirs(roster, leader).filter(|id| Some(*id) != favourite).collect();
+        // The groups of a failed node must not all go to the same voter. The remainder of this division
+        // has chosen their first leader, so it is often the same.
+        let first = group.0.checked_div(roster.conf_state().voters.len() as u64).unwrap_or(0);
+        let first = first.checked_rem(heirs.len() as u64).unwrap_or(0);
+        heirs.rotate_left(first as usize);
         if let Some(favourite) = favourite {
             heirs.insert(heirs.len().min(roster.conf_state().voters.len() / 2), favourite);
         }
