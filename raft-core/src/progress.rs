@@ -440,7 +440,8 @@ impl Progress {
                 return false;
             }
             self.become_probe();
-            // Only a presumed pipeline can be rejected at its start. Its first message was as good as a probe.
+            // Only a presumed pipeline can be rejected at its start. Its first message was as good as a
+            // probe.
             if rejected != self.next_index.prev() {
                 return true;
             }

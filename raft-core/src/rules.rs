@@ -17,7 +17,8 @@ pub(crate) struct Switches {
 pub(crate) struct Rules {
     /// Membership changes allow for peers that lose their disks.
     pub(crate) doubts_peers: bool,
-    /// The commit index of a membership change is synced before the change is applied. Read only at the start.
+    /// The commit index of a membership change is synced before the change is applied. Read only at the
+    /// start.
     pub(crate) syncs_changes: bool,
     /// Voters replace a leader in the order of succession. Its short timeouts need pre-votes and
     /// check-quorum, which protect a leader that works.

@@ -10,9 +10,9 @@
 //! | granted | stands back for a few ticks | stands back too, if the rival has the higher [`Rank`] |
 //! | refused | | asks again, because voters that still had a leader have ignored its own request |
 //!
-//! No voter has a turn of its own, so a dead or outdated one delays no other, and the draw spreads the leaders
-//! of many groups. A node acts once for each rival and term, because the rival may be unable to receive
-//! votes. If a campaign fails, the next timeout is the paper's.
+//! No voter has a turn of its own, so a dead or outdated one delays no other, and the draw spreads the
+//! leaders of many groups. A node acts once for each rival and term, because the rival may be unable to
+//! receive votes. If a campaign fails, the next timeout is the paper's.
 
 use raft_proto::{LogPosition, NodeId, RequestVote, Term};
 

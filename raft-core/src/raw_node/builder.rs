@@ -78,9 +78,9 @@ impl<S: Storage> NodeBuilder<S> {
         NodeBuilder { switches: Switches { vouch_for_peers: vouch, ..self.switches }, ..self }
     }
 
-    /// Sets whether the node imitates the timing and the messages of another library. That turns off all rules
-    /// against [gray failures](crate::guide::network#gray-failures), the order of succession, and all that
-    /// [`Config::batch_messages`] does besides batching. Default false.
+    /// Sets whether the node imitates the timing and the messages of another library. That turns off all
+    /// rules against [gray failures](crate::guide::network#gray-failures), the order of succession, and all
+    /// that [`Config::batch_messages`] does besides batching. Default false.
     pub fn ignore_gray_failures(self, ignore: bool) -> Self {
         NodeBuilder { switches: Switches { ignore_gray_failures: ignore, ..self.switches }, ..self }
     }

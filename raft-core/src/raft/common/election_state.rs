@@ -30,8 +30,8 @@ pub(crate) struct ElectionState {
     /// The tick until which the campaigns of others defer this node's own. Zero if there was none since the
     /// node last campaigned or had a leader.
     pub(crate) defers_until: u64,
-    /// A bit for each voter on whose pre-vote request this node has acted, since its term began or it last had
-    /// a leader.
+    /// A bit for each voter on whose pre-vote request this node has acted, since its term began or it last
+    /// had a leader.
     rivals: u32,
     changed: bool,
 }
