@@ -81,7 +81,8 @@ def conditions_are_needed() -> Results:
 
 def proof_names_the_code() -> Results:
     """Compares the fields of the messages with the sources, and looks up each condition's function and mutant."""
-    types = "".join((ROOT / path).read_text() for path in ("raft-proto/src/message.rs", "raft-core/src/raft/context.rs"))
+    paths = ("raft-proto/src/message.rs", "raft-core/src/raft/context.rs")
+    types = "".join((ROOT / path).read_text() for path in paths)
     types = re.sub(r"//.*", "", types)
     for kind in KINDS:
         named = re.search(rf"(?:struct|^   ) {kind.name}(?: \{{([^}}]*)\}}|,)", types, re.MULTILINE)

@@ -143,7 +143,7 @@ impl Members {
     }
 
     /// Returns the voter that a simple change from `before` to this configuration has added.
-    pub(crate) fn added_since(&self, before: &Members) -> Option<NodeId> {
+    pub fn added_since(&self, before: &Members) -> Option<NodeId> {
         self.voters.iter().find(|id| !self.is_joint() && !before.is_voter(*id))
     }
 

@@ -20,6 +20,10 @@ mod oracle {
     pub mod proof;
 }
 
+/// The private module that `proof` needs.
+#[path = "../../../src/cancel.rs"]
+mod cancel;
+
 /// The private module that `crashes` needs.
 #[path = "../../../src/simulation"]
 mod simulation {
