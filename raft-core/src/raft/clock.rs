@@ -24,13 +24,16 @@ pub(crate) struct Clock {
     /// The number of ticks from `election_since` until the node campaigns.
     election_timeout: u32,
     election_ticks: u32,
+    /// Whether the caller has chosen `election_timeout`.
+    is_chosen: bool,
 }
 
 /// Leaves out how long the clock sleeps, which doesn't influence the node's behaviour.
 impl Hash for Clock {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Clock { now, sleeps_until: _, election_since, election_timeout, election_ticks } = self;
-        (now, election_since, election_timeout, election_ticks).hash(state);
+        let Clock { now, sleeps_until: _, election_since, election_timeout, election_ticks, is_chosen } =
+            self;
+        (now, election_since, election_timeout, election_ticks, is_chosen).hash(state);
     }
 }
 
@@ -42,6 +45,7 @@ impl Clock {
             election_since: 0,
             election_timeout: election_ticks,
             election_ticks,
+            is_chosen: false,
         };
         clock.restart(rng);
         clock
@@ -50,7 +54,15 @@ impl Clock {
     /// Restarts the election timer with a new random timeout from `election_ticks .. 2 * election_ticks`.
     pub(crate) fn restart(&mut self, rng: &mut Rng) {
         self.election_since = self.now;
-        self.election_timeout = self.election_ticks.saturating_add(rng.below(self.election_ticks));
+        self.is_chosen = false;
+        self.draw(rng, self.election_ticks);
+    }
+
+    /// Draws one of the `count` shortest election timeouts, unless the caller has chosen the current one.
+    pub(crate) fn draw(&mut self, rng: &mut Rng, count: u32) {
+        if !self.is_chosen {
+            self.election_timeout = self.election_ticks.saturating_add(rng.below(count));
+        }
         self.wake();
     }
 
@@ -95,6 +107,7 @@ impl Clock {
 
     pub(crate) fn set_election_timeout(&mut self, ticks: u32) {
         self.election_timeout = ticks;
+        self.is_chosen = true;
         self.wake();
     }
 

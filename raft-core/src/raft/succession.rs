@@ -48,8 +48,8 @@ fn fifth<S>(common: &Common<S>) -> u32 {
 #[cold]
 pub(crate) fn on_leader_found<S: Storage>(common: &mut Common<S>) {
     if common.rules().orders_successors {
-        let extra = common.rng.below(fifth(common).saturating_mul(2));
-        common.clock.set_election_timeout(common.clock.election_ticks().saturating_add(extra));
+        let count = fifth(common).saturating_mul(2);
+        common.clock.draw(&mut common.rng, count);
     }
 }
 

@@ -165,3 +165,11 @@ fn a_voter_whose_first_appends_fail_is_not_sent_the_log_from_its_start() {
         assert!(!cluster.sent.iter().any(|message| is_old(&message.body)));
     }
 }
+
+#[test]
+fn a_follower_keeps_the_timeout_that_its_caller_has_chosen() {
+    let mut cluster = Cluster::new(3);
+    cluster.node_mut(2).set_election_timeout(19);
+    cluster.elect(1);
+    assert_eq!(cluster.node(2).inspect().basic_status().election_timeout, 19);
+}
