@@ -98,7 +98,9 @@ fn a_count_in_a_file_is_found_with_the_remedy() {
 
 #[test]
 fn wrong_outputs_are_found() {
-    find("and applying each command once gives", chain::<HIDDEN_STATE>);
+    // This bug can also show in a repeated write first.
+    let mut failures = (1..=40).filter_map(|seed| chain::<HIDDEN_STATE>(seed).err());
+    assert!(failures.any(|failure| failure.reason.contains("and applying each command once gives")));
     find("it repeats a `write_once` whose output was", chain::<LOSSY_CODEC>);
 }
 

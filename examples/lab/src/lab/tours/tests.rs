@@ -62,7 +62,9 @@ fn every_text_is_true() {
             let seen = || frames.iter().flat_map(|frame| &frame.messages).filter(in_flight);
             for kind in look.iter().filter_map(|look| look.strip_prefix("message:")) {
                 if !seen().any(|message| message.kind == kind) {
-                    wrong.push(format!("{} at {at}: no {kind} is in flight\n", tour.id));
+                    let all = frames.iter().flat_map(|frame| &frame.messages);
+                    let last = all.filter(|it| it.kind == kind).map(|it| it.sent).next_back();
+                    wrong.push(format!("{} at {at}: no {kind} is in flight since {last:?}\n", tour.id));
                 }
             }
             for condition in conditions.iter().filter(|condition| !holds(condition, &frames)) {
@@ -81,7 +83,8 @@ fn interventions_do_what_they_say() {
     for (run, at, conditions) in [
         ("0:spread;2:transfer=2", 3_000, &["2.role = leader", "event transfers leadership to node 2"][..]),
         ("pre_vote=0,check_quorum=0;0:spread;2:timeout=3", 3_000, &["3.role = leader"]),
-        ("0:align", 1_200, &["1.vote = 1", "2.vote = 2", "3.vote = 3"]),
+        ("0:align", 1_200, &["1.vote = 2.vote", "2.vote = 3.vote", "1.term = 1"]),
+        ("pre_vote=0;0:align", 1_200, &["1.vote = 1", "2.vote = 2", "3.vote = 3"]),
         ("0:spread;2:add", 5_000, &["1.conf_state.voters = [1,2,3,4]", "4.applied = 1.applied"]),
         ("0:spread;2:add_learner=9", 5_000, &["1.conf_state.learners = [9]", "9.applied = 1.applied"]),
         ("0:spread;2:remove=3", 5_000, &["1.conf_state.voters = [1,2]", "event has left the cluster"]),

@@ -60,8 +60,8 @@ pub(super) static TOURS: &[Tour] = tours! {
     at 5.0 look ["node:2", "node:3"]
         holds ["1.state = paused", "2.election.elapsed > 8", "3.election.elapsed > 8"]
         "The leader freezes, and no heartbeat arrives any more. The arcs fill up. They have random lengths, \
-         so that one is full before the other."
-        "领导者卡死了，心跳不再到来。弧线慢慢走满。计时器的长短是随机的，所以总有一个先走满。"
+         so that one is usually full before the other."
+        "领导者卡死了，心跳不再到来。弧线慢慢走满。计时器的长短是随机的，所以通常有一个先走满。"
     at 5.6 look ["node:3", "message:RequestVote"]
         holds ["3.role = candidate", "3.term = 2", "2.term = 1", "sent RequestVote 3 2"]
         "Node 3 becomes a candidate: it asks for votes in a new term. Terms are numbered periods, and each \

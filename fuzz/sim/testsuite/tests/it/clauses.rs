@@ -199,7 +199,8 @@ fn a_repeated_voter_does_not_become_the_newest_one() -> Check {
     // Node 1 and the holder are a fallback quorum for entry 5 unless the holder is the newest voter.
     for (holder, counts) in [(2, true), (4, false)] {
         let mut f = Forge::new(3)?;
-        apply_fourth_voter(&mut f).and(f.change(4, AddVoter, 2)).and(f.append(1))?;
+        apply_fourth_voter(&mut f).and(f.change(4, AddVoter, 2))?;
+        f.copy(1, 1, at(1, 4)).and(f.append(1))?;
         f.copy(holder, 1, at(1, 5))?;
         assert_eq!(f.run(1, Leader, 5).is_ok(), counts, "holder {holder}");
     }

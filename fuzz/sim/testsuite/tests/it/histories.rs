@@ -1,5 +1,7 @@
 //! Checks with an independent tool, porcupine, that the operations of simulated clients are linearizable.
 
+use std::collections::BTreeSet;
+
 use porcupine_rs::{Model, check_operations};
 use raft_sim::oracle::Operation;
 use raft_sim::{Options, run};
@@ -55,7 +57,7 @@ fn history(operations: &[Operation]) -> Vec<porcupine_rs::Operation<Register>> {
 #[test]
 fn client_operations_are_linearizable() {
     let mut checked = 0;
-    for seed in 50_000..50_000 + cases::of(50) {
+    for seed in 50_000..50_000 + cases::of(80) {
         let report = run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
         let history = history(&report.operations);
         checked += history.len();
@@ -66,8 +68,11 @@ fn client_operations_are_linearizable() {
 
 #[test]
 fn a_stale_read_is_detected() {
-    let report = run(50_000, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
-    let mut operations = report.operations;
+    let of_seed =
+        |seed| run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}")).operations;
+    let has_many_values =
+        |all: &Vec<Operation>| all.iter().map(|it| it.read).collect::<BTreeSet<_>>().len() > 10;
+    let mut operations = (50_000..50_100).map(of_seed).find(has_many_values).unwrap();
     let last = operations.iter().rposition(|operation| operation.read.is_some()).unwrap();
     let first =
         operations.iter().find(|operation| operation.written.is_some() && operation.returned.is_some());

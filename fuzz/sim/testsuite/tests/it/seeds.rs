@@ -21,7 +21,7 @@ fn all_hold(from: u64, count: u64, nodes: Option<u64>, changes: bool) -> Report 
 
 #[test]
 fn clusters_of_any_size_violate_no_invariant() {
-    let sum = all_hold(1, 25, None, false);
+    let sum = all_hold(1, 50, None, false);
     assert!(sum.crashes > 200 && sum.terms_led > 100 && sum.reads > 500, "{sum:?}");
 }
 
