@@ -171,6 +171,8 @@ pub struct Config {
     pub max_message_bytes: u64,
 
     /// The maximum number of AppendEntries messages with entries in flight to a follower (thesis §10.2.2).
+    /// Beyond half of it, small proposals wait for a moment to share a message. A follower holds at most this
+    /// many early appends, and at most `max_inflight_bytes` of them.
     ///
     /// Default 256; at least 1. [`set_max_inflight`](crate::RawNode::set_max_inflight) changes it for one
     /// peer.
@@ -213,7 +215,8 @@ pub struct Config {
     /// Whether everything that was appended and committed since the last [`Ready`](crate::Ready) is sent in
     /// one message per follower, up to `max_message_bytes`. Reads share a round of heartbeats in the same
     /// way. They send nothing to learners, and repeat no appends or snapshots. A repeated probe is small, and
-    /// a new leader sends entries to its voters without a probe.
+    /// a new leader sends entries to its voters without a probe. A follower holds appends that arrive early,
+    /// and a leader repeats only the lost ones.
     ///
     /// Default true; etcd's behaviour is false, with a message for each proposal, read and new commit index.
     pub batch_messages: bool,

@@ -277,6 +277,29 @@ impl<S: Storage> RaftLog<S> {
         self.read(first..self.last().index.next(), max_bytes)
     }
 
+    /// Returns entries of a range, up to `max_bytes` but at least one. A read may end early to save copying,
+    /// so this joins reads until half of the limit is reached, or one fails.
+    pub(crate) fn joined(&mut self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
+        self.tail.seal();
+        let first = self.read(range.clone(), max_bytes)?;
+        let (mut bytes, mut more) = (first.encoded_len(), Vec::<Entries>::new());
+        while let Some(next) = more.last().unwrap_or(&first).last().map(|entry| entry.index.next())
+            && next < range.end
+            && bytes < max_bytes / 2
+            && let Ok(page) = self.read(next..range.end, max_bytes.saturating_sub(bytes))
+            && page.encoded_len() <= max_bytes.saturating_sub(bytes)
+        {
+            bytes = bytes.saturating_add(page.encoded_len());
+            more.push(page);
+        }
+        if more.is_empty() {
+            return Ok(first);
+        }
+        let mut all = Vec::with_capacity(more.iter().chain([&first]).map(|page| page.len()).sum());
+        [&first].into_iter().chain(&more).for_each(|page| all.extend_from_slice(page));
+        Ok(all.into())
+    }
+
     /// Returns the batch that the leader has just appended, if it begins at `first` and fits `max_bytes`.
     #[inline(always)]
     pub(crate) fn new_batch(&mut self, first: Index, max_bytes: u64) -> Option<&Entries> {

@@ -13,19 +13,27 @@
 //! ```
 //!
 //! The states have the names and the rules of etcd's `Progress`. But a new leader begins in `Replicate`
-//! with the peers that have voted for it, because their logs nearly always end where its own does.
+//! with the peers that have voted for it, because their logs nearly always end where its own does. And
+//! [`flow`] keeps a peer there after most losses.
 
+mod flow;
 mod inflights;
+mod recovery;
 mod table;
 #[cfg(test)]
 mod tests;
+
+use alloc::boxed::Box;
 
 use raft_proto::Index;
 
 use crate::report::SnapshotStatus;
 
 pub(crate) use inflights::Inflights;
+pub(crate) use recovery::Gap;
 pub(crate) use table::ProgressTable;
+
+use recovery::Recovery;
 
 /// How the leader sends entries to a peer.
 #[derive(Clone, Debug, Hash)]
@@ -49,6 +57,10 @@ pub(crate) struct Progress {
     /// The next index to send.
     next_index: Index,
     state: ProgressState,
+    /// `None` until an append seems lost.
+    recovery: Option<Box<Recovery>>,
+    /// Whether the peer was reported as unreachable since the last probe.
+    is_probe_lost: bool,
     /// Whether nothing more may be sent until the peer responds.
     paused: bool,
     /// Whether the pipeline began without a probe, and nothing is acknowledged yet.
@@ -124,6 +136,8 @@ impl Progress {
             match_index: Index::ZERO,
             next_index: next,
             state: ProgressState::Probe,
+            recovery: None,
+            is_probe_lost: false,
             paused: false,
             is_presumed: false,
             sent_commit: Index::ZERO,
@@ -197,7 +211,7 @@ impl Progress {
         match &self.state {
             // The first message of a term has one entry.
             ProgressState::Replicate(inflights) if self.is_presumed => {
-                inflights.oldest().unwrap_or(self.next_index)
+                inflights.last_of(0).unwrap_or(self.next_index)
             }
             ProgressState::Replicate(_) => self.match_index.next(),
             ProgressState::Probe | ProgressState::Snapshot { .. } => self.next_index,
@@ -264,9 +278,13 @@ impl Progress {
     }
 
     /// Returns whether nothing but an empty append may be sent.
+    #[inline]
     pub(crate) fn is_full(&self) -> bool {
         match &self.state {
-            ProgressState::Replicate(inflights) => inflights.is_full(self.window()),
+            ProgressState::Replicate(inflights) => {
+                inflights.is_full(self.window())
+                    || self.recovery.as_ref().is_some_and(|it| inflights.count() >= it.window())
+            }
             ProgressState::Probe | ProgressState::Snapshot { .. } => false,
         }
     }
@@ -353,6 +371,8 @@ impl Progress {
         if self.is_snapshot() {
             self.on_snapshot_ended();
         }
+        self.recovery.iter_mut().for_each(|recovery| recovery.restart());
+        self.is_probe_lost = false;
         self.state = state;
         self.paused = false;
         self.is_presumed = false;
@@ -369,6 +389,7 @@ impl Progress {
             self.has_advanced = true;
             self.is_presumed = false;
             self.paused = false;
+            self.recovery.iter_mut().for_each(|recovery| recovery.on_match(index));
         }
         self.next_index = self.next_index.max(index.next());
         advanced
@@ -467,19 +488,19 @@ impl Progress {
     #[inline(always)]
     pub(crate) fn on_sent(&mut self, count: usize, last: Index, bytes: u64, commit: Index) {
         self.log_reads = LogReads::Succeed;
-        let window = self.window();
         match &mut self.state {
             ProgressState::Replicate(inflights) => {
                 if count > 0 {
                     self.next_index = last.next();
                     inflights.add(last, bytes);
                 }
-                self.paused = inflights.is_full(window);
+                self.paused = self.is_full();
             }
             ProgressState::Probe => {
                 if count > 0 {
                     self.paused = true;
                 }
+                self.is_probe_lost = false;
                 self.probe_bytes = u16::try_from(bytes).unwrap_or(u16::MAX);
             }
             ProgressState::Snapshot { .. } => {}

@@ -65,6 +65,17 @@ impl<T> Queue<T> {
         self.rest.as_ref().map_or(0, |rest| rest.capacity())
     }
 
+    /// Returns the item at this place, counted from the oldest.
+    pub(crate) fn get(&self, at: usize) -> Option<&T> {
+        at.checked_sub(1).map_or(self.front.as_ref(), |at| self.rest.as_ref()?.get(at))
+    }
+
+    /// Returns the number of items that pass a test which only the oldest ones do.
+    pub(crate) fn partition_point(&self, test: impl Fn(&T) -> bool) -> usize {
+        let rest = self.rest.as_ref().map_or(0, |rest| rest.partition_point(&test));
+        rest.saturating_add(self.front.as_ref().is_some_and(test).into())
+    }
+
     /// Returns the items, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.front.iter().chain(self.rest.iter().flat_map(|rest| rest.iter()))

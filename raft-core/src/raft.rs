@@ -11,6 +11,7 @@ pub(crate) mod invariants;
 pub(crate) mod rng;
 
 mod catch_up;
+mod early;
 mod follower;
 mod leader;
 mod message_kind;

@@ -33,6 +33,8 @@ pub(crate) struct Rules {
     pub(crate) watches_transfers: bool,
     /// A snapshot replaces entries that the leader can't read.
     pub(crate) replaces_unreadable: bool,
+    /// A follower holds early appends, and a leader repeats only lost ones, in few and full messages.
+    pub(crate) repairs_losses: bool,
     /// A leader leaves out the repetitions that etcd sends.
     pub(crate) saves_messages: bool,
     /// A follower doesn't reply to an append that only commits.
@@ -53,6 +55,7 @@ impl Rules {
             backs_off: judges_progress,
             watches_transfers: judges_progress,
             replaces_unreadable: !imitates,
+            repairs_losses: config.batch_messages && !imitates,
             saves_messages: config.batch_messages && !imitates,
             skips_commit_replies: switches.skip_commit_replies,
         }

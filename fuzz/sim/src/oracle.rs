@@ -207,6 +207,11 @@ impl Oracle {
         self.configurations.made()
     }
 
+    /// Notes that a node was told of a dropped message.
+    pub(crate) fn on_unreachable(&mut self, at: usize, peer: usize) {
+        self.flow.on_unreachable(at, peer);
+    }
+
     /// Returns the number of terms that had a leader.
     pub fn terms_led(&self) -> usize {
         self.elections.terms_led()

@@ -34,9 +34,14 @@ impl Inflights {
         }
     }
 
-    /// Returns the last index of the oldest message.
-    pub(crate) fn oldest(&self) -> Option<Index> {
-        self.messages.iter().next().map(|(last, _)| *last)
+    /// Returns the last index of the message at this place, counted from the oldest.
+    pub(crate) fn last_of(&self, at: usize) -> Option<Index> {
+        self.messages.get(at).map(|(last, _)| *last)
+    }
+
+    /// Returns the number of messages that end at `index` or before it.
+    pub(crate) fn count_up_to(&self, index: Index) -> usize {
+        self.messages.partition_point(|(last, _)| *last <= index)
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {

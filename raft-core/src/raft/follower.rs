@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, Entry, Heartbeat, Index, LogPosition, NodeId, Propose,
-    ReadIndex, ReadIndexReply, Snapshot, TransferLeader,
+    ReadIndex, ReadIndexReply, Snapshot, Term, TransferLeader,
 };
 
 use super::catch_up::CatchUp;
 use super::common::{Common, MAX_PENDING_READS};
+use super::early::{self, EarlyAppends};
 use super::snapshot::{self, SnapshotPlan};
 use super::succession;
 use crate::error::{ProposeError, TransferError};
@@ -32,6 +33,10 @@ pub(crate) struct Follower {
     /// Reads that were forwarded to the leader. `None` until there is one.
     reads: Option<Box<ForwardedReads>>,
     catch_up: CatchUp,
+    /// Whether this leader has appended to the log, so that all of it agrees with the leader's.
+    has_appended: bool,
+    /// `None` unless an append is early.
+    early: Option<Box<EarlyAppends>>,
     /// A frozen log grows all the same until this index is committed.
     thawed_until: Index,
 }
@@ -102,6 +107,7 @@ impl Follower {
                     let prev = prev.map_or(append.prev, Entry::position);
                     let all = core::mem::take(&mut append.entries);
                     common.log.append(prev, if known == 0 { all } else { all.slice(known..) });
+                    self.has_appended = true;
                 }
                 if common.membership.is_empty() {
                     common.request_first_configuration(from);
@@ -110,9 +116,12 @@ impl Follower {
                 if has_committed && last == append.prev.index && may_skip_reply(common, append) {
                     return;
                 }
-                last
+                if self.early.is_some() { self.append_early(common).max(last) } else { last }
             }
-            AppendPlan::Reject { hint } => {
+            AppendPlan::Reject { mut hint } => {
+                if self.hold(common, append, hint) {
+                    hint.term = Term::ZERO;
+                }
                 debug!(common.trace, "append rejected", "from" => from, "prev" => append.prev, "hint" => hint);
                 common.on_contact();
                 let rejected = append.prev.index;
@@ -125,6 +134,33 @@ impl Follower {
             self.catch_up.proceed(common, from);
         }
         common.send(from, Body::AppendEntriesReply(common.acceptance(accepted)));
+    }
+
+    /// Holds a rejected append if it is merely early. Returns whether it does.
+    #[cold]
+    fn hold<S: Storage>(&mut self, common: &Common<S>, append: &AppendEntries, hint: LogPosition) -> bool {
+        let agrees = hint == common.log.last() && (self.has_appended || hint.term == common.term());
+        common.rules().repairs_losses
+            && agrees
+            && append.prev.index > hint.index
+            && self.early.get_or_insert_default().hold(append, &common.config)
+    }
+
+    /// Appends the held entries that now follow the log. Returns the index of the last, or zero.
+    #[cold]
+    fn append_early<S: Storage>(&mut self, common: &mut Common<S>) -> Index {
+        let mut accepted = Index::ZERO;
+        while let Some(mut append) = self.early.as_mut().and_then(|all| all.release(common.log.last().index))
+        {
+            early::skip_to(&mut append, common.log.last().index);
+            if append.prev == common.log.last() {
+                common.log.append(append.prev, append.entries);
+                common.log.commit_to(append.commit);
+                accepted = common.log.last().index;
+            }
+        }
+        self.early.take_if(|all| all.is_empty());
+        accepted
     }
 
     /// Handles a heartbeat, whose commit index is at most the match index. If this log lacks an entry that

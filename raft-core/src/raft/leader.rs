@@ -64,6 +64,8 @@ pub(crate) struct Leader {
     heartbeat_due: bool,
     /// Whether only reads need that round.
     only_for_reads: bool,
+    /// Whether a peer was reported as unreachable since the last regular heartbeats.
+    has_lost_probes: bool,
 }
 
 /// Returns the limits on appends in flight to a peer.
@@ -127,6 +129,7 @@ impl Leader {
             unsent: false,
             heartbeat_due: false,
             only_for_reads: false,
+            has_lost_probes: false,
             stall: Stall::default(),
         };
         let entry = Entry { payload: Payload::TermStart, term: common.term(), index: leader.term_start };
@@ -271,6 +274,9 @@ impl Leader {
         if common.clock.now() >= self.heartbeat_at {
             self.heartbeat_at = next_heartbeat(common);
             self.queue_heartbeats(common);
+            if self.has_lost_probes {
+                self.repeat_lost_probes(common);
+            }
             // A joint configuration may have waited for a quorum to answer.
             self.leave_joint_if_due(common);
         }

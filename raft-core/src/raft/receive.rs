@@ -10,6 +10,7 @@ use raft_proto::{
 
 use super::common::{Next, Timer};
 use super::context::{self, Context};
+use super::early;
 use super::election::{self, Ballot};
 use super::message_kind::MessageKind;
 use super::roll_call;
@@ -216,6 +217,10 @@ impl<S: Storage> Raft<S> {
                 // Nearly always the entries follow the last one of the log.
                 if append.prev == log.last() {
                     return Ok(Prepared::Append(append, AppendPlan::Append { known: 0 }));
+                }
+                if append.prev.index < log.committed() && self.common.rules().repairs_losses {
+                    // A repair may overlap entries that were only late.
+                    early::skip_to(append, log.committed());
                 }
                 match log.plan_append(append.prev, &append.entries) {
                     Ok(plan) => Ok(Prepared::Append(append, plan)),

@@ -50,7 +50,7 @@ fn a_reply_from_a_non_member_is_refused() {
 #[test]
 fn an_entry_that_conflicts_with_a_committed_one_is_refused() {
     let mut cluster = Cluster::from_disks([(1, disk_with(&[1, 2, 3], &[1, 1, 1, 1], 3))], figure_2);
-    cluster.step(message(2, 1, 2, append(at(1, 2), entries(3, &[2, 2]), 4))).unwrap();
+    cluster.step(message(2, 1, 2, append(at(1, 2), entries(3, &[2]), 4))).unwrap();
     assert_eq!(cluster.take_all(), [message(1, 2, 2, accepted(3))], "committed entries always match");
     let error = refusal(&mut cluster, message(2, 1, 2, append(at(2, 3), entries(4, &[2]), 4)));
     assert!(matches!(error, StepError::ConflictsWithCommitted { index } if index == at(2, 3).index));

@@ -43,6 +43,7 @@ mod joint;
 mod late_messages;
 mod layering;
 mod leases;
+mod losses;
 mod lost_data;
 
 mod membership;

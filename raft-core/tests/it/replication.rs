@@ -281,7 +281,7 @@ fn an_append_without_a_previous_entry_does_not_match_a_compacted_log() {
     disk.apply_snapshot(snapshot(at(1, 5), conf_state(&[1, 2, 3], &[]))).unwrap();
     disk.set_hard_state(hard_state(1, None, 5));
     let mut cluster = Cluster::from_disks([(1, disk)], figure_2);
-    cluster.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1, 1, 1, 1, 1, 1]), 0))).unwrap();
+    cluster.step(message(2, 1, 1, append(at(0, 0), entries(1, &[1, 1, 1, 1]), 0))).unwrap();
     assert_eq!(cluster.last(1), 5, "compacted entries always match");
     assert_eq!(cluster.take_all().pop().unwrap().body, accepted(5));
     cluster.step(message(2, 1, 1, append(at(0, 9), entries(10, &[1]), 0))).unwrap();

@@ -90,6 +90,12 @@ impl Flow {
         }
     }
 
+    /// Takes a dropped message out of the window.
+    pub(super) fn on_unreachable(&mut self, at: usize, peer: usize) {
+        let unanswered = &mut self.0[at].unanswered[peer];
+        *unanswered = unanswered.saturating_sub(1);
+    }
+
     /// Restarts the time limit of a transfer.
     pub(super) fn on_transfer_asked(&mut self, at: usize) {
         self.0[at].transferring = 0;

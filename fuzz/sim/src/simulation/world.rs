@@ -393,12 +393,18 @@ impl<P: Parts> World<P> {
         let Some(raw) = &mut self.nodes[at].raw else { return Ok(()) };
         let before = raw.inspect().peer(id);
         raw.report_unreachable(id);
+        self.oracle.on_unreachable(at, peer);
         if let (Some(before), Some(after)) = (before, raw.inspect().peer(id)) {
             // Until the first acknowledgement, a probe begins with the first entry of the term.
             let prev = after.next_index.prev();
             let starts_term = after.match_index.is_zero() && raw.inspect().term_at(prev) != Some(raw.term());
             let ahead = !(prev == after.match_index || starts_term) || after.state != PeerState::Probe;
-            if before.state == PeerState::Replicate && ahead && peer != at {
+            // A large window is kept, because the queue may only be full.
+            let config = raw.inspect().config();
+            let is_large =
+                before.inflight_messages > 1 && before.inflight_bytes > config.max_message_bytes / 4;
+            let may_keep = config.batch_messages && is_large;
+            if before.state == PeerState::Replicate && ahead && peer != at && !may_keep {
                 return broken(
                     Invariant::UnreachablePeer,
                     format!("node {} doesn't probe the unreachable peer: {after:?}", raw.id()),

@@ -1,5 +1,7 @@
 //! Sending the log, and committing what a quorum has accepted (§5.3, §5.4; pipelining: thesis §10.2.2).
 
+use core::ops::Range;
+
 use raft_proto::{
     AppendEntries, Body, Entries, Heartbeat, Index, InstallSnapshot, LogPosition, NodeId, Snapshot,
     SnapshotMetadata,
@@ -9,7 +11,7 @@ use super::Leader;
 use crate::config::Config;
 use crate::error::StepError;
 use crate::membership::Configuration;
-use crate::progress::{LogReads, Progress, ProgressState, Promises, Window};
+use crate::progress::{Gap, LogReads, Progress, ProgressState, Promises, Window};
 use crate::raft::common::{Common, NoSnapshot};
 use crate::report::SnapshotStatus;
 use crate::storage::{Inconsistency, Storage, StorageError};
@@ -42,10 +44,22 @@ impl ReadCache {
             return Ok(batch.clone());
         }
         if self.entries.is_empty() || self.first != first {
-            self.entries = common.log.batch_from(first, common.config.max_message_bytes)?;
+            self.entries = next_entries(common, first)?;
             self.first = first;
         }
         Ok(self.entries.clone())
+    }
+}
+
+/// Reads the entries of the append that begins at `first`.
+pub(super) fn next_entries<S: Storage>(
+    common: &mut Common<S>,
+    first: Index,
+) -> Result<Entries, StorageError> {
+    if common.rules().repairs_losses {
+        common.log.joined(first..common.log.last().index.next(), common.config.max_message_bytes)
+    } else {
+        common.log.batch_from(first, common.config.max_message_bytes)
     }
 }
 
@@ -84,6 +98,9 @@ fn send_next<S: Storage>(
     sends_commit: bool,
     cache: &mut ReadCache,
 ) {
+    if peer.waits_for_more(common.log.last().index) && common.rules().repairs_losses {
+        return;
+    }
     if sends_commit && peer.lacks_commit(common.log.committed()) {
         let (prev, commit) = (common.log.last(), common.log.committed());
         if peer.next_index().prev() == prev.index && !peer.is_paused() {
@@ -132,6 +149,33 @@ pub(super) fn send_log<S: Storage>(
     Sent::Yes
 }
 
+/// Repeats the appends that are lost. If their entries can't be read, a probe deals with that.
+#[inline(always)]
+fn send_repairs<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
+    while let Some(range) = peer.next_repair(common.clock.now()) {
+        if send_range(common, to, range).is_err() {
+            peer.become_probe();
+            send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
+        }
+    }
+}
+
+#[cold]
+fn send_range<S: Storage>(
+    common: &mut Common<S>,
+    to: NodeId,
+    mut range: Range<Index>,
+) -> Result<(), StorageError> {
+    debug!(common.trace, "entries repeated", "to" => to, "first" => range.start, "last" => range.end.prev());
+    while !range.is_empty() {
+        let prev = LogPosition::new(common.log.term(range.start.prev())?, range.start.prev());
+        let entries = common.log.joined(range.clone(), common.config.max_message_bytes)?;
+        range.start = entries.last().map_or(range.end, |entry| entry.index.next());
+        common.send(to, Body::AppendEntries(AppendEntries { prev, entries, commit: common.log.committed() }));
+    }
+    Ok(())
+}
+
 /// Handles a failed read of the entries that a peer needs. If the failure lasts for an election timeout,
 /// tells the caller, and replaces the entries by a snapshot if one can cover them.
 #[cold]
@@ -166,7 +210,18 @@ fn on_read_failed<S: Storage>(
 /// because the first one may still be in flight.
 #[inline(never)]
 fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
+    if peer.is_probe_lost() && !peer.match_index().is_zero() && peer.next_index() == peer.match_index().next()
+    {
+        // The peer is back, and its reply has confirmed the match index, as a probe would.
+        peer.become_replicate();
+        let mut cache = ReadCache::default();
+        if send_log(common, to, peer, Empty::Allowed, &mut cache) == Sent::Yes {
+            return send_next(common, to, peer, false, &mut cache);
+        }
+        peer.become_probe();
+    }
     if common.rules().saves_messages
+        && !peer.is_probe_lost()
         && peer.is_probe()
         && peer.is_paused()
         && let Ok(probe) = small_probe(common, peer)
@@ -331,7 +386,10 @@ impl Leader {
         peer.on_match(index);
         match peer.state() {
             ProgressState::Probe => peer.become_replicate(),
-            ProgressState::Replicate(_) => peer.free_up_to(index),
+            ProgressState::Replicate(_) => {
+                peer.free_up_to(index);
+                send_repairs(common, from, peer);
+            }
             ProgressState::Snapshot { .. } if is_past_snapshot => {
                 info!(common.trace, "peer is past its snapshot", "peer" => from, "match" => index);
                 peer.become_probe();
@@ -377,14 +435,18 @@ impl Leader {
         rejected: Index,
         hint: LogPosition,
     ) -> Result<(), StepError> {
-        let agree = if hint.term.is_zero() {
-            hint.index
-        } else {
-            common.log.last_not_above(hint.index, hint.term)?.index
-        };
+        let agree =
+            if hint.term.is_zero() { hint } else { common.log.last_not_above(hint.index, hint.term)? };
         let Some(peer) = self.progress.get_mut(from) else { return Ok(()) };
-        peer.mark_active(common.clock.now());
-        if peer.on_reject(rejected, agree) {
+        let now = common.clock.now();
+        peer.mark_active(now);
+        let is_gap = agree == hint && !hint.index.is_zero() && hint.index < rejected;
+        let gap = Gap { end_of_log: hint.index, prev: rejected, is_held: hint.term.is_zero() };
+        if is_gap && common.rules().repairs_losses && peer.on_gap(gap, common.config.max_message_bytes, now) {
+            send_repairs(common, from, peer);
+            return Ok(());
+        }
+        if peer.on_reject(rejected, agree.index) {
             debug!(common.trace, "peer rejected", "peer" => from, "rejected" => rejected, "hint" => hint,
                 "next" => peer.next_index());
             send_append(common, from, peer, Empty::Allowed, &mut ReadCache::default());
@@ -568,13 +630,35 @@ impl Leader {
         }
     }
 
-    /// Handles a message that couldn't be sent to this peer. Later ones may be lost too, so the peer is
-    /// probed again.
+    /// Handles a message that couldn't be sent to this peer.
     pub(crate) fn on_unreachable<S: Storage>(&mut self, common: &Common<S>, peer: NodeId) {
-        let Some(progress) = self.progress.get_mut(peer) else { return };
-        if matches!(progress.state(), ProgressState::Replicate(_)) && peer != common.id() {
+        let Some(progress) = self.progress.get_mut(peer).filter(|_| peer != common.id()) else { return };
+        let is_pipelined = matches!(progress.state(), ProgressState::Replicate(_));
+        if is_pipelined {
             debug!(common.trace, "peer is unreachable", "peer" => peer, "match" => progress.match_index());
+        }
+        if common.rules().repairs_losses {
+            progress.on_dropped(common.config.max_message_bytes);
+            self.has_lost_probes = true;
+        } else if is_pipelined {
             progress.become_probe();
+        }
+    }
+
+    /// Repeats the probes that the transport has dropped, unless their peers have been unresponsive for an
+    /// election timeout. Waiting for a heartbeat reply would cost a round trip.
+    #[cold]
+    pub(super) fn repeat_lost_probes<S: Storage>(&mut self, common: &mut Common<S>) {
+        self.has_lost_probes = false;
+        let mut cache = ReadCache::default();
+        for (id, peer) in self.progress.iter_mut() {
+            if peer.is_probe_lost()
+                && common.clock.now().saturating_sub(peer.last_active())
+                    < common.clock.election_ticks().into()
+            {
+                peer.resume();
+                send_log(common, id, peer, Empty::NotAllowed, &mut cache);
+            }
         }
     }
 

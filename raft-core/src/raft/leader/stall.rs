@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use raft_proto::NodeId;
 
-use super::Leader;
+use super::{Leader, replication};
 use crate::progress::{Progress, Promises};
 use crate::raft::common::{Common, Survey};
 use crate::raft::context::Route;
@@ -132,7 +132,7 @@ impl Leader {
         if peer.has_advanced && self.stall.awaited == Some(Awaited::Entry) {
             return true;
         }
-        match common.log.batch_from(peer.first_unacknowledged(), common.config.max_message_bytes) {
+        match replication::next_entries(common, peer.first_unacknowledged()) {
             Ok(append) if !peer.is_snapshot() => {
                 append.payload_len() > MIN_LINK_BYTES.saturating_mul(timeouts)
             }

@@ -1,0 +1,74 @@
+//! The flow control that a [`Progress`] adds to etcd's: it keeps the pipeline running despite losses and a full
+//! queue, and spreads the window over the round trip.
+
+use core::ops::Range;
+
+use raft_proto::Index;
+
+use super::recovery::{Gap, Pipeline, Recovery};
+use super::{Progress, ProgressState};
+
+/// The number of appends in flight below which none waits for more entries.
+const MIN_PACED: usize = 16;
+
+impl Progress {
+    fn recover(&mut self, max_message_bytes: u64) -> Option<(&mut Recovery, Pipeline<'_>)> {
+        let ProgressState::Replicate(appends) = &self.state else { return None };
+        let (matched, sent) = (self.match_index, self.next_index.prev());
+        let pipeline =
+            Pipeline { matched, sent, appends, is_small: appends.bytes() <= max_message_bytes / 4 };
+        (!self.is_presumed).then(|| (&mut **self.recovery.get_or_insert_default(), pipeline))
+    }
+
+    /// Handles a gap in the pipeline. Returns false if the leader must probe instead.
+    pub(crate) fn on_gap(&mut self, gap: Gap, max_message_bytes: u64, now: u64) -> bool {
+        self.recover(max_message_bytes).is_some_and(|(recovery, pipeline)| {
+            let is_late = gap.prev <= pipeline.matched || gap.prev > pipeline.sent;
+            is_late || recovery.on_gap(gap, pipeline, now)
+        })
+    }
+
+    /// Returns the next entries to repeat, and counts them as sent.
+    #[inline]
+    pub(crate) fn next_repair(&mut self, now: u64) -> Option<Range<Index>> {
+        self.recovery.as_mut()?.next_repair(self.next_index.prev(), now)
+    }
+
+    /// Handles a message that the transport has dropped, because its connection broke or its queue is full.
+    /// Starting over is right for the first, but would fill a queue with copies. So that happens only if it
+    /// costs a single message.
+    pub(crate) fn on_dropped(&mut self, max_message_bytes: u64) {
+        match self.recover(max_message_bytes) {
+            Some((recovery, pipeline)) if !pipeline.is_small && pipeline.appends.count() > 1 => {
+                recovery.on_full_queue(pipeline);
+                self.paused = self.is_full();
+            }
+            Some(_) | None => {
+                if matches!(self.state, ProgressState::Replicate(_)) {
+                    self.become_probe();
+                }
+                self.is_probe_lost = self.is_probe();
+            }
+        }
+    }
+
+    /// Returns whether the last probe may have been dropped, so that the leader needn't wait for its reply.
+    pub(crate) fn is_probe_lost(&self) -> bool {
+        self.is_probe_lost
+    }
+
+    /// Returns whether the entries up to `last` wait for more. In the second half of the window, each append
+    /// must be so large that the free half could carry what is in flight. So the window doesn't fill with small
+    /// appends, after which a write would wait for most of a round trip.
+    #[inline]
+    pub(crate) fn waits_for_more(&self, last: Index) -> bool {
+        let ProgressState::Replicate(appends) = &self.state else { return false };
+        appends.count() >= MIN_PACED && {
+            let used = u64::try_from(appends.count()).unwrap_or(u64::MAX);
+            let free = u64::from(self.max_messages).saturating_sub(used);
+            let (unsent, in_flight) =
+                (last.next().since(self.next_index), self.next_index.since(self.first_unacknowledged()));
+            used >= free && unsent > 0 && unsent.saturating_mul(free) < in_flight
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Replication on a link that loses or reorders appends, or whose queue is full.
+
+use std::collections::VecDeque;
+
+use raft_core::{Body, Config, Message, PeerState};
+
+use crate::cluster::Cluster;
+use crate::helpers::*;
+
+/// Node 1 leads node 2, and each entry takes a message of its own.
+fn with_small_messages(configure: impl Fn(&mut Config)) -> Cluster {
+    Cluster::elected(2, |config| {
+        config.max_message_bytes = 0;
+        configure(config);
+    })
+}
+
+/// Proposes entries one by one, and takes their appends out of the network.
+fn appends(cluster: &mut Cluster, count: usize) -> Vec<Message> {
+    cluster.sent.clear();
+    (0..count).for_each(|_| _ = cluster.propose(1, "x").unwrap());
+    cluster.take_all()
+}
+
+fn entries_sent(cluster: &Cluster) -> usize {
+    let count =
+        |it: &Message| if let Body::AppendEntries(append) = &it.body { append.entries.len() } else { 0 };
+    cluster.sent.iter().map(count).sum()
+}
+
+/// Lets each message in flight arrive, but not the replies to them.
+fn hop(cluster: &mut Cluster) {
+    cluster.take_all().into_iter().for_each(|message| cluster.deliver(message));
+}
+
+fn send_without(cluster: &mut Cluster, count: usize, lost: &[usize]) {
+    let all = appends(cluster, count).into_iter().enumerate();
+    cluster.network.extend(all.filter(|(at, _)| !lost.contains(at)).map(|(_, message)| message));
+}
+
+#[track_caller]
+fn assert_all_committed(cluster: &Cluster) {
+    assert_eq!(cluster.commit(1), cluster.last(1));
+}
+
+#[test]
+fn only_lost_appends_are_repeated_and_all_in_one_round_trip() {
+    let mut cluster = with_small_messages(|_| {});
+    send_without(&mut cluster, 20, &[3, 9, 15]);
+    (0..4).for_each(|_| hop(&mut cluster));
+    assert_all_committed(&cluster);
+    assert_eq!(entries_sent(&cluster), 23);
+}
+
+#[test]
+fn one_small_repair_also_covers_a_loss_that_no_reply_has_shown() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    send_without(&mut cluster, 10, &[0, 9]);
+    (0..4).for_each(|_| hop(&mut cluster));
+    assert_all_committed(&cluster);
+    assert_eq!(cluster.sent.iter().filter(|it| has_entries(it)).count(), 11);
+}
+
+#[test]
+fn a_lost_repair_is_repeated_after_the_next_append_or_a_few_ticks() {
+    let events: [fn(&mut Cluster); 2] = [|it| it.propose_and_settle(1, "x"), |it| it.rounds(2)];
+    for event in events {
+        let mut cluster = with_small_messages(|_| {});
+        send_without(&mut cluster, 5, &[0]);
+        (0..2).for_each(|_| hop(&mut cluster));
+        assert_eq!(cluster.take_if(has_entries).len(), 1);
+        event(&mut cluster);
+        assert_all_committed(&cluster);
+    }
+}
+
+#[test]
+fn a_link_that_has_reordered_appends_may_do_so_again_but_not_lose_one() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    for sent in [40, 20, 20] {
+        send_without(&mut cluster, 20, &[]);
+        cluster.network.swap(0, 2);
+        cluster.settle();
+        assert_all_committed(&cluster);
+        assert_eq!(entries_sent(&cluster), sent);
+    }
+    send_without(&mut cluster, 2, &[0]);
+    cluster.rounds(2);
+    assert_all_committed(&cluster);
+}
+
+#[test]
+fn an_early_append_is_acknowledged_only_once_it_is_in_the_log() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    let [first, second] = appends(&mut cluster, 2).try_into().unwrap();
+    cluster.deliver(second);
+    assert_eq!(cluster.take_all(), [message(2, 1, 1, rejected(2, at(0, 1)))]);
+    cluster.deliver(first);
+    assert_eq!(cluster.take_all(), [message(2, 1, 1, accepted(3))]);
+}
+
+#[test]
+fn an_early_append_does_not_follow_the_entries_of_another_leader() {
+    let mut cluster = crate::setups::follower(&[1], 1, 1);
+    cluster.deliver(message(2, 1, 1, append(at(1, 2), entries(3, &[1]), 1)));
+    cluster.deliver(message(3, 1, 2, append(at(1, 1), entries(2, &[1]), 1)));
+    assert_eq!(cluster.last(1), 2);
+    // This log now agrees with the leader's, although it has no entry of its term.
+    cluster.deliver(message(3, 1, 2, append(at(2, 3), entries(4, &[2]), 1)));
+    cluster.deliver(message(3, 1, 2, append(at(1, 2), entries(3, &[2]), 1)));
+    assert_eq!(cluster.log_terms(1), [1, 1, 2, 2]);
+}
+
+#[test]
+fn a_follower_holds_no_more_than_its_own_window() {
+    let limits: [fn(&mut Config); 2] = [|it| it.max_inflight_messages = 1, |it| it.max_inflight_bytes = 1];
+    for limit in limits {
+        let mut cluster = with_small_messages(|_| {});
+        cluster.node_mut(2).reconfigure(limit).unwrap();
+        send_without(&mut cluster, 10, &[]);
+        cluster.network.rotate_left(1);
+        hop(&mut cluster);
+        assert_eq!(cluster.last(2), 3);
+        cluster.rounds(10);
+        assert_all_committed(&cluster);
+    }
+}
+
+#[test]
+fn a_repair_counts_although_its_first_entries_are_committed() {
+    let mut cluster = crate::setups::follower(&[1, 1], 2, 1);
+    cluster.deliver(message(2, 1, 1, append(at(1, 1), entries(2, &[1, 1]), 2)));
+    assert_eq!(cluster.take_all(), [message(1, 2, 1, accepted(3))]);
+}
+
+#[test]
+fn losses_are_repaired_at_once_beside_a_node_with_the_flow_control_of_etcd() {
+    for other in [1, 2] {
+        let mut cluster = with_small_messages(|config| config.batch_messages = config.id != id(other));
+        send_without(&mut cluster, 20, &[3, 9]);
+        cluster.settle();
+        assert_all_committed(&cluster);
+    }
+}
+
+#[test]
+fn appends_that_a_restart_has_dropped_are_sent_again() {
+    let mut cluster = with_small_messages(|_| {});
+    send_without(&mut cluster, 10, &[0]);
+    hop(&mut cluster);
+    cluster.restart(2);
+    cluster.rounds(2);
+    assert_all_committed(&cluster);
+}
+
+/// The link carries ten messages in each tick, and its queue holds twenty.
+#[test]
+fn a_catch_up_keeps_a_short_queue_busy_without_many_copies() {
+    for reports in [true, false] {
+        let mut cluster = with_small_messages(|config| config.skip_commit_broadcast = true);
+        cluster.node_mut(1).propose_batch((0..1_000).map(|_| "x".into())).unwrap();
+        let mut queue = VecDeque::new();
+        for step in 0..1_400 {
+            cluster.ticks(1, (step % 10 == 0).into());
+            for message in cluster.take_all() {
+                if queue.len() < 20 {
+                    queue.push_back(message);
+                } else if reports {
+                    cluster.node_mut(1).report_unreachable(id(2));
+                }
+            }
+            queue.pop_front().into_iter().for_each(|message| cluster.deliver(message));
+            hop(&mut cluster);
+        }
+        assert_all_committed(&cluster);
+        assert!(entries_sent(&cluster) < 1_700, "{}", entries_sent(&cluster));
+    }
+}
+
+#[test]
+fn a_dropped_probe_is_repeated_with_the_next_heartbeat_unless_the_peer_is_gone() {
+    let mut cluster = Cluster::elected(3, |_| {});
+    cluster.isolate(3);
+    cluster.propose_and_settle(1, "x");
+    for tick in 1..20 {
+        cluster.node_mut(1).report_unreachable(id(3));
+        cluster.sent.clear();
+        cluster.round();
+        assert_eq!(cluster.sent.iter().any(has_entries), tick < 10, "tick {tick}");
+    }
+    cluster.step(message(3, 1, 1, heartbeat_reply())).unwrap();
+    assert_eq!(cluster.peer(1, 3).state, PeerState::Replicate, "its return needs no probe");
+}
+
+#[test]
+fn single_proposals_do_not_fill_the_window() {
+    let mut cluster = Cluster::elected(2, |config| config.max_inflight_messages = 32);
+    send_without(&mut cluster, 100, &[]);
+    assert!(!cluster.peer(1, 2).window_full && entries_sent(&cluster) > 80);
+    cluster.settle();
+    assert_all_committed(&cluster);
+}
+
+#[test]
+fn a_follower_that_lacks_many_small_batches_gets_them_in_one_append() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    appends(&mut cluster, 200);
+    cluster.node_mut(1).report_unreachable(id(2));
+    cluster.tick(1);
+    hop(&mut cluster);
+    assert_eq!(cluster.last(2), 201);
+}
