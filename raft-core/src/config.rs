@@ -92,7 +92,9 @@ pub struct Config {
     /// The time after which a leader sends a snapshot again, in ticks. This applies if the peer hasn't
     /// acknowledged the snapshot, and [`report_snapshot`](crate::RawNode::report_snapshot) wasn't called.
     ///
-    /// Default 100; at least 1. Set it higher than your longest snapshot transfer.
+    /// Default 100; at least 1. Set it higher than the longest time to transfer **and restore** a snapshot.
+    /// The leader keeps the entries after it only that long for an unresponsive peer, which would then need
+    /// one snapshot after the other.
     pub snapshot_retry_ticks: u32,
 
     // -- Elections

@@ -20,6 +20,7 @@ mod tail;
 mod tests;
 mod writing;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 use core::ops::Range;
@@ -34,6 +35,7 @@ use crate::storage::{Inconsistency, Storage, StorageError};
 pub(crate) use in_flight::Write;
 
 use apply_window::ApplyWindow;
+use changes::Changes;
 use check::check_entries;
 use in_flight::InFlight;
 use tail::LogTail;
@@ -48,6 +50,8 @@ pub(crate) struct RaftLog<S> {
     tail: LogTail,
     in_flight: InFlight,
     apply_window: ApplyWindow,
+    /// `None` if no unapplied entry is a membership change.
+    changes: Option<Box<Changes>>,
     committed: Index,
     delivered: Index,
     applied: Index,
@@ -58,7 +62,7 @@ pub(crate) struct RaftLog<S> {
     snapshot_request: Index,
 }
 
-/// Leaves out the storage, which belongs to the caller, and the limit on memory.
+/// Leaves out the storage, which belongs to the caller, what follows from the entries, and the limit on memory.
 impl<S> Hash for RaftLog<S> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let RaftLog {
@@ -66,6 +70,7 @@ impl<S> Hash for RaftLog<S> {
             tail,
             in_flight,
             apply_window,
+            changes: _,
             committed,
             delivered,
             applied,
@@ -141,6 +146,7 @@ impl<S: Storage> RaftLog<S> {
             tail: LogTail::new(LogPosition::new(last_term, last)),
             in_flight: InFlight::default(),
             apply_window: ApplyWindow::new(config),
+            changes: (applied < last).then(|| Box::new(Changes::among(applied.next()..last.next()))),
             // Compacted and applied entries were committed, even if the stored commit index is lower.
             committed: hard_state.commit.max(before).max(applied),
             delivered: applied,
@@ -368,8 +374,13 @@ impl<S: Storage> RaftLog<S> {
     pub(crate) fn append(&mut self, prev: LogPosition, entries: impl Into<Entries>) {
         if prev.index < self.last().index {
             self.in_flight.on_cut(prev.index);
+            self.keep_changes(self.applied, prev.index);
         }
-        self.tail.replace_after(prev, entries.into());
+        let entries = entries.into();
+        if entries.has_conf_change() {
+            self.note_changes(prev.index.next(), &entries);
+        }
+        self.tail.replace_after(prev, entries);
     }
 
     /// Returns an empty buffer for [`append_own`](RaftLog::append_own).
@@ -384,7 +395,8 @@ impl<S: Storage> RaftLog<S> {
         self.tail.keep_buffer(buffer);
     }
 
-    /// Appends entries that follow the last one, and drains their buffer.
+    /// Appends entries that follow the last one, and drains their buffer. Membership changes among them must
+    /// be [noted](RaftLog::note_changes).
     pub(crate) fn append_own(&mut self, entries: &mut Vec<Entry>) {
         self.tail.append(entries);
     }
@@ -405,6 +417,8 @@ impl<S: Storage> RaftLog<S> {
         let position = snapshot.position();
         self.in_flight.on_restore();
         self.tail.restore(snapshot);
+        self.changes = None;
+        self.note_changes(position.index.next(), &tail);
         self.tail.keep(tail.into());
         self.committed = self.committed.max(position.index).min(self.last().index);
         self.delivered = self.delivered.max(position.index);

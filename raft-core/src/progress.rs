@@ -88,9 +88,11 @@ pub(crate) struct Progress {
     pub(crate) lacks_snapshot: bool,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
-    /// How the transfer of a requested snapshot ended, while earlier requests may still be in flight.
+    /// How the last transfer of a snapshot ended, while the next one has to wait.
     /// `snapshot_since` then counts from that end.
     snapshot_end: Option<SnapshotStatus>,
+    /// The number of transfers that have failed since the last one that has finished, to any peer.
+    pub(crate) snapshot_failures: u8,
     pub(crate) log_reads: LogReads,
     /// The payload of the last probe and its repetitions. Beyond 64 KiB, repetitions are empty.
     probe_bytes: u16,
@@ -154,6 +156,7 @@ impl Progress {
             lacks_snapshot: false,
             has_retried: false,
             snapshot_end: None,
+            snapshot_failures: 0,
             log_reads: LogReads::Succeed,
             probe_bytes: 0,
         }
@@ -345,7 +348,7 @@ impl Progress {
         self.snapshot_end = None;
     }
 
-    /// Notes the end of a requested snapshot's transfer. The snapshot counts as in flight a little longer.
+    /// Notes the end of a snapshot's transfer. The snapshot counts as in flight a little longer.
     pub(crate) fn hold_snapshot_requests(&mut self, now: u64, end: SnapshotStatus) {
         self.on_snapshot_sent(now);
         self.snapshot_end = Some(end);

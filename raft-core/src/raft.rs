@@ -172,7 +172,7 @@ impl<S: Storage> Raft<S> {
         if self.common.is_bound() {
             return Err(CampaignError::BoundByLease);
         }
-        election::may_campaign(&self.common)?;
+        election::may_campaign(&mut self.common)?;
         let next = if self.common.config.pre_vote {
             Next::PreCampaign
         } else {

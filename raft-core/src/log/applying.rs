@@ -108,6 +108,9 @@ impl<S: Storage> RaftLog<S> {
         self.check_applied(index)?;
         if index > self.applied {
             self.applied = index;
+            if self.changes.is_some() {
+                self.keep_changes(index, self.last().index);
+            }
         }
         Ok(self.apply_window.on_applied(index))
     }

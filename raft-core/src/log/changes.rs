@@ -1,16 +1,80 @@
-//! The search for membership changes in the log. It is rare, so it reads the log instead of keeping an index.
+//! The membership changes in the log. Elections ask for the unapplied ones, which may be far apart, so the log
+//! remembers them as they are appended. The entries from before a restart are read once, when first needed.
 
+use alloc::collections::BTreeMap;
 use core::ops::Range;
 
-use raft_proto::{ConfChangeV2, Entry, Index};
+use raft_proto::{ConfChangeV2, Entry, Index, Payload};
 
 use super::RaftLog;
 use crate::storage::{Inconsistency, Storage, StorageError};
 
+/// The most that one read takes, in encoded bytes.
+const PAGE_BYTES: u64 = 1 << 20;
+
+/// The unapplied membership changes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Changes {
+    known: BTreeMap<Index, Payload>,
+    /// Entries from before the start that may hold others.
+    unread: Range<Index>,
+}
+
+impl Changes {
+    pub(super) fn among(unread: Range<Index>) -> Changes {
+        Changes { known: BTreeMap::new(), unread }
+    }
+}
+
 impl<S: Storage> RaftLog<S> {
+    /// Remembers the changes among entries of the log, the first of which has the index `first`.
+    #[cold]
+    pub(crate) fn note_changes(&mut self, first: Index, entries: &[Entry]) {
+        for (entry, ahead) in entries.iter().zip(0..).filter(|(entry, _)| entry.payload.is_conf_change()) {
+            self.changes.get_or_insert_default().known.insert(first.plus(ahead), entry.payload.clone());
+        }
+    }
+
+    /// Forgets all but the entries after `after`, up to and including `last`.
+    #[cold]
+    pub(super) fn keep_changes(&mut self, after: Index, last: Index) {
+        let Some(Changes { known, unread }) = self.changes.as_deref_mut() else { return };
+        *known = known.split_off(&after.next());
+        known.split_off(&last.next());
+        *unread = unread.start.max(after.next())..unread.end.min(last.next());
+        self.changes.take_if(|changes| changes.known.is_empty() && changes.unread.is_empty());
+    }
+
+    /// Makes all unapplied changes up to `last` known. After a failure, the next call continues.
+    pub(crate) fn read_changes(&mut self, last: Index) -> Result<(), StorageError> {
+        while let Some(unread) =
+            self.changes.as_ref().map(|it| it.unread.start..it.unread.end.min(last.next()))
+            && !unread.is_empty()
+        {
+            let page = self.read(unread.clone(), PAGE_BYTES)?;
+            self.changes.get_or_insert_default().unread.start = after(&page)?;
+            self.note_changes(unread.start, &page);
+        }
+        Ok(())
+    }
+
+    /// Returns the known unapplied changes up to `last`. Reads nothing.
+    pub(crate) fn known_changes(&self, last: Index) -> impl DoubleEndedIterator<Item = (Index, &Payload)> {
+        self.changes
+            .iter()
+            .flat_map(move |it| it.known.range(..=last))
+            .map(|(index, change)| (*index, change))
+    }
+
     /// Returns whether a committed entry that isn't applied yet is a membership change.
-    pub(crate) fn has_unapplied_conf_change(&self) -> Result<bool, StorageError> {
+    pub(crate) fn has_unapplied_conf_change(&mut self) -> Result<bool, StorageError> {
         self.has_conf_change(self.applied, self.committed)
+    }
+
+    /// Returns whether there is an unapplied membership change after `after`, up to and including `last`.
+    pub(crate) fn has_conf_change(&mut self, after: Index, last: Index) -> Result<bool, StorageError> {
+        self.read_changes(last)?;
+        Ok(self.known_changes(last).next_back().is_some_and(|(index, _)| index > after))
     }
 
     /// Returns whether nothing is applied and the log doesn't begin with a membership change. A node that
@@ -20,29 +84,7 @@ impl<S: Storage> RaftLog<S> {
         if self.delivered >= first || self.last().index < first || self.snapshot_request().is_some() {
             return Ok(false);
         }
-        Ok(!self.find(first..first.next(), |entry| entry.payload.is_conf_change())?)
-    }
-
-    /// Returns whether there is a membership change after `after`, up to and including `last`.
-    pub(crate) fn has_conf_change(&self, after: Index, last: Index) -> Result<bool, StorageError> {
-        self.find(after.next()..last.next(), |entry| entry.payload.is_conf_change())
-    }
-
-    /// Visits the membership changes in a range.
-    pub(crate) fn for_each_conf_change(
-        &self,
-        range: Range<Index>,
-        mut visit: impl FnMut(Index, ConfChangeV2),
-    ) -> Result<(), StorageError> {
-        let visit = |entry: &Entry| {
-            if entry.payload.is_conf_change()
-                && let Some(change) = entry.payload.as_conf_change()
-            {
-                visit(entry.index, change);
-            }
-            false
-        };
-        self.find(range, visit).map(|_| ())
+        Ok(!self.read(first..first.next(), PAGE_BYTES)?.iter().any(|entry| entry.payload.is_conf_change()))
     }
 
     /// Returns the last membership change among the `count` entries up to `last`, as far as the log still has
@@ -53,30 +95,20 @@ impl<S: Storage> RaftLog<S> {
         count: u64,
     ) -> Result<Option<(Index, ConfChangeV2)>, StorageError> {
         let end = last.next();
-        let first = self.first_index()?.max(Index::new(end.get().saturating_sub(count)));
-        let mut last = None;
-        self.for_each_conf_change(first..end, |index, change| last = Some((index, change)))?;
-        Ok(last)
-    }
-
-    /// Returns whether the range contains a wanted entry. Reads it page by page.
-    fn find(
-        &self,
-        range: Range<Index>,
-        mut is_wanted: impl FnMut(&Entry) -> bool,
-    ) -> Result<bool, StorageError> {
-        const PAGE_BYTES: u64 = 1 << 20;
-        let Range { start: mut next, end } = range;
+        let (mut next, mut found) = (self.first_index()?.max(end.minus(count)), None);
         while next < end {
             let page = self.read(next..end, PAGE_BYTES)?;
-            if page.iter().any(&mut is_wanted) {
-                return Ok(true);
-            }
-            next = match page.last() {
-                Some(last) => last.index.next(),
-                None => return Err(StorageError::Inconsistent(Inconsistency::NothingForRange)),
-            };
+            next = after(&page)?;
+            let change = |entry: &Entry| Some((entry.index, entry.payload.as_conf_change()?));
+            found = page.iter().rev().find_map(change).or(found);
         }
-        Ok(false)
+        Ok(found)
     }
+}
+
+/// Returns the index after a page that was read.
+fn after(page: &[Entry]) -> Result<Index, StorageError> {
+    page.last()
+        .map(|last| last.index.next())
+        .ok_or(StorageError::Inconsistent(Inconsistency::NothingForRange))
 }

@@ -28,13 +28,25 @@ pub(crate) fn last_not_above(
     term: Term,
     term_at: impl Fn(Index) -> Result<Term, StorageError>,
 ) -> Result<LogPosition, StorageError> {
-    let mut index = from;
-    loop {
-        match term_at(index) {
-            Ok(own) if own > term && !index.is_zero() => index = index.prev(),
-            Ok(own) => return Ok(LogPosition::new(own, index)),
-            Err(error) if error.is_gone() => return Ok(LogPosition::new(Term::ZERO, index)),
-            Err(error) => return Err(error),
+    let fitting = |index: Index| match term_at(index) {
+        Ok(own) => Ok((own <= term || index.is_zero()).then_some(LogPosition::new(own, index))),
+        Err(error) if error.is_gone() => Ok(Some(LogPosition::new(Term::ZERO, index))),
+        Err(error) => Err(error),
+    };
+    // The result is usually close, so go back in doubling steps, and then bisect the last one.
+    let (mut above, mut step) = (from.next(), 1_u64);
+    let mut found = loop {
+        match fitting(above.minus(step))? {
+            Some(found) => break found,
+            None => (above, step) = (above.minus(step), step.saturating_mul(2)),
+        }
+    };
+    while above.since(found.index) > 1 {
+        let middle = found.index.plus(above.since(found.index) / 2);
+        match fitting(middle)? {
+            Some(later) => found = later,
+            None => above = middle,
         }
     }
+    Ok(found)
 }

@@ -29,7 +29,7 @@ pub(crate) enum Vote {
 }
 
 /// Checks whether this node may campaign now.
-pub(crate) fn may_campaign<S: Storage>(common: &Common<S>) -> Result<(), CampaignError> {
+pub(crate) fn may_campaign<S: Storage>(common: &mut Common<S>) -> Result<(), CampaignError> {
     common.check_electable()?;
     // The node must campaign in the configuration that results from all committed entries.
     if common.log.has_unapplied_conf_change()? { Err(CampaignError::UnappliedConfChange) } else { Ok(()) }

@@ -4,6 +4,7 @@ mod catch_up;
 mod read_index;
 mod reconfigure;
 mod replication;
+mod snapshots;
 mod stall;
 mod transfer;
 

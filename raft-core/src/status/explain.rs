@@ -10,9 +10,9 @@ use raft_proto::{Index, NodeId};
 
 use crate::error::CampaignError;
 use crate::progress::{LogReads, Progress, ProgressState};
-use crate::raft::common::NoSnapshot;
+use crate::raft::common::{Common, NoSnapshot};
+use crate::raft::election::Ballot;
 use crate::raft::election::Vote;
-use crate::raft::election::{self, Ballot};
 use crate::raft::{Raft, Role};
 use crate::storage::{Inconsistency, Storage};
 use crate::trace::Ids;
@@ -214,7 +214,8 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
             let all_agree = by_vote(None).is_empty() && by_vote(Some(Vote::Refused)).is_empty();
             if all_agree
                 && !provisional.is_empty()
-                && let Ok(Some(change)) = common.binding_change()
+                && common.rules().doubts_peers
+                && let Some(change) = common.known_change(common.log.last().index)
             {
                 return Some(WhyNotLeader::ChangeInDoubt { index: change.index, provisional });
             }
@@ -227,7 +228,7 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
             })
         }
         Role::Follower(_) if common.has_lost_members() => Some(WhyNotLeader::SnapshotWithoutMembers),
-        Role::Follower(follower) => Some(match (follower.leader, election::may_campaign(common)) {
+        Role::Follower(follower) => Some(match (follower.leader, known_obstacle(common)) {
             // It keeps a leader that has gone, because only a campaign would make it forget that one.
             (Some(_), Err(reason)) if common.clock.election_due() => WhyNotLeader::CannotCampaign { reason },
             (Some(leader), _) => WhyNotLeader::Follows { leader },
@@ -238,6 +239,16 @@ pub(crate) fn why_not_leader<S: Storage>(raft: &Raft<S>) -> Option<WhyNotLeader>
             }
         }),
     }
+}
+
+/// Checks whether a node may campaign, without reading its log.
+fn known_obstacle<S: Storage>(common: &Common<S>) -> Result<(), CampaignError> {
+    common.check_electable()?;
+    common
+        .log
+        .known_changes(common.log.committed())
+        .next()
+        .map_or(Ok(()), |_| Err(CampaignError::UnappliedConfChange))
 }
 
 pub(crate) fn why_not_committed<S: Storage>(raft: &Raft<S>, index: Index) -> Option<WhyNotCommitted> {

@@ -24,6 +24,7 @@ mod random_schedule;
 mod setups;
 
 mod availability;
+mod backlog;
 mod cancelled_changes;
 mod clocks;
 mod compaction;

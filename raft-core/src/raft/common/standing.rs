@@ -131,7 +131,7 @@ impl<S: Storage> Common<S> {
     /// Returns the unapplied change of the voters in the log, unless it doesn't matter because no node ever
     /// loses its disk.
     #[inline]
-    pub(crate) fn binding_change(&self) -> Result<Option<Box<PendingChange>>, StorageError> {
+    pub(crate) fn binding_change(&mut self) -> Result<Option<Box<PendingChange>>, StorageError> {
         let last = self.log.last().index;
         if !self.rules().doubts_peers || last == self.log.applied() {
             Ok(None)
@@ -141,17 +141,26 @@ impl<S: Storage> Common<S> {
     }
 
     /// Returns the unapplied change of the voters in the log up to `until`. A candidate has at most one.
-    pub(crate) fn pending_change(&self, until: Index) -> Result<Option<Box<PendingChange>>, StorageError> {
-        let mut pending = None;
-        self.log.for_each_conf_change(self.log.applied().next()..until.next(), |index, change| {
+    pub(crate) fn pending_change(
+        &mut self,
+        until: Index,
+    ) -> Result<Option<Box<PendingChange>>, StorageError> {
+        self.log.read_changes(until)?;
+        Ok(self.known_change(until))
+    }
+
+    /// Returns that change as far as it is known without reading the log.
+    pub(crate) fn known_change(&self, until: Index) -> Option<Box<PendingChange>> {
+        self.log.known_changes(until).rev().find_map(|(index, payload)| {
+            let change = payload.as_conf_change()?;
             // An invalid change has no effect.
-            if let Ok(next) = self.membership.apply(&change)
-                && self.membership.is_changed_by(&change, &next)
-            {
-                pending = Some(Box::new(PendingChange { index, voters: next.voters().clone() }));
-            }
-        })?;
-        Ok(pending)
+            let next = self
+                .membership
+                .apply(&change)
+                .ok()
+                .filter(|next| self.membership.is_changed_by(&change, next))?;
+            Some(Box::new(PendingChange { index, voters: next.voters().clone() }))
+        })
     }
 
     /// Gives the node full standing, because it holds its committed fence.

@@ -38,7 +38,7 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    pub(crate) fn new<S: Storage>(common: &Common<S>) -> Survey {
+    pub(crate) fn new<S: Storage>(common: &mut Common<S>) -> Survey {
         let change = common.pending_change(common.log.last().index).ok().flatten();
         let next = change.iter().flat_map(|change| change.voters.voters());
         let all = common.membership.voters().voters().chain(next);

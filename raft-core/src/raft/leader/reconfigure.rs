@@ -91,11 +91,12 @@ impl Leader {
     #[cold]
     pub(super) fn on_change_admitted<S: Storage>(
         &mut self,
-        common: &Common<S>,
+        common: &mut Common<S>,
         entries: &[Entry],
         index: Index,
     ) {
         self.pending_conf_index = index;
+        common.log.note_changes(common.log.last().index.next(), entries);
         let change = entries.iter().rev().find_map(|entry| entry.payload.as_conf_change());
         if let Some(change) = change
             && let Ok(next) = common.membership.apply(&change)

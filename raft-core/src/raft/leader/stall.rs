@@ -140,7 +140,9 @@ impl Leader {
                 // The transport may send one snapshot after the other, so any will do that doesn't fail soon.
                 let (now, timeout) = (common.clock.now(), common.clock.election_ticks());
                 let is_running = |(_, any): (_, &Progress)| {
-                    any.recently_active && (any.lacks_snapshot || any.is_snapshot_overdue(now, timeout))
+                    any.recently_active
+                        && (any.lacks_snapshot
+                            || any.snapshot_end().is_none() && any.is_snapshot_overdue(now, timeout))
                 };
                 let limit =
                     u64::from(common.config.snapshot_retry_ticks).saturating_mul(patience(common).into());
