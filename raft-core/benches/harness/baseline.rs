@@ -23,12 +23,12 @@ pub(crate) struct Figure {
 ///
 /// With `--write` among the arguments, updates the file instead. Results of workloads that didn't run are
 /// kept.
-pub(crate) fn settle(what: &str, with: &str, figures: &[Figure]) -> ExitCode {
+pub(crate) fn settle(what: &str, quantity: &str, with: &str, figures: &[Figure]) -> ExitCode {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/baseline").join(format!("{what}.txt"));
     let (before_with, mut baseline) = read(&path);
     let mut worse = 0_u32;
     for Figure { name, unit, value } in figures {
-        print!("{name:16} {value:>10.3} {what} per {unit}");
+        print!("{name:16} {value:>10.3} {quantity} per {unit}");
         match baseline.insert((*name).to_owned(), *value) {
             None => println!(", not in the baseline"),
             // Zero must stay zero. Other results may exceed the tolerance by 0.01, because they are rounded.
@@ -58,7 +58,7 @@ pub(crate) fn settle(what: &str, with: &str, figures: &[Figure]) -> ExitCode {
     }
     if worse > 0 {
         eprintln!(
-            "{worse} workloads take over {} % more {what} than the baseline. If that is intended or due to another \
+            "{worse} workloads take over {} % more {quantity} than the baseline. If that is intended or due to another \
              compiler, update the baseline with `cargo bench -p {} --bench {what} -- --write`.",
             TOLERANCE * 100.0,
             env!("CARGO_PKG_NAME")

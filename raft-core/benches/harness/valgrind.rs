@@ -33,7 +33,7 @@ pub(crate) fn main(specs: Vec<Spec>) -> ExitCode {
         Figure { name: spec.name, unit: spec.unit, value }
     };
     let figures: Vec<Figure> = chosen(specs, |spec| spec.name).into_iter().map(count).collect();
-    baseline::settle("instructions", &tools(), &figures)
+    baseline::settle("instructions", "instructions", &tools(), &figures)
 }
 
 /// Returns the tools on which the counts depend: compiler, C library (its allocator and memory functions),

@@ -1,0 +1,18 @@
+//! Latency, failover and throughput on a simulated network, as multiples of their physical limits.
+
+#[path = "harness/baseline.rs"]
+mod baseline;
+mod simulated;
+
+fn main() -> std::process::ExitCode {
+    let figure = |case: simulated::Case| {
+        let (time, limit) = (case.run)();
+        baseline::Figure { name: case.name, unit: "limit", value: time / limit }
+    };
+    baseline::settle(
+        "network",
+        "time",
+        "",
+        &simulated::chosen::<simulated::Ours>().map(figure).collect::<Vec<_>>(),
+    )
+}

@@ -1,0 +1,14 @@
+//! Prints the results of this core and of the `raft` crate on the simulated network.
+
+#[path = "../../../../simulated/mod.rs"]
+mod simulated;
+mod theirs;
+
+fn main() {
+    println!("| case | limit, ms | raft-core | raft-rs |\n|---|--:|--:|--:|");
+    for (ours, theirs) in simulated::chosen::<simulated::Ours>().zip(simulated::chosen::<theirs::Theirs>()) {
+        let [(own, limit), (other, _)] = [&ours, &theirs].map(|case: &simulated::Case| (case.run)());
+        let decimals = usize::from(limit < 10.0);
+        println!("| {} | {limit:.decimals$} | {:.2}× | {:.2}× |", ours.name, own / limit, other / limit);
+    }
+}

@@ -1,0 +1,107 @@
+//! The `raft` crate, with the timeouts and limits that raft-core has by default.
+
+use bytes::Bytes;
+use fastrand::Rng;
+use protobuf::Message as _;
+use raft::eraftpb::{Entry, Message, MessageType};
+use raft::storage::MemStorage;
+use raft::{Config, RawNode, StateRole};
+
+use crate::simulated::replica::{Packet, Replica, Work, Write};
+
+pub(crate) struct Theirs {
+    node: RawNode<MemStorage>,
+    seed: u64,
+}
+
+fn open(id: u64, applied: u64, storage: MemStorage, seed: u64) -> Theirs {
+    let config = Config {
+        applied,
+        election_tick: 10,
+        heartbeat_tick: 1,
+        pre_vote: true,
+        check_quorum: true,
+        max_size_per_msg: 1 << 20,
+        max_inflight_msgs: 256,
+        ..Config::new(id)
+    };
+    Theirs {
+        node: RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
+        seed,
+    }
+}
+
+fn packet(message: Message) -> Packet<Message> {
+    Packet { to: message.to as usize - 1, bytes: message.compute_size().into(), message }
+}
+
+impl Replica for Theirs {
+    type Message = Message;
+
+    fn start(number: usize, voters: usize, seed: u64) -> Self {
+        open(number as u64 + 1, 0, MemStorage::new_with_conf_state((1..=voters as u64, [])), seed)
+    }
+
+    fn restart(&mut self, seed: u64) {
+        *self = open(self.node.raft.id, self.node.raft.raft_log.applied, self.node.store().clone(), seed);
+    }
+
+    fn tick(&mut self) {
+        // The crate draws a timeout in each term, but takes no seed.
+        let timeout = Rng::with_seed(self.seed ^ self.node.raft.term).u8(10..20);
+        self.node.raft.set_randomized_election_timeout(timeout.into());
+        self.node.tick();
+    }
+
+    fn step(&mut self, message: Message) {
+        self.node.step(message).unwrap();
+    }
+
+    fn propose(&mut self, commands: Vec<Bytes>) -> bool {
+        let entries = commands.into_iter().map(|data| Entry { data, ..Entry::default() }).collect();
+        self.node.step(Message { msg_type: MessageType::MsgPropose, entries, ..Message::default() }).is_ok()
+    }
+
+    fn read(&mut self, context: Bytes) {
+        self.node.read_index(context.into());
+    }
+
+    fn transfer(&mut self, to: usize) {
+        self.node.transfer_leader(to as u64 + 1);
+    }
+
+    fn report_unreachable(&mut self, peer: usize) {
+        self.node.report_unreachable(peer as u64 + 1);
+    }
+
+    fn leads(&self) -> bool {
+        self.node.raft.state == StateRole::Leader
+    }
+
+    fn work(&mut self) -> Option<Work<Message>> {
+        let mut ready = self.node.has_ready().then(|| self.node.ready())?;
+        self.node.store().wl().append(ready.entries()).unwrap();
+        if let Some(state) = ready.hs() {
+            self.node.store().wl().set_hardstate(state.clone());
+        }
+        let [packets, held] = [ready.take_messages(), ready.take_persisted_messages()]
+            .map(|all| all.into_iter().map(packet).collect());
+        let work = Work {
+            packets,
+            applied: ready.take_committed_entries().into_iter().map(|entry| entry.data).collect(),
+            reads: ready
+                .take_read_states()
+                .into_iter()
+                .map(|read| (read.index, read.request_ctx.into()))
+                .collect(),
+            write: Write { number: ready.number(), must_sync: ready.must_sync(), packets: held },
+        };
+        self.node.advance_append_async(ready);
+        self.node.advance_apply();
+        Some(work)
+    }
+
+    fn on_persisted(&mut self, number: u64) {
+        self.node.on_persist_ready(number);
+    }
+}

@@ -1,0 +1,325 @@
+//! Runs the loops, disks and links of a cluster. It checks that all nodes apply the same commands, and that no
+//! read is stale.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::{replace, take};
+
+use bytes::Bytes;
+use fastrand::Rng;
+
+use super::model::{MICROSECOND, Model, SECOND, SYNC, TICK};
+use super::replica::{Packet, Replica, Write};
+use super::uplink::Uplink;
+
+/// The least time between two turns of a loop. Computing takes no other time.
+const TURN: u64 = 20 * MICROSECOND;
+
+enum Event<M> {
+    Tick,
+    Turn,
+    /// So many writes are durable.
+    Synced(usize),
+    Sent(Option<Packet<M>>),
+    Arrived(usize, M),
+}
+
+enum Input<M> {
+    Tick,
+    Message(M),
+    Read(Bytes),
+}
+
+struct Machine<R: Replica> {
+    replica: R,
+    inputs: Vec<Input<R::Message>>,
+    /// The time of the last turn, or of the next one if it is due.
+    turn: u64,
+    is_due: bool,
+    writes: VecDeque<Write<R::Message>>,
+    is_syncing: bool,
+    uplink: Uplink<R::Message>,
+    is_sending: bool,
+    /// The time at which the last message arrives at each peer.
+    arrivals: Vec<u64>,
+    applied: usize,
+    reads: Vec<(u64, Bytes)>,
+}
+
+pub(super) struct Cluster<R: Replica> {
+    pub(super) model: Model,
+    pub(super) now: u64,
+    /// The node whose connections are broken.
+    pub(super) isolated: Option<usize>,
+    /// The start and the latency of each finished write.
+    pub(super) writes: Vec<(u64, u64)>,
+    /// The latency of each finished read.
+    pub(super) reads: Vec<u64>,
+    machines: Vec<Machine<R>>,
+    /// By time and order of creation, each with its node.
+    events: BTreeMap<(u64, u64), (usize, Event<R::Message>)>,
+    created: u64,
+    rng: Rng,
+    /// The commands that no leader has accepted yet. Each begins with the time of its start.
+    waiting: Vec<Bytes>,
+    /// The first word of each committed entry.
+    log: Vec<Option<u64>>,
+}
+
+fn word(bytes: &[u8], at: usize) -> Option<u64> {
+    bytes.as_chunks().0.get(at).copied().map(u64::from_le_bytes)
+}
+
+impl<R: Replica> Cluster<R> {
+    /// Starts nodes with empty logs.
+    pub(super) fn new(model: Model, seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let machine = |number| Machine {
+            replica: R::start(number, model.voters, rng.u64(..)),
+            inputs: Vec::new(),
+            turn: 0,
+            is_due: false,
+            writes: VecDeque::new(),
+            is_syncing: false,
+            uplink: Uplink::new(model.voters),
+            is_sending: false,
+            arrivals: vec![0; model.voters],
+            applied: 0,
+            reads: Vec::new(),
+        };
+        let machines = (0..model.voters).map(machine).collect();
+        let (now, isolated, writes, reads, events, created, waiting, log) = Default::default();
+        let mut cluster =
+            Cluster { model, now, isolated, writes, reads, machines, events, created, rng, waiting, log };
+        for node in 0..model.voters {
+            let first = cluster.rng.u64(..TICK);
+            cluster.plan(first, node, Event::Tick);
+        }
+        cluster
+    }
+
+    /// Returns an idle cluster with a leader. Its nodes have been restarted, as in any cluster of some age.
+    pub(super) fn running(model: Model, seed: u64) -> Self {
+        let mut cluster = Self::new(model, seed);
+        cluster.time_write();
+        cluster.run(SECOND);
+        cluster.machines.iter_mut().for_each(|machine| machine.replica.restart(cluster.rng.u64(..)));
+        cluster.time_write();
+        let pause = SECOND + cluster.rng.u64(..TICK);
+        cluster.run(pause);
+        cluster.writes.clear();
+        cluster
+    }
+
+    /// Returns the leader that clients reach.
+    pub(super) fn leader(&self) -> Option<usize> {
+        (0..self.model.voters).find(|node| self.machines[*node].replica.leads())
+    }
+
+    pub(super) fn follower(&self) -> usize {
+        (self.leader().unwrap() + 1) % self.model.voters
+    }
+
+    pub(super) fn applied(&self, node: usize) -> usize {
+        self.machines[node].applied
+    }
+
+    /// Stops the leader for good.
+    pub(super) fn crash_leader(&mut self) {
+        let leader = self.leader().unwrap();
+        self.isolated = Some(leader);
+        self.machines[leader].replica.restart(0);
+        self.events.retain(|_, (node, _)| *node != leader);
+    }
+
+    pub(super) fn transfer(&mut self) {
+        let (leader, follower) = (self.leader().unwrap(), self.follower());
+        self.machines[leader].replica.transfer(follower);
+        self.wake(leader);
+    }
+
+    pub(super) fn write(&mut self) {
+        let mut command = vec![0; self.model.command_bytes as usize];
+        command[..8].copy_from_slice(&self.now.to_le_bytes());
+        self.waiting.push(command.into());
+        self.leader().into_iter().for_each(|leader| self.wake(leader));
+    }
+
+    pub(super) fn read(&mut self, node: usize) {
+        let context = [self.now, self.log.len() as u64].map(u64::to_le_bytes).concat();
+        self.input(node, Input::Read(context.into()));
+    }
+
+    /// Returns the time until a new write has finished. The client repeats it every second.
+    pub(super) fn time_write(&mut self) -> u64 {
+        let start = self.now;
+        let is_done = (0..60).any(|_| {
+            self.write();
+            self.run_until(SECOND, |it| it.writes.last().is_some_and(|(began, _)| *began >= start))
+        });
+        assert!(is_done, "no write has finished in a minute");
+        self.now - start
+    }
+
+    pub(super) fn run(&mut self, time: u64) {
+        self.run_until(time, |_| false);
+    }
+
+    /// Runs for at most `time`. Returns whether the condition holds.
+    pub(super) fn run_until(&mut self, time: u64, holds: impl Fn(&Self) -> bool) -> bool {
+        let end = self.now + time;
+        while !holds(self) {
+            let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= end) else {
+                self.now = end;
+                return false;
+            };
+            self.now = next.key().0;
+            let (node, event) = next.remove();
+            self.handle(node, event);
+        }
+        true
+    }
+
+    fn plan(&mut self, time: u64, node: usize, event: Event<R::Message>) {
+        self.created += 1;
+        self.events.insert((time, self.created), (node, event));
+    }
+
+    fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.isolated.is_some_and(|node| node == from || node == to)
+    }
+
+    fn handle(&mut self, node: usize, event: Event<R::Message>) {
+        match event {
+            Event::Tick => {
+                self.input(node, Input::Tick);
+                self.plan(self.now + TICK, node, Event::Tick);
+            }
+            Event::Turn => self.turn(node),
+            Event::Synced(count) => {
+                self.machines[node].is_syncing = false;
+                (0..count).for_each(|_| self.finish_write(node));
+                self.use_disk(node);
+                self.wake(node);
+            }
+            Event::Sent(packet) => {
+                self.machines[node].is_sending = false;
+                packet.into_iter().for_each(|packet| self.carry(node, packet));
+                self.send(node, Vec::new());
+            }
+            Event::Arrived(from, _) if self.is_cut(from, node) => {}
+            Event::Arrived(_, message) => self.input(node, Input::Message(message)),
+        }
+    }
+
+    fn input(&mut self, node: usize, input: Input<R::Message>) {
+        self.machines[node].inputs.push(input);
+        self.wake(node);
+    }
+
+    fn wake(&mut self, node: usize) {
+        let machine = &mut self.machines[node];
+        if !replace(&mut machine.is_due, true) {
+            machine.turn = self.now.max(machine.turn + TURN);
+            self.plan(self.machines[node].turn, node, Event::Turn);
+        }
+    }
+
+    fn is_blocked(&self, node: usize) -> bool {
+        self.model.blocks && self.machines[node].is_syncing
+    }
+
+    fn turn(&mut self, node: usize) {
+        self.machines[node].is_due = false;
+        if self.is_blocked(node) {
+            return;
+        }
+        let Machine { replica, inputs, .. } = &mut self.machines[node];
+        for input in inputs.drain(..) {
+            match input {
+                Input::Tick => replica.tick(),
+                Input::Message(message) => replica.step(message),
+                Input::Read(context) => replica.read(context),
+            }
+        }
+        if !self.waiting.is_empty() && replica.leads() && replica.propose(self.waiting.clone()) {
+            self.waiting.clear();
+        }
+        while !self.is_blocked(node)
+            && let Some(work) = self.machines[node].replica.work()
+        {
+            self.send(node, work.packets);
+            self.apply(node, &work.applied, work.reads);
+            self.machines[node].writes.push_back(work.write);
+            self.use_disk(node);
+        }
+    }
+
+    fn apply(&mut self, node: usize, commands: &[Bytes], reads: Vec<(u64, Bytes)>) {
+        let machine = &mut self.machines[node];
+        for start in commands.iter().map(|command| word(command, 0)) {
+            if machine.applied == self.log.len() {
+                self.log.push(start);
+                self.writes.extend(start.map(|start| (start, self.now - start)));
+            }
+            assert_eq!(self.log[machine.applied], start, "the nodes apply different commands");
+            machine.applied += 1;
+        }
+        for (index, context) in take(&mut machine.reads).into_iter().chain(reads) {
+            assert!(Some(index) >= word(&context, 1), "a read is stale");
+            if index <= machine.applied as u64 {
+                self.reads.extend(word(&context, 0).map(|start| self.now - start));
+            } else {
+                machine.reads.push((index, context));
+            }
+        }
+    }
+
+    /// Finishes the writes that need no sync, and starts one for all others.
+    fn use_disk(&mut self, node: usize) {
+        while let Machine { is_syncing: false, writes, .. } = &self.machines[node]
+            && let Some(first) = writes.front()
+        {
+            if first.must_sync {
+                let end = self.now + self.rng.u64(SYNC * 9 / 10..SYNC * 11 / 10);
+                self.plan(end, node, Event::Synced(writes.len()));
+                self.machines[node].is_syncing = true;
+            } else {
+                self.finish_write(node);
+            }
+        }
+    }
+
+    fn finish_write(&mut self, node: usize) {
+        let write = self.machines[node].writes.pop_front().unwrap();
+        self.machines[node].replica.on_persisted(write.number);
+        self.send(node, write.packets);
+    }
+
+    fn send(&mut self, node: usize, packets: Vec<Packet<R::Message>>) {
+        for packet in packets {
+            let to = packet.to;
+            if self.is_cut(node, to) || !self.machines[node].uplink.push(packet, self.model.queue) {
+                self.machines[node].replica.report_unreachable(to);
+            }
+        }
+        let machine = &mut self.machines[node];
+        if !machine.is_sending
+            && let Some((time, packet)) = machine.uplink.send()
+        {
+            machine.is_sending = true;
+            self.plan(self.now + time, node, Event::Sent(packet));
+        }
+    }
+
+    /// Delays or loses a packet that has left its machine.
+    fn carry(&mut self, from: usize, packet: Packet<R::Message>) {
+        let Model { round_trip, jitter, reorders, lost_percent, .. } = self.model;
+        let drawn = self.now + (round_trip - jitter) / 2 + self.rng.u64(..=jitter);
+        let last = &mut self.machines[from].arrivals[packet.to];
+        *last = if reorders { drawn } else { drawn.max(*last) };
+        let arrival = *last;
+        if self.rng.u64(..100) >= lost_percent {
+            self.plan(arrival, packet.to, Event::Arrived(from, packet.message));
+        }
+    }
+}

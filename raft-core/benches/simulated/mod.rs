@@ -1,0 +1,12 @@
+//! Clusters of any Raft library on a simulated network. Time is virtual and in nanoseconds, so each run gives
+//! the same result.
+
+mod cases;
+mod cluster;
+mod model;
+mod ours;
+pub(crate) mod replica;
+mod uplink;
+
+pub(crate) use cases::{Case, chosen};
+pub(crate) use ours::Ours;

@@ -1,0 +1,46 @@
+//! The parameters of the simulated machines and links.
+
+pub(super) const MICROSECOND: u64 = 1_000;
+pub(super) const MILLISECOND: u64 = 1_000_000;
+pub(super) const SECOND: u64 = 1_000_000_000;
+pub(super) const TICK: u64 = 100 * MILLISECOND;
+/// The mean time of a sync, which varies by a tenth.
+pub(super) const SYNC: u64 = MILLISECOND;
+/// The time to send a byte at 1 Gbit/s.
+pub(super) const BYTE: u64 = 8;
+
+#[derive(Clone, Copy)]
+pub(super) struct Model {
+    pub(super) voters: usize,
+    pub(super) round_trip: u64,
+    /// The width of the range of one-way delays.
+    pub(super) jitter: u64,
+    /// Whether jitter lets messages overtake each other.
+    pub(super) reorders: bool,
+    pub(super) lost_percent: u64,
+    /// The messages that may wait for each peer. Further ones are dropped, and reported to the node.
+    pub(super) queue: usize,
+    /// Whether the loop waits for each sync.
+    pub(super) blocks: bool,
+    pub(super) command_bytes: u64,
+}
+
+pub(super) const CENTRE: Model = Model {
+    voters: 3,
+    round_trip: 500 * MICROSECOND,
+    jitter: 50 * MICROSECOND,
+    reorders: false,
+    lost_percent: 0,
+    queue: 4_096,
+    blocks: false,
+    command_bytes: 100,
+};
+pub(super) const ZONES: Model = Model { round_trip: 2 * MILLISECOND, jitter: 200 * MICROSECOND, ..CENTRE };
+pub(super) const REGIONS: Model = Model { round_trip: 70 * MILLISECOND, jitter: MILLISECOND, ..CENTRE };
+
+impl Model {
+    /// Returns the time of so many one-way delays and syncs.
+    pub(super) fn time_of(self, delays: u64, syncs: u64) -> u64 {
+        delays * self.round_trip / 2 + syncs * SYNC
+    }
+}

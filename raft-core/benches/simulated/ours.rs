@@ -1,0 +1,88 @@
+//! raft-core with its default settings, and `async_writes`.
+
+use std::mem::take;
+
+use bytes::Bytes;
+use raft_core::{Config, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind};
+
+use super::replica::{Packet, Replica, Work, Write};
+
+pub(crate) struct Ours(RawNode<MemoryStorage>);
+
+fn id(number: usize) -> NodeId {
+    NodeId::new(number as u64 + 1).unwrap()
+}
+
+fn packet(message: Message) -> Packet<Message> {
+    Packet {
+        to: message.to.get() as usize - 1,
+        bytes: raft_proto::wire::encoded_len(&message) as u64,
+        message,
+    }
+}
+
+impl Replica for Ours {
+    type Message = Message;
+
+    fn start(number: usize, voters: usize, seed: u64) -> Self {
+        let config = Config { async_writes: true, ..Config::new(id(number), seed) };
+        Ours(RawNode::builder(config).start(MemoryStorage::new_cluster((0..voters).map(id))).unwrap())
+    }
+
+    fn restart(&mut self, seed: u64) {
+        let config = Config { seed, applied: self.0.applied_index(), ..self.0.inspect().config().clone() };
+        self.0 = RawNode::builder(config).start(self.0.storage().clone()).unwrap();
+    }
+
+    fn tick(&mut self) {
+        self.0.tick();
+    }
+
+    fn step(&mut self, message: Message) {
+        self.0.step(message).unwrap();
+    }
+
+    fn propose(&mut self, commands: Vec<Bytes>) -> bool {
+        self.0.propose_batch(commands).is_ok()
+    }
+
+    fn read(&mut self, context: Bytes) {
+        self.0.read_index(context, ReadMode::Quorum).unwrap();
+    }
+
+    fn transfer(&mut self, to: usize) {
+        self.0.transfer_leader(id(to)).unwrap();
+    }
+
+    fn report_unreachable(&mut self, peer: usize) {
+        self.0.report_unreachable(id(peer));
+    }
+
+    fn leads(&self) -> bool {
+        self.0.role() == RoleKind::Leader
+    }
+
+    fn work(&mut self) -> Option<Work<Message>> {
+        let mut ready = self.0.has_ready().then(|| self.0.ready())?;
+        self.0.storage_mut().persist(&ready).unwrap();
+        if let Some(last) = ready.committed_entries.last() {
+            self.0.on_applied(last.index).unwrap();
+        }
+        let [packets, held] = [&mut ready.messages, &mut ready.persisted_messages]
+            .map(|all| take(all).into_iter().map(packet).collect());
+        Some(Work {
+            packets,
+            applied: ready
+                .committed_entries
+                .iter()
+                .map(|entry| entry.data().cloned().unwrap_or_default())
+                .collect(),
+            reads: ready.read_states.drain(..).map(|read| (read.index.get(), read.context)).collect(),
+            write: Write { number: ready.number, must_sync: ready.must_sync, packets: held },
+        })
+    }
+
+    fn on_persisted(&mut self, number: u64) {
+        self.0.on_persisted(number).unwrap();
+    }
+}

@@ -1,0 +1,46 @@
+//! The interface between the simulation and a library.
+
+use bytes::Bytes;
+
+/// A message, with the receiver's number and its encoded length.
+pub(crate) struct Packet<M> {
+    pub(crate) to: usize,
+    pub(crate) bytes: u64,
+    pub(crate) message: M,
+}
+
+/// The contents of a `Ready`. Its entries are already in the storage, but count as durable only after the sync.
+pub(crate) struct Work<M> {
+    pub(crate) packets: Vec<Packet<M>>,
+    /// The commands of the committed entries, which are acknowledged as applied. Other entries are empty.
+    pub(crate) applied: Vec<Bytes>,
+    /// The index and the context of each confirmed read.
+    pub(crate) reads: Vec<(u64, Bytes)>,
+    pub(crate) write: Write<M>,
+}
+
+/// The part of a `Ready` that waits for the disk.
+pub(crate) struct Write<M> {
+    pub(crate) number: u64,
+    pub(crate) must_sync: bool,
+    pub(crate) packets: Vec<Packet<M>>,
+}
+
+/// A node. Its number is one less than its id.
+pub(crate) trait Replica {
+    type Message;
+
+    fn start(number: usize, voters: usize, seed: u64) -> Self;
+    /// Starts again from the storage.
+    fn restart(&mut self, seed: u64);
+    fn tick(&mut self);
+    fn step(&mut self, message: Self::Message);
+    /// Returns whether the commands were accepted.
+    fn propose(&mut self, commands: Vec<Bytes>) -> bool;
+    fn read(&mut self, context: Bytes);
+    fn transfer(&mut self, to: usize);
+    fn report_unreachable(&mut self, peer: usize);
+    fn leads(&self) -> bool;
+    fn work(&mut self) -> Option<Work<Self::Message>>;
+    fn on_persisted(&mut self, number: u64);
+}
