@@ -88,7 +88,7 @@ impl<F: Files, N: Network> Server<F, N> {
             Ok(snapshot) => (Counter::decode(&snapshot.data)?, snapshot.position()),
             Err(_) => (Counter::default(), LogPosition::ZERO),
         };
-        let config = Config { applied: applied.index, ..Config::new(id, seed) };
+        let config = Config { applied: applied.index, async_writes: true, ..Config::new(id, seed) };
         let (node, saved) = (RawNode::builder(config).start(storage)?, applied.index);
         let (pending, failed_writes, failed_reads) = Default::default();
         Ok(Server {
@@ -151,16 +151,18 @@ impl<F: Files, N: Network> Server<F, N> {
         while self.node.has_ready() {
             let mut ready = self.node.ready();
             self.send(&mut ready.messages);
+            // With `async_writes` these entries are durable already, so no client waits for the next sync.
+            self.pending.on_ready(&ready);
+            for entry in &ready.committed_entries {
+                self.apply(entry);
+            }
+            self.finish_requests();
             self.log.write(&ready)?;
             self.node.storage_mut().persist(&ready)?;
             self.send(&mut ready.persisted_messages);
-            self.pending.on_ready(&ready);
             if let Some(snapshot) = &ready.snapshot {
                 self.counter = Counter::decode(&snapshot.data)?;
                 (self.applied, self.saved) = (snapshot.position(), snapshot.metadata.index);
-            }
-            for entry in &ready.committed_entries {
-                self.apply(entry);
             }
             self.node.advance(&ready)?;
             let unsaved = self.applied.index.since(self.saved);

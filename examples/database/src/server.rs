@@ -44,6 +44,7 @@ impl<D: Database, N: Network> Server<D, N> {
     /// leaves `keep` applied entries in the log.
     pub fn start(config: Config, members: ConfState, keep: u64, database: D, network: N) -> Result<Self> {
         let tables = Tables::open(database, members)?;
+        let config = Config { async_writes: true, ..config };
         // The applied index comes from the state. The stored commit index may be higher or lower.
         let node = RawNode::builder(Config { applied: tables.applied()?, ..config }).start(tables)?;
         Ok(Server { node, network, pending: Pending::default(), keep })
@@ -72,10 +73,11 @@ impl<D: Database, N: Network> Server<D, N> {
                 return Err(error);
             }
             ready.messages.drain(..).for_each(|message| self.network.send(message));
-            self.node.storage_mut().write(&ready)?;
-            ready.persisted_messages.drain(..).for_each(|message| self.network.send(message));
+            // With `async_writes` these entries are durable already, so no client waits for the next sync.
             self.pending.on_ready(&ready);
             self.apply(&ready.committed_entries)?;
+            self.node.storage_mut().write(&ready)?;
+            ready.persisted_messages.drain(..).for_each(|message| self.network.send(message));
             self.node.advance(&ready)?;
         }
         while let Some((request, failure)) = self.pending.next_failed_write() {

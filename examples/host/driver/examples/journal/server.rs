@@ -36,7 +36,8 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn start(config: Config, disk: DiskStorage, snapshot_every: u64) -> Result<Self> {
         let journal = disk.read_snapshot()?.map(|snapshot| snapshot.data.to_vec()).unwrap_or_default();
-        let node = RawNode::builder(Config { applied: disk.snapshot_index(), ..config }).start(disk)?;
+        let config = Config { applied: disk.snapshot_index(), async_writes: true, ..config };
+        let node = RawNode::builder(config).start(disk)?;
         Ok(Server { node, journal, pending: Pending::new(), snapshot_every })
     }
 
@@ -61,12 +62,8 @@ impl Server {
             let mut ready = node.ready();
             ready.storage_error.take().map_or(Ok(()), Err)?;
             ready.messages.drain(..).map(Output::Message).for_each(&mut send);
-            node.storage_mut().persist(&ready)?;
-            ready.persisted_messages.drain(..).map(Output::Message).for_each(&mut send);
+            // With `async_writes` these entries are durable already, so no client waits for the next sync.
             pending.on_ready(&ready);
-            if let Some(snapshot) = &ready.snapshot {
-                *journal = snapshot.data.to_vec();
-            }
             for entry in &ready.committed_entries {
                 if let Some(command) = entry.data() {
                     journal.extend_from_slice(command);
@@ -77,6 +74,11 @@ impl Server {
                 if let Some(request) = pending.on_entry(entry.position()) {
                     send(Output::Written(request));
                 }
+            }
+            node.storage_mut().persist(&ready)?;
+            ready.persisted_messages.drain(..).map(Output::Message).for_each(&mut send);
+            if let Some(snapshot) = &ready.snapshot {
+                *journal = snapshot.data.to_vec();
             }
             node.advance(&ready)?;
             let unsaved = node.applied_index().since(node.storage().snapshot_index());
