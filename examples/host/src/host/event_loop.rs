@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use raft_driver::disk::{LogReader, Need, SnapshotStore};
 use raft_driver::driver::{Fatal, Formats, ReceivedCall, Relay, SnapshotJob};
-use raft_driver::health::NodeHealth;
+use raft_driver::health::{NodeHealth, Problem, ProblemKind};
 use raft_driver::internal::neighbours::{self, Neighbours, Versions};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{Body, NodeId, Snapshot};
@@ -242,6 +242,10 @@ impl<M: Machine> EventLoop<M> {
         let mut health = groups.next()?;
         groups.for_each(|other| health.merge(other));
         self.measured.raised().iter().for_each(|problem| health.add(problem.clone()));
+        if self.transport.lacks_room() {
+            let detail = format!("the disk of node {} is too full for the leader's snapshot", health.id);
+            health.add(Problem::new(ProblemKind::DiskFull, detail));
+        }
         Some(health)
     }
 

@@ -35,7 +35,9 @@ impl<M: Machine> Host<M> {
     /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
     pub(super) async fn group_status(&self) -> Option<Status> {
         let asked = self.query(|driver| driver.status(driver.raft().storage().log().last_write()));
-        tokio::time::timeout(STATUS, asked).await.unwrap_or(None)
+        let mut status = tokio::time::timeout(STATUS, asked).await.ok()??;
+        status.disk_full |= self.node.transport.lacks_room();
+        Some(status)
     }
 
     /// Returns the members of this group as far as this node has applied them, or `None` if it doesn't

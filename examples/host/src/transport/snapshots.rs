@@ -63,8 +63,6 @@ const VERIFY: Duration = Duration::from_secs(300);
 const KEPT: Duration = Duration::from_secs(60);
 /// The longest time for restoring a state machine before the next snapshot is accepted.
 const RESTORE: Duration = Duration::from_secs(60);
-/// Pause after a failure, so that a persistent one doesn't cause rapid retries.
-const AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 const CONTINUE: u8 = 0;
 const ALREADY_PRESENT: u8 = 1;
@@ -102,7 +100,6 @@ pub(super) async fn send(
                 }
                 let _ = transport.events.send(PeerEvent::SnapshotDamaged(group)).await;
             }
-            tokio::time::sleep(AFTER_FAILURE).await;
         }
     }
     peer.streaming().remove(&group);
@@ -309,6 +306,7 @@ pub(super) async fn receive(
     let index = snapshot_index(&message);
     let refuse = |error: SnapshotError| {
         warn!(log, "refused a snapshot"; "index" => index, "reason" => %error);
+        inbox.on_failure(group, &error);
         error.to_string()
     };
     if known.is_some_and(|descriptor| store.has(&descriptor)) {
@@ -325,7 +323,7 @@ pub(super) async fn receive(
         };
         let file = match file {
             Ok(file) => file,
-            Err(error) => return reply(&mut writer, Err(&error.to_string())).await,
+            Err(error) => return reply(&mut writer, Err(&refuse(error))).await,
         };
         info!(log, "receiving a snapshot"; "index" => index, "bytes" => descriptor.size, "present" => file.received());
         reply(&mut writer, Ok(Answer::Continue(file.received()))).await?;
@@ -343,7 +341,7 @@ pub(super) async fn receive(
     } else if let Body::InstallSnapshot(install) = &mut message.body {
         let file = match Spool::create(&store, &install.snapshot) {
             Ok(file) => file,
-            Err(error) => return reply(&mut writer, Err(&error.to_string())).await,
+            Err(error) => return reply(&mut writer, Err(&refuse(error))).await,
         };
         info!(log, "receiving a snapshot"; "index" => index);
         reply(&mut writer, Ok(Answer::Continue(0))).await?;
@@ -359,7 +357,7 @@ pub(super) async fn receive(
         return Err(io::ErrorKind::NetworkUnreachable.into());
     }
     transport.recorder.received(group, &message, from.id);
-    inbox.restoring().insert(group, Instant::now());
+    inbox.on_received(group);
     if transport.events.send(PeerEvent::Packet(from.id, Packet::Message(group, message))).await.is_err() {
         return Ok(());
     }

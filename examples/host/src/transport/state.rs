@@ -100,6 +100,11 @@ impl Transport {
         let _ = self.cluster.subscribe().wait_for(|known| !known.is_founding()).await;
     }
 
+    /// Returns whether this node needs a snapshot that doesn't fit on its disk.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.inbox.lacks_room()
+    }
+
     /// Notes that a group's state machine was restored from a snapshot, and that the messages about it are
     /// sent.
     pub(crate) fn restored(&self, group: GroupId) {

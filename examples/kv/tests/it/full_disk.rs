@@ -39,6 +39,30 @@ fn a_server_with_a_full_disk_serves_reads_and_recovers_by_itself() {
 }
 
 #[test]
+fn a_follower_says_that_a_snapshot_does_not_fit_until_it_does() {
+    if !can_mount() {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &["--snapshot-every", "10"]);
+    let [leader, small, _] = cluster.roles();
+    cluster.nodes[small].kill();
+    for number in 0..60 {
+        let value = "v".repeat(if number < 18 { VALUE.len() } else { 1 });
+        cluster.nodes[leader].write(&format!("/kv/{number}"), &value);
+    }
+    cluster.nodes[leader].wait_status("the log is compacted", |status| status["first"].as_u64() > Some(30));
+    cluster.nodes[small].limit_disk(DISK);
+    cluster.nodes[small].start();
+    let node = &cluster.nodes[small];
+    wait_until("health names the cause", || {
+        node.get("/health").is_ok_and(|health| health.text().contains("too full for the leader's snapshot"))
+    });
+    node.wait_status("the status has the reason", |status| status["disk_full"] == true);
+    node.free_disk();
+    wait_until("the node is healthy", || node.get("/health").unwrap().status == 200);
+}
+
+#[test]
 fn a_lease_outlasts_a_full_disk_that_prevents_its_renewal() {
     if !can_mount() {
         return;
