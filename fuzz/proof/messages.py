@@ -57,6 +57,9 @@ HeartbeatReply = Kind("HeartbeatReply", context=dict(round=Number, is_provisiona
 # A request to catch up and its answer. The request has no term, and any node may receive it.
 ReadIndex = Kind("ReadIndex", id=Number, context=dict(is_founder=Flag), lease=Flag)
 ReadIndexReply = Kind("ReadIndexReply", id=Number, context=dict(is_founder=Flag), index=Number)
+# The same two types, for the reads of a follower. Their contexts tell them apart.
+SharedRead = Kind("ReadIndex", id=Number, context=dict(has_term=Flag, term=Number), lease=Flag)
+SharedReply = Kind("ReadIndexReply", id=Number, context=dict(has_term=Flag, term=Number), index=Number)
 
 
 def header(source: Expr, its_term: Expr, campaign: Expr = None, entry: Expr = root) -> Expr:

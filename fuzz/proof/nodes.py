@@ -4,7 +4,7 @@ import rule
 from logic import Changes, Clauses, Expr, State, declare, every
 from messages import Accepted, AcceptedProvisionally, AppendEntries, Call, Commit, Confirmation, Granted
 from messages import Heartbeat, HeartbeatReply, InstallSnapshot, M, Message, Provisional, ReadIndex
-from messages import ReadIndexReply, Refused, RequestVote, about, sender, sent_in, subject, to
+from messages import ReadIndexReply, Refused, RequestVote, SharedRead, SharedReply, about, sender, sent_in, subject, to
 from rule import committed_by, forgot, never
 from world import C, Campaign, E, Entry, Flag, N, Node, Number, V, base, config, index, is_change, is_recent
 from world import member, names_pair, owner, paired, prefix, previous, root, single, term, term_of, who
@@ -17,6 +17,7 @@ VARIABLES = declare(
     stored=(Node, Entry),  # The commit index that survives a crash: the stored or the durably applied one.
     seed=(Node, Number),  # Incarnations and the numbers of requests derive from it.
     used=(Node, Number, Flag),
+    asked=(Node, Number, Flag),  # The node has given this number to a request for reads.
     # The memory of a candidate, and of the leader that it becomes.
     running=(Campaign, Flag),
     applied=(Campaign, Entry),  # Its configuration.
@@ -29,6 +30,9 @@ VARIABLES = declare(
 HISTORY = declare(
     stale=(Campaign, Flag),  # When the read began, a leader had committed an entry after its read index.
     answered=(Campaign, Flag),
+    # For a follower's request: any leader, and its commit index when the request was made.
+    witness=(Node, Number, Campaign),
+    needed=(Node, Number, Entry),
     last_fence=(Node, Entry),  # The entry by which the node last caught up.
     torn=(Node, Flag),  # The node has crashed while it rewrote its entries, and hasn't caught up.
     first_log=(Node, Entry),  # The log with which its process started.
@@ -67,6 +71,7 @@ def invariant(s: State) -> Clauses:
             entry == root, s.now(node) > term(origin), holds, And(forgot(s, node, entry), s.old(node, base(origin)))
         )
 
+    request, answer = (sender(M), SharedRead.id(M)), (to(M), SharedReply.id(M))
     pair = config(entry)
     waits_for_pair = And(
         committed_by(s, pair, term(origin)),
@@ -82,6 +87,9 @@ def invariant(s: State) -> Clauses:
         ),
         "LEADERS APPLY THE HISTORY": every([C], s.won(C), committed_by(s, s.reached(C), term(C))),
         "NO STALE READ": every([C], s.answered(C), Not(s.stale(C))),
+        "NO STALE FOLLOWER READ": each(
+            SharedReply(M), s.asked(*answer), index(s.needed(*answer)) <= SharedReply.index(M)
+        ),
         # Nodes.
         "sound": every(
             [N],
@@ -136,6 +144,21 @@ def invariant(s: State) -> Clauses:
         "the heir's voters refuse": each(
             And(HeartbeatReply(M), s.stale(origin), member(sender(M), s.voters(s.heir(origin)))),
             Or(HeartbeatReply.context_is_provisional(M), HeartbeatReply.context_round(M) < s.awaited(origin)),
+        ),
+        "witness": each(
+            SharedRead(M),
+            s.asked(*request),
+            s.won(s.witness(*request)),
+            prefix(s.needed(*request), s.reached(s.witness(*request))),
+        ),
+        "the heir's voters name its term": every(
+            [M, C],
+            s.sent(M),
+            SharedRead(M),
+            SharedRead.context_has_term(M),
+            SharedRead.context_term(M) == term(C),
+            term(C) < term(s.witness(*request)),
+            And(s.ended(C), Not(member(sender(M), s.voters(s.heir(C))))),
         ),
         # The meaning of each message, however old it is.
         "RequestVote": each(
@@ -229,7 +252,7 @@ def start(s: State) -> Changes:
     """Returns the first state: all nodes are empty, and any of them are founders."""
     return (
         rule.start()
-        | dict.fromkeys("full running fence sent stale answered torn".split(), never)
+        | dict.fromkeys("full running fence sent stale answered asked torn".split(), never)
         | dict.fromkeys("commit stored applied reached first_log".split(), lambda _: root)
         | dict(sound=s.founding, used=lambda node, number: number == s.seed(node))
     )

@@ -92,9 +92,8 @@ pub struct Config {
     /// The time after which a leader sends a snapshot again, in ticks. This applies if the peer hasn't
     /// acknowledged the snapshot, and [`report_snapshot`](crate::RawNode::report_snapshot) wasn't called.
     ///
-    /// Default 100; at least 1. Set it higher than the longest time to transfer **and restore** a snapshot.
-    /// The leader keeps the entries after it only that long for an unresponsive peer, which would then need
-    /// one snapshot after the other.
+    /// Default 100; at least 1. Set it higher than the longest transfer. It also limits how long the leader
+    /// [keeps the log](crate::Inspect::compaction_index) for a peer that restores a snapshot.
     pub snapshot_retry_ticks: u32,
 
     // -- Elections
@@ -152,7 +151,8 @@ pub struct Config {
 
     // -- Disk writes
     /// Whether committed entries are delivered to apply only once they and the current term are durable on
-    /// this node. Set this if you apply the committed entries of a `Ready` while it is still being written.
+    /// this node. Set this if you apply the committed entries of a `Ready` before its write is done, as
+    /// [the quick order](crate::guide::the_loop#the-quick-order) does.
     ///
     /// Default false: the committed entries of a `Ready` may be among the entries that it asks you to write.
     /// Apply them after the write.

@@ -93,6 +93,8 @@ pub(crate) struct Progress {
     snapshot_end: Option<SnapshotStatus>,
     /// The number of transfers that have failed since the last one that has finished, to any peer.
     pub(crate) snapshot_failures: u8,
+    /// The number of transfers to this peer that have finished.
+    pub(crate) snapshots_received: u8,
     pub(crate) log_reads: LogReads,
     /// The payload of the last probe and its repetitions. Beyond 64 KiB, repetitions are empty.
     probe_bytes: u16,
@@ -157,6 +159,7 @@ impl Progress {
             has_retried: false,
             snapshot_end: None,
             snapshot_failures: 0,
+            snapshots_received: 0,
             log_reads: LogReads::Succeed,
             probe_bytes: 0,
         }

@@ -13,6 +13,7 @@ pub(crate) mod rng;
 mod catch_up;
 mod early;
 mod follower;
+mod forwarded;
 mod leader;
 mod message_kind;
 mod outbox;

@@ -37,6 +37,8 @@ pub(crate) struct Rules {
     pub(crate) repairs_losses: bool,
     /// A leader leaves out the repetitions that etcd sends.
     pub(crate) saves_messages: bool,
+    /// The reads of a follower share their requests.
+    pub(crate) shares_reads: bool,
     /// A follower doesn't reply to an append that only commits.
     pub(crate) skips_commit_replies: bool,
 }
@@ -55,7 +57,8 @@ impl Rules {
             backs_off: judges_progress,
             watches_transfers: judges_progress,
             replaces_unreadable: !imitates,
-            repairs_losses: config.batch_messages && !imitates,
+            repairs_losses: config.batch_messages,
+            shares_reads: config.batch_messages && !imitates,
             saves_messages: config.batch_messages && !imitates,
             skips_commit_replies: switches.skip_commit_replies,
         }

@@ -214,7 +214,7 @@ pub struct ReadIndex {
     /// The requesting node's number for this request. It is never reused, and the reply must repeat it. Zero
     /// from nodes that don't number their requests (etcd).
     pub id: u64,
-    /// The caller's bytes, which the reply repeats.
+    /// Bytes that the reply repeats: the caller's, or the node's own if its reads share requests.
     pub context: Bytes,
     /// Whether the leader may answer from its lease.
     pub lease: bool,
@@ -225,7 +225,7 @@ pub struct ReadIndex {
 pub struct ReadIndexReply {
     /// The number of the request.
     pub id: u64,
-    /// The caller's bytes.
+    /// The context of the request.
     pub context: Bytes,
     /// The read index. The read may be served once the state machine has applied this index.
     pub index: Index,

@@ -1,14 +1,16 @@
 """Reads that a quorum confirms."""
 
+from collections.abc import Callable
+
 import ahead
 from logic import Condition, Expr, State, Step, every, put
-from messages import Heartbeat, HeartbeatReply
-from messages import about, header, m, out, sent_in
+from messages import Heartbeat, HeartbeatReply, SharedRead, SharedReply
+from messages import about, header, m, out, sender, sent_in, to
 from rule import overlap
-from world import N, base, c, d, decides
+from world import C, N, base, c, d, decides, index
 from world import is_change, member, n, prefix, q, quorum
-from world import t, term_of
-from z3 import And, Implies, Not, Or
+from world import t, term, term_of
+from z3 import And, If, Implies, Not, Or
 
 from protocol.common import leads, receives, replied, reply, runs_ahead, send, step
 
@@ -62,7 +64,7 @@ def refuses(s: State, leader: Expr) -> Expr:
 @step
 def confirm_a_read(s: State) -> Step:
     """The voters q have answered heartbeats."""
-    other, heir = And(member(N, q), N != n), s.heir(c)
+    other = And(member(N, q), N != n)
     return Step(
         [leads(s), every([N], other, And(replied(s), HeartbeatReply(reply(N))))],
         [
@@ -82,17 +84,87 @@ def confirm_a_read(s: State) -> Step:
             ),
         ],
         dict(answered=put(s.answered, c, True)),
-        claims=[
-            refuses(s, c),
-            Implies(s.ended(c), And(prefix(s.applied(c), base(heir)), prefix(s.won_in(heir), s.tip(c)))),
-            Implies(
-                s.ended(c),
-                And(
-                    is_change(s.applied(c)),
-                    is_change(s.won_in(heir)),
-                    decides(s.voters(heir), s.won_in(heir), base(heir)),
-                    overlap(s.applied(c), s.tip(c), s.won_in(heir), base(heir)),
-                ),
+        claims=meets_the_heir(s),
+    )
+
+
+def meets_the_heir(s: State) -> list[Expr]:
+    """Claims that the leader didn't elect its heir, and that its quorums meet the one that did."""
+    heir = s.heir(c)
+    return [
+        refuses(s, c),
+        Implies(s.ended(c), And(prefix(s.applied(c), base(heir)), prefix(s.won_in(heir), s.tip(c)))),
+        Implies(
+            s.ended(c),
+            And(
+                is_change(s.applied(c)),
+                is_change(s.won_in(heir)),
+                decides(s.voters(heir), s.won_in(heir), base(heir)),
+                overlap(s.applied(c), s.tip(c), s.won_in(heir), base(heir)),
             ),
+        ),
+    ]
+
+
+@step
+def ask_for_reads(s: State) -> Step:
+    """Request number t serves reads that have begun, and doesn't wait for the disk. d is any leader."""
+    seen = ahead.memory(s)
+
+    def record(variable: Callable[..., Expr], value: Expr) -> Callable[..., Expr]:
+        return lambda node, number: If(And(node == n, number == t), value, variable(node, number))
+
+    return Step(
+        [
+            runs_ahead(s),
+            s.won(d),
+            header(n, 0),
+            SharedRead(out),
+            SharedRead.id(out) == t,
+            SharedRead.context_term(out) == seen.now(n),
+        ],
+        [
+            Condition("common::next_read_id", "read_numbers_restart", Not(s.asked(n, t))),
+            Condition(
+                "forwarded::ask", "forgetful_read_names_term", Implies(SharedRead.context_has_term(out), seen.full(n))
+            ),
+        ],
+        send(s)
+        | dict(asked=record(s.asked, True), witness=record(s.witness, d), needed=record(s.needed, s.reached(d))),
+        claims=[every([C], SharedRead.context_has_term(out), term(C) == seen.now(n), refuses(s, C))],
+    )
+
+
+@step
+def answer_reads_at_once(s: State) -> Step:
+    """The nodes q are at most the leader and the follower that asks. Any node may have forwarded the request."""
+    witness = s.witness(sender(m), SharedRead.id(m))
+    return Step(
+        [
+            leads(s),
+            s.sent(m),
+            SharedRead(m),
+            every([N], member(N, q), Or(N == n, N == sender(m))),
+            header(n, s.now(n)),
+            to(out) == sender(m),
+            SharedReply(out),
+            SharedReply.id(out) == SharedRead.id(m),
+            SharedReply.index(out) == index(s.reached(c)),
+        ],
+        [
+            Condition("read_index::read_for_peer", "shared_read_before_commit", term_of(s.reached(c)) == s.now(n)),
+            Condition("read_index::is_confirmed_by", "shared_read_without_quorum", quorum(q, s.applied(c))),
+            Condition(
+                "read_index::is_confirmed_by",
+                "shared_read_of_any_term",
+                And(SharedRead.context_has_term(m), SharedRead.context_term(m) == s.now(n)),
+            ),
+        ],
+        send(s),
+        claims=[
+            *meets_the_heir(s),
+            term(witness) <= term(c),
+            prefix(base(c), s.reached(c)),
+            prefix(s.reached(witness), s.reached(c)),
         ],
     )

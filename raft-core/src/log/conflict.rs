@@ -34,11 +34,11 @@ pub(crate) fn last_not_above(
         Err(error) => Err(error),
     };
     // The result is usually close, so go back in doubling steps, and then bisect the last one.
-    let (mut above, mut step) = (from.next(), 1_u64);
+    let (mut above, mut next, mut step) = (from, from, 1_u64);
     let mut found = loop {
-        match fitting(above.minus(step))? {
+        match fitting(next)? {
             Some(found) => break found,
-            None => (above, step) = (above.minus(step), step.saturating_mul(2)),
+            None => (above, next, step) = (next, next.minus(step), step.saturating_mul(2)),
         }
     };
     while above.since(found.index) > 1 {

@@ -1,4 +1,4 @@
-//! The contexts of heartbeats and their replies, and of requests to catch up. No other file knows their
+//! The contexts of heartbeats and their replies, and of requests for a read index. No other file knows their
 //! bytes. Our additions to the protocol travel there, because every Raft library repeats such a context.
 //!
 //! Numbers are big-endian, and a word has eight bytes. A node without full standing appends a zero byte to a
@@ -133,6 +133,29 @@ impl CatchUpRequest {
     pub(crate) fn encode(self, id: u64) -> ReadIndex {
         let context = id.to_be_bytes().into_iter().chain([u8::from(self.is_founder)]).collect();
         ReadIndex { id, context, lease: false }
+    }
+}
+
+/// The request for several [reads of a follower](super::forwarded). Its context is two words: the request's
+/// number with all bits inverted, and the term or zero.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SharedRead {
+    pub(crate) id: u64,
+    /// The follower's term after all those reads had begun, if it had full standing.
+    pub(crate) term: Option<Term>,
+}
+
+impl SharedRead {
+    /// Reads a context. That of a caller may have the same form, but not the request's number.
+    pub(crate) fn decode(context: &[u8]) -> Option<SharedRead> {
+        let (&[id, term], []) = context.as_chunks() else { return None };
+        let (id, term) = (!u64::from_be_bytes(id), Term::new(u64::from_be_bytes(term)));
+        (id != 0).then_some(SharedRead { id, term: (!term.is_zero()).then_some(term) })
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        let words = [!self.id, self.term.map_or(0, Term::get)];
+        Bytes::copy_from_slice(words.map(u64::to_be_bytes).as_flattened())
     }
 }
 

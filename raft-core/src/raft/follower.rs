@@ -1,7 +1,6 @@
 //! The follower (§5.2).
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -13,11 +12,12 @@ use raft_proto::{
 use super::catch_up::CatchUp;
 use super::common::{Common, MAX_PENDING_READS};
 use super::early::{self, EarlyAppends};
+use super::forwarded::ForwardedReads;
 use super::snapshot::{self, SnapshotPlan};
 use super::succession;
 use crate::error::{ProposeError, TransferError};
 use crate::log::AppendPlan;
-use crate::report::{DroppedRead, ReadError, ReadMode, ReadState, Standing};
+use crate::report::{DroppedRead, ReadError, ReadMode, Standing};
 use crate::storage::Storage;
 use crate::trace::{debug, info};
 
@@ -39,18 +39,6 @@ pub(crate) struct Follower {
     early: Option<Box<EarlyAppends>>,
     /// A frozen log grows all the same until this index is committed.
     thawed_until: Index,
-}
-
-/// Reads that were forwarded to the leader, oldest first.
-#[derive(Clone, Debug, Default, Hash)]
-struct ForwardedReads(VecDeque<ForwardedRead>);
-
-#[derive(Clone, Debug, Hash)]
-struct ForwardedRead {
-    id: u64,
-    context: Bytes,
-    /// The tick at which the read was forwarded.
-    since: u64,
 }
 
 /// Returns whether an empty append that has raised the commit index needs no reply: this node acknowledged
@@ -241,8 +229,8 @@ impl Follower {
     pub(crate) fn forget_leader<S: Storage>(&mut self, common: &mut Common<S>) {
         self.leader = None;
         common.election.mark_changed();
-        for read in self.reads.take().into_iter().flat_map(|reads| reads.0) {
-            common.drop_read(DroppedRead { context: read.context, reason: ReadError::LeaderChanged });
+        for context in self.reads.take().into_iter().flat_map(|reads| reads.into_contexts()) {
+            common.drop_read(DroppedRead { context, reason: ReadError::LeaderChanged });
         }
     }
 
@@ -257,12 +245,8 @@ impl Follower {
         if self.pending_reads() >= MAX_PENDING_READS {
             return Err(ReadError::TooManyPending);
         }
-        let id = common.next_read_id();
-        let read = ForwardedRead { id, context: context.clone(), since: common.clock.now() };
-        self.reads.get_or_insert_default().0.push_back(read);
+        self.reads.get_or_insert_default().ask(common, leader, context, mode);
         common.clock.wake();
-        let body = Body::ReadIndex(ReadIndex { id, context, lease: mode == ReadMode::Lease });
-        common.forward(common.id(), leader, body);
         Ok(())
     }
 
@@ -274,43 +258,24 @@ impl Follower {
         }
     }
 
-    /// Handles the leader's answer to a read. It must have the number of a waiting read, so that a late
-    /// answer never confirms a later read with the same context. Answers without a number are matched by
-    /// context.
+    /// Handles the leader's answer to a read, or to a request to catch up.
     pub(crate) fn on_read_reply<S: Storage>(
         &mut self,
         common: &mut Common<S>,
         from: NodeId,
         reply: &ReadIndexReply,
     ) {
-        if self.catch_up.on_reply(common, from, reply) {
-            return;
-        }
-        let matches = |read: &ForwardedRead| {
-            if reply.id == 0 { read.context == reply.context } else { read.id == reply.id }
-        };
-        let found = self.reads.as_mut().and_then(|reads| {
-            let at = reads.0.iter().position(matches)?;
-            reads.0.remove(at)
-        });
-        match found {
-            Some(read) => {
-                common
-                    .outbox
-                    .events()
-                    .read_states
-                    .push(ReadState { index: reply.index, context: read.context });
-            }
-            None => debug!(common.trace, "no read waits for this answer", "index" => reply.index),
+        if !self.catch_up.on_reply(common, from, reply)
+            && let Some(reads) = &mut self.reads
+        {
+            reads.on_reply(common, reply);
         }
     }
 
     /// Handles a tick. Returns whether it is time to campaign.
     pub(crate) fn tick<S: Storage>(&mut self, common: &mut Common<S>) -> bool {
-        while common.clock.now() >= self.read_gives_up_at(common)
-            && let Some(read) = self.reads.as_mut().and_then(|reads| reads.0.pop_front())
-        {
-            common.drop_read(DroppedRead { context: read.context, reason: ReadError::TimedOut });
+        if let Some(reads) = &mut self.reads {
+            reads.tick(common);
         }
         common.clock.now() >= self.campaigns_at(common) && common.check_electable().is_ok()
     }
@@ -320,29 +285,23 @@ impl Follower {
         common.clock.election_at().max(self.stands_back_until)
     }
 
-    /// Returns the tick at which the oldest read times out.
-    fn read_gives_up_at<S: Storage>(&self, common: &Common<S>) -> u64 {
-        let limit = u64::from(common.clock.election_ticks()).saturating_mul(2);
-        let oldest = self.reads.as_ref().and_then(|reads| reads.0.front());
-        oldest.map_or(u64::MAX, |read| read.since.saturating_add(limit))
-    }
-
     /// Returns the first tick at which something may be due.
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
-        self.campaigns_at(common).min(self.read_gives_up_at(common))
+        self.campaigns_at(common)
+            .min(self.reads.as_ref().and_then(|reads| reads.deadline()).unwrap_or(u64::MAX))
     }
 
     /// Returns the contexts of the reads that still wait for an answer.
     pub(crate) fn into_reads(self) -> impl Iterator<Item = Bytes> {
-        self.reads.into_iter().flat_map(|reads| reads.0).map(|read| read.context)
+        self.reads.into_iter().flat_map(|reads| reads.into_contexts())
     }
 
     /// Returns whether a forwarded read with this context waits for an answer.
     pub(crate) fn is_reading(&self, context: &[u8]) -> bool {
-        self.reads.iter().flat_map(|reads| &reads.0).any(|read| read.context == context)
+        self.reads.as_ref().is_some_and(|reads| reads.contains(context))
     }
 
     pub(crate) fn pending_reads(&self) -> usize {
-        self.reads.as_ref().map_or(0, |reads| reads.0.len())
+        self.reads.as_ref().map_or(0, |reads| reads.len())
     }
 }

@@ -80,7 +80,7 @@ impl<S: Storage> NodeBuilder<S> {
 
     /// Sets whether the node imitates the timing and the messages of another library. That turns off all
     /// rules against [gray failures](crate::guide::network#gray-failures), the order of succession, and all
-    /// that [`Config::batch_messages`] does besides batching. Default false.
+    /// that [`Config::batch_messages`] does besides batching and flow control. Default false.
     pub fn ignore_gray_failures(self, ignore: bool) -> Self {
         NodeBuilder { switches: Switches { ignore_gray_failures: ignore, ..self.switches }, ..self }
     }

@@ -6,6 +6,9 @@ use crate::progress::Progress;
 use crate::raft::Raft;
 use crate::storage::Storage;
 
+/// Limits the wait for a peer that restores a snapshot.
+const MAX_DOUBLINGS: u8 = 6;
+
 /// Implements [`Inspect::compaction_index`](crate::Inspect::compaction_index).
 pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_lag: u64) -> Option<Index> {
     let log = &raft.common.log;
@@ -29,6 +32,8 @@ fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index>
     // that has never responded to this leader has got none.
     let may_be_blocked = peer.awaits_snapshot() || (index > peer.match_index() && peer.last_active() > 0);
     let extra = if may_be_blocked { config.snapshot_retry_ticks } else { 0 };
-    let timeout = u64::from(config.election_ticks).saturating_add(u64::from(extra));
+    // A restore that outlasts this wait leads to another snapshot, so the wait doubles with each.
+    let extra = u64::from(extra) << peer.snapshots_received.min(MAX_DOUBLINGS);
+    let timeout = u64::from(config.election_ticks).saturating_add(extra);
     (raft.common.clock.now().saturating_sub(peer.last_active()) <= timeout).then_some(index)
 }

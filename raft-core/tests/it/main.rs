@@ -32,6 +32,7 @@ mod disruption;
 mod election;
 mod etcd_faults;
 mod explain;
+mod follower_reads;
 mod forgotten_steps;
 mod founders;
 mod gray_failures;

@@ -6,6 +6,9 @@
 //! sent round *n*, which confirms all reads that arrived before. The contexts of the callers play no part in
 //! this. Reads that arrive between two `Ready`s share a round, which starts when the second `Ready` is built.
 //!
+//! A follower's request names its term, and so counts as its reply to a round. If the two nodes are a quorum,
+//! as with three voters, the leader answers at once.
+//!
 //! ```text
 //!   leader     t₀ sends round n                                     t₀ + election ticks
 //!              ├────────────────── lease ───────────────┤   drift   │
@@ -32,7 +35,7 @@ use raft_proto::{Body, Index, NodeId, ReadIndex, ReadIndexReply};
 use super::Leader;
 use crate::progress::Progress;
 use crate::raft::common::{Common, MAX_PENDING_READS};
-use crate::raft::context::{CatchUpRequest, Context, Round};
+use crate::raft::context::{CatchUpRequest, Context, Round, SharedRead};
 use crate::report::{ReadError, ReadMode, ReadState};
 use crate::storage::Storage;
 use crate::trace::debug;
@@ -162,12 +165,23 @@ impl Leader {
         if let Some(request) = CatchUpRequest::decode(read.id, &read.context) {
             return self.on_catch_up(common, from, read, request);
         }
+        let is_confirmed = self.is_confirmed_by(common, from, &read);
         let lease = read.lease && common.config.lease_reads;
         let mode = if lease { ReadMode::Lease } else { ReadMode::Quorum };
         let read = Read { origin: Origin::Remote { from, id: read.id }, context: read.context, mode };
-        if let Err(error) = self.read(common, read) {
+        if is_confirmed && self.has_committed_in_term(common) {
+            answer(common, read, common.log.committed());
+        } else if let Err(error) = self.read(common, read) {
             debug!(common.trace, "read from a peer dropped", "from" => from, "why" => error);
         }
+    }
+
+    /// Returns whether a request proves that no later leader was elected when its reads began.
+    fn is_confirmed_by<S: Storage>(&self, common: &Common<S>, from: NodeId, read: &ReadIndex) -> bool {
+        let request = SharedRead::decode(&read.context).filter(|request| request.id == read.id);
+        let confirms = |id, _: &Progress| u64::from(id == from || id == common.id());
+        request.is_some_and(|request| request.term == Some(common.term()))
+            && self.progress.answered_round(common.membership.voters(), confirms) == Some(1)
     }
 
     /// Continues what waited for a new commit index: requests to catch up, and the reads that waited for the

@@ -168,15 +168,20 @@ impl Leader {
         let is_requested = !progress.is_snapshot();
         let has_failed_again = status == SnapshotStatus::Failed && progress.snapshot_failures > 0;
         on_snapshot_ended(common, peer, progress, status);
-        if common.rules().saves_messages && (has_failed_again || is_requested && is_repeated) {
+        let rules = common.rules();
+        if (rules.repairs_losses && has_failed_again) || (rules.saves_messages && is_requested && is_repeated)
+        {
             progress.hold_snapshot_requests(common.clock.now(), status);
         }
         match status {
             SnapshotStatus::Failed => {
                 progress.snapshot_failures = progress.snapshot_failures.saturating_add(1)
             }
-            // The others may have failed only because the transport was busy with this one.
-            SnapshotStatus::Finished => self.progress.iter_mut().for_each(|(_, it)| it.snapshot_failures = 0),
+            SnapshotStatus::Finished => {
+                progress.snapshots_received = progress.snapshots_received.saturating_add(1);
+                // The others may have failed only because the transport was busy with this one.
+                self.progress.iter_mut().for_each(|(_, it)| it.snapshot_failures = 0);
+            }
         }
     }
 }

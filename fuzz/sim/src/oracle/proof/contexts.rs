@@ -38,3 +38,9 @@ pub(super) fn read(context: &[u8]) -> Content {
 pub(super) fn is_catch_up(number: u64, context: &[u8]) -> bool {
     number != 0 && context.starts_with(&number.to_be_bytes())
 }
+
+/// Returns the term that a follower names in the request with this number.
+pub(super) fn term_of_read(number: u64, context: &[u8]) -> Option<Term> {
+    let term = context.strip_prefix(&(!number).to_be_bytes())?.try_into().ok()?;
+    Some(Term::new(u64::from_be_bytes(term))).filter(|term| !term.is_zero())
+}

@@ -68,7 +68,8 @@ impl Proof {
             Body::ReadIndexReply(reply) if contexts::is_catch_up(reply.id, &reply.context) => {
                 self.on_catch_up_reply(message, reply)?;
             }
-            // The proof has no such messages.
+            Body::ReadIndex(request) if message.from == id => self.on_read_request(id, request)?,
+            // No clause needs these.
             Body::ReadIndex(_)
             | Body::ReadIndexReply(_)
             | Body::Propose(_)
@@ -208,6 +209,22 @@ impl Proof {
             "{message} counts on {named}, which node {to} lacks"
         );
         Ok(())
+    }
+
+    fn on_read_request(&mut self, id: NodeId, request: &ReadIndex) -> Check {
+        // A node may forward a request that it has made long ago.
+        let is_new = !self.past(id).numbers.contains_key(&request.id);
+        let Some(term) = contexts::term_of_read(request.id, &request.context).filter(|_| is_new) else {
+            return Ok(());
+        };
+        let heir = self.leaders.get(&term).and_then(|leader| leader.heir);
+        require!(
+            "the heir's voters name its term",
+            Linearizability,
+            heir.is_none_or(|(voters, _)| !voters.contains(id)),
+            "node {id} confirms the leader of term {term} for a read, after it has elected a later one"
+        );
+        self.use_number(id, request.id)
     }
 
     fn on_catch_up_request(&mut self, id: NodeId, request: &ReadIndex) -> Check {

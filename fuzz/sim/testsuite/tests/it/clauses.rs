@@ -9,7 +9,7 @@ use raft_core::ConfChangeKind::{AddVoter, Remove};
 use raft_core::RoleKind::{Candidate, Follower, Leader};
 use raft_core::{
     AppendEntries, AppendEntriesReply, Body, Heartbeat, HeartbeatReply, Index, InstallSnapshot, LogPosition,
-    RequestVote, Term, VoteReply,
+    ReadIndex, RequestVote, Term, VoteReply,
 };
 use raft_sim::violation::Check;
 
@@ -115,6 +115,10 @@ const MESSAGES: &[Case] = &[
     ("the heir's voters refuse", |f| {
         f.elect(2, 2, 3).and(f.send(1, 3, heartbeat(1, at(1, 1), words(&[1]))))?;
         f.send_in(1, 3, 1, reply(words(&[1])))
+    }),
+    ("the heir's voters name its term", |f| {
+        let request = ReadIndex { id: 7, context: words(&[!7, 1]), lease: false };
+        f.elect(2, 2, 3).and(f.send_in(0, 3, 1, Body::ReadIndex(request)))
     }),
     ("ReadIndex", |f| f.ask(true)),
     ("seed", |f| f.ask(false).and(f.ask(false))),
