@@ -283,9 +283,13 @@ impl Oracle {
             let before = append.prev.index < raw.commit_index();
             cx.coverage.hit_if(before && message.term == raw.term(), Mark::AppendBeforeCommit);
             self.append = append.entries.last().map_or(append.prev.index, |entry| entry.index);
-            // If the node rejects the append, the append says nothing about the node's log.
             let follows = before || self.logs[cx.at].term(append.prev.index) == Some(append.prev.term);
-            self.vouched.on_word(cx.at, message.term, if follows { self.append } else { Index::ZERO });
+            if follows {
+                self.append =
+                    self.vouched.on_append(cx.at, message.term, self.append, raw.inspect().last_index());
+            } else {
+                self.vouched.on_early(cx.at, message.term, append.prev.index, self.append);
+            }
         }
         if let Body::Heartbeat(heartbeat) = &message.body {
             self.missing = losses::missing(message.term, heartbeat, &self.logs[cx.at]);

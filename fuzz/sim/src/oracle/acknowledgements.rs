@@ -2,6 +2,7 @@
 //! (`PersistBeforeSend`, `MatchAccuracy`).
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use raft_core::{AppendEntriesReply, Heartbeat, Index, Message, NodeId, RawNode, RoleKind, Storage, Term};
 
@@ -13,19 +14,44 @@ use crate::coverage::Mark;
 use crate::invariant::Invariant;
 use crate::parts::Parts;
 
-/// For each node, the newest term in which a leader vouched for its log, and the last index that it vouched
-/// for.
+/// How far leaders have vouched for the log of each node.
 #[derive(Debug)]
-pub(super) struct Vouched(Vec<(Term, Index)>);
+pub(super) struct Vouched {
+    /// The newest term, and the last index in it.
+    words: Vec<(Term, Index)>,
+    /// The appends that didn't follow the log, and may be held: term, previous and last index.
+    early: Vec<BTreeSet<(Term, Index, Index)>>,
+}
 
 impl Vouched {
     pub(super) fn new(nodes: usize) -> Vouched {
-        Vouched(vec![(Term::ZERO, Index::ZERO); nodes])
+        Vouched { words: vec![(Term::ZERO, Index::ZERO); nodes], early: vec![BTreeSet::new(); nodes] }
+    }
+
+    /// Records an append that doesn't follow the node's log, and so says nothing about it yet.
+    pub(super) fn on_early(&mut self, at: usize, term: Term, prev: Index, last: Index) {
+        self.on_word(at, term, Index::ZERO);
+        self.early[at].insert((term, prev, last));
+    }
+
+    /// Records an append that follows the node's log, which ends at `end`. Returns the last index that it vouches
+    /// for, with the early appends that now follow too.
+    pub(super) fn on_append(&mut self, at: usize, term: Term, mut last: Index, end: Index) -> Index {
+        self.on_word(at, term, last);
+        let (newest, highest) = self.words[at];
+        self.early[at].retain(|early| early.0 == newest);
+        for (_, prev, later) in &self.early[at] {
+            if term == newest && *prev <= last.max(highest) && *later > end.min(highest) {
+                last = last.max(*later);
+            }
+        }
+        self.on_word(at, term, last);
+        last
     }
 
     /// Records that a leader confirmed that the log agrees with its own up to `last`.
     pub(super) fn on_word(&mut self, at: usize, term: Term, last: Index) {
-        let (newest, highest) = &mut self.0[at];
+        let (newest, highest) = &mut self.words[at];
         match term.cmp(newest) {
             Ordering::Less => {}
             Ordering::Equal => *highest = last.max(*highest),
@@ -36,7 +62,7 @@ impl Vouched {
     /// Checks that a node acknowledges nothing beyond what its leader vouched for, because only the leader
     /// knows whether the logs agree.
     fn check<P: Parts>(&self, cx: &Context<P>, raw: &Raw<P>, term: Term, index: Index) -> Check {
-        let (newest, highest) = self.0[cx.at];
+        let (newest, highest) = self.words[cx.at];
         if term == newest && index > highest.max(raw.commit_index()) {
             let id = cx.node().id;
             return broken(

@@ -18,6 +18,8 @@ use crate::parts::Parts;
 struct Sender {
     /// Messages with entries that were sent since the peer last answered.
     unanswered: Vec<u32>,
+    /// The last index of the previous append, and the highest of all.
+    ends: Vec<(Index, Index)>,
     /// The ticks since the peer last replied in this term.
     silent: Vec<u32>,
     /// The peer whose reply the node is handling.
@@ -46,6 +48,7 @@ impl Flow {
     pub(super) fn new(nodes: usize) -> Flow {
         let sender = Sender {
             unanswered: vec![0; nodes],
+            ends: vec![Default::default(); nodes],
             matched: vec![Index::ZERO; nodes],
             silent: vec![u32::MAX; nodes],
             replying: None,
@@ -61,6 +64,7 @@ impl Flow {
     pub(super) fn on_start(&mut self, at: usize) {
         let sender = &mut self.0[at];
         sender.unanswered.fill(0);
+        sender.ends.fill(Default::default());
         sender.silent.fill(u32::MAX);
         sender.matched.fill(Index::ZERO);
         (sender.transferring, sender.sent, sender.calls) = (0, 0, 0);
@@ -175,13 +179,17 @@ impl Flow {
         message: &Message,
         append: &AppendEntries,
     ) -> Check {
-        if append.entries.is_empty() {
-            return Ok(());
-        }
+        let Some(last) = append.entries.last().map(|entry| entry.index) else { return Ok(()) };
         let peer = raw.inspect().peer(message.to);
         cx.coverage.hit_if(peer.is_some_and(|peer| peer.window_full), Mark::WindowFull);
-        let Some(unanswered) = self.0[cx.at].unanswered.get_mut(position(message.to)) else { return Ok(()) };
-        *unanswered += 1;
+        let (sender, to) = (&mut self.0[cx.at], position(message.to));
+        let Some(unanswered) = sender.unanswered.get_mut(to) else { return Ok(()) };
+        // A lost append may be repeated in parts, for example after its size limit was lowered.
+        let (previous, highest) = sender.ends[to];
+        let is_part =
+            raw.inspect().config().batch_messages && append.prev.index == previous && last <= highest;
+        sender.ends[to] = (last, last.max(highest));
+        *unanswered += u32::from(!is_part);
         // A probe may exceed the window after the peer was reported unreachable, or was removed and added
         // again.
         if *unanswered > cx.node().windows.0.saturating_add(2) {

@@ -21,11 +21,17 @@ pub(super) struct Activity {
     state: Option<(Term, RoleKind)>,
     ticks: u32,
     active_at: [u32; 16],
+    /// The finished transfers to each peer, up to the limit of those that double the wait for it.
+    snapshots: [u8; 16],
 }
 
 impl Activity {
     pub(super) fn note(&mut self, peer: usize) {
         self.active_at[peer] = self.ticks;
+    }
+
+    pub(super) fn note_snapshot(&mut self, peer: usize) {
+        self.snapshots[peer] = (self.snapshots[peer] + 1).min(6);
     }
 }
 
@@ -37,7 +43,7 @@ impl<P: Parts> World<P> {
         let Some(raw) = node.raw.as_ref().filter(|_| P::Storage::NONE) else { return Ok(()) };
         let state = Some((raw.term(), raw.role()));
         if activity.state != state {
-            *activity = Activity { state, ..Activity::default() };
+            *activity = Activity { state, snapshots: activity.snapshots, ..Activity::default() };
         }
         activity.ticks += 1;
         if !activity.ticks.is_multiple_of(CHECK_INTERVAL) {
@@ -48,9 +54,11 @@ impl<P: Parts> World<P> {
         let compacted = node.disk.first_index().map_or(Index::ZERO, Index::prev);
         let index = inspect.compaction_index(limit, u64::MAX).unwrap_or(compacted);
         node.disk.set_failing(failing);
-        let timeout = inspect.config().election_ticks + inspect.config().snapshot_retry_ticks;
-        let is_active =
-            |peer: &PeerStatus| activity.ticks - activity.active_at[peer.id.get() as usize - 1] <= timeout;
+        let is_active = |peer: &PeerStatus| {
+            let (at, config) = (peer.id.get() as usize - 1, inspect.config());
+            let restore = config.snapshot_retry_ticks << activity.snapshots[at];
+            activity.ticks - activity.active_at[at] <= config.election_ticks + restore
+        };
         let mut behind = inspect.progress();
         behind.retain(|peer| peer.id != node.id && peer.match_index < limit);
         self.coverage.hit_input(!behind.iter().all(is_active), InputMark::UnresponsivePeer);

@@ -438,6 +438,9 @@ impl<P: Parts> World<P> {
         let status = if finished { SnapshotStatus::Finished } else { SnapshotStatus::Failed };
         self.coverage.hit_if(!finished && raw.role() == RoleKind::Leader, Mark::SnapshotLost);
         raw.report_snapshot(id, status);
+        if finished {
+            self.activity[at].note_snapshot(peer);
+        }
         if let Some(before) = before {
             Oracle::on_report(raw, id, before, status)?;
         }
