@@ -285,8 +285,7 @@ impl Oracle {
             self.append = append.entries.last().map_or(append.prev.index, |entry| entry.index);
             let follows = before || self.logs[cx.at].term(append.prev.index) == Some(append.prev.term);
             if follows {
-                self.append =
-                    self.vouched.on_append(cx.at, message.term, self.append, raw.inspect().last_index());
+                self.append = self.vouched.on_append(cx.at, raw, message.term, self.append);
             } else {
                 self.vouched.on_early(cx.at, message.term, append.prev.index, self.append);
             }

@@ -34,14 +34,19 @@ impl Vouched {
         self.early[at].insert((term, prev, last));
     }
 
-    /// Records an append that follows the node's log, which ends at `end`. Returns the last index that it vouches
-    /// for, with the early appends that now follow too.
-    pub(super) fn on_append(&mut self, at: usize, term: Term, mut last: Index, end: Index) -> Index {
-        self.on_word(at, term, last);
-        let (newest, highest) = self.words[at];
-        self.early[at].retain(|early| early.0 == newest);
-        for (_, prev, later) in &self.early[at] {
-            if term == newest && *prev <= last.max(highest) && *later > end.min(highest) {
+    /// Records an append that follows the node's log. Returns the last index that it vouches for, with the early
+    /// appends that now follow too.
+    pub(super) fn on_append(
+        &mut self,
+        at: usize,
+        raw: &RawNode<impl Storage>,
+        term: Term,
+        mut last: Index,
+    ) -> Index {
+        let end = raw.inspect().last_index();
+        self.early[at].retain(|(of, _, later)| *of >= raw.term() && *later > raw.commit_index());
+        for (of, prev, later) in &self.early[at] {
+            if *of == term && *prev <= last.max(end) && *later > end {
                 last = last.max(*later);
             }
         }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use raft_core::{ConfState, Entry, Index, ReadError, Ready, RoleKind, Snapshot, TransferEnd};
 
-use super::log_bounds::Activity;
 use super::world::World;
 use crate::cancel::applied_change;
 use crate::cluster::{CrashPoint, Raw};
@@ -384,7 +383,7 @@ impl<P: Parts> World<P> {
         if let Some(state) = &state {
             node.on_configured(&change, state);
             self.report.changes_applied += 1;
-            self.activity[at] = Activity::default();
+            self.activity[at].restart();
         }
         let (oracle, cx) = self.look(at);
         oracle.on_configured(&cx, entry.index, &change, state.as_ref())?;

@@ -30,6 +30,11 @@ impl Activity {
         self.active_at[peer] = self.ticks;
     }
 
+    /// Begins to count anew with the next tick.
+    pub(super) fn restart(&mut self) {
+        self.state = None;
+    }
+
     pub(super) fn note_snapshot(&mut self, peer: usize) {
         self.snapshots[peer] = (self.snapshots[peer] + 1).min(6);
     }

@@ -288,6 +288,9 @@ impl Leader {
         }
         // Committed entries needn't be counted again.
         let may_commit = peer.match_index() > common.log.committed();
+        if is_past_snapshot {
+            self.end_snapshot_pauses();
+        }
         let advanced = may_commit && self.maybe_commit(common);
         if advanced {
             self.on_committed(common);

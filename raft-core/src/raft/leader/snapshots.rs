@@ -179,9 +179,14 @@ impl Leader {
             }
             SnapshotStatus::Finished => {
                 progress.snapshots_received = progress.snapshots_received.saturating_add(1);
-                // The others may have failed only because the transport was busy with this one.
-                self.progress.iter_mut().for_each(|(_, it)| it.snapshot_failures = 0);
+                self.end_snapshot_pauses();
             }
         }
+    }
+
+    /// Notes that a snapshot has arrived. Others may have failed only because the transport was busy with it.
+    #[cold]
+    pub(super) fn end_snapshot_pauses(&mut self) {
+        self.progress.iter_mut().for_each(|(_, peer)| peer.snapshot_failures = 0);
     }
 }
