@@ -152,7 +152,7 @@ pub struct Config {
     // -- Disk writes
     /// Whether committed entries are delivered to apply only once they and the current term are durable on
     /// this node. Set this if you apply the committed entries of a `Ready` before its write is done, as
-    /// [the quick order](crate::guide::the_loop#the-quick-order) does.
+    /// the guide's quick order does.
     ///
     /// Default false: the committed entries of a `Ready` may be among the entries that it asks you to write.
     /// Apply them after the write.

@@ -284,14 +284,15 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Returns entries of a range, up to `max_bytes` but at least one. A read may end early to save copying,
-    /// so this joins reads until half of the limit is reached, or one fails.
+    /// so this joins reads until a quarter of the limit is reached, or one fails. With the default settings,
+    /// appends of that size fill the window's bytes before its messages.
     pub(crate) fn joined(&mut self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
         self.tail.seal();
         let first = self.read(range.clone(), max_bytes)?;
         let (mut bytes, mut more) = (first.encoded_len(), Vec::<Entries>::new());
         while let Some(next) = more.last().unwrap_or(&first).last().map(|entry| entry.index.next())
             && next < range.end
-            && bytes < max_bytes / 2
+            && bytes < max_bytes / 4
             && let Ok(page) = self.read(next..range.end, max_bytes.saturating_sub(bytes))
             && page.encoded_len() <= max_bytes.saturating_sub(bytes)
         {

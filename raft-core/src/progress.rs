@@ -93,8 +93,8 @@ pub(crate) struct Progress {
     snapshot_end: Option<SnapshotStatus>,
     /// The number of transfers that have failed since the last one that has finished, to any peer.
     pub(crate) snapshot_failures: u8,
-    /// The number of transfers to this peer that have finished.
-    pub(crate) snapshots_received: u8,
+    /// The number of snapshots that have replaced entries for this peer, unless they were reported as failed.
+    pub(crate) snapshots_sent: u8,
     pub(crate) log_reads: LogReads,
     /// The payload of the last probe and its repetitions. Beyond 64 KiB, repetitions are empty.
     probe_bytes: u16,
@@ -159,7 +159,7 @@ impl Progress {
             has_retried: false,
             snapshot_end: None,
             snapshot_failures: 0,
-            snapshots_received: 0,
+            snapshots_sent: 0,
             log_reads: LogReads::Succeed,
             probe_bytes: 0,
         }
@@ -329,6 +329,7 @@ impl Progress {
     pub(crate) fn become_snapshot(&mut self, index: Index, now: u64) {
         self.enter(ProgressState::Snapshot { pending: index }, self.match_index.max(index).next());
         self.sent_commit = index;
+        self.snapshots_sent = self.snapshots_sent.saturating_add(1);
         self.log_reads = LogReads::Succeed;
         self.on_snapshot_sent(now);
     }

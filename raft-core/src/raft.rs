@@ -497,17 +497,14 @@ impl<S: Storage> Raft<S> {
     /// Reports the reads and the leadership transfer that an ended role leaves unfinished.
     fn report_unfinished(&mut self, role: Role) {
         let common = &mut self.common;
-        let mut drop_all = |reads: &mut dyn Iterator<Item = Bytes>| {
-            for context in reads {
-                common.drop_read(DroppedRead { context, reason: ReadError::LeaderChanged });
-            }
-        };
         match role {
-            Role::Follower(follower) => drop_all(&mut follower.into_reads()),
+            Role::Follower(mut follower) => follower.drop_reads(common),
             Role::Candidate(_) => {}
             Role::Leader(leader) => {
                 let transferee = leader.transferee();
-                drop_all(&mut leader.into_reads());
+                for context in leader.into_reads() {
+                    common.drop_read(DroppedRead { context, reason: ReadError::LeaderChanged });
+                }
                 if let Some(to) = transferee {
                     common.outbox.push_transfer(to, TransferEnd::SteppedDown);
                 }

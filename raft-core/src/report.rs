@@ -67,7 +67,8 @@ pub enum ReadError {
     LeasesAreOff,
     /// The leader changed before the read was confirmed. Try again.
     LeaderChanged,
-    /// No answer arrived within two election timeouts: the request or the answer was lost. Try again.
+    /// A follower got no answer within two election timeouts. Try again. A leader's own reads wait for as long as
+    /// it leads.
     TimedOut,
     /// Too many reads are pending. The limit is 65,536.
     TooManyPending,
@@ -125,7 +126,8 @@ pub enum ReadMode {
 pub enum SnapshotStatus {
     /// The peer has received the snapshot.
     Finished,
-    /// The transfer failed. The leader sends another snapshot when the peer responds next.
+    /// The transfer failed. The leader sends another snapshot when the peer responds next, and pauses
+    /// first if failures repeat.
     Failed,
 }
 

@@ -100,7 +100,9 @@ impl<S: Storage> RaftLog<S> {
             let page = self.read(next..end, PAGE_BYTES)?;
             next = after(&page)?;
             let change = |entry: &Entry| Some((entry.index, entry.payload.as_conf_change()?));
-            found = page.iter().rev().find_map(change).or(found);
+            if page.has_conf_change() {
+                found = page.iter().rev().find_map(change);
+            }
         }
         Ok(found)
     }

@@ -22,10 +22,8 @@ impl Progress {
 
     /// Handles a gap in the pipeline. Returns false if the leader must probe instead.
     pub(crate) fn on_gap(&mut self, gap: Gap, max_message_bytes: u64, now: u64) -> bool {
-        self.recover(max_message_bytes).is_some_and(|(recovery, pipeline)| {
-            let is_late = gap.prev <= pipeline.matched || gap.prev > pipeline.sent;
-            is_late || recovery.on_gap(gap, pipeline, now)
-        })
+        self.recover(max_message_bytes)
+            .is_some_and(|(recovery, pipeline)| recovery.on_gap(gap, pipeline, now))
     }
 
     /// Returns the next entries to repeat, and counts them as sent.

@@ -5,11 +5,13 @@
 //! clock finer than a tick, so the order of the messages takes the place of time:
 //!
 //! - **An append is lost once a later one has arrived.** After the link has reordered messages, that one must
-//!   be later by an eighth of those in flight, which is about QUIC's eighth of a round trip (RFC 9002 §6.1).
+//!   be later by an eighth of those in flight, which is about QUIC's eighth of a round trip (RFC 9002 §6.1), and
+//!   by twice the widest reordering so far. Two ticks are enough in any case.
 //! - **Only lost appends are repeated**, unless all in flight fill at most a quarter of a message. One repetition
 //!   then also repairs the losses that aren't known yet.
 //! - **A full queue halves the window**, which then grows by an eighth in each round trip. It shows as a
-//!   report of the caller, or as a burst of losses. A single loss says nothing about the queue.
+//!   report of the caller, or as a burst of losses on a link that keeps the order.
+//! - **If the repairs lead nowhere, the leader probes**, as etcd's does at once.
 
 use alloc::collections::VecDeque;
 use core::ops::Range;
@@ -27,6 +29,9 @@ const ACKS_PER_MESSAGE: usize = 8;
 /// The longest wait for a repair that no other append has followed, in ticks.
 const MAX_WAIT: u64 = 16;
 
+/// The number of ticks without news from the peer after which the leader gives up its repairs.
+const PATIENCE: u64 = 2 * MAX_WAIT;
+
 /// The losses on the link to one peer. It exists from the first sign of one.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Recovery {
@@ -36,8 +41,10 @@ pub(crate) struct Recovery {
     seen: Index,
     /// Whether the peer holds early appends. Those of other libraries don't.
     peer_holds: bool,
-    /// Whether the link has delivered an append that counted as lost.
-    reorders: bool,
+    /// The most appends by which one has been overtaken without being lost.
+    reordering: usize,
+    /// The tick of the first gap since the peer has last acknowledged or held something new.
+    stuck_since: Option<u64>,
     /// An acknowledgement in this range comes too soon to be due to the last repair.
     too_soon: Range<Index>,
     /// The number of repairs so far.
@@ -67,6 +74,8 @@ enum State {
     Lost,
     /// It was sent as the repair with this number, when the log had been sent up to `after`.
     Repeated { number: u64, after: Index },
+    /// It is in the peer's log, but the acknowledgement is late or lost.
+    Appended,
 }
 
 /// The pipeline to a peer.
@@ -92,13 +101,22 @@ pub(crate) struct Gap {
 }
 
 impl Recovery {
-    /// Handles a gap. Returns false if repairs can't close it, because the peer has dropped later appends.
+    /// Handles a gap. Returns false if repairs can't close it: they keep failing, or the peer has dropped
+    /// later appends.
     pub(crate) fn on_gap(&mut self, gap: Gap, pipeline: Pipeline, now: u64) -> bool {
         let Pipeline { matched, sent, appends, .. } = pipeline;
         self.peer_holds |= gap.is_held;
+        if gap.prev <= matched || gap.prev > sent {
+            if gap.is_held && gap.prev <= matched {
+                // The acknowledgement has overtaken this reply.
+                self.on_reordered(1);
+            }
+            return true;
+        }
         let place = appends.count_up_to(gap.prev);
         let last = appends.last_of(place).filter(|_| gap.is_held).unwrap_or(gap.prev);
         self.seen = self.seen.max(matched);
+        self.stuck_since.take_if(|_| last > self.seen);
         let skipped = appends.count_up_to(self.seen)..place;
         for last in skipped.clone().filter_map(|at| appends.last_of(at)) {
             self.missing.push_back(Missing { prev: self.seen, last, state: State::Overtaken(now) });
@@ -110,27 +128,42 @@ impl Recovery {
         }
         let arrived = self.missing.iter().position(|it| (it.prev, it.last) == (gap.prev, last));
         let arrived = arrived.and_then(|at| self.missing.remove(at)).map(|it| it.state);
+        if matches!(arrived, Some(State::Overtaken(_) | State::Lost)) {
+            self.on_reordered(appends.count_up_to(self.seen).saturating_sub(place));
+        }
+        for appended in self.missing.iter_mut().take_while(|it| it.last <= gap.end_of_log) {
+            appended.state = State::Appended;
+        }
         let is_known = self.missing.iter().any(|it| (it.prev..it.last).contains(&gap.end_of_log));
         // No peer holds an empty append, so it takes a few to tell one that holds none.
         let holds_none = !self.peer_holds && self.missing.len() > MIN_WINDOW;
-        if holds_none || !(is_known || gap.end_of_log < matched) {
+        let is_futile = now.saturating_sub(*self.stuck_since.get_or_insert(now)) > PATIENCE;
+        if holds_none || is_futile || !(is_known || gap.end_of_log < matched) {
             self.count_losses(skipped.len(), pipeline);
             return false;
         }
 
-        let tolerance = if self.reorders { appends.count().div_ceil(8) } else { 0 };
+        let tolerance = match self.reordering {
+            0 => 0,
+            widest => appends.count().div_ceil(8).max(widest.saturating_mul(2)),
+        };
         let horizon = place.checked_sub(tolerance.saturating_add(1)).and_then(|at| appends.last_of(at));
         // At the end of the pipeline no later append can bring more evidence, so the ticks decide.
         let is_overdue = |deadline| last == sent && now > deadline;
         let is_lost = |it: &&mut Missing| match (it.state, arrived) {
-            _ if it.last <= gap.end_of_log => false,
-            (State::Overtaken(since), _) => Some(it.last) <= horizon || is_overdue(since),
-            (State::Repeated { number, .. }, Some(State::Repeated { number: later, .. })) => number < later,
+            (State::Overtaken(since), _) => {
+                Some(it.last) <= horizon || is_overdue(since) || now > since.saturating_add(1)
+            }
+            (State::Repeated { number, .. }, Some(State::Repeated { number: later, .. }))
+                if self.reordering == 0 =>
+            {
+                number < later
+            }
             (State::Repeated { after, .. }, _) => {
                 (Some(after) <= horizon && after < last)
                     || is_overdue(self.repaired_at.saturating_add(self.wait))
             }
-            (State::Lost, _) => false,
+            (State::Lost | State::Appended, _) => false,
         };
         let mut lost: usize = 0;
         for missing in self.missing.iter_mut().filter(is_lost) {
@@ -140,6 +173,12 @@ impl Recovery {
             self.on_lost(lost, gap.end_of_log.max(matched), pipeline);
         }
         true
+    }
+
+    fn on_reordered(&mut self, distance: usize) {
+        // What looked like a burst of losses may have been none.
+        self.window.take_if(|_| self.reordering == 0 && self.peer_holds);
+        self.reordering = self.reordering.max(distance);
     }
 
     fn on_lost(&mut self, count: usize, end_of_log: Index, pipeline: Pipeline) {
@@ -153,7 +192,8 @@ impl Recovery {
     }
 
     fn count_losses(&mut self, count: usize, pipeline: Pipeline) {
-        if count > MIN_WINDOW && !pipeline.is_small {
+        // A peer that holds nothing does lose what is reordered.
+        if count > MIN_WINDOW && !pipeline.is_small && (self.reordering == 0 || !self.peer_holds) {
             self.on_full_queue(pipeline);
         }
     }
@@ -187,9 +227,16 @@ impl Recovery {
     /// Notes that the peer's match index has grown to `index`.
     #[cold]
     pub(crate) fn on_match(&mut self, index: Index) {
-        self.reorders |= self.too_soon.contains(&index);
+        if self.too_soon.contains(&index) {
+            self.on_reordered(1);
+        }
+        self.stuck_since = None;
         while self.missing.front().is_some_and(|it| it.last <= index) {
             self.missing.pop_front();
+        }
+        // A snapshot may end inside an append, and other libraries ignore one that begins before their commit.
+        if let Some(first) = self.missing.front_mut() {
+            first.prev = first.prev.max(index);
         }
         self.wait = self.wait.min(1);
         self.window = self.window.map(|window| window.saturating_add(1));
@@ -197,7 +244,7 @@ impl Recovery {
 
     /// Forgets the appends in flight, but not what is known about the link.
     pub(crate) fn restart(&mut self) {
-        let Recovery { peer_holds, reorders, window, .. } = *self;
-        *self = Recovery { peer_holds, reorders, window, ..Recovery::default() };
+        let Recovery { peer_holds, reordering, window, .. } = *self;
+        *self = Recovery { peer_holds, reordering, window, ..Recovery::default() };
     }
 }

@@ -1,6 +1,7 @@
 //! The progress of all members, in ascending order of their ids.
 
 use alloc::vec::Vec;
+use core::cell::Cell;
 
 use raft_proto::{Index, NodeId};
 
@@ -97,7 +98,17 @@ impl ProgressTable {
             [(_, a), (_, b), (_, c)] if !voters.is_joint() && voters.incoming.voters().len() == 3 => {
                 Some(median(a.counted_match(), b.counted_match(), c.counted_match()))
             }
-            _ => voters.committed_index(|id| self.counted_match(id)),
+            rows => {
+                // The voters come in the order of the rows, so the next row is usually the right one.
+                let rest = Cell::new(rows);
+                voters.committed_index(|id| match rest.get() {
+                    [(next, row), later @ ..] if *next == id => {
+                        rest.set(later);
+                        row.counted_match()
+                    }
+                    _ => self.counted_match(id),
+                })
+            }
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct Follower {
     /// restarts when this node isn't allowed to campaign.
     pub(crate) leader_is_silent: bool,
     /// The tick until which this node leaves the campaign to a rival.
-    pub(crate) stands_back_until: u64,
+    stands_back_until: u64,
     /// Reads that were forwarded to the leader. `None` until there is one.
     reads: Option<Box<ForwardedReads>>,
     catch_up: CatchUp,
@@ -224,12 +224,18 @@ impl Follower {
         Ok(())
     }
 
-    /// Forgets the leader at the caller's request, so that this node may vote for another. Drops the
-    /// forwarded reads, because they won't be answered.
+    /// Forgets the leader at the caller's request, so that this node may vote for another.
     pub(crate) fn forget_leader<S: Storage>(&mut self, common: &mut Common<S>) {
         self.leader = None;
         common.election.mark_changed();
-        for context in self.reads.take().into_iter().flat_map(|reads| reads.into_contexts()) {
+        self.drop_reads(common);
+    }
+
+    /// Reports that the forwarded reads won't be answered.
+    #[inline(always)]
+    pub(crate) fn drop_reads<S: Storage>(&mut self, common: &mut Common<S>) {
+        let Some(reads) = self.reads.take() else { return };
+        for context in reads.into_contexts() {
             common.drop_read(DroppedRead { context, reason: ReadError::LeaderChanged });
         }
     }
@@ -280,6 +286,12 @@ impl Follower {
         common.clock.now() >= self.campaigns_at(common) && common.check_electable().is_ok()
     }
 
+    /// Leaves the campaign to a rival for a few ticks.
+    pub(crate) fn stand_back<S: Storage>(&mut self, common: &mut Common<S>, rival: NodeId) {
+        debug!(common.trace, "standing back", "for" => rival);
+        self.stands_back_until = self.stands_back_until.max(succession::end_of_turn(common));
+    }
+
     /// Returns the tick at which this node campaigns.
     pub(crate) fn campaigns_at<S: Storage>(&self, common: &Common<S>) -> u64 {
         common.clock.election_at().max(self.stands_back_until)
@@ -289,11 +301,6 @@ impl Follower {
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
         self.campaigns_at(common)
             .min(self.reads.as_ref().and_then(|reads| reads.deadline()).unwrap_or(u64::MAX))
-    }
-
-    /// Returns the contexts of the reads that still wait for an answer.
-    pub(crate) fn into_reads(self) -> impl Iterator<Item = Bytes> {
-        self.reads.into_iter().flat_map(|reads| reads.into_contexts())
     }
 
     /// Returns whether a forwarded read with this context waits for an answer.

@@ -279,10 +279,7 @@ impl<S: Storage> Raft<S> {
             (Prepared::HeartbeatReply(reply), Role::Leader(leader)) => {
                 leader.on_heartbeat_reply(common, from, &reply.context);
             }
-            (Prepared::Plain(Body::RequestVote(request)), role) => {
-                let leader = role.leader(common.id());
-                election::on_request(common, leader, Ballot::Vote, from, term, *request);
-            }
+            (Prepared::Plain(Body::RequestVote(request)), _) => self.on_vote_request(from, term, *request),
             (Prepared::Plain(Body::PreVote(request)), _) => self.on_pre_vote(from, term, *request),
             (Prepared::Plain(Body::RequestVoteReply(reply)), Role::Candidate(candidate)) => {
                 let next = candidate.on_reply(common, Ballot::Vote, from, term, *reply);
@@ -333,12 +330,23 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
+    /// Replies to a vote request. The candidate has won a pre-vote, so it may well win without this node.
+    fn on_vote_request(&mut self, from: NodeId, term: Term, request: RequestVote) {
+        let Raft { common, role } = self;
+        let verdict =
+            election::on_request(common, role.leader(common.id()), Ballot::Vote, from, term, request);
+        if let (vote::Verdict::Refuse(_), Role::Follower(follower)) = (verdict, role)
+            && succession::meets(common, from)
+        {
+            follower.stand_back(common, from);
+        }
+    }
+
     /// Replies to a pre-vote request, and applies the [order of succession](succession).
     fn on_pre_vote(&mut self, from: NodeId, term: Term, request: RequestVote) {
         let Raft { common, role } = self;
         let verdict =
             election::on_request(common, role.leader(common.id()), Ballot::PreVote, from, term, request);
-        let own = Rank::of(common.id(), common.term().next(), election::own_request(common));
         let is_granted = verdict == vote::Verdict::Grant;
         match role {
             Role::Follower(_) if is_granted && succession::meets(common, from) => {}
@@ -348,6 +356,7 @@ impl<S: Storage> Raft<S> {
                 if !is_granted {
                     return candidate.ask_again(common);
                 }
+                let own = Rank::of(common.id(), common.term().next(), election::own_request(common));
                 if Rank::of(from, term, request) < own {
                     return;
                 }
@@ -356,9 +365,7 @@ impl<S: Storage> Raft<S> {
             Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => return,
         }
         if let Role::Follower(follower) = &mut self.role {
-            debug!(self.common.trace, "standing back", "for" => from);
-            follower.stands_back_until =
-                follower.stands_back_until.max(succession::end_of_turn(&mut self.common));
+            follower.stand_back(&mut self.common, from);
         }
     }
 

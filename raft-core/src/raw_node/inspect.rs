@@ -141,7 +141,7 @@ impl<'a, S: Storage> Inspect<'a, S> {
     /// - It needs more than `max_lag` entries that could otherwise be removed. Choose more than your cluster
     ///   commits while a snapshot is sent and restored.
     /// - It hasn't responded for [`Config::election_ticks`]. If it may be busy with a snapshot, it gets
-    ///   [`Config::snapshot_retry_ticks`] more. That doubles with each transfer to it that you report as finished,
+    ///   [`Config::snapshot_retry_ticks`] more. That doubles with each snapshot for it, including the first,
     ///   up to 64 times as long, so a slow restore doesn't cause one snapshot after the other.
     ///
     /// ```

@@ -33,7 +33,7 @@ fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index>
     let may_be_blocked = peer.awaits_snapshot() || (index > peer.match_index() && peer.last_active() > 0);
     let extra = if may_be_blocked { config.snapshot_retry_ticks } else { 0 };
     // A restore that outlasts this wait leads to another snapshot, so the wait doubles with each.
-    let extra = u64::from(extra) << peer.snapshots_received.min(MAX_DOUBLINGS);
+    let extra = u64::from(extra) << peer.snapshots_sent.min(MAX_DOUBLINGS);
     let timeout = u64::from(config.election_ticks).saturating_add(extra);
     (raft.common.clock.now().saturating_sub(peer.last_active()) <= timeout).then_some(index)
 }

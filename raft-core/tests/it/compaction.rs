@@ -81,8 +81,27 @@ fn one_snapshot_is_enough_for_a_follower_that_is_unresponsive_while_it_receives_
 }
 
 #[test]
+fn each_further_snapshot_doubles_the_time_for_its_restore() {
+    let (mut cluster, mut snapshot) = with_snapshot_in_flight();
+    for ticks in [210, 410] {
+        cluster.isolate(3);
+        write(&mut cluster, ticks);
+        assert_eq!(limit(&cluster, u64::MAX), None);
+        write(&mut cluster, 1);
+        assert_eq!(limit(&cluster, u64::MAX), Some(cluster.commit(1)));
+        cluster.compact(1);
+        cluster.heal();
+        cluster.take_lost();
+        cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Finished);
+        cluster.deliver(snapshot);
+        cluster.settle_without(is_snapshot);
+        snapshot = cluster.take_lost().remove(0);
+    }
+}
+
+#[test]
 fn a_dead_follower_releases_the_log() {
-    for (mut cluster, ticks) in [(Cluster::elected(3, |_| {}), 10), (with_snapshot_in_flight().0, 110)] {
+    for (mut cluster, ticks) in [(Cluster::elected(3, |_| {}), 10), (with_snapshot_in_flight().0, 210)] {
         cluster.crash(3);
         write(&mut cluster, ticks);
         assert!(limit(&cluster, u64::MAX) <= Some(1));

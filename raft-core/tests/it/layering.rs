@@ -236,6 +236,7 @@ fn the_core_does_not_use_the_encoding() {
     }
     let manifest = fs::read_to_string(crate_root().join("Cargo.toml")).unwrap();
     let (features, dependencies) = manifest.split_once("[dependencies]").unwrap();
+    let (dependencies, _) = dependencies.split_once("[[").unwrap();
     assert!(
         features.contains("\ndefault = []\n")
             && !dependencies.contains("prost")

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use fastrand::Rng;
 use raft_core::{Body, Config, Message, PeerState};
 
 use crate::cluster::Cluster;
@@ -209,4 +210,71 @@ fn a_follower_that_lacks_many_small_batches_gets_them_in_one_append() {
     cluster.tick(1);
     hop(&mut cluster);
     assert_eq!(cluster.last(2), 201);
+}
+
+#[test]
+fn a_repair_leaves_out_what_the_follower_has_acknowledged_since() {
+    let mut cluster = Cluster::elected(2, |config| config.max_message_bytes = 100);
+    cluster.node_mut(1).propose_batch(["twenty bytes of data"; 2].map(Into::into)).unwrap();
+    cluster.pump(1);
+    let Body::AppendEntries(lost) = cluster.take_all().remove(0).body else { unreachable!() };
+    cluster.tick(1);
+    cluster.settle_without(has_entries);
+    cluster.step(message(1, 2, 1, append(lost.prev, lost.entries.slice(..1), 1))).unwrap();
+    cluster.sent.clear();
+    cluster.rounds(3);
+    assert_all_committed(&cluster);
+    assert_eq!(entries_sent(&cluster), 1);
+}
+
+#[test]
+fn a_leader_probes_if_its_repairs_keep_failing() {
+    let mut cluster = with_small_messages(|_| {});
+    cluster.lose_if(has_entries);
+    cluster.propose_and_settle(1, "x");
+    cluster.rounds(25);
+    assert_eq!(cluster.peer(1, 2).state, PeerState::Replicate);
+    cluster.rounds(25);
+    assert_eq!(cluster.peer(1, 2).state, PeerState::Probe);
+}
+
+/// Lets the messages in flight arrive in any order, except for some.
+fn shuffled_hop(cluster: &mut Cluster, rng: &mut Rng, lost_percent: u8) {
+    let mut all = cluster.take_all();
+    rng.shuffle(&mut all);
+    all.into_iter().filter(|_| rng.u8(..100) >= lost_percent).for_each(|message| cluster.deliver(message));
+}
+
+fn with_backlog() -> Cluster {
+    let mut cluster =
+        with_small_messages(|config| (config.max_inflight_messages, config.check_quorum) = (32, false));
+    cluster.propose_all(1, &["x"; 160]);
+    cluster
+}
+
+#[test]
+fn a_link_that_shuffles_each_window_carries_one_in_about_each_round_trip() {
+    for seed in 0..20 {
+        let (mut cluster, mut rng) = (with_backlog(), Rng::with_seed(seed));
+        (0..14).for_each(|_| shuffled_hop(&mut cluster, &mut rng, 0));
+        assert_all_committed(&cluster);
+        assert!(entries_sent(&cluster) < 240, "seed {seed}: {}", entries_sent(&cluster));
+    }
+}
+
+#[test]
+fn a_follower_catches_up_soon_after_any_losses_of_appends_and_replies() {
+    for seed in 0..100 {
+        let (mut cluster, mut rng) = (with_backlog(), Rng::with_seed(seed));
+        for _ in 0..rng.u8(1..12) {
+            if seed % 2 == 0 {
+                shuffled_hop(&mut cluster, &mut rng, 20);
+            } else {
+                cluster.network.retain(|_| rng.u8(..100) >= 35);
+                hop(&mut cluster);
+            }
+        }
+        cluster.rounds(20);
+        assert_eq!(cluster.commit(1), cluster.last(1), "seed {seed}");
+    }
 }

@@ -94,25 +94,32 @@ fn a_read_sends_nothing_to_learners() {
 
 #[test]
 fn a_snapshot_that_keeps_failing_is_repeated_ever_later_until_another_has_finished() {
-    let mut cluster = Cluster::elected(5, |config| config.snapshot_retry_ticks = 1_000);
-    [2, 3].into_iter().for_each(|n| cluster.isolate(n));
-    cluster.propose_and_settle(1, "x");
-    cluster.compact(1);
-    cluster.heal();
-    cluster.lose_if(is_snapshot);
-    cluster.round();
-    let ticks_until_next = |cluster: &mut Cluster| {
-        cluster.sent.clear();
-        (1..100).find(|_| {
-            cluster.round();
-            sent_to(cluster, 3, is_snapshot) > 0
-        })
-    };
-    for ticks in [1, 2, 3, 5, 9, 17, 33, 41, 41] {
+    for is_reported in [true, false] {
+        let mut cluster = Cluster::elected(5, |config| config.snapshot_retry_ticks = 1_000);
+        [2, 3].into_iter().for_each(|n| cluster.isolate(n));
+        cluster.propose_and_settle(1, "x");
+        cluster.compact(1);
+        cluster.heal();
+        cluster.lose_if(is_snapshot);
+        cluster.round();
+        let other = cluster.sent.iter().find(|it| is_snapshot(it) && it.to == id(2)).unwrap().clone();
+        let ticks_until_next = |cluster: &mut Cluster| {
+            cluster.sent.clear();
+            (1..100).find(|_| {
+                cluster.round();
+                sent_to(cluster, 3, is_snapshot) > 0
+            })
+        };
+        for ticks in [1, 2, 3, 5, 9, 17, 33, 41, 41] {
+            cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Failed);
+            assert_eq!(ticks_until_next(&mut cluster), Some(ticks));
+        }
         cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Failed);
-        assert_eq!(ticks_until_next(&mut cluster), Some(ticks));
+        if is_reported {
+            cluster.node_mut(1).report_snapshot(id(2), SnapshotStatus::Finished);
+        } else {
+            cluster.step(other).unwrap();
+        }
+        assert_eq!(ticks_until_next(&mut cluster), Some(1));
     }
-    cluster.node_mut(1).report_snapshot(id(3), SnapshotStatus::Failed);
-    cluster.node_mut(1).report_snapshot(id(2), SnapshotStatus::Finished);
-    assert_eq!(ticks_until_next(&mut cluster), Some(1));
 }

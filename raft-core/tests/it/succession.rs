@@ -173,3 +173,15 @@ fn a_follower_keeps_the_timeout_that_its_caller_has_chosen() {
     cluster.elect(1);
     assert_eq!(cluster.node(2).inspect().basic_status().election_timeout, 19);
 }
+
+#[test]
+fn a_follower_with_a_longer_log_leaves_a_candidate_time_to_win_without_it() {
+    let mut cluster = elected(5, 0, |_| {});
+    cluster.node_mut(2).set_election_timeout(12);
+    cluster.ticks(2, 11);
+    cluster.step(message(3, 2, 2, request_vote(at(0, 0)))).unwrap();
+    cluster.ticks(2, 2);
+    assert_eq!((cluster.role(2), cluster.hard_state(2).vote), (RoleKind::Follower, None));
+    cluster.ticks(2, 3);
+    assert_eq!(cluster.role(2), RoleKind::PreCandidate);
+}

@@ -21,7 +21,7 @@ pub(super) struct Activity {
     state: Option<(Term, RoleKind)>,
     ticks: u32,
     active_at: [u32; 16],
-    /// The finished transfers to each peer, up to the limit of those that double the wait for it.
+    /// The snapshots sent to each peer, up to the limit of those that double the wait for it.
     snapshots: [u8; 16],
 }
 

@@ -438,9 +438,6 @@ impl<P: Parts> World<P> {
         let status = if finished { SnapshotStatus::Finished } else { SnapshotStatus::Failed };
         self.coverage.hit_if(!finished && raw.role() == RoleKind::Leader, Mark::SnapshotLost);
         raw.report_snapshot(id, status);
-        if finished {
-            self.activity[at].note_snapshot(peer);
-        }
         if let Some(before) = before {
             Oracle::on_report(raw, id, before, status)?;
         }
@@ -505,7 +502,10 @@ impl<P: Parts> World<P> {
         let slot = (at * self.nodes.len() + to) * Kind::ALL.len() + kind as usize;
         let number = self.numbers[slot];
         self.numbers[slot] += 1;
-        self.report.snapshots_sent += u64::from(kind == Kind::Snapshot);
+        if kind == Kind::Snapshot {
+            self.report.snapshots_sent += 1;
+            self.activity[at].note_snapshot(to);
+        }
         self.sent.push(Sent { id: MessageId { from: at, to, kind, number }, message });
         Ok(())
     }

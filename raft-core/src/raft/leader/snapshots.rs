@@ -175,12 +175,10 @@ impl Leader {
         }
         match status {
             SnapshotStatus::Failed => {
-                progress.snapshot_failures = progress.snapshot_failures.saturating_add(1)
+                progress.snapshot_failures = progress.snapshot_failures.saturating_add(1);
+                progress.snapshots_sent = progress.snapshots_sent.saturating_sub(1);
             }
-            SnapshotStatus::Finished => {
-                progress.snapshots_received = progress.snapshots_received.saturating_add(1);
-                self.end_snapshot_pauses();
-            }
+            SnapshotStatus::Finished => self.end_snapshot_pauses(),
         }
     }
 

@@ -65,15 +65,15 @@ impl Leader {
         // With any settings, a fence may need the followers to know of the stall.
         let awaited =
             if common.rules().gives_way || self.catch_ups.is_some() { self.awaited(common) } else { None };
-        let (awaited, number) = awaited.map_or((None, 0), |(what, at)| (Some(what), at));
+        let Some((awaited, number)) = awaited.map(|(what, at)| (Some(what), at)) else {
+            self.stall = Stall::default();
+            return None;
+        };
         let holds = |(_, peer): &(NodeId, &Progress)| peer.match_index().get() >= number;
         let holders =
             if awaited == Some(Awaited::Entry) { self.progress.iter().filter(holds).count() } else { 0 };
         let holders = u16::try_from(holders).unwrap_or(u16::MAX);
-        if awaited.is_none()
-            || (awaited, number) != (self.stall.awaited, self.stall.number)
-            || holders > self.stall.holders
-        {
+        if (awaited, number) != (self.stall.awaited, self.stall.number) || holders > self.stall.holders {
             self.stall = Stall { awaited, number, holders, ..Stall::default() };
             return None;
         }
