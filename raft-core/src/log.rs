@@ -62,7 +62,8 @@ pub(crate) struct RaftLog<S> {
     snapshot_request: Index,
 }
 
-/// Leaves out the storage, which belongs to the caller, what follows from the entries, and the limit on memory.
+/// Leaves out the storage, which belongs to the caller, what follows from the entries, and the limit on
+/// memory.
 impl<S> Hash for RaftLog<S> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let RaftLog {

@@ -67,8 +67,8 @@ pub enum ReadError {
     LeasesAreOff,
     /// The leader changed before the read was confirmed. Try again.
     LeaderChanged,
-    /// A follower got no answer within two election timeouts. Try again. A leader's own reads wait for as long as
-    /// it leads.
+    /// A follower got no answer within two election timeouts. Try again. A leader's own reads wait for as
+    /// long as it leads.
     TimedOut,
     /// Too many reads are pending. The limit is 65,536.
     TooManyPending,

@@ -116,8 +116,8 @@ pub enum AppendEntriesReply {
         /// The index of the rejected `prev`.
         rejected: Index,
         /// The receiver's last entry at which the logs could match (§5.3, the optimisation at the end of the
-        /// section). Its term is zero if the receiver no longer knows it, or if it keeps the entries until the
-        /// gap before them is filled.
+        /// section). Its term is zero if the receiver no longer knows it, or if it keeps the entries until
+        /// the gap before them is filled.
         hint: LogPosition,
     },
     /// The receiver's state machine needs a snapshot, though its log may be complete. Unlike the other

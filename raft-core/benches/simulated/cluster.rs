@@ -1,5 +1,5 @@
-//! Runs the loops, disks and links of a cluster. It checks that all nodes apply the same commands, and that no
-//! read is stale.
+//! Runs the loops, disks and links of a cluster. It checks that all nodes apply the same commands, and that
+//! no read is stale.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};

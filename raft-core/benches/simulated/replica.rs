@@ -9,7 +9,8 @@ pub(crate) struct Packet<M> {
     pub(crate) message: M,
 }
 
-/// The contents of a `Ready`. Its entries are already in the storage, but count as durable only after the sync.
+/// The contents of a `Ready`. Its entries are already in the storage, but count as durable only after the
+/// sync.
 pub(crate) struct Work<M> {
     pub(crate) packets: Vec<Packet<M>>,
     /// The commands of the committed entries, which are acknowledged as applied. Other entries are empty.

@@ -1,5 +1,6 @@
-//! The membership changes in the log. Elections ask for the unapplied ones, which may be far apart, so the log
-//! remembers them as they are appended. The entries from before a restart are read once, when first needed.
+//! The membership changes in the log. Elections ask for the unapplied ones, which may be far apart, so the
+//! log remembers them as they are appended. The entries from before a restart are read once, when first
+//! needed.
 
 use alloc::collections::BTreeMap;
 use core::ops::Range;

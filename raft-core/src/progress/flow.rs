@@ -1,5 +1,5 @@
-//! The flow control that a [`Progress`] adds to etcd's: it keeps the pipeline running despite losses and a full
-//! queue, and spreads the window over the round trip.
+//! The flow control that a [`Progress`] adds to etcd's: it keeps the pipeline running despite losses and a
+//! full queue, and spreads the window over the round trip.
 
 use core::ops::Range;
 
@@ -56,8 +56,8 @@ impl Progress {
     }
 
     /// Returns whether the entries up to `last` wait for more. In the second half of the window, each append
-    /// must be so large that the free half could carry what is in flight. So the window doesn't fill with small
-    /// appends, after which a write would wait for most of a round trip.
+    /// must be so large that the free half could carry what is in flight. So the window doesn't fill with
+    /// small appends, after which a write would wait for most of a round trip.
     #[inline]
     pub(crate) fn waits_for_more(&self, last: Index) -> bool {
         let ProgressState::Replicate(appends) = &self.state else { return false };

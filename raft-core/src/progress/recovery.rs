@@ -5,10 +5,10 @@
 //! clock finer than a tick, so the order of the messages takes the place of time:
 //!
 //! - **An append is lost once a later one has arrived.** After the link has reordered messages, that one must
-//!   be later by an eighth of those in flight, which is about QUIC's eighth of a round trip (RFC 9002 §6.1), and
-//!   by twice the widest reordering so far. Two ticks are enough in any case.
-//! - **Only lost appends are repeated**, unless all in flight fill at most a quarter of a message. One repetition
-//!   then also repairs the losses that aren't known yet.
+//!   be later by an eighth of those in flight, which is about QUIC's eighth of a round trip (RFC 9002 §6.1),
+//! and   by twice the widest reordering so far. Two ticks are enough in any case.
+//! - **Only lost appends are repeated**, unless all in flight fill at most a quarter of a message. One
+//!   repetition then also repairs the losses that aren't known yet.
 //! - **A full queue halves the window**, which then grows by an eighth in each round trip. It shows as a
 //!   report of the caller, or as a burst of losses on a link that keeps the order.
 //! - **If the repairs lead nowhere, the leader probes**, as etcd's does at once.
@@ -25,6 +25,9 @@ const MIN_WINDOW: usize = 2;
 
 /// The number of acknowledgements for which a reduced window grows by one message.
 const ACKS_PER_MESSAGE: usize = 8;
+
+/// A peer that needs more repairs than this, and has never held an append, is probed as etcd's are.
+const TRIAL_REPAIRS: u64 = 2;
 
 /// The longest wait for a repair that no other append has followed, in ticks.
 const MAX_WAIT: u64 = 16;
@@ -117,8 +120,7 @@ impl Recovery {
         let last = appends.last_of(place).filter(|_| gap.is_held).unwrap_or(gap.prev);
         self.seen = self.seen.max(matched);
         self.stuck_since.take_if(|_| last > self.seen);
-        let skipped = appends.count_up_to(self.seen)..place;
-        for last in skipped.clone().filter_map(|at| appends.last_of(at)) {
+        for last in (appends.count_up_to(self.seen)..place).filter_map(|at| appends.last_of(at)) {
             self.missing.push_back(Missing { prev: self.seen, last, state: State::Overtaken(now) });
             self.seen = last;
         }
@@ -136,10 +138,10 @@ impl Recovery {
         }
         let is_known = self.missing.iter().any(|it| (it.prev..it.last).contains(&gap.end_of_log));
         // No peer holds an empty append, so it takes a few to tell one that holds none.
-        let holds_none = !self.peer_holds && self.missing.len() > MIN_WINDOW;
+        let holds_none =
+            !self.peer_holds && (self.missing.len() > MIN_WINDOW || self.repairs > TRIAL_REPAIRS);
         let is_futile = now.saturating_sub(*self.stuck_since.get_or_insert(now)) > PATIENCE;
         if holds_none || is_futile || !(is_known || gap.end_of_log < matched) {
-            self.count_losses(skipped.len(), pipeline);
             return false;
         }
 
@@ -177,7 +179,7 @@ impl Recovery {
 
     fn on_reordered(&mut self, distance: usize) {
         // What looked like a burst of losses may have been none.
-        self.window.take_if(|_| self.reordering == 0 && self.peer_holds);
+        self.window.take_if(|_| self.reordering == 0);
         self.reordering = self.reordering.max(distance);
     }
 
@@ -188,12 +190,7 @@ impl Recovery {
             self.missing.push_back(Missing { prev: end_of_log, last: pipeline.sent, state: State::Lost });
             self.seen = pipeline.sent;
         }
-        self.count_losses(count, pipeline);
-    }
-
-    fn count_losses(&mut self, count: usize, pipeline: Pipeline) {
-        // A peer that holds nothing does lose what is reordered.
-        if count > MIN_WINDOW && !pipeline.is_small && (self.reordering == 0 || !self.peer_holds) {
+        if count > MIN_WINDOW && !pipeline.is_small && self.reordering == 0 {
             self.on_full_queue(pipeline);
         }
     }
@@ -234,7 +231,8 @@ impl Recovery {
         while self.missing.front().is_some_and(|it| it.last <= index) {
             self.missing.pop_front();
         }
-        // A snapshot may end inside an append, and other libraries ignore one that begins before their commit.
+        // A snapshot may end inside an append, and other libraries ignore one that begins before their
+        // commit.
         if let Some(first) = self.missing.front_mut() {
             first.prev = first.prev.max(index);
         }
@@ -244,7 +242,7 @@ impl Recovery {
 
     /// Forgets the appends in flight, but not what is known about the link.
     pub(crate) fn restart(&mut self) {
-        let Recovery { peer_holds, reordering, window, .. } = *self;
-        *self = Recovery { peer_holds, reordering, window, ..Recovery::default() };
+        let Recovery { peer_holds, reordering, repairs, window, .. } = *self;
+        *self = Recovery { peer_holds, reordering, repairs, window, ..Recovery::default() };
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! The follower rejects such an append all the same, so every leader learns of a loss at once. The hint of
 //! that rejection has no term, which tells our leaders that they needn't repeat the append. Other leaders
-//! then go by the index alone, which is exact, because a follower holds appends only while its whole log agrees
-//! with the leader's.
+//! then go by the index alone, which is exact, because a follower holds appends only while its whole log
+//! agrees with the leader's.
 
 use alloc::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ pub(crate) struct EarlyAppends {
 }
 
 impl EarlyAppends {
-    /// Holds an append with entries, unless that would exceed this node's own window. Returns whether it does.
+    /// Holds an append with entries, unless that would exceed this node's own window. Returns whether it
+    /// does.
     pub(crate) fn hold(&mut self, append: &AppendEntries, config: &Config) -> bool {
         let has_room = u32::try_from(self.appends.len())
             .is_ok_and(|count| count < config.max_inflight_messages)

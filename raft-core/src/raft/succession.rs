@@ -10,7 +10,8 @@
 //! | granted | stands back for a few ticks | stands back too, if the rival has the higher [`Rank`] |
 //! | refused | | asks again, because voters that still had a leader have ignored its own request |
 //!
-//! A rival that has won its pre-vote goes first in any case, so a follower that refuses its vote stands back too.
+//! A rival that has won its pre-vote goes first in any case, so a follower that refuses its vote stands back
+//! too.
 //!
 //! No voter has a turn of its own, so a dead or outdated one delays no other, and the draw spreads the
 //! leaders of many groups. A node acts once for each rival and term, because the rival may be unable to

@@ -230,8 +230,9 @@ fn a_repair_leaves_out_what_the_follower_has_acknowledged_since() {
 #[test]
 fn a_leader_probes_if_its_repairs_keep_failing() {
     let mut cluster = with_small_messages(|_| {});
+    send_without(&mut cluster, 2, &[0]);
+    hop(&mut cluster);
     cluster.lose_if(has_entries);
-    cluster.propose_and_settle(1, "x");
     cluster.rounds(25);
     assert_eq!(cluster.peer(1, 2).state, PeerState::Replicate);
     cluster.rounds(25);

@@ -34,8 +34,8 @@ impl Vouched {
         self.early[at].insert((term, prev, last));
     }
 
-    /// Records an append that follows the node's log. Returns the last index that it vouches for, with the early
-    /// appends that now follow too.
+    /// Records an append that follows the node's log. Returns the last index that it vouches for, with the
+    /// early appends that now follow too.
     pub(super) fn on_append(
         &mut self,
         at: usize,
