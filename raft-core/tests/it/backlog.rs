@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use raft_core::{
     Body, ConfChangeV2, Config, Entries, Index, InitialState, NodeId, RawNode, ReadMode, RoleKind, Snapshot,
-    Storage, StorageError, Term,
+    SnapshotStatus, Storage, StorageError, Term,
 };
 
 use crate::helpers::*;
@@ -83,12 +83,22 @@ fn only_the_first_campaign_after_a_start_reads_the_backlog() {
             assert!(cost(node, |node| node.step(message.clone()).unwrap()) < LIMIT, "{message}");
         }
         assert_eq!(node.role(), RoleKind::Leader);
-        let calls: [fn(&mut RawNode<Backlog>); 9] = [
+        let calls: [fn(&mut RawNode<Backlog>); 19] = [
             |node| _ = node.propose("x".into()).unwrap(),
             |node| _ = node.propose_conf_change(ConfChangeV2::add_learner(id(5))).unwrap(),
             |node| node.read_index("r".into(), ReadMode::Quorum).unwrap(),
+            |node| _ = node.propose_batch(["x".into(), "y".into()]).unwrap(),
+            |node| node.report_snapshot(id(2), SnapshotStatus::Failed),
+            |node| assert!(node.set_max_inflight(id(3), 6)),
+            |node| node.set_commit_groups(None),
+            |node| _ = node.transfer_leader_to_best(),
+            |node| _ = (node.has_ready(), node.ticks_until_due()),
+            |node| _ = node.apply_conf_change(&ConfChangeV2::add_learner(id(5))).unwrap_err(),
+            |node| node.on_persisted(1).unwrap(),
+            RawNode::vouch_for_storage,
+            RawNode::shrink_to_fit,
             |node| node.report_unreachable(id(2)),
-            |node| node.transfer_leader(id(2)).unwrap(),
+            |node| _ = node.transfer_leader(id(2)),
             |node| node.reconfigure(|config| config.max_inflight_messages = 5).unwrap(),
             |node| node.on_applied(index(1)).unwrap(),
             RawNode::on_entries_fetched,
@@ -100,6 +110,30 @@ fn only_the_first_campaign_after_a_start_reads_the_backlog() {
         for tick in 0..60 {
             (2..=3).for_each(|from| node.step(message(from, 1, 3, heartbeat_reply())).unwrap());
             assert!(cost(node, RawNode::tick) < LIMIT, "tick {tick}");
+        }
+        let requests = [
+            heartbeat(1),
+            append(at(1, length), Entries::default(), 1),
+            append(at(2, length), entries(length + 1, &[4]), length),
+            pre_vote(at(1, 1)),
+            request_vote(at(1, 1)),
+        ];
+        for message in requests.map(|body| message(2, 1, 4, body)) {
+            assert!(cost(node, |node| _ = node.step(message.clone())) < LIMIT, "{message}");
+        }
+        let calls: [fn(&mut RawNode<Backlog>); 6] = [
+            |node| node.read_index("r".into(), ReadMode::Quorum).unwrap(),
+            |node| node.request_snapshot().unwrap(),
+            |node| node.request_covering_snapshot().unwrap(),
+            RawNode::cancel_snapshot_request,
+            |node| node.forget_leader().unwrap(),
+            |node| {
+                let last = node.inspect().last_position();
+                node.interop().report_committed(last);
+            },
+        ];
+        for (at, call) in calls.into_iter().enumerate() {
+            assert!(cost(node, call) < LIMIT, "call {at} on a follower");
         }
     }
 }
