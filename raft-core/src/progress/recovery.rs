@@ -120,7 +120,8 @@ impl Recovery {
         let last = appends.last_of(place).filter(|_| gap.is_held).unwrap_or(gap.prev);
         self.seen = self.seen.max(matched);
         self.stuck_since.take_if(|_| last > self.seen);
-        for last in (appends.count_up_to(self.seen)..place).filter_map(|at| appends.last_of(at)) {
+        let skipped = appends.count_up_to(self.seen)..place;
+        for last in skipped.clone().filter_map(|at| appends.last_of(at)) {
             self.missing.push_back(Missing { prev: self.seen, last, state: State::Overtaken(now) });
             self.seen = last;
         }
@@ -142,6 +143,7 @@ impl Recovery {
             !self.peer_holds && (self.missing.len() > MIN_WINDOW || self.repairs > TRIAL_REPAIRS);
         let is_futile = now.saturating_sub(*self.stuck_since.get_or_insert(now)) > PATIENCE;
         if holds_none || is_futile || !(is_known || gap.end_of_log < matched) {
+            self.count_losses(skipped.len(), pipeline);
             return false;
         }
 
@@ -190,6 +192,10 @@ impl Recovery {
             self.missing.push_back(Missing { prev: end_of_log, last: pipeline.sent, state: State::Lost });
             self.seen = pipeline.sent;
         }
+        self.count_losses(count, pipeline);
+    }
+
+    fn count_losses(&mut self, count: usize, pipeline: Pipeline) {
         if count > MIN_WINDOW && !pipeline.is_small && self.reordering == 0 {
             self.on_full_queue(pipeline);
         }
