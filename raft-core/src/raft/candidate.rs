@@ -75,7 +75,7 @@ impl Candidate {
             Ballot::PreVote => &mut common.outbox.messages,
             Ballot::Vote => &mut common.outbox.held,
         };
-        outbox::reserve(queue, voters().count().saturating_sub(1));
+        outbox::reserve(queue, membership.voters().incoming.voters().len().saturating_sub(1));
         for to in voters() {
             match ballot {
                 Ballot::PreVote if to == me => common.queue_self_ack(term, SelfReply::PreVote),

@@ -58,7 +58,8 @@ pub(crate) fn on_leader_found<S: Storage>(common: &mut Common<S>) {
 
 /// Returns whether this node acts on the request of a rival.
 pub(crate) fn meets<S: Storage>(common: &mut Common<S>, rival: NodeId) -> bool {
-    let place = common.membership.voters().voters().position(|id| id == rival);
+    let halves = common.membership.voters();
+    let place = halves.incoming.voters().iter().chain(halves.outgoing.voters()).position(|id| *id == rival);
     common.rules().orders_successors && place.is_some_and(|place| common.election.meet_rival(place))
 }
 
