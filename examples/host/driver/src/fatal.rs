@@ -110,7 +110,8 @@ impl fmt::Display for Fatal {
             Fatal::DigestMismatch { index } => write!(
                 f,
                 "this node has diverged from its cluster: a majority has another state at index {index}, because \
-                 the nodes began with different data, data is damaged or a command isn't deterministic; {KEEP_FILES}"
+                 the nodes began with different data, data is damaged, a command or the digest isn't \
+                 deterministic, or the digest has changed without a new DIGEST_VERSION; {KEEP_FILES}"
             ),
             Fatal::OtherVoters => write!(
                 f,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_driver::disk::{Disk, Marks};
+use raft_driver::disk::{Disk, LogReader, Marks};
 use raft_driver::driver::{PROTOCOL, ReceivedCall};
 use raft_driver::internal::neighbours::Neighbours;
 use raft_driver::internal::new_uid;
@@ -70,6 +70,26 @@ pub(super) fn identity(
     })
 }
 
+/// Returns the voters of a directory that is bootstrapped, but has no entry yet.
+pub(super) fn unstarted_voters(log: &LogReader) -> Option<Vec<NodeId>> {
+    let voters = raft_core::Storage::initial_state(log).ok()?.conf_state.voters;
+    (log.last_index().is_zero() && !voters.is_empty()).then_some(voters)
+}
+
+/// Lets only one of the listed members begin a cluster by itself.
+fn check_lone_bootstrap(settings: &Settings, log: &LogReader) -> Result<(), StartError> {
+    let is_alone = unstarted_voters(log).is_some_and(|voters| voters.len() == 1);
+    let Some((lowest, _)) = settings.members.range(..settings.id).next().filter(|_| is_alone) else {
+        return Ok(());
+    };
+    Err(StartError::Options(format!(
+        "{} was bootstrapped with this node alone, so it would begin a cluster without node {lowest}. It has no \
+         data yet: delete it, and bootstrap each node with all members, or join. To begin alone, list only this \
+         node at its first start",
+        settings.data_dir.display()
+    )))
+}
+
 /// Lets only one of the listed members begin a cluster from existing data.
 fn check_first_start(settings: &Settings, marks: &Marks) -> Result<(), StartError> {
     if !marks.is_unstarted() {
@@ -95,6 +115,7 @@ pub(super) fn assemble<M: Machine>(
 ) -> Result<Assembled<M>, StartError> {
     let (node, directory) = (settings.node()?, disk.uid());
     let Disk { reader, writer, snapshots } = disk;
+    check_lone_bootstrap(settings, &reader)?;
     check_first_start(settings, &snapshots.marks())?;
     let manifest = watch::Sender::new(snapshots.marks().manifest());
     let starter = Starter {

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use raft_driver::internal::new_uid;
 use raft_proto::{ConfState, NodeId};
 
-use super::assemble::identity;
+use super::assemble::{identity, unstarted_voters};
 use super::error::StartError;
 use super::settings::Settings;
 use crate::transport::identify;
@@ -29,6 +29,14 @@ impl Settings {
             return refused("a new directory is no restored copy: remove that setting".to_owned());
         }
         let mut disk = self.open_disk()?;
+        if let Some(stored) = unstarted_voters(&disk.reader).filter(|stored| *stored != voters.voters) {
+            let stored: Vec<u64> = stored.iter().map(|id| id.get()).collect();
+            return refused(format!(
+                "{} belongs to one already, with the voters {stored:?}. If that list is wrong and no node has \
+                 served a write, delete the directory on each node and bootstrap again",
+                self.data_dir.display()
+            ));
+        }
         if !disk.writer.is_unused() {
             return refused(format!(
                 "{} belongs to one already. Just start this node",

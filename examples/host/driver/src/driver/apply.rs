@@ -13,6 +13,7 @@ use super::{Driver, Fatal, Offering, SnapshotJob};
 use crate::address_book::{AddressBook, change_of};
 use crate::applier::Task;
 use crate::disk::Need;
+use crate::health::ProblemKind;
 use crate::machine::{Command, Machine};
 use crate::parts::divergence::term_id;
 use crate::parts::membership::describe;
@@ -218,11 +219,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles the result of a [`SnapshotJob`].
     pub fn snapshot_made(&mut self, made: Result<&Snapshot, &str>) {
+        self.resolve(ProblemKind::SnapshotFailed);
         match made {
             // A machine on disk has only synced its files.
             Ok(_) if M::IS_ON_DISK => {}
             Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
-            Err(reason) => error!(self.log, "can't make a snapshot"; "reason" => reason),
+            Err(reason) => {
+                error!(self.log, "can't make a snapshot"; "reason" => reason);
+                self.raise(
+                    ProblemKind::SnapshotFailed,
+                    format!("node {} can't make a snapshot: {reason}", self.raft.id()),
+                );
+            }
         }
         self.snapshots.end(made.ok(), self.ticks, self.raft.inspect().config().election_ticks);
     }

@@ -54,13 +54,26 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                     self.divergence.on_timeline(from, term.into(), commit.into(), &other, own, &self.raft);
                 held.into_iter().for_each(|message| self.step(message));
             }
-            Step::Digest(index, digest) => self.on_digest(from, index.into(), digest),
+            Step::Digest(index, digest) => {
+                self.on_digest(from, index.into(), digest.filter(|_| self.is_comparable(from)))
+            }
         }
     }
 
     fn tell_members(&mut self, step: &Step) {
-        let members = self.roster.members().filter(|id| self.peers.can_ask(*id));
-        self.outbox.extend(members.map(|id| (id, step.clone().into())));
+        for id in self.roster.members().filter(|id| self.peers.can_ask(*id)) {
+            let step = match step {
+                // A node of an earlier release would compare it.
+                Step::Digest(index, _) if !self.is_comparable(id) => Step::Digest(*index, None),
+                other => other.clone(),
+            };
+            self.outbox.push((id, step.into()));
+        }
+    }
+
+    /// Returns whether a peer's digest can equal this node's. New commands usually come with new fields.
+    fn is_comparable(&self, peer: NodeId) -> bool {
+        self.peers.commands(peer).is_none_or(|version| version == M::KNOWN_COMMANDS)
     }
 
     fn leader_timeline(&self) -> Option<Step> {

@@ -68,6 +68,8 @@ kinds! {
     FilesSetAside = "files_set_aside",
     /// A warning: the disk is slow.
     SlowDisk = "slow_disk",
+    /// A warning: the last snapshot has failed, so the log grows and an empty node may be unable to catch up.
+    SnapshotFailed = "snapshot_failed",
     /// A kind that only a later version knows.
     #[serde(other)]
     Unknown = "unknown",

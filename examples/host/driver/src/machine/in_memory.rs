@@ -92,7 +92,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     const OUTPUT_CODEC: Option<Codec<Self::Output>> = None;
 
     /// The version of [`digest`](StateMachine::digest). Raise it whenever the same state gives other bytes.
-    /// Nodes compare only digests of the same version, so an upgrade stops none.
+    /// Nodes compare digests only if this and `COMMAND_VERSION` are equal, so an upgrade stops none.
     const DIGEST_VERSION: u32 = 1;
 
     /// Checks that this version of the program can apply a command. The result must not depend on the state.

@@ -107,7 +107,10 @@ impl<S: Storage> Diagnosis<'_, S> {
             add(ProblemKind::NotMember, format!("node {id} is not a member of the cluster"));
         }
         if let Some(index) = self.disputed_digest {
-            let detail = format!("node {id} and another voter have different states at entry {index}");
+            let detail = format!(
+                "node {id} and another voter have different states at entry {index}, or the digest \
+                 isn't deterministic"
+            );
             add(ProblemKind::DigestMismatch, detail);
         }
         if let Some(peer) = self.other_voters {

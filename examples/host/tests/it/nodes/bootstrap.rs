@@ -72,6 +72,27 @@ async fn nodes_with_different_initial_voters_refuse_each_other() {
     }
 }
 
+#[tokio::test]
+async fn nodes_that_were_each_bootstrapped_alone_are_told_how_to_correct_that() {
+    let site = Site::empty(1..=2).with(electing);
+    for number in [1, 2] {
+        let mut alone = site.settings(number);
+        alone.members.clear();
+        alone.bootstrap().await.unwrap();
+        assert!(refusal(&site, number).await.contains(&format!("with the voters [{number}]")));
+    }
+    let refused = site.try_start::<InMemory>(2).await.err().unwrap().to_string();
+    assert!(refused.contains("bootstrapped with this node alone"), "{refused}");
+    for number in [1, 2] {
+        fs::remove_dir_all(site.data_dir(number)).unwrap();
+        site.settings(number).bootstrap().await.unwrap();
+    }
+    for node in &site.start_voters::<InMemory>().await {
+        soon(node.ready()).await.unwrap();
+        assert_eq!(status(node).await.conf_state.voters, [1, 2]);
+    }
+}
+
 /// Adds a node that was bootstrapped with only itself and node 1.
 async fn add_stray<M: Kind>(leader: usize) {
     let site = Site::new(3).await;

@@ -197,3 +197,15 @@ fn a_node_with_other_voters_that_does_not_stop_is_the_only_unhealthy_one() {
         }
     }
 }
+
+#[test]
+fn digests_are_not_compared_if_either_node_sees_another_command_version() {
+    for knowing in [[(3, 1), (3, 2)], [(1, 3), (2, 3)]] {
+        let (mut cluster, leader) = copied(DETECTING);
+        knowing.into_iter().for_each(|(node, peer)| cluster.driver(node).knows_commands(id(peer), 99));
+        cluster.driver(3).machine().write().0 += 1;
+        cluster.write_many(leader, 1);
+        cluster.run(4 * SECOND);
+        assert!(cluster.diverged().is_empty() && cluster.driver(3).disputed_digest().is_none());
+    }
+}

@@ -167,3 +167,14 @@ fn a_node_that_has_missed_its_removal_from_a_further_group_is_healthy() {
         [leader, removed].map(|node| cluster.driver(node).raft().membership().contains(id(removed)));
     assert_eq!((is_member, cluster.fault(removed)), ([false, true], None));
 }
+
+#[test]
+fn a_failed_snapshot_is_a_warning_until_one_succeeds() {
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
+    cluster.driver(follower).snapshot_made(Err("a key must be a string"));
+    let health = cluster.driver(follower).health();
+    assert!(health.is_healthy() && health.problems[0].detail.ends_with("a key must be a string"));
+    cluster.write_many(leader, 1);
+    cluster.run(12 * SECOND);
+    assert!(!cluster.driver(follower).health().has(ProblemKind::SnapshotFailed));
+}
