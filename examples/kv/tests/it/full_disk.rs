@@ -47,11 +47,11 @@ fn a_follower_says_that_a_snapshot_does_not_fit_until_it_does() {
     let [leader, small, _] = cluster.roles();
     cluster.nodes[small].kill();
     for number in 0..60 {
-        let value = "v".repeat(if number < 18 { VALUE.len() } else { 1 });
+        let value = "v".repeat(if number < 12 { VALUE.len() } else { 1 });
         cluster.nodes[leader].write(&format!("/kv/{number}"), &value);
     }
     cluster.nodes[leader].wait_status("the log is compacted", |status| status["first"].as_u64() > Some(30));
-    cluster.nodes[small].limit_disk(DISK);
+    cluster.nodes[small].limit_disk(DISK - 6);
     cluster.nodes[small].start();
     let node = &cluster.nodes[small];
     wait_until("health names the cause", || {

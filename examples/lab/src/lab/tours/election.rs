@@ -76,7 +76,7 @@ pub(super) static TOURS: &[Tour] = tours! {
         holds ["1.role = leader", "event is cut off", "3.term = 1", "3.election.elapsed > 5"]
         "Node 3 is cut off from the others. It hears no heartbeats, and its arc fills up."
         "节点 3 与其他节点断开了。它收不到心跳，弧线开始走满。"
-    at 8.18 look ["node:3", "message:PreVote"]
+    at 7.68 look ["node:3", "message:PreVote"]
         holds ["3.role = pre-candidate", "3.term = 1", "sent PreVote 3 1", "sent PreVote 3 2"]
         "Node 3 would like to lead, but first it only asks whether it could win. This is the pre-vote. No \
          answer arrives, so it doesn't begin a new term."

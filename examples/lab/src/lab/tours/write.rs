@@ -46,7 +46,7 @@ pub(super) static TOURS: &[Tour] = tours! {
         "跟随者得知这个条目已提交，也更新自己的数据。三个节点又完全一样了。"
 
     "heartbeats": "Heartbeats, terms and elections", "心跳、任期与选举"
-    run "latency=100,jitter=0,heartbeat_ticks=4;0:spread;4:pause=1;8:resume=1"
+    run "latency=100,jitter=0,heartbeat_ticks=4;0:spread;2:timer=2,19;4:pause=1;8:resume=1"
     at 2.96 look ["message:Heartbeat"]
         holds ["1.role = leader", "2.leader = 1", "3.leader = 1", "sent Heartbeat 1 2", "sent Heartbeat 1 3"]
         "The leader sends heartbeats to its followers. These short messages only say that it is still \

@@ -108,8 +108,8 @@ duties! {
     AcknowledgeDurable "acknowledge-durable"
         "Call `on_persisted` only when that `Ready` and all before it are durable."
     ApplyAfterWrite "apply-after-write"
-        "Store a state only when its entries or its snapshot are durable in the log. In the background, \
-         set `async_writes`."
+        "Store a state only when its entries or its snapshot are durable in the log. To apply before \
+         or during a write, set `async_writes`."
     ApplyAtomically "apply-atomically"
         "Store a state, its applied index and its members in one atomic write, and start from that index."
     ApplyDeterministically "apply-deterministically"
