@@ -6,7 +6,7 @@
 //!
 //! - **An append is lost once a later one has arrived.** After the link has reordered messages, that one must
 //!   be later by an eighth of those in flight, which is about QUIC's eighth of a round trip (RFC 9002 §6.1),
-//! and   by twice the widest reordering so far. Two ticks are enough in any case.
+//!   and by twice the widest reordering so far. Two ticks are enough in any case.
 //! - **Only lost appends are repeated**, unless all in flight fill at most a quarter of a message. One
 //!   repetition then also repairs the losses that aren't known yet.
 //! - **A full queue halves the window**, which then grows by an eighth in each round trip. It shows as a
