@@ -358,6 +358,10 @@ impl<T: Storage> Raft<T> {
     /// Sets how many messages with entries may be in flight to a peer, until this node's leadership ends.
     /// With zero, the peer gets no entries.
     pub fn adjust_max_inflight_msgs(&mut self, peer: u64, messages: usize) {
+        if let Some(id) = NodeId::new(peer).filter(|_| self.appends.is_stopped(peer, self.r.term)) {
+            // Otherwise the core would wait for some ticks before it repeats the dropped entries.
+            self.with(|core| core.report_unreachable(id));
+        }
         if let Some(id) = NodeId::new(peer)
             && self.with(|core| core.set_max_inflight(id, saturated(messages).max(1)))
         {

@@ -22,12 +22,15 @@ impl Appends {
         self.stopped.extend(is_stopped.then_some((peer, term)));
     }
 
+    pub(super) fn is_stopped(&self, peer: u64, term: u64) -> bool {
+        self.stopped.contains(&(peer, term))
+    }
+
     /// Arranges the messages of a `Ready`. To the core, that looks like a network that loses and reorders.
     #[inline]
     pub(super) fn arrange(&self, messages: &mut Vec<Message>) {
         if !self.stopped.is_empty() {
-            messages
-                .retain(|m| !is_append(m) || m.entries.is_empty() || !self.stopped.contains(&(m.to, m.term)));
+            messages.retain(|m| !is_append(m) || m.entries.is_empty() || !self.is_stopped(m.to, m.term));
         }
         if self.are_merged && messages.len() > 1 {
             merge(messages);
