@@ -23,6 +23,9 @@ enum Event<M> {
     Arrived(usize, M),
 }
 
+/// By time and order of creation, each with its node.
+type Events<M> = BTreeMap<(u64, u64), (usize, Event<M>)>;
+
 enum Input<M> {
     Tick,
     Message(M),
@@ -55,8 +58,7 @@ pub(super) struct Cluster<R: Replica> {
     /// The latency of each finished read.
     pub(super) reads: Vec<u64>,
     machines: Vec<Machine<R>>,
-    /// By time and order of creation, each with its node.
-    events: BTreeMap<(u64, u64), (usize, Event<R::Message>)>,
+    events: Events<R::Message>,
     created: u64,
     rng: Rng,
     /// The commands that no leader has accepted yet. Each begins with the time of its start.
