@@ -252,21 +252,23 @@ fn followers_and_learners_forward_reads() {
 
 #[test]
 fn a_late_reply_does_not_answer_a_later_read_with_the_same_context() {
-    let mut cluster = Cluster::elected(3, |_| {});
-    cluster.read(2, "r", ReadMode::Quorum).unwrap();
-    cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
-    let early = cluster.take_lost();
-    assert_eq!(early.len(), 1);
-    // The caller gives up. After a write it reads again, with the same context.
-    cluster.rounds(20);
-    assert_eq!(dropped(&cluster, 2), [("r".to_owned(), ReadError::TimedOut)]);
-    cluster.propose(1, "x").unwrap();
-    cluster.round();
-    cluster.read(2, "r", ReadMode::Quorum).unwrap();
-    cluster.deliver(early[0].clone());
-    assert_eq!(answers(&cluster, 2), [], "the late reply doesn't cover the write");
-    cluster.settle();
-    assert_eq!(answers(&cluster, 2), [answer("r", 2)]);
+    for shares in [true, false] {
+        let mut cluster = Cluster::elected(3, |config| config.batch_messages = shares);
+        cluster.read(2, "r", ReadMode::Quorum).unwrap();
+        cluster.settle_without(|message| matches!(message.body, Body::ReadIndexReply(_)));
+        let early = cluster.take_lost();
+        assert_eq!(early.len(), 1);
+        // The caller gives up. After a write it reads again, with the same context.
+        cluster.rounds(20);
+        assert_eq!(dropped(&cluster, 2), [("r".to_owned(), ReadError::TimedOut)]);
+        cluster.propose(1, "x").unwrap();
+        cluster.round();
+        cluster.read(2, "r", ReadMode::Quorum).unwrap();
+        cluster.deliver(early[0].clone());
+        assert_eq!(answers(&cluster, 2), [], "the late reply doesn't cover the write");
+        cluster.settle();
+        assert_eq!(answers(&cluster, 2), [answer("r", 2)]);
+    }
 }
 
 #[test]

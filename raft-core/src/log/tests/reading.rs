@@ -98,7 +98,7 @@ fn a_membership_change_is_found_after_the_first_page() {
     let mut storage = MemoryStorage::new_cluster([id(1)]);
     storage.append(&entries.clone().into()).unwrap();
     let mut log = open(storage, &config(), 0);
-    log.commit_to(at(4));
+    log.commit_to(at(2));
     assert!(!log.has_unapplied_conf_change().unwrap());
     log.commit_to(at(5));
     assert!(log.has_unapplied_conf_change().unwrap());
