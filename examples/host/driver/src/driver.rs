@@ -37,7 +37,7 @@
 //!   [replaced data directories](crate::AddressBook::is_retired).
 //! - The driver has no deadline for writes and reads. A caller gives up by dropping its receiver.
 
-// These modules only connect the parts. `events` has the order in which the parts see each event.
+// These modules connect the parts. `events` has the order in which the parts see each event.
 mod events;
 mod setup;
 
@@ -48,6 +48,7 @@ mod connections;
 mod groups;
 mod legacy;
 mod requests;
+mod sleep;
 mod status;
 #[cfg(test)]
 mod tests;

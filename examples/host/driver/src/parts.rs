@@ -15,6 +15,7 @@ pub(crate) mod health;
 pub(crate) mod leadership;
 pub(crate) mod listing;
 pub(crate) mod membership;
+pub(crate) mod part;
 pub(crate) mod peers;
 pub(crate) mod raft_ext;
 pub(crate) mod roster;

@@ -23,7 +23,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Adds a member, or changes its role or address. A new voter is a learner until it has caught up.
     pub fn set_member(&mut self, request: SetMember) {
         if !self.raft.leads() {
-            self.wake();
             return drop(request.answer.send(Err(AdminError::NotLeader)));
         }
         let read = self.membership.set_member(request, self.ticks);
@@ -33,7 +32,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Proposes a membership change. Unless it is forced, most of the next voters must respond, because
     /// otherwise the cluster would stop, and new members must know the commands that the others write.
     pub fn change(&mut self, change: Change) {
-        self.wake();
         self.membership.propose(change, &mut self.raft, &self.roster, &self.peers, self.ticks);
     }
 
@@ -93,7 +91,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn limit_formats(&mut self, first: Formats) {
         if self.upgrades.set_limit(first) {
             self.membership.review_book();
-            self.wake();
         }
     }
 }
@@ -105,7 +102,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// # Errors
     /// Returns an [`AdminError`] if this node leads already or may not campaign.
     pub fn campaign(&mut self) -> Result<(), AdminError> {
-        self.wake();
         self.raft.campaign().map_err(|error| AdminError::Refused(error.to_string()))
     }
 
@@ -113,7 +109,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// transfer waits for two heartbeats after it. It waits up to an election timeout for a change in
     /// progress.
     pub fn transfer(&mut self, transfer: Transfer) {
-        self.wake();
         let heartbeats = u64::from(self.raft.inspect().config().heartbeat_ticks.saturating_mul(2));
         let pause = if self.is_change_pending() { self.raft.timeouts(1) } else { heartbeats };
         if self.membership.proposed_at() > Index::ZERO && self.membership.stable_for(self.ticks) <= pause {

@@ -259,8 +259,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Returns [`Fatal::Damaged`] if an entry that isn't applied has been unreadable for two election
     /// timeouts. Only other nodes can replace it.
     pub fn heal(&mut self, need: Need) -> Result<(), Fatal> {
-        // A failed snapshot is retried after some ticks.
-        self.wake();
         let Need { index, is_snapshot, .. } = need;
         if index <= self.delivery.handed().index {
             self.snapshots.replace_before(if is_snapshot { index.next() } else { index });

@@ -30,7 +30,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn knows_commands(&mut self, id: NodeId, version: u32) {
         if self.peers.set_commands(id, version) {
             self.membership.review_book();
-            self.wake();
         }
     }
 

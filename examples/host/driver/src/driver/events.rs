@@ -23,6 +23,7 @@ const LONGEST_LEAP: u64 = 1 << 32;
 impl<M: Machine, S: Storage> Driver<M, S> {
     /// Counts a tick. Not needed while the group [is asleep](Driver::is_asleep).
     pub fn tick(&mut self) {
+        self.wake_if_needed();
         self.raft.tick();
         self.ticks = self.ticks.saturating_add(1);
         let (now, applying) = (self.ticks, (self.delivery.applied(), self.delivery.handed().index));
@@ -170,16 +171,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// # Errors
     /// Returns the reason if the node can't continue.
     pub fn work(&mut self) -> Result<Option<Work>, Fatal> {
+        self.wake_if_needed();
         if let Some(messages) = self.divergence.work()? {
             return Ok(Some(Work { messages, write: None }));
         }
         self.deliver()?;
         self.identify_term();
         let applied = self.delivery.applied();
-        if self.membership.advance(self.group, applied, &mut self.raft, &self.roster, &self.peers, self.ticks)
-        {
-            self.wake();
-        }
+        self.membership.advance(self.group, applied, &mut self.raft, &self.roster, &self.peers, self.ticks);
         if !self.raft.has_ready() {
             if let Some(leader) = self.raft.leader() {
                 self.transfers.led_by(leader);
@@ -190,6 +189,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         // The caller of a driver with its own applier restores the state before it sends anything.
         if self.applier.is_none() {
             self.delivery.withhold_acknowledgements(&mut ready, self.raft.id());
+        }
+        if !ready.entries.is_empty() || !ready.read_states.is_empty() {
+            self.wake();
         }
         self.report(&ready);
         self.disk.on_ready(ready.number);

@@ -26,7 +26,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Large batches are split, so that the limit on uncommitted bytes refuses only the part that exceeds it.
     /// Check every command, because a committed one that fails the check stops all nodes.
     pub fn submit(&mut self, mut writes: Vec<Write<M::Output>>, forward: bool) {
-        self.wake();
         while !writes.is_empty() {
             let mut bytes = 0;
             let last = writes.iter().position(|write| {
@@ -119,7 +118,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Asks the core to confirm all reads: one request for each mode. Without
     /// [`lease_reads`](raft_core::Config::lease_reads), reads ask the other nodes.
     pub fn read(&mut self, reads: Vec<Read>) {
-        self.wake();
         let mut by_mode = BTreeMap::new();
         let leases = self.raft.inspect().config().lease_reads;
         for read in reads {
@@ -136,7 +134,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Sends a request that isn't a command to the leader, which must be another node. The leader finds it in
     /// [`received_calls`](Driver::received_calls).
     pub fn call(&mut self, request: Bytes, answer: CallAnswer) {
-        self.wake();
         let Some(leader) = self.raft.other_leader() else {
             return drop(answer.send(Err(AdminError::NotLeader)));
         };

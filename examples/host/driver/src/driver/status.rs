@@ -54,7 +54,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Notes whether the disk is full. While it is, the node refuses the commands of clients, and transfers
     /// leadership if another node can take over.
     pub fn disk_full(&mut self, full: bool) {
-        self.wake();
         self.disk.set_full(full);
         // Until a transfer begins, the clients of all nodes get errors. During one, their writes are retried.
         if full && self.leadership.has_policy() && self.raft.leads() {

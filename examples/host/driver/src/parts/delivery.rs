@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use raft_core::{RawNode, Ready, Storage};
 use raft_proto::{Body, Entry, Index, LogPosition, Message, NodeId, SnapshotMetadata};
 
+use crate::parts::part::{Moment, Part};
+
 /// The entries between the log and the state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
@@ -106,5 +108,11 @@ impl Delivery {
     pub(crate) fn shrink_to_fit(&mut self) {
         self.committed.shrink_to_fit();
         self.backlog.shrink_to_fit();
+    }
+}
+
+impl Part for Delivery {
+    fn needs_ticks(&self, at: &Moment) -> bool {
+        self.applied != at.last
     }
 }

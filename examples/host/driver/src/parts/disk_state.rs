@@ -8,6 +8,8 @@ use raft_proto::{HardState, Index};
 use crate::health::sync_times::SyncTime;
 use catch_up::CatchUp;
 
+use crate::parts::part::{Moment, Part};
+
 /// The number of election timeouts for which the log counts as unreadable after a peer needed it.
 const UNREADABLE_TIMEOUTS: u64 = 60;
 
@@ -109,5 +111,13 @@ impl DiskState {
             self.last_write = 0;
         }
         if self.is_idle() { self.last_ready } else { number }
+    }
+}
+
+impl Part for DiskState {
+    fn needs_ticks(&self, at: &Moment) -> bool {
+        !self.is_idle()
+            || self.is_full
+            || self.unreadable.is_some_and(|(first, until)| at.now < until && at.first == first)
     }
 }

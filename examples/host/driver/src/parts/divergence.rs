@@ -28,6 +28,8 @@ use crate::protocol::comparison::Step;
 use crate::protocol::relay::Outbox;
 use voters::Mismatch;
 
+use crate::parts::part::{Moment, Part};
+
 /// The number of messages that wait for a leader's timeline. The leader repeats those that are dropped.
 const MAX_HELD: usize = 8;
 
@@ -301,6 +303,13 @@ fn end_of_term(raft: &RawNode<impl Storage>, index: Index) -> Option<LogPosition
         if log.term_at(Index::new(middle))? == term { low = middle } else { high = middle - 1 }
     }
     Some(LogPosition::new(term, Index::new(low)))
+}
+
+impl Part for Divergence {
+    /// Only messages advance a comparison.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

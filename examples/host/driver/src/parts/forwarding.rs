@@ -20,6 +20,7 @@ use raft_core::{ProposeError, Storage};
 use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 
 use crate::oneshot;
+use crate::parts::part::{Moment, Part};
 use crate::protocol::relay::{Outbox, Refusal, Relay};
 use crate::request::admin::AdminError;
 use crate::request::write::{Write, WriteError};
@@ -290,6 +291,12 @@ fn commands_between(log: &impl Storage, after: Index, before: Index) -> Option<B
         }
     }
     Some(commands)
+}
+
+impl<T> Part for Forwarding<T> {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.len() > 0
+    }
 }
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use raft_proto::{Index, NodeId, Term};
 use crate::health::sync_times::SLOW_SYNC;
 use crate::protocol::report::Report;
 use followers::Follower;
+
+use crate::parts::part::{Moment, Part};
 pub use policy::LeaderPolicy;
 
 /// The time for which a follower must be better. It sends another report within that time.
@@ -318,5 +320,11 @@ impl Leadership {
             situation.followers.iter().filter(|it| own.disk_full || (is_write_late && it.matched > durable));
         let next = better.map(|it| it.id).min_by_key(|id| (Some(*id) < own.leader, *id))?;
         Some((next, if own.disk_full { Reason::Full } else { Reason::Stalled }))
+    }
+}
+
+impl Part for Leadership {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.is_waiting()
     }
 }

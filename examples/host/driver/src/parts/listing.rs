@@ -20,6 +20,7 @@ use super::roster::Roster;
 use crate::address_book::group_list::{GroupList, MAX_BYTES};
 use crate::group::GroupId;
 use crate::oneshot;
+use crate::parts::part::{Moment, Part};
 use crate::protocol::relay::{Outbox, Relay};
 use crate::request::admin::AdminError;
 
@@ -140,12 +141,10 @@ impl Listing {
         self.changes.take()
     }
 
-    pub(crate) fn on_begun(&mut self, group: GroupId, list: &GroupList) -> bool {
-        let is_new = group != GroupId::FIRST && !list.is_settled(group.0) && self.unlisted.insert(group.0);
-        if is_new {
+    pub(crate) fn on_begun(&mut self, group: GroupId, list: &GroupList) {
+        if group != GroupId::FIRST && !list.is_settled(group.0) && self.unlisted.insert(group.0) {
             self.sent = None;
         }
-        is_new
     }
 
     pub(crate) fn request_bootstrap(
@@ -154,14 +153,13 @@ impl Listing {
         voters: Vec<NodeId>,
         consent: Consent,
         first: &FirstGroup<'_>,
-    ) -> bool {
+    ) {
         if let Some(voters) = self.initial_voters(group, &voters, consent, first) {
             self.changes.get_or_insert_default().bootstraps.push((group, voters));
-            return false;
+            return;
         }
         self.requests.insert(group, (voters, consent));
         self.sent = None;
-        true
     }
 
     pub(crate) fn delete(
@@ -169,7 +167,7 @@ impl Listing {
         group: GroupId,
         answer: oneshot::Sender<Result<(), AdminError>>,
         first: &FirstGroup<'_>,
-    ) -> bool {
+    ) {
         let outdated = first.roster.members().find(|id| first.keeps_no_list(*id));
         let refusal = match outdated {
             _ if group == GroupId::FIRST => "the first group can't be deleted".to_owned(),
@@ -177,11 +175,10 @@ impl Listing {
             None => {
                 self.deletions.push((group, answer));
                 self.sent = None;
-                return true;
+                return;
             }
         };
         let _ = answer.send(Err(AdminError::Refused(refusal)));
-        false
     }
 
     /// Returns the voters with which to bootstrap a group: none if the node must join it instead, and `None`
@@ -324,5 +321,11 @@ impl Listing {
             groups.merge(first.list.settled());
         }
         (!groups.is_blank()).then_some(groups)
+    }
+}
+
+impl Part for Listing {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        !self.is_idle()
     }
 }

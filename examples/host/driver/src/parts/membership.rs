@@ -22,6 +22,8 @@ use crate::request::admin::{AdminError, Change, Changed};
 use crate::request::read::Read;
 use steps::{SetMember, Unfinished};
 
+use crate::parts::part::{Moment, Part};
+
 const UNCONFIRMED: &str = "the leader changed before the voters confirmed the change; keep all nodes running \
     until the next leader lists the new members";
 const SUPERSEDED: &str = "the leader changed, and another entry took the change's place in the log";
@@ -145,7 +147,7 @@ impl Membership {
         read
     }
 
-    /// Takes the [`steps`] that are possible now. Returns whether one of them was a proposal.
+    /// Takes the [`steps`] that are possible now.
     pub(crate) fn advance(
         &mut self,
         group: GroupId,
@@ -154,8 +156,8 @@ impl Membership {
         roster: &Roster,
         peers: &Peers,
         now: u64,
-    ) -> bool {
-        let (mut all, mut has_proposed) = (std::mem::take(&mut self.members), false);
+    ) {
+        let mut all = std::mem::take(&mut self.members);
         while let Some(mut request) = all.pop() {
             let situation = steps::Situation {
                 group,
@@ -172,13 +174,11 @@ impl Membership {
                 steps::Step::End(outcome) => drop(request.answer.send(outcome)),
                 steps::Step::Propose(changes) => {
                     self.propose(request.change(changes), raft, roster, peers, now);
-                    has_proposed = true;
                     // The change may have been refused already.
                     all.push(request);
                 }
             }
         }
-        has_proposed
     }
 
     /// Notes that an entry has changed the members or the address book.
@@ -282,6 +282,12 @@ pub(crate) fn describe(state: &ConfState) -> String {
         }
     }
     text
+}
+
+impl Part for Membership {
+    fn needs_ticks(&self, at: &Moment) -> bool {
+        self.is_waiting() || (at.leads && !self.is_book_complete(at.term))
+    }
 }
 
 #[cfg(test)]

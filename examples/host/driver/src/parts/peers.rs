@@ -6,6 +6,7 @@ use raft_proto::NodeId;
 
 use crate::address_book::Uid;
 use crate::health::Links;
+use crate::parts::part::{Moment, Part};
 use crate::protocol::report::Report;
 
 /// The other nodes, as this one has seen them since its start. Times are in ticks. Each setter returns
@@ -120,5 +121,11 @@ impl Peers {
 
     pub(crate) fn links(&self) -> Links {
         Links::new(self.reports.iter().map(|(id, (report, _))| (*id, &report.disconnected)))
+    }
+}
+
+impl Part for Peers {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

@@ -4,6 +4,7 @@ use raft_proto::{ConfState, Index, LogPosition, NodeId};
 
 use crate::address_book::timeline::Timeline;
 use crate::address_book::{AddressBook, Layout, members};
+use crate::parts::part::{Moment, Part};
 use crate::protocol::report::VotersHash;
 
 /// The members and the facts about them. The core's configuration may already be that of a snapshot that
@@ -76,5 +77,11 @@ impl Roster {
 
     pub(crate) fn contains(&self, id: NodeId) -> bool {
         self.members().any(|member| member == id)
+    }
+}
+
+impl Part for Roster {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

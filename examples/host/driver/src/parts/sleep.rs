@@ -5,8 +5,8 @@
 //!    tells them and stops its clock.
 //! 2. Each follower that has these entries stops its clock, too. Any other one continues, hears no
 //!    heartbeats, and asks for votes. That wakes the leader.
-//! 3. Every message and every request wakes a member. So does the loss of the connection to the leader's
-//!    node, and a new connection, because that node may need entries.
+//! 3. Every message wakes a member, and so does a part that needs ticks, the loss of the connection to the
+//!    leader's node, and a new connection, because that node may need entries.
 //!
 //! None of this can lose data or elect two leaders, because in Raft the clock only decides when an election
 //! begins. Leases do rely on the clock. Therefore groups with

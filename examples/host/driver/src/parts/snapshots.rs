@@ -14,6 +14,7 @@ use raft_core::{RawNode, Storage};
 use raft_proto::{Index, Snapshot};
 
 use crate::disk::snapshot::SnapshotDescriptor;
+use crate::parts::part::{Moment, Part};
 
 /// Make a snapshot after this many bytes of applied entries, even if `every` isn't reached. This keeps large
 /// values from making the log many times larger than the state.
@@ -215,6 +216,12 @@ impl Snapshots {
 /// Returns the number of bytes in a snapshot. Its state is in a file, or else in the snapshot itself.
 pub(crate) fn size(snapshot: &Snapshot) -> u64 {
     SnapshotDescriptor::of(snapshot).map_or(snapshot.data.len() as u64, |file| file.size)
+}
+
+impl Part for Snapshots {
+    fn needs_ticks(&self, at: &Moment) -> bool {
+        self.held.is_some() || self.retry.is_some_and(|tick| at.now < tick)
+    }
 }
 
 #[cfg(test)]

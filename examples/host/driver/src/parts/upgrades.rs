@@ -8,6 +8,7 @@ use super::peers::Peers;
 use super::roster::Roster;
 use crate::address_book::{AddressBook, FIRST_VERSION, change_of};
 use crate::fatal::Fatal;
+use crate::parts::part::{Moment, Part};
 use crate::request::admin::AdminError;
 
 /// The number of bytes of the log that a start reads at once.
@@ -165,6 +166,12 @@ pub(crate) fn check_applied_versions(
         after = last.index;
     }
     Ok(())
+}
+
+impl Part for Upgrades {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ use std::collections::BTreeMap;
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, NodeId, Term};
 use slog::{Drain, Logger, debug};
 
+use crate::parts::part::{Moment, Part};
+
 /// Traces writes on this node.
 pub(crate) struct WriteTrace {
     log: Logger,
@@ -119,5 +121,11 @@ impl WriteTrace {
 
     pub(crate) fn answered(&self, number: u64, index: Index, result: &str) {
         debug!(self.log, "write answered"; "write" => number, "index" => index.get(), "result" => result);
+    }
+}
+
+impl Part for WriteTrace {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

@@ -174,10 +174,7 @@ fn a_failed_snapshot_is_a_warning_until_one_succeeds() {
     cluster.driver(follower).snapshot_made(Err("a key must be a string"));
     let health = cluster.driver(follower).health();
     assert!(health.is_healthy() && health.problems[0].detail.ends_with("a key must be a string"));
-    // The pause before the next attempt passes only while the group is awake.
-    for _ in 0..24 {
-        cluster.write_many(leader, 1);
-        cluster.run(SECOND / 2);
-    }
+    cluster.write_many(leader, 1);
+    cluster.run(12 * SECOND);
     assert!(!cluster.driver(follower).health().has(ProblemKind::SnapshotFailed));
 }

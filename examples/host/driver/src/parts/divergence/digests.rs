@@ -15,6 +15,7 @@ use raft_core::{RawNode, Storage};
 use raft_proto::{Index, NodeId};
 use slog::{Logger, error};
 
+use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;
@@ -180,6 +181,12 @@ impl Digests {
             self.disputed = peer.map(|_| index);
         }
         None
+    }
+}
+
+impl Part for Digests {
+    fn needs_ticks(&self, at: &Moment) -> bool {
+        at.leads && at.detects_divergence && self.owes_round(at.last)
     }
 }
 

@@ -10,6 +10,7 @@ use raft_core::{RawNode, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use crate::applier::{Mailbox, Task};
+use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::protocol::relay::{Outbox, Refusal, Relay};
@@ -126,5 +127,11 @@ impl Screening {
         }
         self.waiting = waiting;
         skipped
+    }
+}
+
+impl Part for Screening {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.is_busy()
     }
 }

@@ -3,6 +3,7 @@
 use raft_proto::Index;
 
 use crate::applier::Activity;
+use crate::parts::part::{Moment, Part};
 
 /// The number of periods that the preparation of a snapshot for a peer may take. Only a leader has this task,
 /// and its successor would have to begin again.
@@ -44,5 +45,12 @@ impl MachineHealth {
 
     pub(crate) fn is_lagging(&self, now: u64, period: u64) -> bool {
         now.saturating_sub(self.chased.1) > period
+    }
+}
+
+impl Part for MachineHealth {
+    /// It times only work that keeps the group awake.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

@@ -4,6 +4,7 @@
 //! group falls asleep. It wakes no group, so the last one stands until its sender disconnects.
 
 use crate::group::GroupId;
+use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::roster::Roster;
 use crate::protocol::relay::{Outbox, Relay};
@@ -56,5 +57,12 @@ impl Reporting {
             }
         }
         (self.sent, self.due) = (report.clone(), next);
+    }
+}
+
+impl Part for Reporting {
+    /// A group reports before it sleeps.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

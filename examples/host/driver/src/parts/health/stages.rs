@@ -7,6 +7,7 @@ use raft_core::{RawNode, Storage};
 use raft_proto::{Index, NodeId};
 
 use crate::health::ProblemKind;
+use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::{RaftExt, SILENT_TIMEOUTS};
 use crate::parts::roster::Roster;
@@ -159,6 +160,13 @@ fn reported_verdict(raft: &RawNode<impl Storage>, peers: &Peers) -> Option<Probl
     // A leader reports only to the nodes that have connected to it at least once.
     let Some(report) = peers.report(leader) else { return Some(ProblemKind::Isolated) };
     report.verdicts.iter().find(|(id, _)| *id == raft.id()).map(|(_, kind)| *kind)
+}
+
+impl Part for Stages {
+    /// It times only work that keeps the group awake.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

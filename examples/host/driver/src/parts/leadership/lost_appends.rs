@@ -11,6 +11,7 @@ use raft_core::{PeerState, PeerStatus, RawNode, Storage};
 use raft_proto::{AppendEntriesReply, Body, Message};
 
 use super::followers::Follower;
+use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;
 use crate::protocol::report::Report;
 
@@ -74,4 +75,11 @@ impl LostAppends {
 /// Returns whether a follower would acknowledge entries if they arrived.
 fn could_store(report: &Report) -> bool {
     report.disk_wait == 0 && !(report.sync.is_slow() || report.disk_full || report.lagging)
+}
+
+impl Part for LostAppends {
+    /// It times only uncommitted entries, which keep the group awake.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
+    }
 }

@@ -17,6 +17,7 @@ use raft_proto::{NodeId, Term};
 
 use super::favourite;
 use crate::group::GroupId;
+use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;
@@ -153,4 +154,10 @@ pub(crate) fn has_stepped_down(
     raft.other_leader() == Some(from)
         && peers.report(from).is_some_and(|last| names(last, Some(from)))
         && names(report, None)
+}
+
+impl Part for Succession {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.has_begun()
+    }
 }

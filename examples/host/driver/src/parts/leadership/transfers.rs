@@ -4,6 +4,7 @@ use raft_core::{RawNode, Storage, TransferEnd, TransferError, TransferOutcome};
 use raft_proto::{NodeId, Term};
 
 use crate::oneshot;
+use crate::parts::part::{Moment, Part};
 use crate::request::admin::{AdminError, Transfer};
 
 /// A transfer to this node, and its caller.
@@ -103,6 +104,12 @@ impl Transfers {
     pub(crate) fn prune(&mut self) {
         self.started.retain(|transfer| !transfer.answer.is_closed());
         self.handed_over.retain(|transfer| !transfer.answer.is_closed());
+    }
+}
+
+impl Part for Transfers {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.is_waiting() || self.has_delayed()
     }
 }
 

@@ -12,6 +12,7 @@ use raft_core::{ConfChangeProposal, Configuration, RawNode, Storage};
 use raft_proto::{ConfChangeV2, Entry, LogPosition, Term};
 
 use crate::address_book::change_of;
+use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;
 
@@ -64,5 +65,12 @@ impl Barrier {
     /// Returns the barrier, unless another leader may have replaced it.
     fn position(&self, term: Term) -> Option<LogPosition> {
         self.0.filter(|barrier| barrier.term == term)
+    }
+}
+
+impl Part for Barrier {
+    /// An entry that it holds back is unapplied, which keeps the group awake.
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        false
     }
 }

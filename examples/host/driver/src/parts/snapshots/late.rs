@@ -10,6 +10,8 @@
 
 use raft_proto::{Body, Message, NodeId, Term};
 
+use crate::parts::part::{Moment, Part};
+
 /// A snapshot from a leader that was replaced, until the next leader is known.
 #[derive(Debug, Default)]
 pub(crate) struct LateSnapshot(Option<Box<Message>>);
@@ -31,5 +33,11 @@ impl LateSnapshot {
     /// Returns the snapshot that waits for a leader.
     pub(crate) fn take(&mut self) -> Option<Message> {
         self.0.take().map(|message| *message)
+    }
+}
+
+impl Part for LateSnapshot {
+    fn needs_ticks(&self, _: &Moment) -> bool {
+        self.0.is_some()
     }
 }
