@@ -133,8 +133,13 @@ impl<P: Parts> World<P> {
         let has_voter =
             |nodes: Set| all.iter().any(|members: &Members| nodes.iter().any(|id| members.is_voter(id)));
         let is_new = self.oracle.committed().is_zero();
+        // A founder that restarts before it has stored an entry must catch up, and can't campaign meanwhile.
+        let can_campaign = self.nodes_that(|node| {
+            let standing = node.raw.as_ref().map(|raw| raw.inspect().basic_status().standing);
+            node.disks == 0 && standing != Some(Standing::CatchingUp)
+        });
         let recovers = self.recovers_with(self.nodes_that(Node::remembers))
-            || is_new && all[0].is_quorum(self.nodes_that(|node| node.disks == 0))
+            || is_new && has_voter(can_campaign) && all[0].is_quorum(self.nodes_that(|node| node.disks == 0))
             || !has_voter(self.nodes_that(Node::is_forgetful)) && !self.has_forgotten_previous_voters();
         self.can_spare(Set::EMPTY) || recovers && !has_voter(self.nodes_that(|node| node.raw.is_none()))
     }
