@@ -10,6 +10,9 @@ use raft_core::{
 
 use crate::helpers::*;
 
+/// The windows of three followers, in the test below.
+const MAX_BYTES: u64 = 3 * 4 * 500;
+
 /// Makes up committed entries of term 2 after one of term 1, and counts the entries and terms that are read.
 struct Backlog {
     length: u64,
@@ -51,7 +54,7 @@ impl Storage for Backlog {
 }
 
 /// Makes a call, asks all questions of a monitor, and takes the `Ready`. Returns the entries and terms that
-/// were read or sent. Nothing is ever written or applied.
+/// were read, and checks the bytes that were sent. Nothing is ever written or applied.
 fn cost(node: &mut RawNode<Backlog>, call: impl FnOnce(&mut RawNode<Backlog>)) -> u64 {
     call(node);
     let (before, inspect) = (node.storage().reads.get(), node.inspect());
@@ -60,10 +63,11 @@ fn cost(node: &mut RawNode<Backlog>, call: impl FnOnce(&mut RawNode<Backlog>)) -
     let _ = (inspect.why_paused(id(2)), inspect.why_read_waits(b"r"), inspect.compaction_index(last, 0));
     assert_eq!(node.storage().reads.get(), before, "monitoring reads nothing");
     let sent = node.ready().messages.into_iter().map(|message| match message.body {
-        Body::AppendEntries(append) => append.entries.len() as u64,
+        Body::AppendEntries(append) => append.entries.iter().map(raft_core::Entry::encoded_len).sum(),
         _ => 0,
     });
-    sent.sum::<u64>() + node.storage().reads.take()
+    assert!(sent.sum::<u64>() <= MAX_BYTES);
+    node.storage().reads.take()
 }
 
 #[test]

@@ -74,6 +74,19 @@ fn a_leader_whose_quorum_includes_an_empty_node_gives_way() {
 }
 
 #[test]
+fn writes_that_commit_do_not_excuse_a_read_that_cannot_be_confirmed() {
+    let mut cluster = elected(3, |_| {});
+    // The notes of a survey are longer.
+    cluster.lose_if(|it| matches!(&it.body, Body::HeartbeatReply(reply) if reply.context.len() <= 12));
+    cluster.read(1, "stuck", ReadMode::Quorum).unwrap();
+    assert!((0..60).any(|_| {
+        cluster.propose_and_settle(1, "x");
+        cluster.round();
+        cluster.role(1) != RoleKind::Leader
+    }));
+}
+
+#[test]
 fn a_leader_that_cannot_confirm_a_read_gives_way() {
     let mut cluster = with_cut_links();
     cluster.wipe(2, MemoryStorage::joining());

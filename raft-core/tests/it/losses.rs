@@ -279,3 +279,18 @@ fn a_follower_catches_up_soon_after_any_losses_of_appends_and_replies() {
         assert_eq!(cluster.commit(1), cluster.last(1), "seed {seed}");
     }
 }
+
+#[test]
+fn a_follower_that_holds_no_append_is_probed_after_a_few_repairs() {
+    let mut cluster = with_small_messages(|_| {});
+    cluster.node_mut(2).reconfigure(|config| config.batch_messages = false).unwrap();
+    let is_probed = [(); 5].map(|()| {
+        send_without(&mut cluster, 2, &[0]);
+        (0..2).for_each(|_| hop(&mut cluster));
+        let state = cluster.node_mut(1).inspect().peer(id(2)).unwrap().state;
+        cluster.rounds(10);
+        assert_all_committed(&cluster);
+        state == PeerState::Probe
+    });
+    assert!(matches!(is_probed, [false, .., true]), "{is_probed:?}");
+}
