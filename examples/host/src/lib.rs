@@ -84,7 +84,7 @@
 //! | check the health of a node or the cluster | [`Host::health`], [`Host::cluster_health`] |
 //! | handle a node's failure, and monitor it | [`Host::supervise`], [`Host::inspect`], [`Host::metrics`] |
 //! | back up, restore, recover from a lost majority, or import a database | [`Host::backup`], [`backup`] |
-//! | use your own threads and network | [`driver`] and [`disk`], which the crate `raft-driver` provides without tokio |
+//! | use your own threads and network | [`Node`], which the crate `raft-driver` provides without tokio |
 //!
 //! Your state machine runs on the node's own threads. A slow command or query delays its own group on that
 //! node. Periodic heartbeats stay on time. Other messages and other groups may wait briefly, until another
@@ -142,20 +142,22 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{
-    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, MachineSource, ReadOptions,
-    Settings, StartError, WriteOptions, Written, on_disk, restart_process,
+    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, ReadOptions, Settings,
+    WriteOptions, Written, restart_process,
 };
 #[allow(deprecated)]
 pub use host::{Book, HostBuilder, Options, Survivor};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
+#[doc(inline)]
+pub use raft_driver::node::{MachineSource, StartError, on_disk};
 #[cfg(feature = "simulation")]
 #[doc(inline)]
 pub use raft_driver::simulation;
 #[doc(inline)]
 pub use raft_driver::{
     AddressBook, Applied, Batch, Codec, DurableMachine, Fatal, GroupId, GroupList, MAX_COMMAND, Machine,
-    OnDisk, Record, RequestId, StateMachine, Uid, WriteError, WriteSnapshot, backup, disk, driver, health,
-    repair,
+    Node, NodeSettings, OnDisk, Record, RequestId, StateMachine, Uid, WriteError, WriteSnapshot, backup,
+    disk, driver, health, node, repair,
 };
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use transport::PeerLink;

@@ -12,7 +12,8 @@
 //! A slow or unreachable peer delays only its own queues. They are bounded: messages that don't fit are
 //! dropped, and the core is told that the peer is unreachable. Raft sends important messages again.
 //!
-//! All groups share the connections. Each message carries the number of its group.
+//! All groups share the connections. Each message carries the number of its group. The packets and the rules
+//! of the handshake are those of raft-driver.
 //!
 //! These modules implement the operations of [`Transport`]. Each uses only those after it:
 //!
@@ -34,10 +35,7 @@
 //! * [`inbox`]: the state of the snapshots that this node receives
 //! * [`streamed`]: snapshots of a state machine on disk, which have no file at the sender
 //! * [`faults`]: disturbs and observes the messages, for tests and demonstrations
-//! * [`event`]: the events for the node
-//! * [`hello`]: the handshake
 //! * [`lane`]: the queue of a connection, and writing
-//! * [`packet`]: the content of the frames
 //! * [`signs`]: keepalives, and what follows from their absence
 //! * [`round_trips`]: the time that heartbeats and their replies take
 //! * [`frame`]: the framing of packets, and the limit on their size
@@ -47,7 +45,6 @@
 //! * [`stream`]: the byte stream of a connection
 
 mod addresses;
-mod event;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
@@ -55,7 +52,6 @@ mod faults;
 mod faults;
 mod frame;
 mod greeting;
-pub(crate) mod hello;
 mod inbox;
 mod incoming;
 #[cfg(feature = "faults")]
@@ -64,7 +60,6 @@ mod lane;
 mod members;
 mod observer;
 mod outgoing;
-mod packet;
 mod peer;
 #[cfg(feature = "faults")]
 mod recording;
@@ -84,11 +79,10 @@ mod tls;
 #[path = "transport/no_tls.rs"]
 mod tls;
 
-pub(crate) use event::PeerEvent;
 #[cfg(feature = "faults")]
 pub use faults::{LinkFault, LinkFaults, Sent, Traffic};
+pub(crate) use greeting::NotGreeted;
 pub(crate) use observer::{Observer, identify};
-pub(crate) use packet::Packet;
 pub use peer::PeerLink;
 #[cfg(feature = "faults")]
 pub use recording::Recording;

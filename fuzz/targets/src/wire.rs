@@ -1,4 +1,4 @@
-//! Tests the protobuf encoding.
+//! Tests the protobuf encoding, and that of raft-driver's datagrams.
 
 use std::fmt::Debug;
 
@@ -7,6 +7,7 @@ use raft_core::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeV2, ConfState, Entry, HardState, Index,
     LogPosition, Message, Payload, Propose, Snapshot, Term,
 };
+use raft_host::node::Datagram;
 use raft_proto::wire::{self, DecodeError};
 
 use super::any::{self, Near};
@@ -20,9 +21,16 @@ use super::prost::{self, Refusal};
 pub fn wire_decode(data: &[u8]) {
     let Some((first, rest)) = data.split_first() else { return };
     if first % 2 == 0 {
+        any_datagram(rest);
         any_bytes(first / 2, Bytes::copy_from_slice(rest));
     } else {
         any_value(first / 2, &mut Dice::new(rest));
+    }
+}
+
+fn any_datagram(bytes: &[u8]) {
+    if let Ok(datagram) = Datagram::decode(bytes.to_vec()) {
+        assert_eq!(Datagram::decode(datagram.encode()).ok(), Some(datagram));
     }
 }
 

@@ -33,7 +33,7 @@ use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
 use failure::APPLYING;
-pub use failure::describe_panic;
+pub(crate) use failure::describe_panic;
 pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
 use pairing::Start;
@@ -168,7 +168,8 @@ impl<M: Machine> Applier<M> {
             Task::Offer(metadata, book) => {
                 self.store_bookmark(position(&metadata))?;
                 let write = M::freeze_state(&mut self.machine.write()).map_err(|error| error.to_string());
-                let offer = write.map(|write| SnapshotJob { metadata, book, write });
+                let offer =
+                    write.map(|write| SnapshotJob { metadata, book, write: self.mailbox.track(write) });
                 self.mailbox.reports(|reports| reports.offer = Some(offer));
             }
             Task::Backup(position, book, done) => done(self.export(position, book)),
@@ -183,7 +184,8 @@ impl<M: Machine> Applier<M> {
                 // After a start, a machine on disk may be past that index.
                 let is_past = self.applied() > index;
                 let write = if is_past { Ok(None) } else { M::freeze_digest(&mut self.machine.write()) };
-                self.mailbox.reports(|reports| reports.digest = Some(write.map(|it| it.map(DigestJob))));
+                let job = write.map(|write| write.map(|write| DigestJob(self.mailbox.track(write))));
+                self.mailbox.reports(|reports| reports.digest = Some(job));
             }
             Task::Check(commands) => {
                 let refused = self.check(&commands);

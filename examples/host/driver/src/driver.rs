@@ -1,4 +1,7 @@
-//! Everything that decides around the core, without threads, sockets, files or clocks.
+//! The decisions of one group, around its core.
+//!
+//! **For your own runtime, use a [`Node`](crate::Node)**, which runs a driver for each group. A bare driver
+//! has no handshake and no repair, and most of its protections are off. It suits only a storage of your own.
 //!
 //! ```text
 //!   ticks, messages, finished disk writes ──┐               ┌──► messages to send
@@ -7,8 +10,6 @@
 //!                                                   ▼
 //!                                             state machine
 //! ```
-//!
-//! raft-host's `Host` runs a driver on tokio. Its example `threads` runs one on plain threads.
 //!
 //! # The loop
 //!
@@ -101,12 +102,12 @@ pub use crate::parts::forwarding::ReceivedCall;
 pub use crate::parts::leadership::LeaderPolicy;
 pub use crate::parts::listing::{Consent, GroupChanges};
 pub use crate::parts::membership::steps::{Member, SetMember};
-pub use crate::parts::sleep::Sleep;
 pub use crate::parts::snapshots::offers::Offering;
 pub use crate::parts::upgrades::Formats;
 pub use crate::protocol::comparison::Comparison;
 pub use crate::protocol::relay::{Refusal, Relay};
 pub use crate::protocol::report::{PROTOCOL, Report};
+pub use crate::protocol::sleep::Sleep;
 pub use crate::request::admin::{AdminError, Change, Changed, Transfer};
 pub use crate::request::read::Read;
 pub use crate::request::retries::{WriteRetries, is_transient};

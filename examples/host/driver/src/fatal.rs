@@ -63,6 +63,11 @@ pub enum Fatal {
     /// A majority of this node's voters counts other voters than it does, because of a bootstrap with another
     /// list. It must not start again with this data.
     OtherVoters,
+    /// The node can't write its files, or one of its jobs has panicked.
+    Other {
+        /// The error, with its advice.
+        reason: String,
+    },
 }
 
 impl Fatal {
@@ -76,6 +81,10 @@ impl Fatal {
                 | Fatal::SecondCluster { .. }
                 | Fatal::OtherVoters
         )
+    }
+
+    pub(crate) fn other(reason: impl ToString) -> Fatal {
+        Fatal::Other { reason: reason.to_string() }
     }
 
     /// Returns a function that describes an error of the state machine during an operation.
@@ -100,6 +109,7 @@ impl fmt::Display for Fatal {
                 claimed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
             ),
             Fatal::Ack(error) => error.fmt(f),
+            Fatal::Other { reason } => f.write_str(reason),
             Fatal::Damaged { reason } => write!(f, "this node needs a repair: {reason}"),
             Fatal::Machine { doing, reason } => write!(f, "the state machine failed to {doing}: {reason}"),
             Fatal::Diverged { index } => write!(
@@ -121,7 +131,7 @@ impl fmt::Display for Fatal {
             Fatal::UnknownCommand { index, reason } => write!(
                 f,
                 "the command at index {index} needs a later version of this program ({reason}): update this node, \
-                 then start it again"
+                 then start it again. If an earlier version has written the command, `check` must keep accepting it"
             ),
         }
     }

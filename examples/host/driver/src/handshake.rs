@@ -1,14 +1,20 @@
 //! Decides whether a node that connects belongs to this cluster, and is who it says.
 
 mod claims;
+pub mod hello;
 mod identity;
 mod known;
+mod outage;
 mod refusal;
 
 pub use claims::Claims;
 pub use identity::Identity;
 pub use known::Known;
+pub use outage::Outage;
 pub use refusal::{Refusal, VERSION};
+
+/// The maximum number of nodes that are connected without being members.
+pub const MAX_GUESTS: usize = 16;
 
 impl Identity {
     /// Checks that the other node belongs to the same cluster, and is who it says.

@@ -1,10 +1,9 @@
-//! The sans-IO driver and the write-ahead log of raft-host, for use with your own threads, timers and
-//! network.
+//! The sans-IO node and the write-ahead log of raft-host, for use with your own threads, timers and network.
 //!
 //! | to … | use |
 //! |---|---|
+//! | run a durable, replicated service in your own event loop | [`node`] |
 //! | store the log and the snapshots of a bare `RawNode` | [`disk::DiskStorage`] |
-//! | run a state machine, with forwarding, snapshots and membership changes | [`driver`] |
 //! | bootstrap a cluster from a backup, from survivors or from a database | [`backup`] |
 //! | check the health of a node or a cluster | [`health`] |
 //! | keep the state in memory | [`StateMachine`] |
@@ -32,9 +31,11 @@ mod group;
 #[doc(hidden)]
 pub mod handshake;
 pub mod health;
+pub mod logging;
 mod machine;
 #[doc(hidden)]
 pub mod neighbours;
+pub mod node;
 mod parts;
 mod protocol;
 pub mod repair;
@@ -56,6 +57,8 @@ pub use group::GroupId;
 pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };
+#[doc(inline)]
+pub use node::{Node, NodeSettings};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use request::write::{Applied, MAX_COMMAND, WriteError};
@@ -64,9 +67,21 @@ pub use request::write::{Applied, MAX_COMMAND, WriteError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address_book::members;
-    pub use crate::applier::{Mailbox, Progress, describe_panic};
+    pub use crate::applier::{Mailbox, Progress};
     pub use crate::disk::fs::files::needs_open_files;
     pub use crate::disk::identity::new_uid;
+    pub use crate::node::bootstrap::Bootstrap;
+    pub use crate::node::directory::Directory;
+    pub use crate::node::effect::Effect;
+    pub use crate::node::error::caught;
+    pub use crate::node::event::PeerEvent;
+    pub use crate::node::group::{Group, GroupDriver, Summary};
+    pub use crate::node::job::Pace;
+    pub use crate::node::log_queue::{LogQueue, LogTask, Written};
+    pub use crate::node::settings::{HostedSettings, Protections};
+    pub use crate::node::status::Load;
+    pub use crate::node::waiting::{Start, Waiting};
+    pub use crate::protocol::packet::{Packet, invalid};
     pub use crate::request::write::Answer;
     pub use crate::{handshake, neighbours};
 }

@@ -92,6 +92,20 @@ impl Neighbours {
         (!was_present).then_some(Change::Connected(id, neighbour.directory, neighbour.versions))
     }
 
+    /// Returns the number of ticks so far.
+    pub(crate) fn now(&self) -> u64 {
+        self.now
+    }
+
+    /// Returns the data directory with which a node has last connected.
+    pub(crate) fn directory(&self, id: NodeId) -> Option<Uid> {
+        Some(self.known.get(&id)?.directory)
+    }
+
+    pub(crate) fn is_present(&self, id: NodeId) -> bool {
+        self.known.get(&id).is_some_and(|neighbour| neighbour.present)
+    }
+
     /// Returns the nodes that are connected, for a new group.
     pub fn present(&self) -> impl Iterator<Item = (NodeId, Uid, Versions)> {
         self.known.iter().filter(|(_, it)| it.present).map(|(id, it)| (*id, it.directory, it.versions))

@@ -1,5 +1,8 @@
 //! The messages that drivers exchange in addition to those of Raft.
 
 pub(crate) mod comparison;
+#[doc(hidden)]
+pub(crate) mod packet;
 pub(crate) mod relay;
 pub(crate) mod report;
+pub(crate) mod sleep;

@@ -12,6 +12,8 @@
 //!
 //! # The steps
 //!
+//! A [`Node`](crate::Node) takes these steps by itself.
+//!
 //! 1. While the node runs, keep its [`Manifest`] current, and [store](crate::disk::Marks::store) it.
 //! 2. If a start finds [damage](crate::disk::DiskError::is_damage), or the directory is a restored copy,
 //!    [lock](crate::disk::Marks::lock) it and create a [`Repair`].

@@ -1,8 +1,8 @@
 //! Tests your own state machine in a simulated cluster. Needs the feature `simulation`.
 //!
 //! [`simulate`] runs the type that you ship, a [`StateMachine`](crate::StateMachine) or a
-//! [`DurableMachine`](crate::DurableMachine), on the code that makes a `Host`'s decisions. That includes the
-//! log files and the handshake. The network, the clocks and the log's syncs are simulated. Give it three
+//! [`DurableMachine`](crate::DurableMachine), on the [`Node`](crate::Node) that a `Host` runs, with all its
+//! protections and its log files. The network, the clocks and the syncs are simulated. Give it three
 //! functions:
 //!
 //! ```
@@ -62,6 +62,7 @@
 //! - Messages are lost, delayed, reordered and duplicated, and links are partitioned.
 //! - Nodes crash, also in the middle of a write, and lose any unsynced sectors of their log. Each machine
 //!   has a directory that survives. A crash either drops the machine, or leaves the files as `kill -9` would.
+//! - A leader is suspended for several election timeouts.
 //! - Machines are slow or stall for seconds, so they get large batches and fall behind. Logs are slow, or
 //!   report a full disk.
 //! - Snapshots are frequent, and the log is cut after them. The function that writes a snapshot runs after
@@ -76,20 +77,19 @@
 //! - Each output is the reference's. Outputs are compared in their `Debug` form.
 //! - An acknowledged write is in the log once, and its node shows it. A write that was reported as never
 //!   applied isn't in the log. A `write_once` takes effect once, and repeats its output.
+//! - The nodes' digests are equal, and none reports a divergence.
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.
 //!
 //! # Bad machines
 //!
-//! With [`Simulation::bad_machines`], the nodes run with self-repair, divergence detection and a leader
-//! policy, and each group keeps at least three voters. Between all other faults, one node at a time gets a
-//! flipped bit while it runs, starts with a damaged, truncated or missing file, loses its disk, or is
-//! restored from a declared copy. Full disks refuse writes, and links lose large packets. All checks above
-//! still hold, and these:
+//! With [`Simulation::bad_machines`], each group keeps at least three voters. Between all other faults, one
+//! node at a time gets a flipped bit while it runs, starts with a damaged, truncated or missing file, loses
+//! its disk, or is restored from a declared copy. Full disks refuse writes, links lose large packets, and a
+//! node that was bootstrapped with a wrong list is added. All checks above still hold, and these:
 //!
 //! - A replica that calls itself [healthy](crate::health) serves a write and a read within ten election
 //!   timeouts, while the faults last.
-//! - No node reports a divergence.
 //! - Once the faults end, each member is healthy and has intact files, without a manual step.
 //!
 //! The run then ends with one lasting fault, which the first byte chooses:
@@ -101,13 +101,15 @@
 //! | 4 | the preferred node restarts | leadership returns to it, and stays |
 //! | 5 | nodes stop while the cluster's health allows it | the others serve |
 //! | 6 | a majority is damaged | it leaves its files in place |
-//! | 7 | a disk returns that was replaced | the others refuse it |
+//! | 7 | a disk returns that was replaced | the others refuse it until it is repaired |
 //! | 8 | a node applies another command | it alone stops, if your machine has a `digest` |
 //! | 9, 10, 11 | undeclared copies, between further crashes, partitions and membership changes | no node follows a leader with another history or takes its snapshot, and none stops whose leader has its whole log |
 //! | 12 | the leader crashes or transfers leadership during reads | they all succeed, with a `Host`'s retries |
 //! | 13 | the leader doesn't know a follower's commands | it refuses them |
 //! | 14 | a node is rolled back to the previous version | it refuses to run |
 //! | 15 | `apply` panics or fails | reads and backups fail, and the error names the entry |
+//! | 16 | a group is deleted while a node is down | no member keeps it or its log |
+//! | 17 | a voter loses its disk, and is bootstrapped alone | it alone stops |
 //!
 //! [`Report::count`] tells which faults and remedies have occurred.
 //!
@@ -119,7 +121,8 @@
 //! function that writes a snapshot.
 //!
 //! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
-//! log, but no file names. The code of `Host` itself doesn't run: its threads, sockets and timers.
+//! log, but no file names. The nodes exchange datagrams, and clients make single attempts, so `Host`'s
+//! connections, threads and retries don't run.
 //!
 //! All files are in a temporary directory, so a `TMPDIR` in memory makes runs faster. Runs on several threads
 //! are queued if the process may open fewer than 64 files for each.
@@ -127,14 +130,11 @@
 mod builder;
 mod clients;
 mod cluster;
-mod connections;
 mod damage;
 mod files;
 mod history;
-mod install_gate;
 mod ledger;
 mod liveness;
-mod log;
 mod network;
 mod node;
 mod outcome;

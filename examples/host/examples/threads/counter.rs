@@ -11,12 +11,13 @@ use raft_driver::{Batch, Codec, DurableMachine, Record, WriteSnapshot};
 pub(crate) struct Counter {
     dir: PathBuf,
     pub(crate) count: u64,
-    /// The driver's own data: the applied index, and each client's last result.
+    /// The node's own data: the applied index, and each client's last result.
     records: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Counter {
     pub(crate) fn open(dir: PathBuf) -> io::Result<Counter> {
+        fs::create_dir_all(&dir)?;
         let (count, records) = match fs::read(dir.join("count.json")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
             contents => serde_json::from_slice(&contents?)?,

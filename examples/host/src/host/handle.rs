@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use raft_driver::Machine;
 use raft_driver::driver::{AdminError, View};
+use raft_driver::internal::{Directory, GroupDriver};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::input::Input;
 use super::metrics::Measured;
-use super::pool::Pool;
-use super::request::{HostedDriver, Request};
+use super::request::Request;
+use super::settings::Settings;
 use super::shared_group::{Published, SharedGroup};
-use super::starter::Starter;
+use super::threads::pool::Pool;
 use crate::transport::{PeerLink, Transport};
 
 /// The longest pause before a request is retried, unless the leader changes earlier.
@@ -50,7 +51,7 @@ const RETRY: Duration = Duration::from_millis(20);
 ///
 /// The [crate's front page](crate) has the `Counter`, and a cluster of three.
 pub struct Host<M: Machine> {
-    pub(super) node: Arc<Node<M>>,
+    pub(super) node: Arc<Common<M>>,
     pub(super) group: Arc<SharedGroup<M>>,
     /// Whether a follower sends requests to its leader.
     pub(super) forwards: bool,
@@ -59,12 +60,13 @@ pub struct Host<M: Machine> {
 }
 
 /// The parts of a node that all its groups use.
-pub(super) struct Node<M: Machine> {
+pub(crate) struct Common<M: Machine> {
     pub(super) inputs: mpsc::Sender<Input<M>>,
     pub(super) transport: Arc<Transport>,
     pub(super) pool: Arc<Pool<M>>,
     pub(super) measured: Measured,
-    pub(super) starter: Starter,
+    pub(super) settings: Settings,
+    pub(super) directory: Directory,
     pub(super) first: Arc<SharedGroup<M>>,
     pub(super) ended: watch::Receiver<Option<Result<(), String>>>,
     /// Numbers the writes in the log lines.
@@ -94,7 +96,7 @@ impl<M: Machine> fmt::Debug for Host<M> {
 impl<M: Machine> Host<M> {
     /// Returns the time at which a request that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.node.starter.settings.timeout
+        Instant::now() + self.node.settings.timeout
     }
 
     pub(super) fn request(&self, request: Request<M>) -> Input<M> {
@@ -102,7 +104,7 @@ impl<M: Machine> Host<M> {
     }
 
     pub(super) fn leads(&self) -> bool {
-        self.group.published.borrow().view.leader == Some(self.node.starter.node)
+        self.group.published.borrow().view.leader == Some(self.node.directory.id)
     }
 
     /// Waits until the condition holds, and returns the view then. Returns `None` once the node has ended.
@@ -131,7 +133,7 @@ impl<M: Machine> Host<M> {
     pub(super) async fn may_resend(&self, before: View, deadline: Instant, fail_fast: bool) -> bool {
         tokio::select! {
             biased;
-            _ = self.when(|now| now.excludes(self.node.starter.node)), if fail_fast => false,
+            _ = self.when(|now| now.excludes(self.node.directory.id)), if fail_fast => false,
             may = self.may_retry(before, deadline) => may && Instant::now() + RETRY < deadline,
         }
     }
@@ -139,7 +141,7 @@ impl<M: Machine> Host<M> {
     /// Looks at the driver. Returns `None` if the node has stopped.
     pub(super) async fn query<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&HostedDriver<M>) -> T + Send + 'static,
+        query: impl FnOnce(&GroupDriver<M>) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         let request = Request::with(|driver| drop(answer.send(query(driver))));
@@ -151,7 +153,7 @@ impl<M: Machine> Host<M> {
     pub(super) async fn admin<T: Send + 'static>(
         &self,
         deadline: Instant,
-        start: impl FnOnce(&mut HostedDriver<M>, oneshot::Sender<Result<T, AdminError>>) + Send + 'static,
+        start: impl FnOnce(&mut GroupDriver<M>, oneshot::Sender<Result<T, AdminError>>) + Send + 'static,
     ) -> Result<T, AdminError> {
         let stopped = || AdminError::Unknown("the server stopped");
         let (answer, answered) = oneshot::channel();

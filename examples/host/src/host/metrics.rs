@@ -5,6 +5,8 @@
 //! with `raft_`. Those of a group have its number as the label `group`. All groups of the node share the
 //! rest.
 
+mod average;
+
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,21 +16,19 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use raft_driver::driver::{Status, SyncTimes};
-use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
+use raft_driver::driver::Status;
+use raft_driver::health::{ClusterHealth, NodeHealth, ProblemKind};
 
-use super::standby::AverageTime;
-use super::ticks::uptime;
+use self::average::AverageTime;
 use crate::transport::PeerLink;
 
 /// The metrics that the node collects while it runs. All others come from its status. Clones share the
 /// values.
 #[derive(Clone, Debug)]
-pub(super) struct Measured {
+pub(crate) struct Measured {
     writes: Histogram,
     failed_writes: Counter,
     flushes: Histogram,
-    sync_times: Arc<Mutex<SyncTimes>>,
     writing: Arc<Mutex<Writing>>,
     turns: Histogram,
     applies: Histogram,
@@ -37,8 +37,6 @@ pub(super) struct Measured {
     pub(super) leader_changes: Counter,
     groups: Gauge,
     groups_awake: Gauge,
-    /// The problems of the whole node.
-    raised: Arc<Mutex<Vec<Problem>>>,
 }
 
 /// The start of the disk write in progress, and the duration of all earlier ones.
@@ -62,7 +60,6 @@ impl Measured {
             writes: durations(),
             failed_writes: Counter::default(),
             flushes: durations(),
-            sync_times: Arc::default(),
             writing: Arc::default(),
             turns: durations(),
             applies: durations(),
@@ -71,24 +68,7 @@ impl Measured {
             leader_changes: Counter::default(),
             groups: Gauge::default(),
             groups_awake: Gauge::default(),
-            raised: Arc::default(),
         }
-    }
-
-    /// Reports a problem of the whole node in its health, in place of an earlier one of the same kind.
-    pub(super) fn raise(&self, kind: ProblemKind, detail: impl Into<String>) {
-        let mut raised = self.raised();
-        raised.retain(|problem| problem.kind != kind);
-        raised.push(Problem::new(kind, detail));
-    }
-
-    /// Ends a problem that was raised.
-    pub(super) fn resolve(&self, kind: ProblemKind) {
-        self.raised().retain(|problem| problem.kind != kind);
-    }
-
-    pub(super) fn raised(&self) -> MutexGuard<'_, Vec<Problem>> {
-        lock(&self.raised)
     }
 
     /// Records the result of a command that a client proposed.
@@ -122,11 +102,6 @@ impl Measured {
         lock(&self.writing).total += MIN_FLUSH_LOAD.saturating_sub(took);
         self.average_sync.record(took);
         self.flushes.observe(took.as_secs_f64());
-        self.sync_times().record(uptime(), took);
-    }
-
-    pub(super) fn sync_times(&self) -> MutexGuard<'_, SyncTimes> {
-        lock(&self.sync_times)
     }
 
     pub(super) fn apply(&self, took: Duration) {
@@ -241,7 +216,7 @@ impl Measured {
 }
 
 /// A disk write in progress.
-pub(super) struct Unfinished(Arc<Mutex<Writing>>);
+pub(crate) struct Unfinished(Arc<Mutex<Writing>>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {

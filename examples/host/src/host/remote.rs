@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "operations are rare, and are encoded at once")]
-pub(super) enum Operation {
+pub(crate) enum Operation {
     SetMember(Member),
     Change {
         changes: Vec<ConfChangeSingle>,
@@ -38,7 +38,7 @@ pub(super) enum Operation {
 
 /// Asks a node to remove or replace a member in those of these groups that it leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Leave {
+pub(crate) struct Leave {
     pub(super) old: NodeId,
     pub(super) new: Option<NodeId>,
     pub(super) groups: BTreeSet<u64>,

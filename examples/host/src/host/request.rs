@@ -2,16 +2,13 @@
 
 use bytes::Bytes;
 use raft_driver::Machine;
-use raft_driver::disk::LogReader;
-use raft_driver::driver::{Driver, Offering, Read, Write};
+use raft_driver::driver::{Read, Write};
+use raft_driver::internal::GroupDriver;
 use raft_proto::NodeId;
 use tokio::sync::oneshot;
 
-/// A group's driver.
-pub(super) type HostedDriver<M> = Driver<M, Offering<LogReader>>;
-
 /// A request that the event loop passes to a group.
-pub(super) enum Request<M: Machine> {
+pub(crate) enum Request<M: Machine> {
     /// A checked write, and whether a follower forwards it.
     Write(Write<M::Output>, bool),
     Read(Read),
@@ -19,10 +16,10 @@ pub(super) enum Request<M: Machine> {
     With(Use<M>),
 }
 
-type Use<M> = Box<dyn FnOnce(&mut HostedDriver<M>) + Send>;
+type Use<M> = Box<dyn FnOnce(&mut GroupDriver<M>) + Send>;
 
 impl<M: Machine> Request<M> {
-    pub(super) fn with(request: impl FnOnce(&mut HostedDriver<M>) + Send + 'static) -> Request<M> {
+    pub(super) fn with(request: impl FnOnce(&mut GroupDriver<M>) + Send + 'static) -> Request<M> {
         Request::With(Box::new(request))
     }
 }

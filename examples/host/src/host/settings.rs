@@ -2,26 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::{TcpListener, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use raft_core::Config;
-use raft_driver::disk::{self, Disk, Identity};
+use raft_driver::NodeSettings;
+use raft_driver::disk::Disk;
 use raft_driver::driver::LeaderPolicy;
-use raft_proto::NodeId;
-use slog::{Level, Logger, o};
+use raft_driver::internal::{HostedSettings, Protections};
+use raft_driver::node::StartError;
+use slog::Logger;
 
-use super::error::StartError;
 use crate::files::TlsFiles;
-use crate::logging;
 use crate::transport::Tls;
-
-/// The time after which a leader resends a snapshot if it knows nothing about the transfer. The transport
-/// reports how each transfer ended, so this only covers a lost report.
-const SNAPSHOT_RETRY: Duration = Duration::from_secs(600);
 
 /// All settings of a node, which stay the same at every start, and apply to every [group](crate::Host::group).
 ///
@@ -68,7 +62,7 @@ pub struct Settings {
     pub election_ticks: u32,
     /// The time between two heartbeats, in ticks. Default 1.
     pub heartbeat_ticks: u32,
-    /// Whether to ask the others before a campaign: see [`Config::pre_vote`]. Default true.
+    /// Whether to ask the others before a campaign: see [`raft_core::Config::pre_vote`]. Default true.
     pub pre_vote: bool,
     /// The number of entries after which to make a snapshot. If the last one had more than 16 MiB, the next
     /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
@@ -79,8 +73,8 @@ pub struct Settings {
     /// Whether to assert that the data directory has lost nothing, so that a new cluster can start without
     /// all of its voters. If one did lose something, acknowledged writes can be lost. Default false.
     pub vouch: bool,
-    /// Receives the log lines: see [`logging`]. The level `debug` has every step of every write. Default:
-    /// warnings and errors on standard error.
+    /// Receives the log lines: see [`logging`](crate::logging). The level `debug` has every step of every
+    /// write. Default: warnings and errors on standard error.
     pub log: Logger,
     /// Which node should lead. By default, any healthy one may.
     pub leader_policy: LeaderPolicy,
@@ -128,32 +122,13 @@ pub struct Settings {
     pub(super) is_restored_copy: bool,
     pub(super) copy_label: Option<String>,
     pub(super) on_repair_wait: Option<Callback>,
-    /// The files that a repair sets aside with the log. `None` for a machine on disk that hasn't named them.
-    pub(super) machine_files: Option<Vec<PathBuf>>,
     /// The data directory, if it is open before the start.
     pub(super) disk: Mutex<Option<Disk>>,
     pub(super) protections: Protections,
 }
 
-/// The protections that could break a program of an earlier release. Only the deprecated starts lack any.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Protections {
-    pub(super) forwarding: bool,
-    pub(super) detect_divergence: bool,
-    pub(super) manage_groups: bool,
-    pub(super) self_repair: bool,
-    /// Whether the start bootstraps no cluster.
-    pub(super) joins: bool,
-}
-
-impl Protections {
-    pub(super) fn all(on: bool) -> Protections {
-        Protections { forwarding: on, detect_divergence: on, manage_groups: on, self_repair: on, joins: on }
-    }
-}
-
 #[derive(Clone)]
-pub(super) struct Callback(pub(super) Arc<dyn Fn(&str) + Send + Sync>);
+pub(crate) struct Callback(pub(super) Arc<dyn Fn(&str) + Send + Sync>);
 
 /// Only the start calls the function, so no handle can see what a panic in it has left.
 impl std::panic::RefUnwindSafe for Callback {}
@@ -173,47 +148,46 @@ impl Settings {
         data_dir: impl Into<PathBuf>,
         members: impl IntoIterator<Item = (u64, A)>,
     ) -> Settings {
-        let members: BTreeMap<u64, String> =
-            members.into_iter().map(|(id, addr)| (id, addr.into())).collect();
+        let node = NodeSettings::new(id, data_dir, members);
         Settings {
             id,
-            data_dir: data_dir.into(),
-            cluster: "raft".to_owned(),
-            listen: members.get(&id).cloned().unwrap_or_default(),
+            data_dir: node.data_dir,
+            cluster: node.cluster,
+            listen: node.members.get(&id).cloned().unwrap_or_default(),
             tls: None,
             plain_text: false,
             advertise: None,
             service_addr: String::new(),
-            members,
-            tick: Duration::from_millis(100),
-            election_ticks: 10,
-            heartbeat_ticks: 1,
-            pre_vote: true,
-            snapshot_every: 10_000,
-            timeout: Duration::from_secs(10),
-            vouch: false,
-            log: logging::stderr(Level::Warning).new(o!("node" => id)),
-            leader_policy: LeaderPolicy::new(),
-            verify_rate: 4 << 20,
+            members: node.members,
+            tick: node.tick,
+            election_ticks: node.election_ticks,
+            heartbeat_ticks: node.heartbeat_ticks,
+            pre_vote: node.hosted.pre_vote,
+            snapshot_every: node.snapshot_every,
+            timeout: node.timeout,
+            vouch: node.hosted.vouch,
+            log: node.log,
+            leader_policy: node.leader_policy,
+            verify_rate: node.verify_rate,
             stop_on_drop: false,
-            assumed_command_version: 1,
-            upgrade_without_absent_members: false,
-            trust_command_versions: false,
-            manual_upgrades: false,
+            assumed_command_version: node.hosted.assumed_command_version,
+            upgrade_without_absent_members: node.hosted.upgrade_without_absent_members,
+            trust_command_versions: node.hosted.trust_command_versions,
+            manual_upgrades: node.hosted.manual_upgrades,
             remembered_clients: None,
             listener: None,
             is_restored_copy: false,
             copy_label: None,
             on_repair_wait: None,
-            machine_files: None,
             disk: Mutex::new(None),
-            protections: Protections::all(true),
+            protections: node.hosted.protections,
         }
     }
 
     /// Declares that the data directory was restored from a copy, and so may lack votes and acknowledged
     /// writes. The node [treats it as damaged](Settings::start), and has no say until it has caught
-    /// up. The declaration outlasts restarts, unless you [withdraw](disk::Marks::withdraw_restored) it.
+    /// up. The declaration outlasts restarts, unless you [withdraw](crate::disk::Marks::withdraw_restored)
+    /// it.
     ///
     /// Without a label, each start with this setting replaces the files. With one, only the first does, so
     /// the setting can stay. **Use a new label for each restore.** If most nodes were restored, they all
@@ -250,24 +224,34 @@ impl Settings {
         if let Some(disk) = self.disk.lock().unwrap_or_else(PoisonError::into_inner).take() {
             return Ok(disk);
         }
-        let identity = Identity { node: self.node()?, cluster: self.cluster.clone() };
         self.check_access()?;
-        // Lets a follower that is slightly behind catch up without a snapshot, and still discards most of the
-        // log.
-        let keep_entries = (self.snapshot_every / 2).min(1_000);
-        let options = disk::Options { keep_entries, ..disk::Options::default() };
-        Disk::open_healing(&self.data_dir, &identity, options).map_err(StartError::Disk)
+        self.for_node().open_disk()
     }
 
-    /// Returns whether a start replaces damaged files.
-    pub(super) fn repairs(&self) -> bool {
-        self.protections.self_repair && self.machine_files.is_some()
-    }
-
-    /// Returns the other members.
-    pub(super) fn peers(&self) -> BTreeMap<NodeId, String> {
-        let others = self.members.iter().filter(|(id, _)| **id != self.id);
-        others.filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone()))).collect()
+    /// Returns the settings that concern the node's decisions, rather than its connections and threads.
+    pub(super) fn for_node(&self) -> NodeSettings {
+        let mut node = NodeSettings::new(self.id, &self.data_dir, self.members.clone());
+        (node.cluster, node.log) = (self.cluster.clone(), self.log.clone());
+        (node.tick, node.timeout) = (self.tick, self.timeout);
+        (node.election_ticks, node.heartbeat_ticks) = (self.election_ticks, self.heartbeat_ticks);
+        (node.snapshot_every, node.verify_rate) = (self.snapshot_every, self.verify_rate);
+        (node.leader_policy, node.restored_copy) = (self.leader_policy, self.copy_label.clone());
+        node.hosted = HostedSettings {
+            advertise: Some(
+                self.advertise.as_ref().or(self.members.get(&self.id)).unwrap_or(&self.listen).clone(),
+            ),
+            service_addr: self.service_addr.clone(),
+            is_unlabelled_copy: self.is_restored_copy && self.copy_label.is_none(),
+            machine_files: None,
+            pre_vote: self.pre_vote,
+            vouch: self.vouch,
+            assumed_command_version: self.assumed_command_version,
+            upgrade_without_absent_members: self.upgrade_without_absent_members,
+            trust_command_versions: self.trust_command_versions,
+            manual_upgrades: self.manual_upgrades,
+            protections: self.protections,
+        };
+        node
     }
 
     /// Checks that strangers can't control the node.
@@ -303,28 +287,5 @@ impl Settings {
             return Err(StartError::Options(why.to_owned()));
         }
         Ok(bound.to_string())
-    }
-
-    pub(super) fn node(&self) -> Result<NodeId, StartError> {
-        NodeId::new(self.id).ok_or_else(|| StartError::Options("a node id must be at least 1".to_owned()))
-    }
-
-    pub(super) fn config(&self, node: NodeId) -> Config {
-        // Allows for clocks that differ in speed by a tenth.
-        let lease_drift_ticks = self.election_ticks.div_ceil(10);
-        let retry = SNAPSHOT_RETRY.as_millis() / self.tick.as_millis().max(1);
-        Config {
-            election_ticks: self.election_ticks,
-            heartbeat_ticks: self.heartbeat_ticks,
-            pre_vote: self.pre_vote,
-            lease_reads: lease_drift_ticks.saturating_add(1) < self.election_ticks,
-            lease_drift_ticks,
-            max_inflight_bytes: 16 << 20,
-            max_uncommitted_bytes: 256 << 20,
-            // The event loop handles other inputs between two batches.
-            max_committed_bytes: 1 << 20,
-            snapshot_retry_ticks: u32::try_from(retry).unwrap_or(u32::MAX).max(1),
-            ..Config::new(node, RandomState::new().build_hasher().finish())
-        }
     }
 }

@@ -1,22 +1,25 @@
 //! The part of a group that its handles, the event loop and the pool share.
 
+mod readers;
+mod rounds;
+
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use raft_driver::driver::{Applier, Shared, View};
-use raft_driver::internal::{Mailbox, Progress, members};
+use raft_driver::internal::{Group, Mailbox, Progress, members};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, Index, NodeId};
 use tokio::sync::{mpsc, watch};
 
-use super::readers::Readers;
+use self::readers::Readers;
+use self::rounds::Rounds;
 use super::request::Call;
-use super::rounds::Rounds;
 
 /// The state of a group that changes rarely.
 #[derive(Clone, Debug)]
-pub(super) struct Published {
+pub(crate) struct Published {
     pub(super) view: View,
     pub(super) members: ConfState,
     /// Whether this node leads, and has applied all entries of earlier terms.
@@ -41,7 +44,7 @@ impl Published {
     }
 }
 
-pub(super) struct SharedGroup<M: Machine> {
+pub(crate) struct SharedGroup<M: Machine> {
     pub(super) id: GroupId,
     pub(super) published: watch::Sender<Published>,
     pub(super) progress: watch::Sender<Progress>,
@@ -50,7 +53,7 @@ pub(super) struct SharedGroup<M: Machine> {
     pub(super) rounds: Rounds,
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
-    pub(super) applier: Mutex<Applier<M>>,
+    pub(super) applier: Arc<Mutex<Applier<M>>>,
     /// The number of bytes of the writes that wait in the mailbox for their check.
     pub(super) unchecked: AtomicUsize,
     /// Receives the calls to the leader, if the service has asked for them.
@@ -58,7 +61,8 @@ pub(super) struct SharedGroup<M: Machine> {
 }
 
 impl<M: Machine> SharedGroup<M> {
-    pub(super) fn new(id: GroupId, view: View, applier: Applier<M>) -> SharedGroup<M> {
+    pub(super) fn new(group: &Group<M>) -> SharedGroup<M> {
+        let (id, view) = (group.id, group.driver.view());
         let published = Published {
             view,
             members: ConfState::default(),
@@ -69,7 +73,7 @@ impl<M: Machine> SharedGroup<M> {
         };
         let progress = watch::Sender::<Progress>::default();
         let observed = progress.clone();
-        applier.mailbox.observe(move |new| {
+        group.mailbox.observe(move |new| {
             observed.send_modify(|now| {
                 *now = Progress {
                     applied: now.applied.max(new.applied),
@@ -81,11 +85,11 @@ impl<M: Machine> SharedGroup<M> {
             id,
             progress,
             published: watch::Sender::new(published),
-            machine: applier.machine.clone(),
+            machine: group.machine.clone(),
             readers: Readers::default(),
             rounds: Rounds::default(),
-            mailbox: applier.mailbox.clone(),
-            applier: Mutex::new(applier),
+            mailbox: group.mailbox.clone(),
+            applier: group.applier.clone(),
             unchecked: AtomicUsize::new(0),
             calls: Mutex::default(),
         }

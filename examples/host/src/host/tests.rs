@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
-use raft_driver::disk::DiskError;
 use raft_driver::driver::{Applied, Read, Write, WriteError};
-use raft_driver::{GroupId, StateMachine, WriteSnapshot};
+use raft_driver::internal::{GroupDriver, Packet, PeerEvent, Start};
+use raft_driver::node::uptime;
+use raft_driver::{GroupId, Node, StateMachine, WriteSnapshot};
 use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, Entries, Entry, Heartbeat, HeartbeatReply, Index, LogPosition,
     Message, NodeId, Payload, Term, VoteReply,
@@ -20,16 +21,14 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use super::assemble::{Assembled, assemble};
-use super::disk_thread::DiskThread;
-use super::event_loop::{EventLoop, pace};
 use super::input::Input;
-use super::notices::Notices;
-use super::raft_threads::Queues;
-use super::request::{HostedDriver, Request};
+use super::lifecycle::launch::Parts;
+use super::request::Request;
 use super::settings::Settings;
-use super::ticks::uptime;
-use crate::transport::{OwnedPort, Packet, PeerEvent};
+use super::threads::disk_thread::DiskWriter;
+use super::threads::event_loop::EventLoop;
+use super::threads::raft_threads::{Queues, pace};
+use crate::transport::OwnedPort;
 
 type Answer = oneshot::Receiver<Result<Applied<()>, WriteError>>;
 
@@ -69,7 +68,7 @@ fn received(message: Message) -> PeerEvent {
 /// Node 1 of three, the leader of term 1, with one entry. The test plays the other nodes.
 struct Leader {
     event_loop: EventLoop<Nothing>,
-    disk_thread: DiskThread<Nothing>,
+    writer: DiskWriter<Nothing>,
     queues: Queues<Nothing>,
     _runtime: Runtime,
     _dir: TempDir,
@@ -88,8 +87,6 @@ impl Leader {
         for peer in [2, 3] {
             leader.acknowledge(peer, 1);
         }
-        // The real clock decides when notices are sent, which would disturb tests that count messages.
-        leader.event_loop.notices = Notices::default();
         leader
     }
 
@@ -105,21 +102,22 @@ impl Leader {
         // Its entry would shift the indexes.
         settings.protections.detect_divergence = false;
         let mut disk = settings.open_disk().unwrap();
-        disk.writer.bootstrap(settings.initial_voters().unwrap()).unwrap();
-        let Assembled { event_loop, disk_thread, queues, .. } = runtime.block_on(async {
+        disk.writer.bootstrap(settings.for_node().initial_voters().unwrap()).unwrap();
+        let node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+        let Parts { event_loop, writer, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            assemble(&settings.into(), disk, listener, Nothing).unwrap()
+            Parts::new(settings, node, listener).unwrap()
         });
-        Leader { event_loop, disk_thread, queues, _runtime: runtime, _dir: dir }
+        Leader { event_loop, writer, queues, _runtime: runtime, _dir: dir }
     }
 
-    fn driver(&mut self) -> &mut HostedDriver<Nothing> {
-        &mut self.event_loop.groups.get_mut(&GroupId::FIRST).unwrap().driver
+    fn driver(&mut self) -> &mut GroupDriver<Nothing> {
+        &mut self.event_loop.node.touch(GroupId::FIRST).unwrap().driver
     }
 
     /// Returns the number of flushes so far.
     fn flushes(&self) -> u64 {
-        self.event_loop.groups[&GroupId::FIRST].driver.raft().storage().log().last_write()
+        self.event_loop.node.directory().unwrap().reader.last_write()
     }
 
     /// Runs one turn of the event loop.
@@ -129,7 +127,7 @@ impl Leader {
 
     fn turn_with(&mut self, mut events: Vec<PeerEvent>, mut inputs: Vec<Input<Nothing>>) {
         assert!(!self.event_loop.turn(&mut events, &mut inputs).unwrap());
-        self.event_loop.write(true).unwrap();
+        self.event_loop.node.release_writes();
         self.apply();
     }
 
@@ -150,14 +148,11 @@ impl Leader {
         self.receive(peer, Body::AppendEntriesReply(AppendEntriesReply::Accepted { index }));
     }
 
-    /// Runs one turn of the disk thread, for which a job must be waiting, and then the event loop.
+    /// Does the work of the disk thread, and then runs the event loop.
     fn write(&mut self) {
-        let jobs = self.disk_thread.next_jobs().unwrap();
-        self.disk_thread.write(jobs).unwrap();
-        let persisted = self.queues.inputs.try_recv().unwrap();
-        assert!(matches!(persisted, Input::Persisted(..)));
-        assert!(self.queues.inputs.is_empty(), "each disk write is reported once");
-        self.turn(vec![persisted]);
+        self.writer.write_queued().unwrap();
+        let results = std::iter::from_fn(|| self.queues.inputs.try_recv().ok()).collect();
+        self.turn(results);
     }
 
     /// Proposes writes of several clients in a single turn.
@@ -188,7 +183,8 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
-    let node = assemble(&settings.into(), disk, listener, Nothing).unwrap();
+    let node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+    let node = Parts::new(settings, node, listener).unwrap();
     let transport = &node.event_loop.transport;
     transport.free_at_stop(OwnedPort(copy));
     transport.stop();
@@ -261,7 +257,7 @@ fn a_leader_replicates_and_commits_before_its_own_disk_write_is_done() {
 fn the_next_turn_is_delayed_only_while_many_requests_wait() {
     let mut leader = Leader::elected();
     let last = leader.driver().raft().status().last.get();
-    let pause = |leader: &Leader| pace(leader.event_loop.waiting);
+    let pause = |leader: &Leader| pace(leader.event_loop.node.load().waiting);
     let mut answers = leader.propose(7);
     assert_eq!(pause(&leader), Duration::ZERO);
     answers.extend(leader.propose(1));
@@ -287,11 +283,9 @@ fn the_commit_index_waits_for_the_next_write() {
     leader.event_loop.turn(&mut vec![received(reply)], &mut vec![]).unwrap();
     leader.apply();
     assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
-    leader.event_loop.write(false).unwrap();
-    assert!(leader.disk_thread.jobs.try_recv().is_err());
+    assert!(!leader.writer.queue.has_work());
     leader.propose(1);
-    let jobs: Vec<_> = leader.disk_thread.jobs.try_iter().flatten().collect();
-    assert_eq!(jobs.len(), 2);
+    assert_eq!(leader.writer.queue.write_next().unwrap().batches.len(), 2);
 }
 
 /// Operators look for slow disks if the leader changes often.
@@ -324,7 +318,7 @@ fn a_lease_ends_while_the_machine_sleeps() {
     leader.receive(2, Body::HeartbeatReply(HeartbeatReply { context }));
     assert_eq!(first.try_recv(), Ok(Ok(())));
     assert_eq!(read(&mut leader).try_recv(), Ok(Ok(())), "the lease confirms it at once");
-    leader.event_loop.count_ticks(uptime() + Duration::from_secs(2));
+    leader.event_loop.node.advance(uptime() + Duration::from_secs(2));
     assert_ne!(read(&mut leader).try_recv(), Ok(Ok(())));
 }
 
@@ -337,7 +331,7 @@ fn a_campaign_ends_while_the_machine_sleeps() {
     }
     candidate.turn(vec![]);
     candidate.write();
-    candidate.event_loop.count_ticks(uptime() + Duration::from_secs(60));
+    candidate.event_loop.node.advance(uptime() + Duration::from_secs(60));
     candidate.receive(2, Body::RequestVoteReply(VoteReply::Granted));
     assert_ne!(candidate.driver().view().role, RoleKind::Leader);
 }
@@ -346,7 +340,7 @@ fn a_campaign_ends_while_the_machine_sleeps() {
 fn a_follower_keeps_its_leader_while_the_machine_sleeps() {
     let mut follower = Leader::start(false);
     follower.receive(2, Body::Heartbeat(Heartbeat::default()));
-    follower.event_loop.count_ticks(uptime() + Duration::from_secs(60));
+    follower.event_loop.node.advance(uptime() + Duration::from_secs(60));
     assert_eq!(follower.driver().view().leader, Some(id(2)));
 }
 
@@ -384,32 +378,16 @@ fn a_leader_whose_disk_does_not_respond_transfers_leadership() {
     assert!((0..3).any(|_| leader.resigns(false)));
 }
 
-/// The histogram of flushes would otherwise show a slow disk.
-#[test]
-fn the_time_of_a_write_leaves_out_the_search_for_space() {
-    let mut leader = Leader::elected();
-    let search = Duration::from_millis(100);
-    let mut is_full = true;
-    let took = leader.disk_thread.store(|_| {
-        if std::mem::take(&mut is_full) {
-            std::thread::sleep(search);
-            return Err(DiskError::Full { path: "log".into() });
-        }
-        Ok(())
-    });
-    assert!(took.unwrap() < search);
-}
-
 #[test]
 fn a_leader_with_a_full_disk_transfers_leadership_or_refuses_writes() {
     let mut leader = Leader::elected();
     assert!(!leader.resigns(true));
-    leader.turn(vec![Input::DiskFull(true)]);
+    leader.driver().disk_full(true);
     assert!(leader.resigns(true));
     assert!(leader.propose(1)[0].try_recv().unwrap().is_err());
-    assert!(!leader.resigns(true), "no node took over");
+    assert!((0..2).any(|_| !leader.resigns(true)), "both were asked, and neither took over");
     assert_eq!(leader.propose(1)[0].try_recv().unwrap().unwrap_err(), WriteError::DiskFull);
-    leader.turn(vec![Input::DiskFull(false)]);
+    leader.driver().disk_full(false);
     assert!(leader.propose(1)[0].try_recv().is_err(), "the write waits for a majority");
 }
 
@@ -433,15 +411,12 @@ fn an_acknowledgement_is_sent_as_soon_as_its_write_is_durable() {
     let flushes = follower.flushes();
     let before = follower.sent()[0];
     append(&mut follower, 2, 3);
-    let first = follower.disk_thread.next_jobs().unwrap();
-    // These arrive while the first write is in progress.
+    assert_eq!(follower.sent()[0], before, "only durable entries are acknowledged");
+    follower.writer.write_queued().unwrap();
+    assert_eq!(follower.sent()[0], before + 1, "the acknowledgement doesn't wait for the event loop");
     append(&mut follower, 5, 3);
     append(&mut follower, 8, 3);
-    assert_eq!(follower.sent()[0], before, "only durable entries are acknowledged");
-    follower.disk_thread.write(first).unwrap();
-    assert_eq!(follower.sent()[0], before + 1, "the first acknowledgement doesn't wait for later writes");
-    let second = follower.disk_thread.next_jobs().unwrap();
-    follower.disk_thread.write(second).unwrap();
+    follower.writer.write_queued().unwrap();
     assert_eq!(follower.flushes(), flushes + 2, "the others shared a flush");
     assert_eq!(follower.sent()[0], before + 2, "and an acknowledgement");
 }
@@ -456,6 +431,6 @@ fn a_node_stops_before_a_command_that_only_a_later_version_knows() {
     let stopped = leader.event_loop.turn(&mut vec![], &mut vec![Input::Applied(GroupId::FIRST)]).unwrap_err();
     let expected = "the command at index 2 needs a later version of this program (unknown kind): update this node, \
                     then start it again";
-    assert_eq!(stopped, expected);
+    assert!(stopped.starts_with(expected) && stopped.contains("`check`"), "{stopped}");
     assert!(answered.try_recv().is_err());
 }

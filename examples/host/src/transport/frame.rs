@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
+pub(super) use raft_driver::internal::invalid;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The maximum size of a frame, in both directions. It has room for about a MiB of entries, or for a single
@@ -70,11 +71,6 @@ pub(crate) fn put_frame(buffer: &mut BytesMut, write: impl FnOnce(&mut BytesMut)
             Err(length)
         }
     }
-}
-
-/// Creates the error for invalid data, which closes the connection.
-pub(super) fn invalid(reason: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
 #[cfg(test)]

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use raft_driver::internal::handshake::hello::Purpose;
+use raft_driver::internal::handshake::{Identity, Refusal};
 use raft_proto::NodeId;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::addresses::Target;
-use super::hello::{Identity, NotGreeted, Purpose, Refusal};
 use super::outgoing::dial;
 use super::peer::Peer;
 use super::state::Transport;
@@ -17,6 +18,15 @@ use crate::connect::resolve;
 
 /// Pause before the next attempt to connect.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The reason why a node can't be added.
+#[derive(Debug)]
+pub(crate) enum NotGreeted {
+    /// The node doesn't respond.
+    Silent(String),
+    /// Another node or program responds, or the two nodes refuse each other.
+    Refused(String),
+}
 
 impl Transport {
     /// Returns whether a node is a member, as far as this one knows.

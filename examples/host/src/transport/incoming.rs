@@ -3,23 +3,23 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use raft_proto::{Body, NodeId};
+use raft_driver::internal::handshake::Refusal;
+use raft_driver::internal::handshake::hello::{self, Hello, MAX_HELLO, Purpose, Welcome};
+use raft_driver::internal::{Packet, PeerEvent};
+use raft_proto::NodeId;
 use slog::{debug, info, o, warn};
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::event::PeerEvent;
-use super::frame::{MAX_FRAME, invalid, put_frame, read_frame};
-use super::hello::{self, Dispute, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
+use super::frame::{MAX_FRAME, put_frame, read_frame};
 use super::lane::Lane;
 use super::outgoing::limit_silence;
-use super::packet::Packet;
 use super::peer::Presence;
 use super::signs::{self, Signs};
 use super::state::Transport;
@@ -79,8 +79,8 @@ async fn serve(
     let (stream, hello, replaced, present) = match shaken {
         Ok(accepted) => accepted,
         Err(error) => {
-            warn!(transport.log, "refused a connection"; "addr" => %addr, "reason" => %error);
-            return;
+            let mut refusals = transport.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+            return refusals.on_refusing(&addr.to_string(), &error.to_string(), &transport.log);
         }
     };
     let log = transport.log.new(o!("peer" => hello.from.id.get()));
@@ -88,9 +88,7 @@ async fn serve(
         Purpose::Control | Purpose::Appends => {
             debug!(log, "peer connected"; "addr" => %addr, "lane" => ?hello.purpose);
             // Sending fails only if the node has stopped.
-            let Identity { id, directory, process, commands, protocol, .. } = hello.from;
-            let connected = PeerEvent::Connected { id, directory, process, commands, protocol };
-            let _ = transport.events.send(connected).await;
+            let _ = transport.events.send(PeerEvent::connected(&hello.from)).await;
             let signs = Signs::agreed(transport.own.silence_ms, hello.from.silence_ms);
             let (reader, mut writer) = tokio::io::split(stream);
             tokio::select! {
@@ -163,20 +161,13 @@ async fn handshake(
 }
 
 fn check(transport: &Transport, hello: &Hello) -> Result<(), Refusal> {
-    let checked = hello.check(&transport.own, &transport.cluster.borrow());
-    match checked {
-        Err(Refusal::OtherData { .. }) if hello.to == transport.own.id => {
-            let _ = transport.disputes.send(Dispute::Claimed(hello.from.clone()));
+    let runs_twice = transport.peer(hello.from.id).is_some_and(|it| it.runs_twice(&hello.from));
+    hello.admit(&transport.own, &transport.cluster.borrow(), runs_twice).inspect_err(|refusal| {
+        if let Some(dispute) = hello.dispute(refusal, transport.own.id) {
+            // If the queue is full, the peer's next attempt reports it.
+            let _ = transport.events.try_send(PeerEvent::Dispute(dispute));
         }
-        // A process beside the member must not repair itself, because it would compete for the id.
-        Err(Refusal::OtherDirectory(id))
-            if transport.peer(id).is_some_and(|it| it.runs_twice(&hello.from)) =>
-        {
-            return Err(Refusal::RunsTwice(id));
-        }
-        _ => {}
-    }
-    checked
+    })
 }
 
 /// Registers a peer, and its connection if that is for messages.
@@ -206,18 +197,7 @@ async fn read_messages(
         if signs::is_sign(&frame) {
             continue;
         }
-        let packet = Packet::decode(frame)?;
-        if let Packet::Message(_, message) = &packet {
-            match message.body {
-                Body::InstallSnapshot(_) => return Err(invalid("a snapshot on a connection for messages")),
-                // This message has the future leader as its sender, not the node that sent it.
-                Body::TransferLeader(_) => {}
-                _ if message.from != from => {
-                    return Err(invalid(format!("a message from node {}", message.from)));
-                }
-                _ => {}
-            }
-        }
+        let packet = Packet::decode(frame)?.sent_by(from)?;
         if transport.links.is_cut(from, transport.own.id) {
             continue;
         }
@@ -240,13 +220,19 @@ mod tests {
 
     use raft_driver::AddressBook;
     use raft_driver::disk::{self, Disk};
+    use raft_driver::internal::handshake::{Identity, Known};
     use raft_proto::ConfState;
     use slog::{Discard, Logger};
     use tokio::sync::mpsc;
 
     use super::super::Settings;
-    use super::hello::tests::identity;
     use super::*;
+
+    fn identity(id: u64) -> Identity {
+        let fields = serde_json::json!({ "cluster": "one", "cluster_uid": 7, "id": id, "directory": id,
+            "process": 0, "addr": "", "service_addr": "", "silence_ms": 60_000, "relays": true });
+        serde_json::from_value(fields).unwrap()
+    }
 
     /// Starts the transport of a new node, with a connection to it.
     async fn start(dir: &Path) -> (Arc<Transport>, TcpStream, mpsc::Receiver<PeerEvent>) {
@@ -289,7 +275,9 @@ mod tests {
         assert!(matches!(hello::decode(welcome), Ok(Welcome::Accepted(_))));
 
         let book = AddressBook::decode(br#"{"cluster":8,"addrs":{},"directories":{},"renewed":[]}"#);
-        transport.set_members(&ConfState::default(), &book);
+        let mut known = Known::default();
+        known.set_members(&transport.own, &ConfState::default(), &book);
+        transport.set_known(known);
         let closed = timeout(HELLO, read_frame(&mut sender, MAX_HELLO)).await;
         assert_eq!(closed.expect("the transfer goes on").unwrap(), None);
         transport.stop();

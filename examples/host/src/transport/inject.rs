@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use raft_driver::internal::{Packet, PeerEvent};
 use raft_proto::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::event::PeerEvent;
 use super::faults::{DelayLine, LinkFaults};
 use super::lane::QUEUE;
-use super::packet::Packet;
 use super::state::Transport;
 
 impl Transport {

@@ -15,13 +15,13 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use raft_driver::internal::Packet;
 use slog::{Logger, error};
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use super::frame::put_frame;
-use super::packet::Packet;
 use super::signs::{self, Signs};
 
 /// The maximum number of packets that wait for a connection. Thousands of groups may send one at the same

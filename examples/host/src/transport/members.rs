@@ -4,23 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use raft_driver::AddressBook;
+use raft_driver::internal::handshake::hello::Purpose;
+use raft_driver::internal::handshake::{Identity, Known, MAX_GUESTS};
 use raft_driver::internal::members;
 use raft_proto::{ConfState, NodeId};
 use slog::{info, o};
 
-use super::hello::{Identity, Purpose};
 use super::outgoing;
 use super::peer::{Peer, Peers};
 use super::state::Transport;
-
-/// The maximum number of non-members that are connected at the same time.
-const GUESTS: usize = 16;
 
 impl Transport {
     /// Updates the members. `book` has the addresses from membership changes. A node that is joining has no
     /// configuration yet, so it connects to the nodes in its settings.
     pub(crate) fn set_members(self: &Arc<Transport>, state: &ConfState, book: &AddressBook) {
-        self.cluster.send_if_modified(|known| known.set_members(&self.own, state, book));
         let peers = &mut *self.write_peers();
         peers.members = members(state).collect();
         if peers.members.is_empty() {
@@ -47,10 +44,9 @@ impl Transport {
         }
     }
 
-    /// Notes that this node has entries which came from one of these nodes, in a cluster whose identity it
-    /// doesn't know yet.
-    pub(crate) fn add_founders(&self, founders: impl Iterator<Item = NodeId>) {
-        self.cluster.send_if_modified(|known| known.add_founders(founders));
+    /// Takes over the node's facts about its cluster. The connections that they refute end.
+    pub(crate) fn set_known(&self, known: Known) {
+        self.cluster.send_replace(known);
     }
 
     /// Returns the peer for a node that has connected to this one. Returns `None` if it is unknown and there
@@ -59,8 +55,9 @@ impl Transport {
         let peers = &mut *self.write_peers();
         peers.known.retain(|id, (_, dialling)| peers.members.contains(id) || !dialling.is_finished());
         let guests = peers.known.keys().filter(|id| !peers.members.contains(id)).count();
-        let admitted =
-            peers.known.contains_key(&identity.id) || peers.members.contains(&identity.id) || guests < GUESTS;
+        let admitted = peers.known.contains_key(&identity.id)
+            || peers.members.contains(&identity.id)
+            || guests < MAX_GUESTS;
         admitted.then(|| self.dial(peers, identity.id))
     }
 

@@ -1,11 +1,9 @@
 //! Takes the place of `faults` in a build without this feature.
 
 use raft_driver::GroupId;
+use raft_driver::internal::{Packet, PeerEvent};
 use raft_proto::{Message, NodeId};
 use tokio::sync::mpsc;
-
-use super::event::PeerEvent;
-use super::packet::Packet;
 
 /// Links without faults.
 #[derive(Default)]

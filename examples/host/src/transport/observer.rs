@@ -3,23 +3,22 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use raft_driver::GroupId;
-use raft_driver::driver::Relay;
-use raft_driver::repair::Repair;
-use raft_proto::{Message, NodeId};
+use raft_driver::internal::handshake::hello::{self, Hello, MAX_HELLO, Purpose, Welcome};
+use raft_driver::internal::handshake::{Identity, Refusal};
+use raft_driver::internal::{Packet, Waiting};
+use raft_proto::NodeId;
 use slog::{Logger, debug};
 use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader, split};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::frame::{MAX_FRAME, invalid, put_frame, read_frame};
-use super::hello::{self, Hello, Identity, MAX_HELLO, Purpose, Welcome};
-use super::packet::Packet;
 use super::signs::{self, Signs};
 use super::stream::Stream;
 use super::tls::{self, Tls};
@@ -32,19 +31,25 @@ const MAX_CONNECTIONS: usize = 64;
 /// The pause after a connection couldn't be accepted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Passes the peers' messages to a [`Repair`], and sends its requests.
+type Question = Box<dyn FnOnce(&mut Waiting) + Send>;
+
+/// Passes the peers' handshakes and packets to the node, and sends its responses.
 pub(crate) struct Observer {
-    pub(crate) own: Identity,
     pub(crate) tls: Option<Tls>,
     /// The addresses of the other nodes in the settings.
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) repair: Mutex<Repair>,
+    pub(crate) questions: mpsc::Sender<Question>,
     pub(crate) log: Logger,
 }
 
 impl Observer {
-    pub(crate) fn repair(&self) -> MutexGuard<'_, Repair> {
-        self.repair.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl FnOnce(&mut Waiting) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (answer, answered) = oneshot::channel();
+        let _ = self.questions.send(Box::new(|node| drop(answer.send(question(node))))).await;
+        answered.await.map_err(io::Error::other)
     }
 
     /// Serves the peers until the future is dropped, which closes all connections.
@@ -54,7 +59,8 @@ impl Observer {
             let this = self.clone();
             // This tells the peer the node's address, and makes it connect at once.
             tasks.spawn(async move {
-                let hello = Hello { purpose: Purpose::Snapshot, from: this.own.clone(), to: id };
+                let Ok(from) = this.ask(|node| node.announcement()).await else { return };
+                let hello = Hello { purpose: Purpose::Snapshot, from, to: id };
                 this.trace(this.dial(&hello, &addr).await.map(drop));
             });
         }
@@ -87,18 +93,15 @@ impl Observer {
                 (Err(_), Some(addr)) => self.dial(&hello, addr).await?,
                 (dialled, _) => dialled?,
             };
-            if peer.protocol > 0 {
-                send(&mut outgoing, |out| Packet::Relay(GroupId::FIRST, Relay::ListGroups).encode(out))
-                    .await?;
-                let requests = self.repair().requests(peer.id);
-                send_all(&mut outgoing, requests).await?;
-            }
+            let id = peer.id;
+            send_all(&mut outgoing, self.ask(move |node| node.on_connected(&peer)).await?).await?;
             let mut reader = BufReader::new(signs.expect(reader));
             while let Some(frame) = read_frame(&mut reader, MAX_FRAME).await? {
                 if signs::is_sign(&frame) {
                     outgoing.write_all(&signs::FRAME).await.and(outgoing.flush().await)?;
                 } else {
-                    send_all(&mut outgoing, self.handle(peer.id, Packet::decode(frame)?)).await?;
+                    let packet = Packet::decode(frame)?;
+                    send_all(&mut outgoing, self.ask(move |node| node.on_packet(id, packet)).await?).await?;
                 }
             }
             Ok(())
@@ -109,17 +112,6 @@ impl Observer {
         }
     }
 
-    /// Returns the requests with which to respond to a packet.
-    fn handle(&self, from: NodeId, packet: Packet) -> Vec<(GroupId, Message)> {
-        match packet {
-            Packet::Message(group, message) if message.from == from => {
-                self.repair().step(group, &message).map(|request| (group, request)).into_iter().collect()
-            }
-            Packet::Relay(_, Relay::Groups(list)) => self.repair().on_groups(from, *list),
-            _ => Vec::new(),
-        }
-    }
-
     /// Performs the handshake. Returns the peer's identity, and the one that this node has told it.
     async fn accept(&self, stream: TcpStream) -> io::Result<(Stream, Identity, Identity)> {
         let (mut stream, cert): (Stream, _) = match &self.tls {
@@ -127,24 +119,19 @@ impl Observer {
             None => (Box::new(stream), None),
         };
         let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let Hello { purpose, from, to } = hello::decode(frame)?;
-        let is_peer = cert.is_none_or(|cert| tls::belongs_to(&cert, from.id))
-            && (to, &from.cluster) == (self.own.id, &self.own.cluster)
-            && self.repair().admits(from.cluster_uid, from.your_directory);
-        if !is_peer || purpose != Purpose::Control {
-            let reason = format!("node {} can't use its files, and waits for its repair", self.own.id);
-            send(&mut stream, |out| hello::encode(&Welcome::Refused(reason), out)).await?;
-            return Err(invalid(format!("refused the lane {purpose:?} of node {}", from.id)));
-        }
-        let own = Identity {
-            // With another directory, the leader would retire the one that is still in place.
-            directory: from.your_directory.unwrap_or(self.own.directory),
-            // This node echoes the peer's keepalives, so they must be frequent enough for both.
-            silence_ms: from.silence_ms,
-            ..self.own.clone()
+        let hello: Hello = hello::decode(frame)?;
+        let from = hello.from.clone();
+        let own = match cert {
+            Some(cert) if !tls::belongs_to(&cert, from.id) => {
+                Err(Refusal::OtherCertificate(from.id).to_string())
+            }
+            _ => self.ask(move |node| node.accept(&hello)).await?,
         };
-        send(&mut stream, |out| hello::encode(&Welcome::Accepted(own.clone()), out)).await?;
-        Ok((stream, from, own))
+        // This node echoes the peer's keepalives, so they must be frequent enough for both.
+        let own = own.map(|own| Identity { silence_ms: from.silence_ms, ..own });
+        let welcome = own.clone().map_or_else(Welcome::Refused, Welcome::Accepted);
+        send(&mut stream, |out| hello::encode(&welcome, out)).await?;
+        Ok((stream, from, own.map_err(invalid)?))
     }
 
     async fn dial(&self, hello: &Hello, addr: &str) -> io::Result<Stream> {
@@ -180,9 +167,9 @@ async fn dial(hello: &Hello, tls: Option<&Tls>, addr: &str) -> io::Result<(Strea
     timeout(TIMEOUT, handshake).await?
 }
 
-async fn send_all(stream: &mut Stream, messages: Vec<(GroupId, Message)>) -> io::Result<()> {
-    for (group, message) in messages {
-        send(stream, |out| Packet::Message(group, message).encode(out)).await?;
+async fn send_all(stream: &mut Stream, packets: Vec<Packet>) -> io::Result<()> {
+    for packet in packets {
+        send(stream, |out| packet.encode(out)).await?;
     }
     Ok(())
 }

@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use slog::{Logger, info, warn};
+use raft_driver::internal::handshake::hello::{self, Dispute, Hello, MAX_HELLO, Purpose, Welcome};
+use raft_driver::internal::handshake::{Identity, Outage, Refusal};
+use raft_driver::internal::{Packet, PeerEvent};
+use slog::{Logger, info};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::addresses::Target;
-use super::event::PeerEvent;
 use super::frame::{put_frame, read_frame};
-use super::hello::{self, Dispute, Hello, Identity, MAX_HELLO, Purpose, Refusal, Welcome};
 use super::lane::WRITE;
-use super::packet::Packet;
 use super::peer::Peer;
 use super::signs::{self, Signs};
 use super::state::Transport;
@@ -28,14 +28,12 @@ use crate::connect::connect_from;
 const CONNECT: Duration = Duration::from_secs(1);
 /// The first and the longest pause before reconnecting. The pause doubles with each attempt.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// The time after this node's start for which a peer that isn't up yet causes no warning.
-const START_GRACE: Duration = Duration::from_secs(30);
 
 /// Keeps a lane connected to the peer. Ends when the connection fails and the peer isn't a member.
 pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Purpose, log: Logger) {
     let Some(lane) = peer.lane(purpose) else { return };
     let mut wake = peer.wake.subscribe();
-    let (mut attempt, mut pause, mut last_error) = (0, BACKOFF.0, String::new());
+    let (mut attempt, mut pause) = (0, BACKOFF.0);
     let mut was_up = false;
     loop {
         let target = peer.addresses().choose(attempt);
@@ -47,7 +45,10 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
             Ok((stream, identity)) => {
                 peer.set_error(None);
                 (pause, was_up) = (BACKOFF.0, true);
-                last_error.clear();
+                let other = if purpose == Purpose::Control { &peer.appends } else { &peer.control };
+                if other.is_connected() {
+                    peer.outage().on_connected(peer.id, &transport.log);
+                }
                 peer.addresses().set_current(target);
                 info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
                 let signs = Signs::agreed(transport.own.silence_ms, identity.silence_ms);
@@ -71,15 +72,13 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
                 }
                 attempt = attempt.wrapping_add(1);
                 let is_refusal = error.kind() == io::ErrorKind::InvalidData;
-                let is_expected = !is_refusal && !was_up && transport.started.elapsed() < START_GRACE;
-                // Log a repeated error only once, because an unreachable peer is tried about once a second.
+                let is_expected = !is_refusal && !was_up && transport.started.elapsed() < Outage::START_GRACE;
                 let error = error.to_string();
-                peer.set_error(Some(error.clone()));
-                if error != last_error && !is_expected {
-                    let addr = target.map(|target| target.addr);
-                    warn!(log, "can't connect to a peer"; "addr" => addr, "reason" => &error);
-                    last_error = error;
+                if !is_expected {
+                    let addr = target.as_ref().map(|target| target.addr.as_str());
+                    peer.outage().on_failure(peer.id, addr, &error, is_refusal, &transport.log);
                 }
+                peer.set_error(Some(error));
             }
         }
         tokio::select! {
@@ -147,7 +146,7 @@ pub(super) async fn dial(
         let welcome = hello::decode::<Welcome>(welcome)?;
         let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id);
         if identity.as_ref().is_err_and(|refusal| refusal.retires(transport.own.id)) {
-            let _ = transport.disputes.send(Dispute::Retired);
+            let _ = transport.events.try_send(PeerEvent::Dispute(Dispute::Retired));
         }
         let identity = identity?;
         // A clone can respond at an earlier address of the peer, so try the next one.

@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use raft_driver::internal::Packet;
+use raft_driver::internal::handshake::hello::Purpose;
+use raft_driver::internal::handshake::{Identity, Outage};
 use raft_driver::{GroupId, Uid};
 use raft_proto::{Body, NodeId, Term};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::addresses::Addresses;
-use super::hello::{Identity, Purpose};
 use super::lane::Lane;
-use super::packet::Packet;
 
 /// Another node.
 pub(crate) struct Peer {
@@ -37,6 +38,7 @@ pub(crate) struct Peer {
     present: Mutex<Option<((Uid, Uid), usize)>>,
     /// The reason why the last attempt to connect failed.
     error: Mutex<Option<String>>,
+    outage: Mutex<Outage>,
     pub(super) counters: Counters,
 }
 
@@ -111,6 +113,7 @@ impl Peer {
             stream: tokio::sync::Mutex::default(),
             present: Mutex::default(),
             error: Mutex::default(),
+            outage: Mutex::default(),
             counters: Counters::default(),
         }
     }
@@ -167,6 +170,10 @@ impl Peer {
             }
             _ => false,
         }
+    }
+
+    pub(super) fn outage(&self) -> MutexGuard<'_, Outage> {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn set_error(&self, error: Option<String>) {

@@ -29,6 +29,9 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_driver::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
+use raft_driver::internal::handshake::Identity;
+use raft_driver::internal::handshake::hello::Purpose;
+use raft_driver::internal::{Packet, PeerEvent};
 use raft_driver::{GroupId, WriteSnapshot};
 use raft_proto::{Body, Message, Snapshot};
 use slog::{Logger, info, warn};
@@ -36,11 +39,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::event::PeerEvent;
 use super::frame::{invalid, put_frame, read_frame};
-use super::hello::{Identity, Purpose};
 use super::outgoing::dial;
-use super::packet::Packet;
 use super::peer::Peer;
 use super::signs::{self, Signs};
 use super::state::Transport;
@@ -306,7 +306,9 @@ pub(super) async fn receive(
     let index = snapshot_index(&message);
     let refuse = |error: SnapshotError| {
         warn!(log, "refused a snapshot"; "index" => index, "reason" => %error);
-        inbox.on_failure(group, &error);
+        // If the queue is full, the leader's next attempt reports it.
+        let _ = PeerEvent::of_unstored_snapshot(group, &error)
+            .map(|event| transport.events.try_send(event).is_ok());
         error.to_string()
     };
     if known.is_some_and(|descriptor| store.has(&descriptor)) {

@@ -6,15 +6,15 @@ use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
 use raft_driver::disk::SnapshotStore;
+use raft_driver::internal::PeerEvent;
+use raft_driver::internal::handshake::Identity;
 use raft_proto::NodeId;
 use slog::{Logger, o};
 use socket2::Socket;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
-use super::event::PeerEvent;
-use super::hello::Identity;
 use super::inbox::Inbox;
 use super::incoming;
 use super::peer::Peers;
@@ -68,7 +68,7 @@ impl Transport {
             patience,
             peers,
             events,
-            disputes: broadcast::Sender::new(16),
+            refusals: Default::default(),
             started: Instant::now(),
             store,
             inbox: Inbox::default(),

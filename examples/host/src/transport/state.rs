@@ -2,20 +2,20 @@
 
 use std::io;
 use std::panic::RefUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use raft_driver::GroupId;
 use raft_driver::disk::SnapshotStore;
+use raft_driver::internal::PeerEvent;
+use raft_driver::internal::handshake::{Identity, Known, Outage};
 use raft_proto::NodeId;
 use slog::Logger;
 use tokio::runtime::Handle;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
-use super::event::PeerEvent;
 use super::faults::{Links, Recorder};
-use super::hello::{Dispute, Identity, Known};
 use super::inbox::Inbox;
 use super::peer::{Peer, PeerLink, Peers};
 use super::round_trips::RoundTrips;
@@ -34,8 +34,9 @@ pub(crate) struct Transport {
     pub(super) patience: Duration,
     pub(super) peers: RwLock<Peers>,
     pub(super) events: mpsc::Sender<PeerEvent>,
-    pub(crate) disputes: broadcast::Sender<Dispute>,
-    pub(crate) started: Instant,
+    /// The reasons for which this node has refused connections.
+    pub(super) refusals: Mutex<Outage>,
+    pub(super) started: Instant,
     pub(super) store: SnapshotStore,
     pub(super) inbox: Inbox,
     pub(super) spare: Arc<Spare>,
@@ -78,8 +79,7 @@ impl Transport {
 
     /// Returns the identity to send in a handshake with this node.
     pub(super) fn identity(&self, other: NodeId) -> Identity {
-        let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Identity { uptime_ms, ..self.cluster.borrow().introduce(&self.own, other) }
+        self.cluster.borrow().introduce(&self.own, other).running_for(self.started.elapsed())
     }
 
     /// Completes when this node learns that the other one isn't who it said, or belongs to another cluster.
@@ -98,11 +98,6 @@ impl Transport {
     pub(crate) async fn founded(&self) {
         // Can't fail, because the transport has the sender.
         let _ = self.cluster.subscribe().wait_for(|known| !known.is_founding()).await;
-    }
-
-    /// Returns whether this node needs a snapshot that doesn't fit on its disk.
-    pub(crate) fn lacks_room(&self) -> bool {
-        self.inbox.lacks_room()
     }
 
     /// Notes that a group's state machine was restored from a snapshot, and that the messages about it are

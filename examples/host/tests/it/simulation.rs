@@ -16,7 +16,7 @@ use std::io;
 use raft_host::simulation::{Failure, Report, Rng, simulate, simulate_bytes};
 
 use durable::{Behaviour, Database};
-use in_memory::{CORRECT, Chain, Counter, HIDDEN_STATE, LOSSY_CODEC};
+use in_memory::{CORRECT, Chain, Counter, HIDDEN_STATE, LOSSY_CODEC, UNSTABLE_DIGEST};
 
 type Outcome = Result<Report, Failure>;
 
@@ -102,6 +102,11 @@ fn wrong_outputs_are_found() {
     let mut failures = (1..=40).filter_map(|seed| chain::<HIDDEN_STATE>(seed).err());
     assert!(failures.any(|failure| failure.reason.contains("and applying each command once gives")));
     find("it repeats a `write_once` whose output was", chain::<LOSSY_CODEC>);
+}
+
+#[test]
+fn a_wrong_digest_is_found_without_bad_machines() {
+    find("A `digest` must", chain::<UNSTABLE_DIGEST>);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::node::{Node, Result, SIZE};
 
 #[derive(Default)]
-struct Counter(u64);
+pub(crate) struct Counter(pub(crate) u64);
 
 impl StateMachine for Counter {
     type Output = ();

@@ -10,6 +10,7 @@
 mod bare;
 mod cluster;
 mod hosted;
+mod looped;
 mod node;
 
 use std::time::Duration;
@@ -23,13 +24,15 @@ const USAGE: &str = "usage: write_cost [SECONDS [ROUNDS]]";
 #[derive(Clone, Copy)]
 enum On {
     Bare,
+    Loop,
     Leader,
     Follower,
 }
 
 /// The number of writers, and their place. The first case is the reference of the ratios.
-const CASES: [(usize, On); 6] = [
+const CASES: [(usize, On); 7] = [
     (1, On::Bare),
+    (1, On::Loop),
     (1, On::Leader),
     (1, On::Follower),
     (4, On::Leader),
@@ -42,6 +45,7 @@ fn main() -> Result<()> {
     let (seconds, rounds) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["bare", dir] => return node::serve::<bare::Bare>(dir.as_ref()),
         ["hosted", dir] => return node::serve::<hosted::Hosted>(dir.as_ref()),
+        ["looped", dir] => return node::serve::<looped::Looped>(dir.as_ref()),
         [] => ("1", "7"),
         [seconds] => (seconds, "7"),
         [seconds, rounds, ..] => (seconds, rounds),
@@ -53,10 +57,12 @@ fn main() -> Result<()> {
 
 fn measure(time: Duration, count: usize) -> Result<Vec<Vec<Sample>>> {
     let (mut bare, mut hosted) = (Cluster::start("bare")?, Cluster::start("hosted")?);
+    let mut looped = Cluster::start("looped")?;
     let round = |number| {
         eprintln!("round {number} of {count}");
         let samples = CASES.iter().map(|&(writers, on)| match on {
             On::Bare => bare.measure(0, writers, time),
+            On::Loop => looped.measure(0, writers, time),
             On::Leader => hosted.measure(0, writers, time),
             On::Follower => hosted.measure(1, writers, time),
         });
@@ -76,6 +82,7 @@ fn print(rounds: &[Vec<Sample>]) {
         };
         let on = match on {
             On::Bare => "bare processes",
+            On::Loop => "the leader, in a blocking loop",
             On::Leader => "the leader",
             On::Follower => "a follower",
         };
@@ -85,7 +92,7 @@ fn print(rounds: &[Vec<Sample>]) {
             columns(|it| it.cpu_micros, 1)
         );
     }
-    let ratio = median(rounds.iter().map(|round| round[5].cpu_micros / round[4].cpu_micros));
+    let ratio = median(rounds.iter().map(|round| round[6].cpu_micros / round[5].cpu_micros));
     println!("\nWith 256 writers, a write through a follower takes {ratio:.2} times the CPU time.");
 }
 

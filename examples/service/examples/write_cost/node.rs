@@ -1,4 +1,4 @@
-//! A process of either cluster. It responds to each line of its standard input with one line.
+//! A process of any of the clusters. It responds to each line of its standard input with one line.
 
 use std::io::stdin;
 use std::net::TcpListener;

@@ -28,7 +28,7 @@ impl Failure {
 }
 
 /// Describes the payload of a panic.
-pub fn describe_panic(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
     let why = panic.downcast_ref::<String>().map(String::as_str);
     let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown");
     format!("the node panicked: {why}")

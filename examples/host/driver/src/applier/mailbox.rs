@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use raft_proto::{Index, LogPosition, SnapshotMetadata};
@@ -88,6 +88,8 @@ pub(crate) struct Activity {
 pub struct Mailbox<T> {
     contents: Mutex<Contents<T>>,
     observer: OnceLock<Box<dyn Fn(Progress) + Send + Sync>>,
+    /// Each state that is frozen for a peer or a digest holds a clone.
+    frozen: Arc<()>,
 }
 
 struct Contents<T> {
@@ -115,7 +117,7 @@ impl<T> Mailbox<T> {
             begun: 0,
             is_offering: false,
         };
-        Mailbox { contents: Mutex::new(contents), observer: OnceLock::new() }
+        Mailbox { contents: Mutex::new(contents), observer: OnceLock::new(), frozen: Arc::default() }
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents<T>> {
@@ -142,6 +144,17 @@ impl<T> Mailbox<T> {
     /// Returns whether the next task applies commands.
     pub fn applies_next(&self) -> bool {
         matches!(self.contents().tasks.front(), Some(Task::Apply(_)))
+    }
+
+    /// Counts a frozen state until its function has run or is dropped.
+    pub(super) fn track(&self, write: WriteSnapshot) -> WriteSnapshot {
+        let frozen = self.frozen.clone();
+        Box::new(move |to| write(to).map(|()| drop(frozen)))
+    }
+
+    /// Returns whether the next task installs a snapshot, which may wait for a state that is still frozen.
+    pub(crate) fn installs_over_frozen_state(&self) -> bool {
+        Arc::strong_count(&self.frozen) > 1 && matches!(self.contents().tasks.front(), Some(Task::Install(_)))
     }
 
     /// Queues code that may have to wait for the state machine.

@@ -7,7 +7,7 @@ use std::io;
 
 use raft_core::{SnapshotStatus, Storage};
 use raft_proto::{Entry, Index, LogPosition, NodeId, Payload, Snapshot, SnapshotMetadata};
-use slog::{error, info};
+use slog::{error, info, warn};
 
 use super::{Driver, Fatal, Offering, SnapshotJob};
 use crate::address_book::{AddressBook, change_of};
@@ -219,13 +219,17 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles the result of a [`SnapshotJob`].
     pub fn snapshot_made(&mut self, made: Result<&Snapshot, &str>) {
+        let has_failed = self.raised.iter().any(|problem| problem.kind == ProblemKind::SnapshotFailed);
         self.resolve(ProblemKind::SnapshotFailed);
         match made {
+            Ok(_) if has_failed => warn!(self.log, "snapshots succeed again"),
             // A machine on disk has only synced its files.
             Ok(_) if M::IS_ON_DISK => {}
             Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
             Err(reason) => {
-                error!(self.log, "can't make a snapshot"; "reason" => reason);
+                if !has_failed {
+                    error!(self.log, "can't make a snapshot"; "reason" => reason);
+                }
                 self.raise(
                     ProblemKind::SnapshotFailed,
                     format!("node {} can't make a snapshot: {reason}", self.raft.id()),

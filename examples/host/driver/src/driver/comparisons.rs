@@ -3,7 +3,7 @@
 use std::io;
 
 use raft_core::Storage;
-use raft_proto::{Index, Message, NodeId};
+use raft_proto::{Body, Heartbeat, Index, Message, NodeId};
 use slog::warn;
 
 use super::{Comparison, DigestJob, Driver};
@@ -102,6 +102,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let Some(objection) = voters::objection(message, &self.raft, &self.roster, &self.peers) else {
             return true;
         };
+        if self.raft.leader() != Some(message.from) {
+            // The core asks only a leader that it knows, and the next heartbeat may be far away.
+            self.step(Message { body: Body::Heartbeat(Heartbeat::default()), ..*message });
+        }
         if objection == Objection::NoReport {
             self.report_to(message.from);
         } else if self.raft.request_snapshot().is_ok() {

@@ -12,7 +12,6 @@ use crate::parts::divergence::is_from_leader;
 use crate::parts::forwarding::screening::Forwarded;
 use crate::parts::health::bootstrap::log_why_not_begun;
 use crate::parts::raft_ext::RaftExt;
-use crate::parts::sleep::leader_to_wake;
 
 /// The most by which a message may raise the term. Each election raises it by one, so even a node that missed
 /// a thousand elections per second for a month accepts the current term. A term near the largest number would
@@ -28,7 +27,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.ticks = self.ticks.saturating_add(1);
         let (now, applying) = (self.ticks, (self.delivery.applied(), self.delivery.handed().index));
         self.stages.tick(applying, self.forwarding.progress(), &self.raft, &self.peers, now);
-        if let Some(leader) = leader_to_wake(&self.raft, &self.peers) {
+        if let Some(leader) = self.clock.leader_to_wake(&self.raft, &self.peers) {
             self.forwarding.wake(leader, &mut self.outbox);
         }
         self.propose_checked();
@@ -37,6 +36,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if now.is_multiple_of(self.raft.timeouts(1)) {
             self.prune_callers();
             log_why_not_begun(&self.raft, &self.roster, &self.peers, now, &self.log);
+        }
+        if self.disk.has_recovered(&self.raft) {
+            warn!(self.log, "this node has all data again");
         }
         let own = self.send_report();
         if self.leadership.tick(self.raft.leads(), &own, self.peers.reports()) {
@@ -91,6 +93,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return;
         }
         let from = message.from;
+        self.clock.on_message(from);
         self.peers.on_message(from, self.ticks);
         if self.lost_appends.ignores(&message, &self.raft) {
             return;
@@ -230,7 +233,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         for dropped in &ready.dropped_reads {
             debug!(self.log, "read dropped"; "reason" => %dropped.reason);
         }
-        if let Some(lost) = ready.data_loss {
+        if let Some(lost) = ready.data_loss.filter(|_| self.disk.on_data_lost()) {
             error!(self.log, "this node has lost acknowledged data; the leader sends it again";
                 "acknowledged" => lost.acknowledged.get(), "last" => lost.last.get());
         }

@@ -43,6 +43,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Deletes a group on all nodes. `answer` gets `Ok` once this node has applied that. Works on any member.
     pub fn delete_group(&mut self, group: GroupId, answer: oneshot::Sender<Result<(), AdminError>>) {
+        if self.group != GroupId::FIRST {
+            return drop(
+                answer.send(Err(AdminError::Refused("only the first group deletes groups".to_owned()))),
+            );
+        }
         let first = FirstGroup::new(&self.raft, &self.roster, &self.peers, self.delivery.applied());
         self.listing.delete(group, answer, &first);
     }

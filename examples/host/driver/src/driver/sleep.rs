@@ -50,6 +50,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Handles that the leader's group has fallen asleep.
     pub fn sleep(&mut self, leader: NodeId, sleep: Sleep) {
+        self.clock.on_notice(leader);
         if sleep.is_current(leader, &self.raft, &self.peers) && !self.needs_ticks() {
             self.stop_clock();
         }

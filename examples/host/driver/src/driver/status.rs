@@ -61,6 +61,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
+    /// Notes that the node couldn't use its files, so that the log says when it has caught up.
+    pub(crate) fn on_data_lost(&mut self) {
+        self.disk.on_data_lost();
+    }
+
     /// Notes how long the node's syncs take. Call this before each [`tick`](Driver::tick), on all nodes or on
     /// none, because a disk without measurements counts as fast.
     pub fn set_sync_time(&mut self, time: SyncTime) {

@@ -16,9 +16,6 @@ use raft_proto::NodeId;
 use super::identity::Identity;
 use crate::address_book::Uid;
 
-/// The time for which a claim counts, and for which a cluster is new. Members reconnect about once a second.
-const WINDOW: Duration = Duration::from_secs(10);
-
 /// The recent claims on a node that has bootstrapped its cluster.
 #[derive(Debug)]
 pub struct Claims {
@@ -28,6 +25,9 @@ pub struct Claims {
 }
 
 impl Claims {
+    /// The time for which a claim counts, and for which a cluster is new. Members retry within a second.
+    pub(crate) const WINDOW: Duration = Duration::from_secs(10);
+
     /// Starts without claims. A node's first start is one with an empty log.
     pub fn new(is_first_start: bool) -> Claims {
         Claims { is_first_start, recent: BTreeMap::new() }
@@ -37,12 +37,12 @@ impl Claims {
     /// number of its voters. Returns the members that claim this node, if it must stop.
     pub fn on_refused(&mut self, other: &Identity, uptime: Duration, voters: usize) -> Option<Vec<NodeId>> {
         let cluster = other.your_directory.and(other.cluster_uid)?;
-        self.recent.retain(|_, (at, _)| uptime.saturating_sub(*at) < WINDOW);
+        self.recent.retain(|_, (at, _)| uptime.saturating_sub(*at) < Claims::WINDOW);
         self.recent.insert((cluster, other.id), (uptime, Duration::from_millis(other.uptime_ms) > uptime));
         let claims = self.recent.iter().filter(|((of, _), _)| *of == cluster);
         let older = claims.clone().filter(|(_, (_, is_older))| *is_older).count();
         let members: Vec<NodeId> = claims.map(|((_, id), _)| *id).collect();
-        let is_new = self.is_first_start && uptime < WINDOW;
+        let is_new = self.is_first_start && uptime < Claims::WINDOW;
         (members.len() > voters || (is_new && older >= voters.min(2))).then_some(members)
     }
 }

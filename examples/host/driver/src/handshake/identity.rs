@@ -1,5 +1,7 @@
 //! The identity with which a node introduces itself.
 
+use std::time::Duration;
+
 use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -48,4 +50,11 @@ pub struct Identity {
     /// The voters with which the node was bootstrapped, as long as it has no entries.
     #[serde(default)]
     pub initial_voters: Vec<NodeId>,
+}
+
+impl Identity {
+    #[must_use]
+    pub fn running_for(self, uptime: Duration) -> Identity {
+        Identity { uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX), ..self }
+    }
 }

@@ -21,7 +21,7 @@ use super::identity::Identity;
 use crate::address_book::{AddressBook, Uid};
 
 /// The facts about the cluster, as far as this node knows.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Known {
     pub(super) cluster: Option<Uid>,
     pub(super) book: AddressBook,
@@ -57,6 +57,10 @@ impl Known {
     pub(super) fn initial_voters(&self) -> Vec<NodeId> {
         let is_new = self.cluster.is_none() && self.founders.is_empty();
         self.voters.iter().copied().filter(|_| is_new).collect()
+    }
+
+    pub(crate) fn book(&self) -> &AddressBook {
+        &self.book
     }
 
     pub(super) fn has_founder(&self, id: NodeId) -> bool {

@@ -70,6 +70,8 @@ kinds! {
     SlowDisk = "slow_disk",
     /// A warning: the last snapshot has failed, so the log grows and an empty node may be unable to catch up.
     SnapshotFailed = "snapshot_failed",
+    /// A warning: this node is the only voter of its cluster, and another cluster claims it as its member.
+    Claimed = "claimed",
     /// A kind that only a later version knows.
     #[serde(other)]
     Unknown = "unknown",

@@ -18,7 +18,7 @@ use super::record::Record;
 /// discards the log up to there.
 ///
 /// The rules of [`StateMachine`](crate::StateMachine) apply too: all nodes must come to the same result. Any
-/// error stops the node, and `Host::ended` returns it. The node calls the methods on threads of its own,
+/// error stops the node, and `Host::ended` returns it. A `Host` calls the methods on threads of its own,
 /// where they may block. Only `check` can run within the caller's task.
 ///
 /// This counter replaces one file for each batch. A database would use a transaction, and a table for the
@@ -160,7 +160,7 @@ pub trait DurableMachine: Send + 'static {
     /// Returns a function that writes the current state, including the records. It is called only for another
     /// node or for a backup.
     ///
-    /// The function runs on another thread while further batches are applied, and writes directly to the
+    /// The function may run on another thread while further batches are applied, and writes directly to the
     /// connection. So return quickly, with a read transaction or a checkpoint. It must write something at
     /// least once a minute, and may be dropped without being called.
     ///

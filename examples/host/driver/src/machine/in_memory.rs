@@ -7,7 +7,7 @@ use raft_proto::Index;
 
 use super::codec::Codec;
 
-/// Writes a snapshot of a state machine. It runs on a thread of its own, while the state machine continues.
+/// Writes a snapshot of a state machine. It may run on another thread, while the state machine continues.
 pub type WriteSnapshot = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send>;
 
 /// The state that is replicated, and the commands that change it.
@@ -130,7 +130,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// node stops if a majority has another hash. The default offers no digest.
     ///
     /// **Equal states must give equal bytes**, also after a [`restore`](StateMachine::restore). If that holds
-    /// for your snapshots, return `Some(self.snapshot())`. Return quickly: the function runs on another
+    /// for your snapshots, return `Some(self.snapshot())`. Return quickly: the function may run on another
     /// thread while further commands are applied.
     fn digest(&mut self) -> Option<WriteSnapshot> {
         None

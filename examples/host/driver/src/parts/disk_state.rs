@@ -33,6 +33,8 @@ pub(crate) struct DiskState {
     unreadable: Option<(Option<Index>, u64)>,
     /// An unreadable entry that isn't applied, and the time at which it was first reported.
     lost_entry: Option<(Index, u64)>,
+    /// Whether a loss of data was logged, and its end wasn't yet.
+    is_recovering: bool,
 }
 
 impl DiskState {
@@ -47,6 +49,16 @@ impl DiskState {
 
     pub(crate) fn is_idle(&self) -> bool {
         self.last_write == 0
+    }
+
+    /// Notes a loss of data. Returns whether that is news.
+    pub(crate) fn on_data_lost(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_recovering, true)
+    }
+
+    /// Returns true once after each loss of data, when the node counts again.
+    pub(crate) fn has_recovered(&mut self, raft: &RawNode<impl Storage>) -> bool {
+        self.is_recovering && self.standing(raft) == Standing::Full && std::mem::take(&mut self.is_recovering)
     }
 
     pub(crate) fn is_full(&self) -> bool {

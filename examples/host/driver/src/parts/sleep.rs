@@ -3,8 +3,8 @@
 //!
 //! 1. Once its group has been quiet for a while, and all connected members have the same entries, a leader
 //!    tells them and stops its clock.
-//! 2. Each follower that has these entries stops its clock, too. Any other one continues, hears no
-//!    heartbeats, and asks for votes. That wakes the leader.
+//! 2. Each follower that has these entries stops its clock, too. Any other one continues, and wakes the
+//!    leader when it misses the heartbeats.
 //! 3. Every message wakes a member, and so does a part that needs ticks, the loss of the connection to the
 //!    leader's node, and a new connection, because that node may need entries.
 //!
@@ -13,19 +13,11 @@
 //! [`lease_reads`](raft_core::Config::lease_reads) never sleep.
 
 use raft_core::{PeerStatus, RawNode, Storage};
-use raft_proto::{Index, NodeId, Term};
+use raft_proto::NodeId;
 
 use super::peers::Peers;
 use super::raft_ext::RaftExt;
-
-/// Tells the members that the leader of this term stops its clock, and has entries up to this index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sleep {
-    /// The leader's term.
-    pub term: Term,
-    /// The last index, which is committed.
-    pub last: Index,
-}
+use crate::protocol::sleep::Sleep;
 
 /// The clock of a group. All times are in ticks.
 #[derive(Debug)]
@@ -35,13 +27,15 @@ pub(crate) struct Clock {
     /// The time of the last message or request.
     busy: u64,
     has_slept: bool,
+    /// The leader that has announced its sleep, and has sent no message since.
+    sleeper: Option<NodeId>,
     /// Whether the group has done nothing but start, and has finished that.
     is_unused: bool,
 }
 
 impl Clock {
     pub(crate) fn new(can_stop: bool) -> Clock {
-        Clock { can_stop, stopped: false, busy: 0, has_slept: false, is_unused: false }
+        Clock { can_stop, stopped: false, busy: 0, has_slept: false, sleeper: None, is_unused: false }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -68,6 +62,26 @@ impl Clock {
         self.is_unused = !self.has_slept && has_only_started();
     }
 
+    pub(crate) fn on_notice(&mut self, leader: NodeId) {
+        self.sleeper = Some(leader);
+    }
+
+    pub(crate) fn on_message(&mut self, from: NodeId) {
+        self.sleeper.take_if(|leader| *leader == from);
+    }
+
+    /// Returns a leader that sleeps while this node is awake, before this node would give it up. If the
+    /// notice was lost, a voter wakes it by campaigning, which a learner can't.
+    pub(crate) fn leader_to_wake(&mut self, raft: &RawNode<impl Storage>, peers: &Peers) -> Option<NodeId> {
+        let leader = raft.other_leader().filter(|leader| peers.is_connected(*leader))?;
+        let (silence, timeout) =
+            (|| u64::from(raft.inspect().basic_status().election_elapsed), raft.timeouts(1));
+        let sleeps = self.sleeper.take_if(|sleeper| *sleeper == leader && silence() >= timeout / 2).is_some();
+        let may_sleep =
+            raft.membership().is_learner(raft.id()) && silence() > 0 && silence().is_multiple_of(timeout);
+        (sleeps || may_sleep).then_some(leader)
+    }
+
     pub(crate) fn stop(&mut self) {
         (self.stopped, self.has_slept) = (self.can_stop, true);
     }
@@ -92,11 +106,4 @@ impl Sleep {
         let is_led = raft.leader() == Some(from) && peers.is_connected(from);
         is_led && self == Sleep { term: raft.term(), last: raft.inspect().last_index() }
     }
-}
-
-/// Returns a leader that may have fallen asleep without this learner. A voter wakes it by campaigning.
-pub(crate) fn leader_to_wake(raft: &RawNode<impl Storage>, peers: &Peers) -> Option<NodeId> {
-    let leader = raft.other_leader().filter(|_| raft.membership().is_learner(raft.id()))?;
-    let silence = u64::from(raft.inspect().basic_status().election_elapsed);
-    (peers.is_connected(leader) && silence > 0 && silence.is_multiple_of(raft.timeouts(1))).then_some(leader)
 }

@@ -63,8 +63,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         self
     }
 
-    /// Adds the faults and checks of [bad machines](super#bad-machines), and enables each [`Remedy`]. Default
-    /// false.
+    /// Adds the faults and checks of [bad machines](super#bad-machines). Default false.
     pub fn bad_machines(mut self, enabled: bool) -> Self {
         self.setup.bad_machines = enabled;
         self
@@ -139,6 +138,9 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         let service = self.service.as_deref();
         let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?, service);
         settings.ids().try_for_each(|id| requests.cluster.start(id))?;
+        if self.setup.bad_machines && settings.seed % 3 == 1 {
+            trials::operator::stray_bootstrap(&mut requests)?;
+        }
         let mut actions = 0;
         while !choices.is_empty() {
             script::act(&mut requests, &mut choices)?;

@@ -1,50 +1,38 @@
-//! Runs the ticks, disk writes and tasks of simulated nodes in the order of simulated time. This takes the
-//! place of a host's threads.
+//! The runtime of the simulated nodes: passes them their inputs in the order of simulated time, and performs
+//! their actions.
 
 mod checks;
+mod jobs;
 mod lifecycle;
-mod storage;
 mod traffic;
-mod transfers;
 
 use std::fmt::{self, Debug};
 use std::path::Path;
 use std::time::Duration;
 
 use fastrand::Rng;
-use raft_proto::{Message, NodeId};
+use raft_proto::NodeId;
 use raft_sim::program::{Event, Hardware};
 
 use super::clients::{Clients, Ended};
 use super::files::{Files, unusable};
-use super::log::Job;
-use super::network::{Envelope, Network, Packet};
+use super::network::{Envelope, Network};
 use super::node::{Node, Process};
 use super::outcome::{Check, Mark, Report};
 use super::place::Place;
 use super::reference::Reference;
 use super::replica::Replica;
-use super::settings::{QUICK, Settings, TICK};
+use super::settings::{QUICK, Settings};
 use super::subject::{Comparable, Subject};
 use super::trail::Trail;
-use crate::applier::{DigestJob, SnapshotJob};
 use crate::machine::Machine;
+use crate::node::{Action, Input, Job};
 
-/// The longest time until a snapshot is written. Further commands are applied meanwhile.
-const SNAPSHOT_TIME: u64 = 200_000;
-
-/// Something that a replica does later.
+/// Something that happens on a node later.
 enum Timer {
-    /// The applier runs its next task.
-    Task,
-    /// The node's own snapshot is written.
-    Snapshot(SnapshotJob),
-    /// A machine on disk writes its state for this message.
-    Offer(Message, SnapshotJob),
-    /// The transfer of a snapshot to this node has succeeded or failed.
-    Sent(NodeId, bool),
-    /// The digest of a frozen state is computed.
-    Digest(DigestJob),
+    Job(Job),
+    /// Its transport notices the end of this peer's process.
+    Closed(NodeId),
 }
 
 /// The clients of a group, and the truth about it.
@@ -55,7 +43,7 @@ pub(super) struct Group<'a, M: Machine, V> {
 
 /// The nodes, the network between them, and their clients.
 pub(super) struct Cluster<'a, M: Machine, V> {
-    hardware: Hardware<Envelope, (Place, Timer)>,
+    hardware: Hardware<Envelope, (NodeId, Timer)>,
     pub(super) nodes: Vec<Node<M>>,
     pub(super) groups: Vec<Group<'a, M, V>>,
     pub(super) subject: &'a Subject<'a, M, V>,
@@ -79,7 +67,7 @@ fn about(at: Place) -> impl Fn(String) -> String {
 }
 
 impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
-    /// Creates nodes that are down. They keep their files below `root`.
+    /// Creates nodes that are down, and bootstraps the voters. They keep their files below `root`.
     pub(super) fn new(
         subject: &'a Subject<'a, M, V>,
         settings: Settings,
@@ -96,7 +84,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
             let directory = Files(root.join("reference")).machine(group).map_err(unusable)?;
             Ok(Group { clients: Clients::new(), reference: Reference::open(subject, &directory)? })
         };
-        Ok(Cluster {
+        let mut cluster = Cluster {
             hardware: Hardware::default(),
             nodes: settings.ids().map(node).collect(),
             groups: settings.groups().map(group).collect::<Check<_>>()?,
@@ -107,11 +95,19 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
             report: Report::default(),
             rng,
             trail,
-        })
+        };
+        let voters = settings.voters();
+        voters.iter().try_for_each(|id| cluster.bootstrap(*id, &voters))?;
+        Ok(cluster)
     }
 
     pub(super) fn now(&self) -> u64 {
         self.hardware.now()
+    }
+
+    /// Returns the time on the nodes' clocks. It begins a tick early, so that their first ticks can differ.
+    fn clock(&self) -> Duration {
+        Duration::from_micros(self.now() + self.settings.tick)
     }
 
     pub(super) fn note(&mut self, event: fmt::Arguments<'_>) {
@@ -133,15 +129,20 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     fn process(&mut self, id: NodeId) -> Option<&mut Process<M>> {
-        self.node_mut(id).process_mut()
+        self.node_mut(id).process.as_deref_mut()
     }
 
     pub(super) fn replica(&self, at: Place) -> Option<&Replica<M>> {
-        Some(&self.node(at.id).process()?.replicas[at.group])
+        self.node(at.id).process.as_ref()?.node.group(at.group_id())
     }
 
     pub(super) fn replica_mut(&mut self, at: Place) -> Option<&mut Replica<M>> {
-        self.process(at.id)?.replicas.get_mut(at.group)
+        let (now, is_suspended) = (self.clock(), self.suspension(at.id).is_some());
+        let node = &mut self.process(at.id)?.node;
+        if !is_suspended {
+            node.advance(now);
+        }
+        node.touch(at.group_id())
     }
 
     /// Returns a group's running leader with the highest term.
@@ -178,7 +179,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         }
         let node = self.node_mut(id);
         (node.sync_time, node.slowest_task) = (0..QUICK, QUICK);
-        self.free_disk(id)?;
+        node.process.iter_mut().for_each(|process| process.fault = None);
         self.start(id)
     }
 
@@ -193,11 +194,21 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     /// Passes an input to a replica, if it is running, and does the work that results.
     pub(super) fn with(&mut self, at: Place, input: impl FnOnce(&mut Replica<M>)) -> Check {
         self.replica_mut(at).map(input);
-        self.work(at)
+        self.work(at.id)
     }
 
-    fn with_all(&mut self, id: NodeId, input: impl Fn(&mut Replica<M>)) -> Check {
-        self.settings.places(id).try_for_each(|at| self.with(at, &input))
+    /// Passes an input to a node, unless it is down, and does the work that results.
+    pub(super) fn input(&mut self, id: NodeId, input: Input<M>) -> Check {
+        let now = self.clock();
+        if let Some(process) = self.process(id) {
+            process.node.handle(now, input);
+        }
+        self.work(id)
+    }
+
+    /// Returns the time for which a node remains suspended.
+    fn suspension(&self, id: NodeId) -> Option<u64> {
+        self.nodes.get(slot(id))?.suspended_until.checked_sub(self.now()).filter(|left| *left > 0)
     }
 
     /// Lets time pass.
@@ -210,132 +221,52 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     /// Handles the next event. Returns false if there is none until `end`.
     pub(super) fn step(&mut self, end: u64) -> Check<bool> {
         let Some(event) = self.hardware.next_until(end) else { return Ok(false) };
-        match event {
-            Event::Tick(id) => self.tick(id)?,
-            Event::Written(id) => self.finish_write(id)?,
-            Event::Arrival(flight) if flight.is_lost => {}
-            Event::Arrival(flight) if self.network.withholds(&flight.cargo.packet) => {
+        let id = match &event {
+            Event::Tick(id) | Event::Written(id) | Event::Timer((id, _)) => *id,
+            Event::Arrival(flight) => flight.cargo.datagram.to,
+        };
+        let (now, delay) = (self.now(), self.suspension(id).map(|left| left + self.rng.u64(1..QUICK)));
+        match (event, delay) {
+            (Event::Arrival(flight), _) if flight.is_lost => {}
+            (Event::Tick(_), Some(delay)) => self.hardware.tick(id, delay),
+            (Event::Written(_), Some(delay)) => self.hardware.write(id, delay),
+            (Event::Timer(timer), Some(delay)) => self.hardware.set_timer(delay, timer),
+            (Event::Arrival(flight), Some(delay)) => self.hardware.send(None, delay, flight.cargo),
+            (Event::Tick(_), None) if self.process(id).is_some_and(|it| it.alarm <= now) => self.work(id)?,
+            (Event::Tick(_), None) => {}
+            (Event::Written(_), None) => self.finish_write(id)?,
+            (Event::Timer((_, Timer::Job(job))), None) => self.run_job(id, job)?,
+            (Event::Timer((_, Timer::Closed(peer))), None) => self.input(id, Input::Disconnected(peer))?,
+            (Event::Arrival(flight), None) if self.network.withholds(&flight.cargo.datagram) => {
                 self.network.withheld.push(flight.cargo)
             }
-            Event::Arrival(flight) => self.receive(flight.cargo)?,
-            Event::Timer((at, timer)) => self.fire(at, timer)?,
+            (Event::Arrival(flight), None) => self.receive(flight.cargo)?,
         }
         Ok(true)
     }
 
-    fn tick(&mut self, id: NodeId) -> Check {
-        self.hardware.tick(id, self.settings.tick);
-        let Some(process) = self.process(id) else { return self.await_majority(id) };
-        process.ticks += 1;
-        let first = process.replicas[0].driver.formats();
-        process.replicas[1..].iter_mut().for_each(|replica| replica.driver.limit_formats(first));
-        let sync_time = process.log.sync_times.summary();
-        let uptime = Duration::from_micros(self.now());
-        self.notice_connections(id)?;
-        for at in self.settings.places(id) {
-            let awake = self.replica_mut(at).filter(|replica| !replica.driver.is_asleep());
-            let Some(Replica { driver, .. }) = awake else { continue };
-            driver.set_sync_time(sync_time);
-            driver.set_uptime(uptime);
-            match driver.fall_asleep() {
-                None => driver.tick(),
-                Some(sleep) => {
-                    self.report.add(Mark::FellAsleep);
-                    self.settings.peers(id).for_each(|peer| self.send(at, peer, Packet::Sleep(sleep)));
-                }
-            }
-            self.work(at)?;
-        }
-        self.verify_files(id)
-    }
-
-    fn fire(&mut self, at: Place, timer: Timer) -> Check {
-        match timer {
-            Timer::Task => self.run_task(at),
-            Timer::Snapshot(job) => self.write_snapshot(at, job),
-            Timer::Offer(message, job) => self.stream_snapshot(at, message, job),
-            Timer::Sent(to, ok) => self.with(at, |replica| replica.driver.snapshot_sent(to, ok)),
-            Timer::Digest(job) => {
-                let digest =
-                    job.run(|| false).map_err(|error| format!("{at} can't write a digest: {error}"))?;
-                self.report.add(Mark::Digest);
-                self.with(at, |replica| {
-                    replica.gate.has_digest = false;
-                    replica.driver.digest_made(Ok(digest));
-                })
-            }
-        }
-    }
-
-    /// Runs a task of the applier. As in a host, the driver works afterwards only if it has asked for that.
-    fn run_task(&mut self, at: Place) -> Check {
-        let is_stalled = self.node(at.id).stalled_until > self.now();
-        let Some(process) = self.nodes[slot(at.id)].process_mut() else { return Ok(()) };
-        let replica = &mut process.replicas[at.group];
-        if is_stalled || replica.gate.is_closed() {
-            self.set_timer(at, TICK, Timer::Task);
-            return Ok(());
-        }
-        let has_installed = replica.run_task(&self.groups[at.group].reference).map_err(about(at))?;
-        let (applied, mailbox) = (replica.applier.applied(), replica.applier.mailbox.clone());
-        if has_installed {
-            self.report.installed += 1;
-            self.note(format_args!("{at} installs a snapshot of index {applied}"));
-        }
-        if mailbox.keep_claim() {
-            self.schedule_task(at);
-        }
-        if mailbox.must_wake() { self.work(at) } else { self.collect(at) }
-    }
-
-    /// Does the work that results from the inputs of a replica.
-    fn work(&mut self, at: Place) -> Check {
+    /// Performs the actions of a node, and checks its commits and its answers.
+    pub(super) fn work(&mut self, id: NodeId) -> Check {
+        let (now, clock, is_suspended) = (self.now(), self.clock(), self.suspension(id).is_some());
         loop {
-            self.send_relays(at);
-            let Some(Replica { driver, applier, gate }) = self.replica_mut(at) else { return Ok(()) };
-            match driver.work() {
-                Err(fatal) => return self.stop(at, &fatal),
-                Ok(None) => {}
-                Ok(Some(work)) => {
-                    self.send_messages(at, work.messages);
-                    work.write.into_iter().for_each(|write| self.store(at.id, Job::Write(write)));
-                    continue;
+            let Some(process) = self.process(id).filter(|_| !is_suspended) else { return Ok(()) };
+            match (process.node.poll(clock), process.node.failure().cloned()) {
+                (Ok(Some(Action::Send(_, datagram))), _) => self.send(datagram),
+                (Ok(Some(Action::Run(job))), _) => self.schedule(id, job),
+                (Err(failure), _) | (_, Some(failure)) => return self.stop(id, &failure),
+                (Ok(Some(Action::Restart)), None) => return self.end_round(id),
+                (Ok(None), None) => {
+                    let pause = (process.node.next_deadline() - clock).as_micros() as u64;
+                    if process.alarm <= now || now + pause < process.alarm {
+                        process.alarm = now + pause;
+                        self.hardware.tick(id, pause);
+                    }
+                    return self
+                        .settings
+                        .places(id)
+                        .try_for_each(|at| self.learn_commits(at).and_then(|()| self.collect(at)));
                 }
-            }
-            drop(driver.make_offers());
-            let (snapshot, digest) = (driver.due_snapshot(), driver.due_digest());
-            gate.has_digest |= digest.is_some();
-            let is_due = applier.mailbox.await_applied(driver.awaited());
-            if applier.mailbox.claim() {
-                self.schedule_task(at);
-            }
-            if let Some(job) = snapshot {
-                self.set_timer_within(at, SNAPSHOT_TIME, Timer::Snapshot(job));
-            }
-            if let Some(job) = digest {
-                self.set_timer_within(at, TICK / 2, Timer::Digest(job));
-            }
-            if !is_due {
-                if self.settings.setup.bad_machines {
-                    self.send_relays(at);
-                }
-                self.publish_members(at)?;
-                self.bootstrap_groups(at)?;
-                self.learn_commits(at)?;
-                return self.collect(at);
             }
         }
-    }
-
-    fn set_timer(&mut self, at: Place, after: u64, timer: Timer) {
-        self.hardware.set_timer(after, (at, timer));
-    }
-
-    fn set_timer_within(&mut self, at: Place, longest: u64, timer: Timer) {
-        self.hardware.set_timer(self.rng.u64(0..longest), (at, timer));
-    }
-
-    fn schedule_task(&mut self, at: Place) {
-        self.set_timer_within(at, self.node(at.id).slowest_task, Timer::Task);
     }
 }

@@ -68,7 +68,7 @@ fn can_spare<M: Machine<Output: Debug>, V: Comparable>(
     }
     let node = cluster.node(id);
     Ok(members.iter().any(|at| at.id == id)
-        && node.process().is_some()
+        && node.running().is_some()
         && node.files.marks().set_aside().count < MAX_SET_ASIDE)
 }
 

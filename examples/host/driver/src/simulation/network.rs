@@ -2,52 +2,36 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use fastrand::Rng;
-use raft_proto::{Body, Entry, Message, NodeId};
+use raft_proto::{Body, Entry, Message, NodeId, Snapshot};
 use raft_sim::network::NetworkConditions;
 
-use super::place::Place;
-use crate::address_book::Uid;
-use crate::driver::Sleep;
+use crate::node::Datagram;
+use crate::node::network::datagram::Content;
+use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
 
-/// The data that one node sends to another.
-#[derive(Clone)]
-pub(super) enum Packet {
-    Message(Message),
-    Snapshot(Box<Transfer>),
-    Relay(Relay),
-    Sleep(Sleep),
-}
-
-impl Packet {
-    fn is_large(&self) -> bool {
-        match self {
-            Packet::Message(Message { body: Body::AppendEntries(append), .. }) => !append.entries.is_empty(),
-            _ => matches!(self, Packet::Snapshot(_) | Packet::Relay(Relay::Propose { .. })),
-        }
-    }
-}
-
-/// A snapshot with its contents.
-#[derive(Clone)]
-pub(super) struct Transfer {
-    pub(super) message: Message,
-    /// The address book if the bytes are the state of a machine on disk. Otherwise they are a whole file.
-    pub(super) book: Option<Bytes>,
-    pub(super) bytes: Bytes,
-    /// The entries that have led to this state, for the checks.
+/// A datagram in flight.
+pub(super) struct Envelope {
+    pub(super) datagram: Datagram,
+    /// For the checks: the entries that have led to its snapshot.
     pub(super) entries: Vec<Entry>,
 }
 
-/// A packet in flight, with the identities of its sender.
-pub(super) struct Envelope {
-    pub(super) from: NodeId,
-    pub(super) process: Uid,
-    pub(super) directory: Uid,
-    pub(super) to: Place,
-    pub(super) packet: Packet,
+/// Returns the group and the snapshot whose transfer this datagram begins.
+pub(super) fn snapshot_in(datagram: &Datagram) -> Option<(usize, &Snapshot)> {
+    let Content::Chunk(chunk) = &datagram.content else { return None };
+    let Body::InstallSnapshot(install) = &chunk.message.body else { return None };
+    (chunk.offset == 0).then_some((chunk.group.0 as usize, &install.snapshot))
+}
+
+fn is_large(content: &Content) -> bool {
+    match content {
+        Content::Packet(Packet::Message(_, Message { body: Body::AppendEntries(it), .. })) => {
+            !it.entries.is_empty()
+        }
+        _ => matches!(content, Content::Chunk(_) | Content::Packet(Packet::Relay(_, Relay::Propose { .. }))),
+    }
 }
 
 type Filter = Box<dyn Fn(&Message) -> bool>;
@@ -76,11 +60,11 @@ impl Network {
         }
     }
 
-    pub(super) fn withholds(&self, packet: &Packet) -> bool {
-        match packet {
-            Packet::Message(message) => (self.filter)(message),
-            Packet::Snapshot(transfer) => (self.filter)(&transfer.message),
-            Packet::Relay(_) | Packet::Sleep(_) => false,
+    pub(super) fn withholds(&self, datagram: &Datagram) -> bool {
+        match &datagram.content {
+            Content::Packet(Packet::Message(_, message)) => (self.filter)(message),
+            Content::Chunk(chunk) => (self.filter)(&chunk.message),
+            _ => false,
         }
     }
 
@@ -101,13 +85,17 @@ impl Network {
     }
 
     /// Returns the delay of each copy of a packet that arrives. Relays are never duplicated.
-    pub(super) fn delays(&self, (from, to): (NodeId, NodeId), packet: &Packet, rng: &mut Rng) -> Vec<u64> {
-        let is_too_large = packet.is_large() && (self.narrow.contains(&from) || self.narrow.contains(&to));
+    pub(super) fn delays(
+        &self,
+        &Datagram { from, to, ref content, .. }: &Datagram,
+        rng: &mut Rng,
+    ) -> Vec<u64> {
+        let is_too_large = is_large(content) && (self.narrow.contains(&from) || self.narrow.contains(&to));
         if is_too_large || !self.is_open(from, to) || rng.u32(0..1_000) < self.conditions.loss {
             return Vec::new();
         }
-        let is_repeated =
-            !matches!(packet, Packet::Relay(_)) && rng.u32(0..1_000) < self.conditions.repetition;
+        let is_repeated = !matches!(content, Content::Packet(Packet::Relay(..)))
+            && rng.u32(0..1_000) < self.conditions.repetition;
         (0..=u8::from(is_repeated)).map(|_| self.conditions.delay(rng).0).collect()
     }
 }

@@ -4,48 +4,50 @@ use std::ops::Range;
 
 use raft_proto::NodeId;
 
-use super::connections::Connections;
 use super::files::Files;
 use super::history::History;
-use super::log::Log;
-use super::replica::Replica;
 use super::settings::{Program, QUICK, Settings};
-use crate::disk::Unusable;
-use crate::handshake::Identity;
+use crate::disk::Damage;
+use crate::disk::fs::system::simulated::Fault;
 use crate::health::NodeHealth;
 use crate::machine::Machine;
-use crate::repair::{Manifest, Repair};
+use crate::node::Job;
 
-/// A process that runs its groups.
+/// The real node, and the state of the runtime around it.
 pub(super) struct Process<M: Machine> {
-    pub(super) replicas: Vec<Replica<M>>,
-    pub(super) log: Log,
-    pub(super) connections: Connections,
-    pub(super) manifest: Manifest,
-    pub(super) ticks: u64,
+    pub(super) node: crate::Node<M>,
+    /// The time at which the runtime polls the node without an input.
+    pub(super) alarm: u64,
+    pub(super) writing: Option<LogJob>,
+    /// Set while the disk is full.
+    pub(super) fault: Option<Fault>,
 }
 
-/// A process that can't use its files, and waits for a healthy majority.
-pub(super) struct Waiting {
-    pub(super) repair: Repair,
-    pub(super) unusable: Unusable,
-    pub(super) own: Identity,
+impl<M: Machine> Process<M> {
+    /// Returns damage that the node has found, and hasn't healed yet.
+    pub(super) fn damage(&self) -> Option<Damage> {
+        self.node.directory()?.reader.damage().pop()
+    }
 }
 
-pub(super) enum State<M: Machine> {
-    Down,
-    Running(Box<Process<M>>),
-    Waiting(Box<Waiting>),
+/// The write in flight.
+pub(super) struct LogJob {
+    pub(super) job: Job,
+    pub(super) syncs: bool,
+    pub(super) duration: u64,
 }
 
 pub(super) struct Node<M: Machine> {
-    pub(super) state: State<M>,
+    /// `None` while the node is down.
+    pub(super) process: Option<Box<Process<M>>>,
+    /// The members in its settings.
+    pub(super) members: Vec<NodeId>,
     pub(super) program: Program,
     pub(super) files: Files,
     /// The log of each group, now and in the copy of the files.
     pub(super) histories: Vec<History>,
     pub(super) copied: Option<Vec<History>>,
-    /// Whether it is started as an initial voter, which the documentation forbids after a lost disk.
+    /// Whether it starts the further groups with their initial voters.
     pub(super) bootstraps: bool,
     /// Whether it has lost its disk, and then asks to be the only voter of each further group.
     pub(super) is_wiped: bool,
@@ -65,12 +67,16 @@ pub(super) struct Node<M: Machine> {
     pub(super) slowest_task: u64,
     /// The time until which the appliers do nothing.
     pub(super) stalled_until: u64,
+    /// The time until which the whole process does nothing.
+    pub(super) suspended_until: u64,
+    pub(super) is_disk_hung: bool,
 }
 
 impl<M: Machine> Node<M> {
     pub(super) fn new(id: NodeId, files: Files, settings: &Settings, commands: u32) -> Node<M> {
         Node {
-            state: State::Down,
+            process: None,
+            members: settings.ids().collect(),
             program: settings.program(id),
             files,
             histories: vec![History::default(); settings.setup.groups],
@@ -85,41 +91,28 @@ impl<M: Machine> Node<M> {
             sync_time: 0..QUICK,
             slowest_task: QUICK,
             stalled_until: 0,
+            suspended_until: 0,
+            is_disk_hung: false,
         }
     }
 
-    pub(super) fn process(&self) -> Option<&Process<M>> {
-        if let State::Running(process) = &self.state { Some(process) } else { None }
+    /// Returns the process, unless it waits for its repair.
+    pub(super) fn running(&self) -> Option<&Process<M>> {
+        self.process.as_deref().filter(|_| !self.is_waiting())
     }
 
-    pub(super) fn process_mut(&mut self) -> Option<&mut Process<M>> {
-        if let State::Running(process) = &mut self.state { Some(process) } else { None }
-    }
-
-    pub(super) fn identity(&self) -> Option<&Identity> {
-        match &self.state {
-            State::Down => None,
-            State::Running(process) => Some(&process.connections.own),
-            State::Waiting(waiting) => Some(&waiting.own),
-        }
+    pub(super) fn is_waiting(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.node.waiting().is_some())
     }
 
     /// Returns the health of all its groups, if they run.
     pub(super) fn health(&self) -> Option<NodeHealth> {
-        let mut groups = self.process()?.replicas.iter().map(|replica| replica.driver.health());
-        let mut health = groups.next()?;
-        groups.for_each(|group| health.merge(group));
-        Some(health)
+        Some(self.running()?.node.health())
     }
 
     /// Describes why it isn't healthy, in words that continue a sentence about it.
     pub(super) fn fault(&self) -> Option<String> {
-        match &self.state {
-            State::Down => Some("is down".to_owned()),
-            State::Waiting(waiting) => {
-                Some(format!("waits for its repair ({:?})", waiting.repair.verdict().err()))
-            }
-            State::Running(_) => Some(format!("isn't healthy ({:?})", self.health()?.fault()?)),
-        }
+        let Some(process) = &self.process else { return Some("is down".to_owned()) };
+        Some(format!("isn't healthy ({:?})", process.node.health().fault()?))
     }
 }

@@ -142,6 +142,14 @@ marks! {
     Unhealthy,
     /// A node was stopped because the cluster's health allowed that.
     StoppedSpareNode,
+    /// A process was suspended for several election timeouts.
+    Suspended,
+    /// A group was deleted.
+    DeletedGroup,
+    /// A node has stopped because it had bootstrapped a second cluster.
+    SecondClusterFound,
+    /// A node that was bootstrapped with another list has joined the cluster.
+    StrayBootstrap,
 }
 
 /// A simulation that found a bug. Print it to see what happened, and how to repeat it.

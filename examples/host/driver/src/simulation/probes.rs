@@ -47,6 +47,10 @@ pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(
             let is_healthy =
                 !settings.has(Remedy::Health) || (health.is_healthy() && !health.groups.is_empty());
             if !is_healthy {
+                cluster.note(format_args!(
+                    "{at} reports: {}",
+                    health.fault().map_or("it is no member", |it| &it.detail)
+                ));
                 cluster.report.add(Mark::Unhealthy);
             }
             is_healthy

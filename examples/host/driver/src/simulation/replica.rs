@@ -1,26 +1,26 @@
-//! One group on a running node: the real driver and the real applier.
+//! The questions that the simulation asks about one group of a running node.
 
 use std::fmt::Debug;
+use std::sync::{MutexGuard, PoisonError};
 
 use raft_core::RoleKind;
-use raft_proto::{ConfState, NodeId};
+use raft_proto::{ConfState, Index, NodeId};
 
-use super::install_gate::InstallGate;
 use super::outcome::Check;
 use super::reference::Reference;
 use super::subject::Comparable;
 use crate::applier::Applier;
-use crate::disk::LogReader;
-use crate::driver::{Driver, Offering};
 use crate::machine::Machine;
+use crate::node::group::Group;
+use crate::node::job::{Done, Job, Outcome};
 
-pub(super) struct Replica<M: Machine> {
-    pub(super) driver: Driver<M, Offering<LogReader>>,
-    pub(super) applier: Applier<M>,
-    pub(super) gate: InstallGate,
-}
+pub(super) type Replica<M> = Group<M>;
 
 impl<M: Machine<Output: Debug>> Replica<M> {
+    pub(super) fn applier(&self) -> MutexGuard<'_, Applier<M>> {
+        self.applier.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.driver.raft().role() == RoleKind::Leader
     }
@@ -33,17 +33,21 @@ impl<M: Machine<Output: Debug>> Replica<M> {
         self.driver.raft().membership().contains(id)
     }
 
-    /// Runs the applier's next task, and checks the state after it. Returns whether it installed a snapshot.
-    pub(super) fn run_task<V: Comparable>(&mut self, reference: &Reference<'_, M, V>) -> Check<bool> {
-        let restored = |applier: &Applier<M>| applier.mailbox.reports(|reports| reports.restored);
-        let before = restored(&self.applier);
-        self.gate.pass(&self.applier.mailbox.clone(), || _ = self.applier.run_next());
-        if let Some(failure) = self.applier.mailbox.reports(|reports| reports.failure.clone()) {
+    /// Runs a task, and checks the state after it. Also returns the index of a snapshot that it has installed.
+    pub(super) fn run_task<V: Comparable>(
+        &self,
+        job: Job,
+        reference: &Reference<'_, M, V>,
+    ) -> Check<(Done, Option<Index>)> {
+        let restored = || self.mailbox.reports(|reports| reports.restored);
+        let (before, done) = (restored(), job.run());
+        let panic = if let Outcome::Failed(failure) = &done.outcome { Some(failure.clone()) } else { None };
+        if let Some(failure) = panic.or_else(|| self.mailbox.reports(|reports| reports.failure.clone())) {
             return Err(format!("stops: {failure}"));
         }
-        let has_installed = restored(&self.applier) != before;
-        let compared = reference.compare(&self.applier.machine.read(), self.applier.applied());
-        compared.map(|()| has_installed).map_err(|problem| match has_installed {
+        let installed = Some(restored()).filter(|index| *index != before);
+        let compared = reference.compare(&self.machine.read(), self.applier().applied());
+        compared.map(|()| (done, installed)).map_err(|problem| match installed.is_some() {
             true => format!(
                 "installs a snapshot and {problem}. A snapshot must hold the whole state, as it was when \
                  `snapshot` returned"

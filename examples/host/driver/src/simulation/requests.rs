@@ -12,6 +12,7 @@ use super::cluster::{Cluster, Group};
 use super::outcome::Check;
 use super::place::Place;
 use super::service::{self, Service};
+use super::settings::address;
 use super::subject::Comparable;
 use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer, WriteError, WriteRetries};
 use crate::machine::{Envelope, Machine, RequestId};
@@ -90,7 +91,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         *last = write.id;
         // Half of the runs have tiny tables, with settings that differ between the nodes.
         write.clients = self.cluster.settings.seed.is_multiple_of(2).then_some(1 + at.id.get() as u32 % 2);
-        let applier = &self.cluster.replica(at)?.applier;
+        let applier = self.cluster.replica(at)?.applier();
         write.prepare(&applier.machine, applier.applied(), command).ok()
     }
 
@@ -129,7 +130,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     /// Returns a command that the replica's `check` and version allow, or `None` if its node is down.
     pub(super) fn command(&mut self, at: Place, variant: u64) -> Check<Option<Bytes>> {
         let (subject, mut rng) = (self.cluster.subject, Rng::with_seed(self.rng.u64(..) ^ variant));
-        let Some(machine) = self.cluster.replica(at).map(|it| &it.applier.machine) else { return Ok(None) };
+        let Some(machine) = self.cluster.replica(at).map(|it| &it.machine) else { return Ok(None) };
         let version = machine.command_version().min(self.cluster.node(at.id).commands);
         let mut commands = std::iter::repeat_with(|| (subject.command)(&mut rng)).take(REFUSALS);
         let accepted = commands.find(|it| machine.check(it).is_ok() && subject.version_of(it) <= version);
@@ -152,7 +153,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
             }
             writes.push(write);
         }
-        self.cluster.with(at, |replica| replica.driver.submit(writes, true))
+        self.cluster.with(at, |replica| writes.into_iter().for_each(|write| replica.write(write, true)))
     }
 
     /// Begins a linearizable read on a replica.
@@ -162,7 +163,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         }
         let Group { clients, reference } = &mut self.cluster.groups[at.group];
         let read = clients.read(at, mode, reference.last_effect());
-        self.cluster.with(at, |replica| replica.driver.read(vec![read]))
+        self.cluster.with(at, |replica| replica.read(read))
     }
 
     /// Asks a group's leader to make a node a voter or a learner. A new node joins the first group first.
@@ -178,15 +179,15 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         if self.cluster.node(member.id).is_damaged && !members.iter().any(|at| at.id == member.id) {
             return Ok(());
         }
-        // A host greets a node before it adds it, which tells the leader the node's version.
+        // The operator starts a node before adding it, which tells the leader the node's version.
         let is_greeted =
-            self.cluster.node(leader.id).process().is_some_and(|it| it.connections.get(member.id).is_some());
+            self.cluster.node(leader.id).running().is_some_and(|it| it.node.connected(member.id).is_some());
         if !is_greeted && self.cluster.node(member.id).commands < M::KNOWN_COMMANDS {
             return Ok(());
         }
         let role = if member.votes { "voter" } else { "learner" };
         self.cluster.note(format_args!("{leader} is asked to make node {} a {role}", member.id));
-        let member = Member { addr: Some(format!("node-{}:1", member.id)), replaces, ..member };
+        let member = Member { addr: Some(address(member.id)), replaces, ..member };
         let (answer, outcome) = oneshot::channel();
         self.member_change = Some(outcome);
         self.cluster

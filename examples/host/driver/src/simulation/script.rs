@@ -11,7 +11,7 @@ use super::cluster::Cluster;
 use super::outcome::{Check, Mark};
 use super::place::Place;
 use super::requests::{CLIENTS, Requests};
-use super::settings::TICK;
+use super::settings::{ELECTION_TICKS, TICK};
 use super::subject::Comparable;
 use super::{damage, probes};
 use crate::driver::Member;
@@ -31,6 +31,7 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
         16..18 => keep_busy(requests, group),
         18..28 => requests.write(at, choices.pick([1, 1, 2, 5]), variant(choices)),
         28..38 => requests.write_once(at, client(choices), variant(choices)),
+        42 if choices.below(4) == 1 => suspend(requests, group),
         38..43 => requests.read(at, choices.pick([ReadMode::Quorum, ReadMode::Lease])),
         43..50 => requests.cluster.end_faults(id),
         50 => requests.cluster.end_all_faults(),
@@ -83,6 +84,23 @@ pub(super) fn isolate<M: Machine<Output: Debug>, V: Comparable>(cluster: &mut Cl
         cluster.network.cut(id, peer);
         cluster.network.cut(peer, id);
     }
+}
+
+/// Suspends a leader that may hold a lease, while the others move on. A read is its first input afterwards.
+fn suspend<M: Machine<Output: Debug>, V: Comparable>(
+    requests: &mut Requests<'_, M, V>,
+    group: usize,
+) -> Check {
+    let Some(at) = requests.cluster.leader(group) else { return Ok(()) };
+    requests.read(at, ReadMode::Lease)?;
+    requests.wait(TICK)?;
+    let (cluster, timeout) = (&mut requests.cluster, ELECTION_TICKS * TICK);
+    cluster.mark(Mark::Suspended, format_args!("node {} is suspended", at.id));
+    cluster.node_mut(at.id).suspended_until = cluster.now() + 3 * timeout;
+    requests.wait(2 * timeout)?;
+    requests.cluster.leader(group).map_or(Ok(()), |leader| requests.write(leader, 1, 0))?;
+    requests.wait(timeout)?;
+    requests.read(at, ReadMode::Lease)
 }
 
 /// Waits up to two seconds for a leader.

@@ -3,6 +3,7 @@
 
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use raft_proto::{Entry, Index, Message};
@@ -20,10 +21,11 @@ use super::slots::Slot;
 use super::subject::Subject;
 use super::{cluster, damage, liveness, script};
 use crate::disk::LogReader;
-use crate::disk::fs::system::simulated::{Fault, Guard};
+use crate::disk::fs::system::simulated::Guard;
 use crate::driver::{Applied, Applier, Driver, Offering, WriteError, oneshot};
 use crate::fixtures::{id, scratch};
 use crate::machine::{StateMachine, WriteSnapshot};
+use crate::node::Input;
 
 /// The ticks in a second, as in a host.
 pub(crate) const SECOND: u64 = 10;
@@ -87,10 +89,11 @@ impl Cluster {
             view: Box::new(|sum: &Sum| sum.0),
             version: None,
         }));
-        // The nodes exchange reports, and have only the remedies of their programs.
+        // The nodes have only the remedies of their programs.
         let setup = Setup { groups: plan.group + 1, bad_machines: true, disabled: u32::MAX };
         let mut settings = Settings::choose(setup, &mut Choices::new(&[]));
         (settings.seed, settings.tick, settings.leases) = (plan.seed, TICK, plan.leases);
+        settings.first_chunk = 64 << 10;
         settings.voters = plan.programs.len();
         settings.nodes = settings.voters + usize::from(plan.has_spare);
         settings.snapshot_every = if plan.takes_snapshots { 20 } else { 10_000 };
@@ -126,12 +129,12 @@ impl Cluster {
         &mut self.replica(node).driver
     }
 
-    pub(crate) fn applier(&mut self, node: u64) -> &mut Applier<Sum> {
-        &mut self.replica(node).applier
+    pub(crate) fn applier(&mut self, node: u64) -> MutexGuard<'_, Applier<Sum>> {
+        self.replica(node).applier()
     }
 
     pub(crate) fn log(&mut self, node: u64) -> &LogReader {
-        &self.node(node).process().unwrap().log.disk.reader
+        &self.node(node).running().unwrap().node.directory().unwrap().reader
     }
 
     /// Returns the entries of the first group that a node has stored, including those in snapshots.
@@ -197,7 +200,12 @@ impl Cluster {
         inner.network.reconnect(node);
         inner.start(node).unwrap();
         let links = inner.settings.peers(node).flat_map(|peer| [(node, peer), (peer, node)]);
-        links.for_each(|(to, from)| inner.connect(to, from).unwrap());
+        for (from, to) in links {
+            inner.node_mut(from).process.iter_mut().for_each(|process| process.node.greet(to));
+            inner.work(from).unwrap();
+        }
+        // The time for the handshakes.
+        inner.run_for(3 * QUICK).unwrap();
     }
 
     /// Chooses the program for a node's next start.
@@ -209,7 +217,7 @@ impl Cluster {
     /// Partitions a link in one direction. The receiver notices that at once.
     pub(crate) fn partition(&mut self, from: u64, to: u64) {
         self.requests.cluster.network.cut(id(from), id(to));
-        self.requests.cluster.disconnect(id(to), id(from)).unwrap();
+        self.requests.cluster.input(id(to), Input::Disconnected(id(from))).unwrap();
     }
 
     /// Partitions all links of a node, and loses the packets in them.
@@ -238,7 +246,7 @@ impl Cluster {
 
     /// Keeps a node's writes from finishing, without telling its driver.
     pub(crate) fn hang_disk(&mut self, node: u64, hangs: bool) {
-        self.node(node).process_mut().unwrap().log.fault = hangs.then_some(Fault::Full);
+        self.node(node).is_disk_hung = hangs;
     }
 
     pub(crate) fn hang_machine(&mut self, node: u64, hangs: bool) {

@@ -13,6 +13,7 @@ use super::place::Place;
 use super::replica::Replica;
 use super::subject::Comparable;
 use crate::address_book::Uid;
+use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::oneshot::{self, Receiver, Sender};
 use crate::request::write::{Applied, WriteError};
@@ -46,8 +47,8 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
 
     /// Returns the running nodes, each with the id of its process, which changes at a restart.
     pub fn running(&self) -> Vec<(NodeId, Uid)> {
-        let running = self.nodes.iter().filter(|node| node.process().is_some());
-        running.filter_map(Node::identity).map(|own| (own.id, own.process)).collect()
+        let running = self.nodes.iter().filter_map(Node::running);
+        running.map(|it| it.node.identity()).map(|own| (own.id, own.process)).collect()
     }
 
     /// Returns whether there is a leader that has this node among its members.
@@ -62,7 +63,7 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
 
     /// Reads a node's state, which may be stale. Returns `None` if the node is down.
     pub fn read<T>(&self, id: NodeId, read: impl FnOnce(&M::State) -> T) -> Option<T> {
-        Some(M::lend_state(&self.replica(id)?.applier.machine.read(), read))
+        Some(M::lend_state(&self.replica(id)?.machine.read(), read))
     }
 
     /// Reads the state after all committed commands.
@@ -81,7 +82,7 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
     }
 
     fn replica(&self, id: NodeId) -> Option<&Replica<M>> {
-        self.nodes.get(id.get() as usize - 1)?.process()?.replicas.first()
+        self.nodes.get(id.get() as usize - 1)?.running()?.node.group(GroupId::FIRST)
     }
 }
 
@@ -112,7 +113,7 @@ pub(super) fn run_for<M: Machine<Output: Debug>, V: Comparable>(
             let write = clients.write(at, command, reference.last(), is_forwarded);
             clients.report_last_to(caller);
             cluster.note(format_args!("write {} of the service on {at}: {:?}", write.number, write.command));
-            cluster.with(at, |replica| replica.driver.submit(vec![write], true))?;
+            cluster.with(at, |replica| replica.write(write, true))?;
         }
     }
     cluster.run_for(start + micros - cluster.now())

@@ -1,17 +1,18 @@
 //! The size and the settings of a simulated cluster.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fastrand::Rng;
-use raft_core::Config;
-use raft_proto::{ConfState, NodeId};
+use raft_proto::NodeId;
 use raft_sim::choices::Choices;
+use slog::{Discard, Logger, o};
 
 use super::place::Place;
-use crate::address_book::Uid;
 use crate::disk;
-use crate::driver::{DriverOptions, LeaderPolicy};
+use crate::driver::{LeaderPolicy, PROTOCOL};
+use crate::node::settings::{NodeSettings, Tuning};
 
 /// The time between two ticks. All times are in simulated microseconds.
 pub(super) const TICK: u64 = 50_000;
@@ -77,6 +78,8 @@ pub(super) struct Settings {
     keep_entries: u64,
     /// Whether reads of the first group can use leases. All other groups fall asleep when they are idle.
     pub(super) leases: bool,
+    /// The size of the first chunk of a snapshot.
+    pub(super) first_chunk: usize,
     max_committed_bytes: u64,
     max_uncommitted_bytes: u64,
 }
@@ -94,6 +97,7 @@ impl Settings {
             snapshot_every: choices.pick([10, 3, 30, 1_000]),
             keep_entries: choices.pick([0, 5]),
             leases: choices.flag(),
+            first_chunk: if seed % 5 < 2 { 200 } else { 64 << 10 },
             max_committed_bytes: choices.pick([1 << 20, 64]),
             max_uncommitted_bytes: choices.pick([256 << 20, 256 << 20, 256]),
             preferred: setup.bad_machines.then(|| choices.pick([0, 2])).and_then(NodeId::new),
@@ -101,8 +105,7 @@ impl Settings {
     }
 
     pub(super) fn has(&self, remedy: Remedy) -> bool {
-        (self.setup.bad_machines || matches!(remedy, Remedy::Handshake))
-            && self.setup.disabled & (1 << remedy as u32) == 0
+        self.setup.disabled & (1 << remedy as u32) == 0
     }
 
     pub(super) fn program(&self, id: NodeId) -> Program {
@@ -139,11 +142,10 @@ impl Settings {
     }
 
     /// Returns the limits of a log. Some are so small that it has many files, and reads entries from them.
-    pub(super) fn disk(&self, bootstrap: &ConfState) -> disk::Options {
+    fn disk(&self) -> disk::Options {
         let mut rng = Rng::with_seed(self.seed);
         let is_small = self.setup.bad_machines || rng.u8(..4) == 0;
         disk::Options {
-            bootstrap: bootstrap.clone(),
             keep_entries: self.keep_entries,
             cache_bytes: if is_small && rng.bool() { 200 } else { 1 << 20 },
             log_file_bytes: if is_small { rng.u64(2_000..8_000) } else { 32_000 },
@@ -151,22 +153,35 @@ impl Settings {
         }
     }
 
-    /// Returns the options for a start of a replica.
-    pub(super) fn options(&self, at: Place, directory: Uid, seed: u64) -> DriverOptions {
-        let config = Config {
-            election_ticks: ELECTION_TICKS as u32,
-            // As in a host, further groups send fewer heartbeats.
-            heartbeat_ticks: if at.group == 0 { 1 } else { 2 },
-            lease_reads: self.leases && at.group == 0,
-            lease_drift_ticks: 1,
+    /// Returns the settings that users get, with limits that a short run reaches.
+    pub(super) fn of_node(
+        &self,
+        id: NodeId,
+        dir: PathBuf,
+        members: &[NodeId],
+        program: Program,
+        commands: u32,
+    ) -> NodeSettings {
+        let mut node = NodeSettings::new(id.get(), dir, members.iter().map(|id| (id.get(), address(*id))));
+        (node.tick, node.election_ticks) = (Duration::from_micros(self.tick), ELECTION_TICKS as u32);
+        (node.snapshot_every, node.log) = (self.snapshot_every, Logger::root(Discard, o!()));
+        node.leader_policy = program.policy.unwrap_or(node.leader_policy);
+        node.hosted.protections.detect_divergence = program.detects_divergence;
+        node.hosted.protections.self_repair = self.has(Remedy::Repair);
+        node.tuning = Tuning {
+            disk: Some(self.disk()),
+            leases: self.leases,
             max_committed_bytes: self.max_committed_bytes,
             max_uncommitted_bytes: self.max_uncommitted_bytes,
-            // As in a host, the end of each transfer is reported, so this never expires.
-            snapshot_retry_ticks: 1 << 20,
-            ..Config::new(at.id, seed)
+            first_chunk: self.first_chunk,
+            verify_pause: node.tuning.verify_pause / if self.setup.bad_machines { 5 } else { 1 },
+            max_commands: commands,
+            protocol: if program.is_earlier { 0 } else { PROTOCOL },
+            has_policy: program.policy.is_some(),
+            heals: self.has(Remedy::Healing),
+            checks_peers: self.has(Remedy::Handshake),
         };
-        let (group, snapshot_every) = (at.group_id(), self.snapshot_every);
-        DriverOptions { group, snapshot_every, ..DriverOptions::new(config, directory) }
+        node
     }
 }
 
@@ -175,4 +190,8 @@ impl Setup {
     pub(super) fn min_voters(&self) -> usize {
         if self.bad_machines { 3 } else { 1 }
     }
+}
+
+pub(super) fn address(id: NodeId) -> String {
+    format!("node-{id}:1")
 }

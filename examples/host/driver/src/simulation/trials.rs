@@ -4,13 +4,13 @@
 mod calls;
 mod divergence;
 mod leadership;
+pub(super) mod operator;
 
 use std::fmt::Debug;
 
 use raft_proto::NodeId;
 
 use super::files::unusable;
-use super::node::State;
 use super::outcome::{Check, Mark};
 use super::requests::Requests;
 use super::settings::SECOND;
@@ -20,7 +20,7 @@ use crate::health::ClusterHealth;
 use crate::machine::Machine;
 
 /// The number of different trials.
-pub(super) const COUNT: usize = 16;
+pub(super) const COUNT: usize = 18;
 
 /// Runs the trial with this number.
 pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
@@ -47,6 +47,8 @@ pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
         13 => calls::unknown_to_leader(requests, leader, &voters),
         14 => calls::roll_back(requests, voters[0]),
         15 => calls::fail_apply(requests, leader.on(voters[0])),
+        16 => operator::delete_group(requests, &voters),
+        17 => operator::second_cluster(requests, voters[0]),
         _ => divergence::undeclared_copies(requests, &voters),
     }
 }
@@ -87,16 +89,14 @@ fn damage_majority<M: Machine<Output: Debug>, V: Comparable>(
     }
     probes::check(requests)?;
     requests.wait(7 * SECOND)?;
-    if let Some(id) =
-        damaged.iter().find(|id| !matches!(requests.cluster.node(**id).state, State::Waiting(_)))
-    {
+    if let Some(id) = damaged.iter().find(|id| !requests.cluster.node(**id).is_waiting()) {
         return Err(format!("node {id} has set its files aside without a healthy majority"));
     }
     requests.cluster.report.add(Mark::KeptLastCopy);
     Ok(())
 }
 
-/// Gives a node a new disk, and later the old one again. The others must refuse that.
+/// Gives a node a new disk, and later the old one again. It may serve only after a repair.
 fn return_replaced_disk<M: Machine<Output: Debug>, V: Comparable>(
     requests: &mut Requests<'_, M, V>,
     id: NodeId,
@@ -107,9 +107,12 @@ fn return_replaced_disk<M: Machine<Output: Debug>, V: Comparable>(
     liveness::check(requests)?;
     requests.wait(SECOND)?;
     damage::restore(&mut requests.cluster, id)?;
+    requests.cluster.node_mut(id).is_damaged = true;
+    let repairs = |requests: &Requests<'_, M, V>| requests.cluster.node(id).files.marks().set_aside().count;
+    let before = repairs(requests);
     requests.cluster.start(id)?;
     requests.wait(3 * SECOND)?;
-    if probes::check(requests)?.iter().any(|at| at.id == id) {
+    if probes::check(requests)?.iter().any(|at| at.id == id) && repairs(requests) == before {
         return Err(format!("node {id} takes part with a data directory that was replaced"));
     }
     requests.cluster.report.add(Mark::RefusedOldDisk);

@@ -10,12 +10,12 @@ use raft_driver::{Applied, Machine, WriteError, WriteSnapshot};
 use raft_proto::NodeId;
 use tokio::time::{Instant, timeout};
 
-use crate::host::call_options::WriteOptions;
-use crate::host::catch_up::CatchUp;
-use crate::host::events::Event;
+use crate::host::clients::call_options::WriteOptions;
+use crate::host::clients::events::Event;
+use crate::host::clients::writes::Written;
 use crate::host::handle::Host;
-use crate::host::joining::voter;
-use crate::host::writes::Written;
+use crate::host::operations::catch_up::CatchUp;
+use crate::host::operations::joining::voter;
 
 #[doc(hidden)]
 impl<M: Machine> Host<M> {
@@ -62,7 +62,7 @@ impl<M: Machine> Host<M> {
 
     #[deprecated(note = "use `set_member_with`, or `administer` if you need a deadline")]
     pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
-        if self.node.starter.settings.protections.manage_groups {
+        if self.node.settings.protections.manage_groups {
             self.replace_in_groups(&member, Some(deadline), |_| ()).await?;
         }
         self.set_own_member(member, deadline).await

@@ -12,15 +12,16 @@ use std::time::Duration;
 
 use raft_driver::disk::Disk;
 use raft_driver::driver::LeaderPolicy;
-use raft_driver::{DurableMachine, Machine, OnDisk};
+use raft_driver::internal::{Protections, Start};
+use raft_driver::node::{MachineSource, StartError, on_disk, uptime};
+use raft_driver::{DurableMachine, Machine, Node, OnDisk};
 use slog::{Discard, Drain, Level, Logger, o};
 use tokio::net::TcpListener;
 
 use crate::files::TlsFiles;
-use crate::host::error::StartError;
 use crate::host::handle::Host;
-use crate::host::settings::{Protections, Settings};
-use crate::host::source::{MachineSource, on_disk};
+use crate::host::lifecycle::start::with_machine;
+use crate::host::settings::Settings;
 use crate::logging;
 
 #[deprecated(note = "use `Settings`, whose start has all protections and never bootstraps a cluster")]
@@ -127,7 +128,7 @@ fn open_or_bootstrap(settings: &Settings) -> Result<Disk, StartError> {
     if settings.protections.joins {
         return settings.open_disk();
     }
-    let voters = match settings.initial_voters() {
+    let voters = match settings.for_node().initial_voters() {
         Ok(voters) => voters,
         Err(_) if Disk::exists(&settings.data_dir) => return settings.open_disk(),
         Err(error) => return Err(error),
@@ -295,6 +296,10 @@ impl<M: Machine> Host<M> {
         listener: TcpListener,
         machine: M,
     ) -> Result<Host<M>, StartError> {
-        Host::spawn(Arc::new(options.into_settings()), disk, listener, machine)
+        let settings = options.into_settings();
+        let mut node = settings.for_node();
+        node.hosted.advertise = Some(settings.advertised(&listener)?);
+        let node = with_machine::<M, _>(|| Node::run(&Start::new(Arc::new(node)), disk, machine, uptime()))?;
+        Host::launch(settings, node, listener)
     }
 }

@@ -8,10 +8,9 @@ use std::path::Path;
 use raft_driver::backup::{BackupError, NewCluster, Recovery};
 use raft_driver::disk::{Disk, Identity};
 use raft_driver::driver::SnapshotJob;
+use raft_driver::node::StartError;
 use raft_driver::{AddressBook, StateMachine};
 use raft_proto::{HardState, Index, LogPosition, NodeId, SnapshotMetadata};
-
-use crate::host::error::StartError;
 
 /// The data directory of a stopped node. It is locked until this is dropped.
 ///

@@ -7,15 +7,15 @@ use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Instant;
 
 use raft_driver::health::ProblemKind;
+use raft_driver::internal::LogTask;
 use raft_proto::SnapshotMetadata;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::host::disk_queue::DiskQueue;
-use crate::host::disk_thread::{Job, RETRY};
-use crate::host::pool::Pool;
-use crate::host::raft_threads::{Running, serve};
-use crate::host::standby::Standby;
+use crate::host::threads::disk_thread::DiskThread;
+use crate::host::threads::pool::Pool;
+use crate::host::threads::raft_threads::{Running, serve};
+use crate::host::threads::standby::Standby;
 
 #[track_caller]
 fn until(mut holds: impl FnMut() -> bool) {
@@ -26,22 +26,25 @@ fn until(mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// The group gets no ticks, as if it were asleep.
 #[test]
 fn an_idle_node_stores_its_commit_index() {
     let mut leader = Leader::elected();
-    leader.propose(1);
-    leader.write();
-    let last = leader.driver().raft().inspect().last_index().get();
-    leader.acknowledge(2, last);
-    leader.write();
-    let (flushes, log) = (leader.flushes(), leader.event_loop.reader.clone());
-    let (queue, run) = DiskQueue::new(leader.event_loop.jobs.clone(), leader.disk_thread);
-    let disk = spawn(run);
-    until(|| log.last_write() == flushes + 1);
-    drop(queue);
-    disk.join().unwrap().unwrap();
-    assert_eq!(log.last_write(), flushes + 1, "nothing was left to store");
+    // The first tick appends the identity of the cluster.
+    leader.driver().tick();
+    for _ in 0..2 {
+        leader.propose(1);
+        leader.write();
+        let last = leader.driver().raft().inspect().last_index().get();
+        leader.acknowledge(2, last);
+        leader.write();
+    }
+    let (flushes, start) = (leader.flushes(), uptime());
+    for step in 1..=4 {
+        leader.event_loop.node.advance(start + Duration::from_millis(250) * step);
+        leader.turn(vec![]);
+        leader.write();
+        assert_eq!(leader.flushes(), flushes + u64::from(step >= 2));
+    }
 }
 
 /// A leader whose first thread has left the event loop for a write, while the second one stands by.
@@ -68,14 +71,28 @@ impl Takeover {
         let (inbox, pool) = (leader.event_loop.inbox.clone(), leader.event_loop.pool.clone());
         let measured = leader.event_loop.measured.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let (queue, run_disk) = DiskQueue::new(leader.event_loop.jobs.clone(), leader.disk_thread);
+        let (queue, run_disk) = DiskThread::new(leader.writer);
         let running = Running::new(leader.event_loop, leader.queues, queue.clone(), &runtime);
         let standby = Arc::new(Standby::new());
         let shared = standby.clone();
-        let first = spawn(move || shared.cover(running, || queue.write_here()).is_none());
+        let (has_taken, taken) = std::sync::mpsc::channel();
+        // A write to a full disk returns at once.
+        let first = spawn(move || {
+            shared
+                .cover(running, move || {
+                    queue.write_here();
+                    taken.recv().unwrap()
+                })
+                .is_none()
+        });
+        let take_over = move || {
+            let running = standby.take_over();
+            has_taken.send(()).unwrap();
+            serve(running, &standby, &runtime)
+        };
         // The disk thread must not get to the queue first.
         until(|| !measured.unfinished_write().is_zero());
-        let (second, disk) = (spawn(move || serve(None, &standby, &runtime)), spawn(run_disk));
+        let (second, disk) = (spawn(take_over), spawn(run_disk));
         (
             Takeover { inbox, pool, first, second, disk, _runtime: leader._runtime, _dir: leader._dir },
             answered,
@@ -106,13 +123,20 @@ fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails
         let leader = Leader::elected();
         // The deletion of a group opens its snapshot, which blocks if that is a pipe.
         let (dir, other) = (leader._dir.path().to_owned(), GroupId(7));
-        let file = leader.event_loop.snapshots.group(other).create(SnapshotMetadata::default(), Bytes::new());
+        let file = leader
+            .event_loop
+            .node
+            .directory()
+            .unwrap()
+            .snapshots
+            .group(other)
+            .create(SnapshotMetadata::default(), Bytes::new());
         file.unwrap().finish().unwrap();
         let mut paths = fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path());
         let pipe = paths.find(|path| path.to_string_lossy().contains("/snapshot-7")).unwrap();
         fs::remove_file(&pipe).unwrap();
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        leader.event_loop.jobs.send(vec![Job::Delete(vec![other])]).unwrap();
+        leader.writer.queue.push([LogTask::Delete(vec![other])]);
         let (node, mut answer) = Takeover::begin(leader, "small".into());
         until(|| node.has(ProblemKind::DiskStalled));
         assert!(answer.try_recv().is_err(), "the entry isn't durable");
@@ -157,12 +181,13 @@ fn the_standby_thread_takes_over_while_the_disk_is_full_and_then_recovers_or_sto
     for gets_space in [true, false] {
         // It has no reserve, as if earlier writes had used that up.
         let leader = Leader::elected();
+        fs::remove_file(leader._dir.path().join("RESERVE")).unwrap();
         let filler = leader._dir.path().join("filler");
         assert_eq!(fs::write(&filler, vec![1; SMALL_DISK]).unwrap_err().kind(), io::ErrorKind::StorageFull);
         // A small command would fit into the zeros at the end of the log file.
         let (node, mut answer) = Takeover::begin(leader, vec![1; 2 << 20].into());
         until(|| node.has(ProblemKind::DiskFull));
-        assert!(answer.try_recv().is_err() && !node.first.is_finished(), "the write waits for space");
+        assert!(answer.try_recv().is_err(), "the write waits for space");
 
         if gets_space {
             fs::remove_file(filler).unwrap();
@@ -178,17 +203,9 @@ fn the_standby_thread_takes_over_while_the_disk_is_full_and_then_recovers_or_sto
 }
 
 #[test]
-fn a_full_disk_is_checked_for_space_even_if_nothing_is_written() {
-    let mut leader = Leader::elected();
-    leader.disk_thread.full_at = Some(Instant::now() - RETRY);
-    leader.disk_thread.write_queued().unwrap();
-    assert_eq!(leader.disk_thread.full_at, None);
-}
-
-#[test]
 fn a_lasting_failure_to_heal_stops_the_disk_thread() {
     let mut leader = Leader::elected();
-    fs::remove_dir_all(leader._dir.path()).unwrap();
-    leader.disk_thread.next.push_back(Job::Heal(std::sync::mpsc::channel().0));
-    assert!(leader.disk_thread.write_queued().is_err());
+    fs::remove_file(leader._dir.path().join("LOCK")).unwrap();
+    leader.writer.queue.push([LogTask::Heal]);
+    assert!(leader.writer.write_queued().is_err());
 }

@@ -10,13 +10,11 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use raft_driver::GroupId;
+use raft_driver::internal::{Packet, PeerEvent};
 use raft_proto::{Body, Message, NodeId};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-
-use crate::transport::event::PeerEvent;
-use crate::transport::packet::Packet;
 
 /// A fault of the link from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -134,3 +134,15 @@ async fn a_volume_that_is_mounted_under_a_running_node_stays_untouched() {
     assert!(soon(node.ended()).await.unwrap_err().contains("was deleted"));
     assert!(fs::read(site.data_dir(1).join("log-1")).unwrap() == log);
 }
+
+/// A bound socket accepts connections, although no node serves it yet.
+#[tokio::test]
+async fn a_bootstrap_does_not_wait_long_for_sockets_that_are_bound_in_advance() {
+    let site = Site::empty(1..=5);
+    let mut listeners =
+        Vec::from_iter((1..=5).rev().map(|it| std::net::TcpListener::bind(site.addr(it)).unwrap()));
+    let mut settings = site.settings(1);
+    settings.listener = listeners.pop();
+    settings.open_directory().unwrap();
+    tokio::time::timeout(Duration::from_millis(2_900), settings.bootstrap()).await.unwrap().unwrap();
+}

@@ -158,6 +158,7 @@ impl Proxied {
         self.write().await;
         // Until then a node counts as failed, and the cluster couldn't replace its leader.
         for node in &self.nodes {
+            until("an entry", async || status(node).await.applied > 0).await;
             until("full standing", async || status(node).await.standing == "full").await;
         }
         let last = self.nodes.pop().unwrap();

@@ -131,3 +131,16 @@ async fn a_node_whose_peers_were_rolled_back_too_late_names_the_way_out() {
         async || nodes[0].health().await.fault().is_some_and(|it| it.detail.contains("stop all nodes"));
     until("the advice", advises).await;
 }
+
+#[tokio::test]
+async fn the_log_says_once_that_a_peer_is_lost_and_once_that_it_is_back() {
+    let (site, log) = (Site::new(2).await, Log::default());
+    let node = site.start_with::<InMemory>(1, |it| log.attach(it)).await;
+    let peer = site.start::<InMemory>(2).await;
+    until("the connections", async || node.links().iter().any(|link| link.connected)).await;
+    stop([peer]).await;
+    log.shows(&["can't connect to a peer"]).await;
+    let _peer = site.start::<InMemory>(2).await;
+    log.shows(&["reachable again"]).await;
+    assert_eq!([log.count(&["can't connect to a peer"]), log.count(&["reachable again"])], [1, 1]);
+}

@@ -421,3 +421,23 @@ async fn the_supervisor_restarts_after_a_lost_directory_but_not_after_a_panic() 
     }
     tokio::join!(node.clone().supervise(), count_to(&node, u64::MAX));
 }
+
+#[tokio::test]
+async fn a_node_at_an_unlisted_address_returns_after_another_machine_has_had_its_id() {
+    let site = Site::new(3).await.with(electing);
+    let mut nodes = site.start_voters::<InMemory>().await;
+    fill(&site, &nodes, GroupId::FIRST).await;
+    // Each machine's directory retires that of the one before.
+    for is_twin in [true, false] {
+        stop(nodes.pop()).await;
+        let _ = fs::remove_dir_all(site.data_dir(3));
+        nodes.push(if is_twin { site.start_twin(3).await } else { site.start(3).await });
+        soon(nodes[2].ready()).await.unwrap();
+        let alias = site.addr(3 + usize::from(is_twin)).replace(':', ":0");
+        until("the record", async || nodes[0].add_voter(id(3), alias.as_str()).await.is_ok()).await;
+    }
+    stop(nodes.pop()).await;
+    assert!(soon(site.start_twin(3).await.ended()).await.is_err());
+    soon(site.start_twin(3).await.ready()).await.unwrap();
+    assert!(site.data_dir(4).join("set-aside-1").exists());
+}

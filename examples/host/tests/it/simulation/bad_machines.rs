@@ -59,6 +59,14 @@ fn a_wiped_node_bootstraps_no_group_again() {
 }
 
 #[test]
+fn a_deleted_group_stays_deleted() {
+    for seed in 0..3 {
+        let report = chain().groups(2).simulate_bytes(&input(16, seed, 100)).unwrap();
+        assert!(report.count(Mark::DeletedGroup) > 0);
+    }
+}
+
+#[test]
 fn a_seed_determines_the_whole_run() {
     assert_eq!(mixed(6).unwrap(), mixed(6).unwrap());
 }

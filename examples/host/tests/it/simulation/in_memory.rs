@@ -64,6 +64,8 @@ pub(super) const CORRECT: u8 = 0;
 pub(super) const HIDDEN_STATE: u8 = 1;
 /// The codec keeps only half of an output.
 pub(super) const LOSSY_CODEC: u8 = 2;
+/// The digest differs between equal states.
+pub(super) const UNSTABLE_DIGEST: u8 = 3;
 
 /// Hashes its commands, so that its state depends on their order.
 #[derive(Default)]
@@ -95,6 +97,9 @@ impl<const BUG: u8> StateMachine for Chain<BUG> {
     }
 
     fn digest(&mut self) -> Option<WriteSnapshot> {
+        if BUG == UNSTABLE_DIGEST {
+            return Some(write_number(fastrand::u64(..)));
+        }
         Some(write_number(self.hash))
     }
 

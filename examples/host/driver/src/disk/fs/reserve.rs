@@ -13,6 +13,10 @@ use crate::disk::identity::new_uid;
 /// Occupies this many bytes of the disk with a file, unless it does so already. Until the file is complete,
 /// it has the name `temporary`.
 pub(crate) fn fill(path: &Path, temporary: &Path, bytes: u64) -> io::Result<()> {
+    #[cfg(feature = "simulation")]
+    if let Some(result) = super::system::simulated::reserve() {
+        return result;
+    }
     if fs::metadata(path).is_ok_and(|file| file.len() == bytes && occupies(&file)) {
         return Ok(());
     }

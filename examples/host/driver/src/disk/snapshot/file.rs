@@ -11,7 +11,7 @@
 //! in the wrong order. The descriptor has the digest of the whole file.
 
 use std::fmt;
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
 use bytes::{Buf, Bytes, BytesMut};
 use raft_proto::{Snapshot, SnapshotMetadata, wire};
@@ -75,20 +75,34 @@ impl SnapshotWriter {
     /// # Errors
     /// Returns an error if the file can't be written.
     pub fn finish(mut self) -> Result<Snapshot, SnapshotError> {
+        let descriptor = self.put_end()?;
+        self.unfinished.finish(&descriptor)?;
+        Ok(Snapshot { metadata: self.metadata, data: descriptor.encode() })
+    }
+
+    /// Completes the file without giving it a name, so that it exists only as long as the returned handle.
+    pub(super) fn into_file(mut self) -> io::Result<(File, Snapshot)> {
+        let descriptor = self.put_end()?;
+        self.unfinished.file.rewind()?;
+        Ok((
+            self.unfinished.second_handle()?,
+            Snapshot { metadata: self.metadata, data: descriptor.encode() },
+        ))
+    }
+
+    fn put_end(&mut self) -> io::Result<SnapshotDescriptor> {
         self.put_chunk()?;
         let length = self.length.to_le_bytes();
         self.put(&0_u32.to_le_bytes())?;
         self.put(&length)?;
         self.put(&xxh3_64_with_seed(&length, self.parts).to_le_bytes())?;
         self.file.flush()?;
-        let descriptor = SnapshotDescriptor {
+        Ok(SnapshotDescriptor {
             index: self.metadata.index,
             term: self.metadata.term,
             size: self.size,
             digest: self.hasher.digest(),
-        };
-        self.unfinished.finish(&descriptor)?;
-        Ok(Snapshot { metadata: self.metadata, data: descriptor.encode() })
+        })
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {

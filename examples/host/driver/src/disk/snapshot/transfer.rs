@@ -4,11 +4,12 @@ use std::fmt;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use bytes::Bytes;
+use raft_proto::Snapshot;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::descriptor::SnapshotDescriptor;
 use super::error::SnapshotError;
-use super::file::SnapshotState;
+use super::file::{SnapshotState, SnapshotWriter};
 use super::unfinished::Unfinished;
 use crate::disk::fs::volume::File;
 
@@ -33,6 +34,12 @@ impl fmt::Debug for SnapshotReader {
 impl SnapshotReader {
     pub(super) fn new(file: File, descriptor: SnapshotDescriptor) -> SnapshotReader {
         SnapshotReader { file, descriptor, hasher: Some(Xxh3::new()), sent: 0 }
+    }
+
+    /// Reads a new file that only this transfer needs. Also returns the snapshot that describes it.
+    pub(crate) fn of_new(file: SnapshotWriter) -> Result<(SnapshotReader, Snapshot), SnapshotError> {
+        let (file, snapshot) = file.into_file()?;
+        Ok((SnapshotReader::new(file, SnapshotDescriptor::of(&snapshot)?), snapshot))
     }
 
     /// Reads from the disk instead of the system's cache.

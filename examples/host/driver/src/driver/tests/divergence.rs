@@ -151,11 +151,13 @@ fn without_a_majority_all_nodes_continue_and_report_the_dispute() {
 fn a_write_during_the_pause_after_a_slow_digest_is_compared_before_the_group_sleeps() {
     for differs in [true, false] {
         let (mut cluster, leader) = copied(DETECTING);
+        // The leader's own round must not have covered the last entry.
+        cluster.write_many(leader, 1);
         cluster.write_many(leader, 1);
         let last = cluster.last_index(leader);
         cluster.driver(leader).on_digest_wanted(last);
         assert!(cluster.driver(leader).work().unwrap().is_none());
-        cluster.applier(leader).run_next();
+        while cluster.applier(leader).run_next() {}
         let job = cluster.driver(leader).due_digest().unwrap();
         cluster.run(2);
         cluster.driver(leader).digest_made(job.run(|| false));

@@ -175,6 +175,7 @@ fn a_failed_snapshot_is_a_warning_until_one_succeeds() {
     let health = cluster.driver(follower).health();
     assert!(health.is_healthy() && health.problems[0].detail.ends_with("a key must be a string"));
     cluster.write_many(leader, 1);
-    cluster.run(12 * SECOND);
+    // The follower stays awake for its next attempt, and keeps its leader.
+    assert!(!cluster.within(12 * SECOND, |it| it.driver(follower).view().leader.is_none()));
     assert!(!cluster.driver(follower).health().has(ProblemKind::SnapshotFailed));
 }

@@ -65,7 +65,13 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     /// Checks the calls that have ended on a replica.
     pub(super) fn collect(&mut self, at: Place) -> Check {
         let Some(replica) = self.replica(at).filter(|_| !self.may_diverge()) else { return Ok(()) };
-        let applied = replica.applier.applied();
+        if let Some(index) = replica.driver.disputed_digest() {
+            return Err(format!(
+                "{at} has another digest at index {index} than a node with the same commands. A `digest` must write the \
+                 same bytes for the same state, so it can't use the order of a `HashMap`"
+            ));
+        }
+        let applied = replica.applier().applied();
         let Group { clients, reference } = &mut self.groups[at.group];
         for ended in clients.collect((at, applied), reference, &mut self.report)? {
             match &ended {

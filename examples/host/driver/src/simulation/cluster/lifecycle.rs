@@ -3,25 +3,18 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use raft_proto::{ConfState, Index, NodeId};
+use raft_proto::{Index, NodeId};
 
-use super::{Cluster, about};
-use crate::applier::OpenError;
+use super::{Cluster, Timer, about};
+use crate::disk::DiskError;
 use crate::disk::fs::system::simulated::{self, Fault, with_fault};
-use crate::disk::identity::new_uid;
-use crate::disk::{Disk, DiskError, Identity};
-use crate::driver::{Consent, Driver};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
-use crate::repair::{Manifest, Repair};
-use crate::simulation::connections::{Connections, identity};
+use crate::node::{MachineSource, Node, NodeSettings, StartError};
 use crate::simulation::files::unusable;
-use crate::simulation::install_gate::InstallGate;
-use crate::simulation::log::Log;
-use crate::simulation::node::{Process, State, Waiting};
+use crate::simulation::node::Process;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
-use crate::simulation::replica::Replica;
 use crate::simulation::settings::{Remedy, TICK};
 use crate::simulation::subject::Comparable;
 
@@ -32,160 +25,125 @@ const STATE_SURVIVES: &str = "A `StateMachine` must start with the state before 
 const RECORDS_DIFFER: &str = "A `DurableMachine` must store each batch and its records in one transaction, \
                               and must keep both once `sync` has returned";
 
-/// The reason why a node doesn't start, in words that continue a sentence about it.
-enum NotStarted {
-    Damage(String),
-    Diverged,
-    Failure(String),
-}
-
-impl From<String> for NotStarted {
-    fn from(reason: String) -> NotStarted {
-        NotStarted::Failure(reason)
-    }
-}
-
-impl From<DiskError> for NotStarted {
-    fn from(error: DiskError) -> NotStarted {
-        match error {
-            DiskError::Diverged { .. } => NotStarted::Diverged,
-            DiskError::Unreadable { why, .. } => {
-                format!("can't restore its snapshot when it starts: {why}").into()
-            }
-            _ if error.is_damage() => NotStarted::Damage(format!("can't use its files: {error}")),
-            _ => format!("stops: {error}").into(),
+/// Explains why a node doesn't start, with advice if its state machine is at fault.
+fn explain(id: NodeId, error: &StartError) -> String {
+    match error {
+        StartError::Disk(DiskError::Unreadable { why, .. }) => {
+            format!("node {id} can't restore its snapshot when it starts: {why}")
         }
+        StartError::Machine(why) => {
+            format!("node {id} can't start again. {RECORDS_DIFFER}. The node says: {why}")
+        }
+        _ if error.is_damage() => format!("node {id} can't use its files: {error}"),
+        _ => format!("node {id} stops: {error}"),
     }
 }
 
 impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
-    /// Starts a node if it is down, as `Settings::start` does.
+    fn settings_of(&self, id: NodeId, members: &[NodeId]) -> NodeSettings {
+        let node = self.node(id);
+        self.settings.of_node(id, node.files.data(), members, node.program, node.commands)
+    }
+
+    /// Bootstraps a node that is down.
+    pub(in crate::simulation) fn bootstrap(&mut self, id: NodeId, voters: &[NodeId]) -> Check {
+        self.note(format_args!("node {id} is bootstrapped with {} voters", voters.len()));
+        self.settings_of(id, voters).bootstrap().map_err(|error| explain(id, &error))
+    }
+
+    /// Starts a node if it is down.
     pub(in crate::simulation) fn start(&mut self, id: NodeId) -> Check {
-        if !matches!(self.node(id).state, State::Down) {
+        if self.node(id).process.is_some() {
             return Ok(());
         }
         self.note(format_args!("node {id} starts"));
-        let may_repair = self.node(id).is_damaged && self.settings.has(Remedy::Repair);
-        self.node_mut(id).state = match (self.open(id), self.node(id).is_quarantined) {
-            (Err(NotStarted::Diverged), _) => return Ok(()),
-            (_, true) => return Err(format!("node {id} doesn't refuse to start, although it has diverged")),
-            (Ok(process), _) => State::Running(Box::new(process)),
-            (Err(NotStarted::Damage(why)), _) if may_repair => {
-                self.note(format_args!("node {id} {why}"));
-                let waiting = self.begin_repair(id).map_err(|error| format!("node {id} stops: {error}"))?;
-                State::Waiting(Box::new(waiting))
+        let now = self.clock() - Duration::from_micros(self.rng.u64(..self.settings.tick));
+        let (old, machine) = (self.node(id), self.open_machine(Place { id, group: 0 })?);
+        let mut node = match Node::start(self.settings_of(id, &old.members), machine, now) {
+            Err(StartError::Disk(DiskError::Diverged { .. })) => return Ok(()),
+            _ if old.is_quarantined => {
+                return Err(format!("node {id} doesn't refuse to start, although it has diverged"));
             }
-            (Err(NotStarted::Damage(why) | NotStarted::Failure(why)), _) => {
-                return Err(format!("node {id} {why}"));
-            }
+            started => started.map_err(|error| explain(id, &error))?,
         };
-        self.hardware.tick(id, self.rng.u64(0..TICK));
-        self.with_all(id, |_| ())
-    }
-
-    fn open(&mut self, id: NodeId) -> Result<Process<M>, NotStarted> {
-        let (node, heals) = (self.node(id), self.settings.has(Remedy::Healing));
-        let (marks, commands) = (node.files.marks(), node.commands);
-        let voters = ConfState::of_voters(self.settings.voters().into_iter().filter(|_| node.bootstraps));
-        let (owner, options) = (Identity { node: id, cluster: String::new() }, self.settings.disk(&voters));
-        let open = if heals { Disk::open_healing } else { Disk::open };
-        let disk = open(node.files.data(), &owner, options)?;
-        if let Some(why) = marks.damage().or(marks.is_restored().then(|| "they are a copy".to_owned())) {
-            return Err(NotStarted::Damage(format!("can't use its files: {why}")));
-        }
-        if self.settings.has(Remedy::Repair) {
-            disk.verify_snapshots()?;
-        }
-        let (manifest, mut replicas) = (marks.manifest(), Vec::new());
-        let voters = if node.is_wiped { vec![id] } else { voters.voters };
-        // Without bad machines, the nodes use protocol 0.
-        let consent = if self.settings.setup.bad_machines { Consent::Required } else { Consent::Assumed };
-        for at in self.settings.places(id) {
-            replicas.push(self.open_replica(at, &disk)?);
-            if at.group > 0 && !voters.is_empty() && replicas[at.group].driver.await_bootstrap() {
-                replicas[0].driver.request_bootstrap(at.group_id(), voters.clone(), consent);
+        let voters = if old.is_wiped { vec![id] } else { self.settings.voters() };
+        let voters = voters.into_iter().filter(|_| old.bootstraps || old.is_wiped);
+        for at in self.settings.places(id).skip(1) {
+            match node.add_group(at.group_id(), voters.clone(), self.open_machine(at)?) {
+                Ok(()) | Err(StartError::Deleted(_)) => {}
+                Err(error) => return Err(explain(id, &error)),
             }
         }
-        disk.reader.groups().into_iter().for_each(|group| replicas[0].driver.on_group_begun(group));
-        let mut connections = Connections::new(identity(id, disk.uid(), commands));
-        if self.node(id).program.is_earlier {
-            connections.own.protocol = 0;
+        if let Some(waiting) = node.waiting() {
+            if !(old.is_damaged && self.settings.has(Remedy::Repair)) {
+                return Err(explain(id, &waiting.cause));
+            }
+            self.note(format_args!("node {id} can't use its files: {}", waiting.cause));
         }
-        Ok(Process { replicas, log: Log::new(disk, heals), connections, manifest, ticks: 0 })
+        self.node_mut(id).process = Some(Box::new(Process { node, alarm: 0, writing: None, fault: None }));
+        self.settings.places(id).try_for_each(|at| self.check_start(at).map_err(about(at)))?;
+        self.work(id)
     }
 
-    fn open_replica(&mut self, at: Place, disk: &Disk) -> Result<Replica<M>, NotStarted> {
-        let log = disk.reader.group(at.group_id(), &ConfState::default());
-        self.node_mut(at.id).histories[at.group].on_start(&log)?;
-        let options = self.settings.options(at, disk.uid(), self.rng.u64(..));
-        let (node, reference) = (self.node(at.id), &self.groups[at.group].reference);
-        let machine = (self.subject.open)(&node.files.machine(at.group).map_err(unusable)?)
-            .map_err(|error| format!("can't open its state machine: {error}"))?;
+    fn open_machine(&self, at: Place) -> Check<MachineSource<'static, M>> {
+        let files = &self.node(at.id).files;
+        let machine = (self.subject.open)(&files.machine(at.group).map_err(unusable)?)
+            .map_err(|error| format!("{at} can't open its state machine: {error}"))?;
         if !M::IS_ON_DISK {
-            let again = |problem| format!("starts and {problem}. {STATE_SURVIVES}");
-            reference.compare(&machine, Index::ZERO).map_err(again)?;
+            let again = |problem| format!("{at} starts and {problem}. {STATE_SURVIVES}");
+            self.groups[at.group].reference.compare(&machine, Index::ZERO).map_err(again)?;
         }
-        let commit = log.initial_state().0.commit;
-        let opened = Driver::open(options, log, &disk.snapshots.group(at.group_id()), machine);
-        let (mut driver, applier) = opened.map_err(|error| match error {
-            OpenError::Disk(error) => error.into(),
-            OpenError::Files(why) => {
-                NotStarted::Damage(format!("can't start again. {RECORDS_DIFFER}. The node says: {why}"))
-            }
-            OpenError::Core(_) | OpenError::Outdated(_) | OpenError::Snapshot(_) | OpenError::Occupied(_) => {
-                format!("stops: {error}").into()
-            }
-        })?;
-        reference.compare(&applier.machine.read(), applier.applied()).map_err(|problem| {
+        let mut source = MachineSource::of(machine);
+        source.files = Some(vec![files.machines()]);
+        Ok(source)
+    }
+
+    /// Checks the state with which a replica has started, and takes over its log.
+    fn check_start(&mut self, at: Place) -> Check {
+        let Some(replica) = self.replica(at) else { return Ok(()) };
+        let (log, applied) = (replica.driver.raft().storage().log().clone(), replica.applier().applied());
+        self.groups[at.group].reference.compare(&replica.machine.read(), applied).map_err(|problem| {
             let advice =
                 if M::IS_ON_DISK { RECORDS_DIFFER } else { "Its snapshot must hold the whole state" };
             format!("starts and {problem}. {advice}")
         })?;
-        driver.knows_commands(at.id, node.commands);
-        driver.replace_lost_leaders();
-        if node.program.detects_divergence {
-            driver.detect_divergence();
-        }
-        if let Some(policy) = node.program.policy {
-            driver.set_leader_policy(policy, Duration::from_micros(self.settings.tick));
-        }
-        self.report.starts_ahead += u64::from(applier.applied() > commit);
-        Ok(Replica { driver, applier, gate: InstallGate::default() })
+        self.report.starts_ahead += u64::from(applied > log.initial_state().0.commit);
+        self.node_mut(at.id).histories[at.group].on_start(&log)
     }
 
-    /// Carries out the first group's decisions about the others.
-    pub(super) fn bootstrap_groups(&mut self, first: Place) -> Check {
-        let changes = self.replica_mut(first).and_then(|it| it.driver.group_changes());
-        for (group, voters) in changes.unwrap_or_default().bootstraps {
-            let at = Place::new(first.id, group);
-            let Some(replica) = self.replica_mut(at) else { break };
-            if replica.driver.bootstrap(voters).map_err(|error| format!("{at} stops: {error}"))? {
-                self.note(format_args!("{at} bootstraps"));
+    /// Takes a node's process away. Its peers notice that soon, unless the whole machine has failed.
+    fn end_process(&mut self, id: NodeId) -> Option<Process<M>> {
+        let process = self.node_mut(id).process.take()?;
+        self.hardware.crash(id);
+        self.hardware.cancel_timers(|(of, _)| *of == id);
+        if self.rng.u8(..4) > 0 {
+            for peer in self.settings.peers(id) {
+                self.hardware.set_timer(self.rng.u64(..2 * TICK), (peer, Timer::Closed(id)));
             }
-            self.work(at)?;
         }
-        Ok(())
+        Some(*process)
     }
 
     /// Crashes a node. Unless it is damaged, its power may fail, too: `STORAGE.md` explains why the two
     /// together can lose a write unnoticed.
     pub(in crate::simulation) fn crash(&mut self, id: NodeId) -> Check {
-        let state = std::mem::replace(&mut self.node_mut(id).state, State::Down);
-        self.hardware.crash(id);
-        let State::Running(process) = state else { return Ok(()) };
+        let running = self.end_process(id).filter(|process| process.node.waiting().is_none());
+        let Some(Process { node: ended, writing, fault, .. }) = running else { return Ok(()) };
         self.note(format_args!("node {id} crashes"));
         self.report.crashes += 1;
-        self.hardware.cancel_timers(|(at, _)| at.id == id);
         self.abandon_calls(id);
-        let Process { replicas, log, .. } = *process;
-        let (was_writing, mut rng) = (log.syncs(), self.rng.fork());
-        log.crash([0, 0, 0, 1, 2, 3][rng.usize(..6)]);
+        let (was_writing, mut rng) = (writing.as_ref().is_some_and(|it| it.syncs), self.rng.fork());
         let node = self.node(id);
+        // The process ends during one of the syncs of the write in flight, or after them.
+        let end = Fault::EndsAtSync([0, 0, 0, 1, 2, 3][rng.usize(..6)]);
+        let fault = fault.filter(|fault| *fault == Fault::Full).unwrap_or(end);
+        with_fault(Some(fault), || writing.filter(|_| !node.is_disk_hung).map(|it| drop(it.job.run())));
+        let kills = rng.bool();
+        with_fault(Some(Fault::Ended), move || kills.then(|| node.files.kill(ended)))
+            .transpose()
+            .map_err(unusable)?;
         let loss = if node.is_damaged { 0 } else { rng.u8(..=2) };
         let lost = simulated::settle(&node.files.data(), || rng.u8(..2) < loss).map_err(unusable)?;
-        if rng.bool() {
-            node.files.kill(replicas).map_err(unusable)?;
-        }
         if was_writing && lost > 0 {
             self.mark(Mark::TornWrite, format_args!("node {id} loses {lost} unsynced sectors"));
         }
@@ -211,63 +169,42 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Handles that a node stops by itself. That is a failure unless a fault explains it.
-    pub(super) fn stop(&mut self, at: Place, fatal: &Fatal) -> Check {
-        let (node, reason) = (self.node(at.id), fatal.to_string());
-        let Some(process) = node.process() else { return Ok(()) };
-        let marked = match fatal {
+    pub(super) fn stop(&mut self, id: NodeId, failure: &Fatal) -> Check {
+        let (node, may_diverge) = (self.node(id), self.may_diverge());
+        match failure {
             Fatal::Outdated { .. } if node.is_rolled_back => {
-                self.mark(Mark::RefusedRollback, format_args!("{at} stops: {reason}"));
-                return self.crash(at.id);
+                self.mark(Mark::RefusedRollback, format_args!("node {id} stops: {failure}"));
+                return self.crash(id);
             }
-            Fatal::Damaged { .. } if node.is_damaged => node.files.marks().damaged(&reason),
-            _ if fatal.is_divergence() && self.may_diverge() => {
-                process.log.disk.snapshots.quarantine().impose(&reason)
+            // After undeclared copies, the cluster may have retired any directory.
+            _ if node.files.marks().damage().is_some() && (node.is_damaged || may_diverge) => {
+                self.node_mut(id).is_damaged = true;
             }
-            _ => return Err(format!("{at} stops: {reason}")),
-        };
-        marked.map_err(|error| error.to_string()).map_err(about(at))?;
-        match fatal {
-            Fatal::Diverged { .. } => self.report.add(Mark::OtherLogFound),
-            Fatal::DigestMismatch { .. } => self.report.add(Mark::OtherStateFound),
-            _ => {}
+            Fatal::Diverged { .. } if may_diverge => self.report.add(Mark::OtherLogFound),
+            Fatal::DigestMismatch { .. } if may_diverge => self.report.add(Mark::OtherStateFound),
+            _ if failure.is_divergence() && may_diverge => {}
+            Fatal::Damaged { .. } if M::IS_ON_DISK => {
+                return Err(format!("node {id} stops: {failure}. {RECORDS_DIFFER}"));
+            }
+            _ => return Err(format!("node {id} stops: {failure}")),
         }
-        self.note(format_args!("{at} stops: {reason}"));
-        self.node_mut(at.id).is_quarantined = fatal.is_divergence();
-        self.restart(at.id)
+        self.note(format_args!("node {id} stops: {failure}"));
+        self.node_mut(id).is_quarantined = failure.is_divergence();
+        self.restart(id)
     }
 
-    fn begin_repair(&self, id: NodeId) -> Result<Waiting, DiskError> {
-        let marks = self.node(id).files.marks();
-        let (unusable, manifest) = (marks.lock()?, marks.manifest());
-        let mut own = identity(id, unusable.uid().unwrap_or_else(new_uid), self.node(id).commands);
-        own.cluster_uid = manifest.cluster();
-        let repair = Repair::new(id, unusable.uid(), manifest, marks.set_aside().count, new_uid().0);
-        Ok(Waiting { repair, unusable, own })
-    }
-
-    /// Handles a tick of a node that waits for its repair.
-    pub(super) fn await_majority(&mut self, id: NodeId) -> Check {
-        let marks = self.node(id).files.marks();
-        let State::Waiting(waiting) = &mut self.node_mut(id).state else { return Ok(()) };
-        if waiting.unusable.is_interrupted() {
-            return self.set_aside(id, &marks.manifest());
-        }
-        if waiting.repair.tick() {
-            return self.settings.peers(id).try_for_each(|peer| self.disconnect(peer, id));
-        }
-        waiting.repair.verdict().map_or(Ok(()), |manifest| self.set_aside(id, &manifest))
-    }
-
-    /// Sets the files of a waiting node aside, or crashes in the middle of that. Then starts the node.
-    fn set_aside(&mut self, id: NodeId, manifest: &Manifest) -> Check {
+    /// Restarts a node after a round of its repair. It may crash while it sets its files aside.
+    pub(super) fn end_round(&mut self, id: NodeId) -> Check {
         let fault = (self.rng.u8(..3) == 0).then(|| Fault::EndsAtSync(self.rng.u8(..10)));
-        let node = self.node_mut(id);
-        let State::Waiting(waiting) = std::mem::replace(&mut node.state, State::Down) else { return Ok(()) };
-        match with_fault(fault, || waiting.unusable.set_aside(manifest, &[node.files.machines()])) {
-            Ok(_) => self.mark(Mark::Repaired, format_args!("node {id} sets its files aside")),
+        let Some(process) = self.end_process(id) else { return Ok(()) };
+        match with_fault(fault, || process.node.close()) {
+            Ok(start) if start.is_repaired => {
+                self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"))
+            }
+            Ok(_) => {}
             Err(_) if fault.is_some() => self.note(format_args!("node {id} crashes during its repair")),
             Err(error) => return Err(format!("node {id} can't set its files aside: {error}")),
         }
-        self.restart(id)
+        self.start(id)
     }
 }

@@ -109,12 +109,12 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
     requests.wait(SECOND)?;
     let command = requests.command(odd, 0)?;
     let Some((command, replica)) = command.zip(requests.cluster.replica_mut(odd)) else { return Ok(()) };
-    if !matches!(M::freeze_digest(&mut replica.applier.machine.write()), Ok(Some(_))) {
+    if !matches!(M::freeze_digest(&mut replica.machine.write()), Ok(Some(_))) {
         return Ok(());
     }
     let next =
         LogPosition::new(replica.driver.raft().term(), replica.driver.raft().inspect().last_index().next());
-    replica.applier.replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
+    replica.applier().replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
     requests.cluster.allow_divergence();
     requests.cluster.mark(Mark::OtherState, format_args!("{odd} applies another command at {next}"));
     requests.write(leader, 1, 0)?;
@@ -124,7 +124,7 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
         if let Some(other) = cluster.settings.peers(id).find(|peer| cluster.node(*peer).is_quarantined) {
             return Err(format!("node {other} raises a false alarm: only {odd} has another state"));
         }
-        let view = |at| cluster.replica(at).map(|it| cluster.subject.view_of(&it.applier.machine.read()));
+        let view = |at| cluster.replica(at).map(|it| cluster.subject.view_of(&it.machine.read()));
         let mut others = cluster.members().into_iter().filter(|at| at.group == odd.group);
         // Two commands can have the same effect.
         if cluster.node(id).is_quarantined || others.all(|at| view(at) == view(odd)) {

@@ -31,6 +31,8 @@ struct System {
 pub(crate) enum Fault {
     /// Each write stores half of its bytes and then finds no space. So does each sync.
     Full,
+    /// Only the reserve finds no space.
+    NearlyFull,
     /// The process ends during a sync, after this many others.
     EndsAtSync(u8),
     /// The process has ended, so nothing reaches the disk.
@@ -104,11 +106,16 @@ pub(super) fn sync(file: &File) -> Option<io::Result<()>> {
                 return Err(ended());
             }
             Some(Fault::EndsAtSync(left)) => *left -= 1,
-            None => {}
+            Some(Fault::NearlyFull) | None => {}
         }
         system.unsynced.remove(&file.metadata()?.ino());
         Ok(())
     })
+}
+
+/// Takes the place of filling the reserve, which would occupy the real disk.
+pub(crate) fn reserve() -> Option<io::Result<()>> {
+    with(|system| system.fault.map_or(Ok(()), |_| Err(io::ErrorKind::StorageFull.into())))
 }
 
 fn ended() -> io::Error {

@@ -1,0 +1,153 @@
+//! Carries datagrams over TCP, without blocking and without a thread. Each has its length in front.
+//!
+//! It neither encrypts nor authenticates, so use it only on a network that you trust.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, BytesMut};
+use mio::net::{TcpListener, TcpStream};
+use mio::{Events, Interest, Poll, Token, Waker};
+use raft_driver::node::{Datagram, Input};
+use raft_driver::{Machine, NodeId};
+
+const LISTENER: Token = Token(0);
+const WAKER: Token = Token(1);
+/// The time without progress after which a connection is replaced. TCP itself would wait for minutes.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+struct Connection {
+    stream: TcpStream,
+    /// The address, if this node has opened the connection to send through it. Otherwise it only receives.
+    addr: Option<String>,
+    peer: Option<NodeId>,
+    /// The bytes that wait for the socket, or for the rest of their datagram.
+    buffer: BytesMut,
+    /// The last time at which anything arrived from the peer.
+    active: Instant,
+}
+
+pub(crate) struct Transport {
+    poll: Poll,
+    events: Events,
+    listener: TcpListener,
+    connections: BTreeMap<Token, Connection>,
+    last: Token,
+    scratch: Vec<u8>,
+}
+
+impl Transport {
+    /// Returns the transport, and a waker with which another thread can end its [`wait`](Transport::wait).
+    pub(crate) fn new(listener: std::net::TcpListener) -> io::Result<(Transport, Waker)> {
+        listener.set_nonblocking(true)?;
+        let (poll, mut listener) = (Poll::new()?, TcpListener::from_std(listener));
+        poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+        let waker = Waker::new(poll.registry(), WAKER)?;
+        let (events, connections, scratch) = (Events::with_capacity(64), BTreeMap::new(), vec![0; 64 << 10]);
+        Ok((Transport { poll, events, listener, connections, last: WAKER, scratch }, waker))
+    }
+
+    /// Sends a datagram to an address of the form `IP:PORT`, or drops it. The node repeats what matters.
+    pub(crate) fn send(&mut self, addr: &str, datagram: &Datagram) {
+        let known = self.connections.iter().find(|(_, it)| it.addr.as_deref() == Some(addr)).map(|it| *it.0);
+        let dial = || self.add(TcpStream::connect(addr.parse().ok()?).ok()?, Some(addr.to_owned())).ok();
+        let Some(token) = known.or_else(dial) else { return };
+        let Some(connection) = self.connections.get_mut(&token) else { return };
+        if connection.buffer.len() < Datagram::MAX_LEN {
+            let bytes = datagram.encode();
+            connection.buffer.put_u32(bytes.len() as u32);
+            connection.buffer.put(bytes);
+        }
+        connection.peer = Some(datagram.to());
+        if connection.flush().is_err() {
+            self.connections.remove(&token);
+        }
+    }
+
+    /// Waits until something arrives or the time is up. Returns everything that has arrived.
+    pub(crate) fn wait<M: Machine>(&mut self, timeout: Duration) -> io::Result<Vec<Input<M>>> {
+        match self.poll.poll(&mut self.events, Some(timeout)) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(Vec::new()),
+            polled => polled?,
+        }
+        let (now, mut inputs) = (Instant::now(), Vec::new());
+        for event in &self.events {
+            let Some(connection) = self.connections.get_mut(&event.token()) else { continue };
+            let is_incoming = connection.addr.is_none();
+            let served = if is_incoming {
+                connection.receive(&mut self.scratch, &mut inputs)
+            } else {
+                connection.flush()
+            };
+            let sender = connection.peer.filter(|_| is_incoming);
+            if served.is_err() || event.is_read_closed() {
+                inputs.extend(sender.map(Input::Disconnected));
+                self.connections.remove(&event.token());
+            } else if is_incoming {
+                connection.active = now;
+                let outgoing =
+                    self.connections.values_mut().filter(|it| it.addr.is_some() && it.peer == sender);
+                outgoing.for_each(|it| it.active = now);
+            }
+        }
+        self.connections.retain(|_, connection| now - connection.active < PATIENCE);
+        if self.events.iter().any(|event| event.token() == LISTENER) {
+            while let Ok((stream, _)) = self.listener.accept() {
+                // The peer connects again.
+                let _ = self.add(stream, None);
+            }
+        }
+        Ok(inputs)
+    }
+
+    fn add(&mut self, mut stream: TcpStream, addr: Option<String>) -> io::Result<Token> {
+        self.last.0 += 1;
+        stream.set_nodelay(true)?;
+        self.poll.registry().register(&mut stream, self.last, Interest::READABLE | Interest::WRITABLE)?;
+        let connection =
+            Connection { stream, addr, peer: None, buffer: BytesMut::new(), active: Instant::now() };
+        self.connections.insert(self.last, connection);
+        Ok(self.last)
+    }
+}
+
+impl Connection {
+    fn flush(&mut self) -> io::Result<()> {
+        while !self.buffer.is_empty() {
+            match self.stream.write(&self.buffer) {
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected) => {
+                    break;
+                }
+                written => self.buffer.advance(written?),
+            }
+        }
+        Ok(())
+    }
+
+    fn receive<M: Machine>(&mut self, scratch: &mut [u8], inputs: &mut Vec<Input<M>>) -> io::Result<()> {
+        loop {
+            let read = match self.stream.read(scratch) {
+                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                read => read?,
+            };
+            self.buffer.put(&scratch[..read]);
+            while let Some((len, rest)) = self.buffer.split_first_chunk() {
+                let len = u32::from_be_bytes(*len) as usize;
+                if len > Datagram::MAX_LEN {
+                    return Err(ErrorKind::InvalidData.into());
+                }
+                let Some(bytes) = rest.get(..len) else { break };
+                let datagram = Datagram::decode(bytes.to_vec())?;
+                self.buffer.advance(4 + len);
+                self.peer = Some(datagram.from());
+                inputs.push(Input::Datagram(datagram));
+            }
+            // A short read has emptied the socket. Other systems report it again only after a failed one.
+            if cfg!(target_os = "linux") && read < scratch.len() {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The results of a node's turn, before a transport carries them.
+
+use raft_proto::{ConfState, Message, NodeId};
+
+use super::group::Summary;
+use super::job::Job;
+use crate::address_book::AddressBook;
+use crate::driver::{ReceivedCall, Relay, SnapshotJob};
+use crate::group::GroupId;
+use crate::handshake::Known;
+use crate::protocol::packet::Packet;
+
+/// Something to do, in order. raft-host performs these with its connections and threads.
+/// [`Node::poll`](super::Node::poll) turns them into datagrams and jobs.
+pub enum Effect {
+    /// Send messages, each snapshot with its file.
+    Send(GroupId, Vec<Message>),
+    /// Send the snapshot of a machine on disk.
+    Stream(GroupId, Box<(Message, SnapshotJob)>),
+    /// Send a relay, in order with the entries.
+    Relay(GroupId, NodeId, Relay),
+    /// Send a packet to all connected nodes.
+    Broadcast(Packet),
+    /// Run the log's writer.
+    Write,
+    /// Run the tasks in a group's mailbox.
+    Apply(GroupId),
+    Run(Job),
+    /// Serve the call of a follower.
+    Call(GroupId, ReceivedCall),
+    /// Judge the present connections and later handshakes by these facts.
+    Admit(Box<Known>),
+    /// Stay connected to these members.
+    Connect(Box<(ConfState, AddressBook)>),
+    Publish(GroupId, Box<Summary>),
+    /// The group has installed a snapshot, and may receive the next one.
+    Restored(GroupId),
+    Deleted(GroupId),
+    /// Tell the operator why the repair waits.
+    RepairWaits(String),
+}

@@ -1,0 +1,65 @@
+//! The events that the transport reports to the node.
+
+use std::io::ErrorKind;
+
+use raft_proto::NodeId;
+
+use crate::address_book::Uid;
+use crate::disk::snapshot::SnapshotError;
+use crate::group::GroupId;
+use crate::handshake::Identity;
+use crate::handshake::hello::Dispute;
+use crate::protocol::packet::Packet;
+use crate::protocol::relay::Relay;
+
+/// An event from another node, or about the connection to it.
+#[derive(Debug)]
+pub enum PeerEvent {
+    /// A packet arrived from this node.
+    Packet(NodeId, Packet),
+    /// A message of this group to this peer was dropped.
+    Dropped(GroupId, NodeId),
+    /// A relay has certainly not left this node.
+    Unsent(GroupId, NodeId, Relay),
+    Dispute(Dispute),
+    /// The connection to this peer failed.
+    Unreachable(NodeId),
+    /// A node has connected.
+    Connected {
+        id: NodeId,
+        directory: Uid,
+        process: Uid,
+        /// The latest version of commands that it knows.
+        commands: u32,
+        /// Its version of the protocol.
+        protocol: u32,
+    },
+    /// A node has no connection to this one any more.
+    Disconnected(NodeId),
+    /// The file of the group's snapshot is damaged, so it can't be sent.
+    SnapshotDamaged(GroupId),
+    /// A snapshot for this group doesn't fit on this node's disk.
+    SnapshotTooLarge(GroupId),
+    /// A snapshot transfer ended.
+    SnapshotSent {
+        /// The group.
+        group: GroupId,
+        /// The receiver.
+        to: NodeId,
+        /// Whether it succeeded.
+        ok: bool,
+    },
+}
+
+impl PeerEvent {
+    pub fn connected(&Identity { id, directory, process, commands, protocol, .. }: &Identity) -> PeerEvent {
+        PeerEvent::Connected { id, directory, process, commands, protocol }
+    }
+
+    /// Returns the event for a received snapshot that couldn't be stored, if the node must know.
+    pub fn of_unstored_snapshot(group: GroupId, error: &SnapshotError) -> Option<PeerEvent> {
+        let SnapshotError::Io(error) = error else { return None };
+        let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        is_full.then_some(PeerEvent::SnapshotTooLarge(group))
+    }
+}

@@ -1,0 +1,56 @@
+//! The groups of a node, and which of them the next tick and the next turn concern.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::group::Group;
+use crate::group::GroupId;
+use crate::machine::Machine;
+use crate::neighbours::Change;
+
+pub(super) struct Groups<M: Machine> {
+    pub(super) all: BTreeMap<GroupId, Box<Group<M>>>,
+    /// The groups with a running clock.
+    pub(super) awake: BTreeSet<GroupId>,
+    /// The groups to look at in the next turn.
+    pub(super) due: Vec<GroupId>,
+}
+
+impl<M: Machine> Groups<M> {
+    pub(super) fn new() -> Groups<M> {
+        Groups { all: BTreeMap::new(), awake: BTreeSet::new(), due: Vec::new() }
+    }
+
+    pub(super) fn first(&self) -> Option<&Group<M>> {
+        self.all.get(&GroupId::FIRST).map(Box::as_ref)
+    }
+
+    /// Returns a group for a change, and lets the next turn look at it.
+    pub(super) fn touch(&mut self, id: GroupId) -> Option<&mut Group<M>> {
+        let group = self.all.get_mut(&id)?;
+        mark(group, &mut self.due);
+        Some(group)
+    }
+
+    /// Changes a group. Ignores one that doesn't run here (yet).
+    pub(super) fn with(&mut self, id: GroupId, change: impl FnOnce(&mut Group<M>)) {
+        self.touch(id).map(change);
+    }
+
+    pub(super) fn with_all(&mut self, change: impl Fn(&mut Group<M>)) {
+        for group in self.all.values_mut() {
+            change(group);
+            mark(group, &mut self.due);
+        }
+    }
+
+    pub(super) fn tell(&mut self, changes: impl IntoIterator<Item = Change>) {
+        changes.into_iter().for_each(|change| self.with_all(|group| group.on_neighbour(change)));
+    }
+}
+
+/// Lets the next turn look at a group.
+pub(super) fn mark<M: Machine>(group: &mut Group<M>, due: &mut Vec<GroupId>) {
+    if !std::mem::replace(&mut group.is_due, true) {
+        due.push(group.id);
+    }
+}

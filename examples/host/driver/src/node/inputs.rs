@@ -1,0 +1,212 @@
+//! Passes the time, the events of the peers and the results of jobs to the groups.
+
+use std::time::Duration;
+
+use raft_proto::{Body, NodeId, Snapshot};
+use slog::{debug, warn};
+
+use super::directory::with_mark;
+use super::effect::Effect;
+use super::event::PeerEvent;
+use super::group::Group;
+use super::groups::{Groups, mark};
+use super::job::{Done, Outcome};
+use super::log_queue::{LogTask, Written};
+use super::{Node, State};
+use crate::driver::Relay;
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::handshake::hello::Dispute;
+use crate::handshake::{Claims, Identity};
+use crate::health::ProblemKind;
+use crate::machine::Machine;
+use crate::neighbours::Versions;
+use crate::protocol::packet::Packet;
+
+/// The time after which a snapshot that didn't fit counts as unneeded, because no leader has sent it again.
+const RETRIED_WITHIN: Duration = Duration::from_secs(60);
+
+const RETIRED: &str = "the node has used another data directory since, as after a start without its volume";
+
+#[doc(hidden)]
+impl<M: Machine> Node<M> {
+    /// Counts the ticks that have passed. Call this before any other input. Otherwise, after the process or
+    /// the machine was suspended, an old input could rely on an expired lease.
+    pub fn advance(&mut self, now: Duration) {
+        self.now = self.now.max(now);
+        let (passed, patience) = (self.ticks.passed(self.now), u64::from(self.settings.election_ticks));
+        let for_others = self.ticks.for_further_groups(passed, patience);
+        if self.failure.is_some() || (passed == 0 && for_others == 0) {
+            return;
+        }
+        if passed > 1 {
+            debug!(self.settings.log, "missed some ticks"; "ticks" => passed - 1);
+        }
+        match &mut self.state {
+            State::Waiting(waiting) => self.effects.extend(waiting.tick(self.now).map(Effect::RepairWaits)),
+            State::Running(storage) => {
+                storage.hurry();
+                let (Groups { all, awake, due }, sync_time) = (&mut self.groups, storage.sync_time());
+                for id in &*awake {
+                    let passed = if *id == GroupId::FIRST { passed } else { for_others };
+                    let group = (passed > 0).then(|| all.get_mut(id)).flatten();
+                    let Some(group) = group.filter(|it| !it.driver.awaits_bootstrap()) else { continue };
+                    group.driver.set_sync_time(sync_time);
+                    group.driver.set_uptime(self.now);
+                    if let Some(sleep) = group.driver.fall_asleep() {
+                        self.effects.push_back(Effect::Broadcast(Packet::Sleep(*id, sleep)));
+                    } else {
+                        (0..passed.min(group.driver.max_missed_ticks())).for_each(|_| group.driver.tick());
+                    }
+                    mark(group, due);
+                }
+                self.effects.extend((passed > 0).then_some(Effect::Broadcast(Packet::Alive)));
+            }
+        }
+        if passed > 0 {
+            // After a pause, the keepalives still wait in a queue. So this counts only one tick.
+            self.groups.tell(self.neighbours.tick(patience));
+        }
+    }
+
+    /// Returns a group for a request, and lets the next turn look at it.
+    pub fn touch(&mut self, id: GroupId) -> Option<&mut Group<M>> {
+        self.groups.touch(id)
+    }
+
+    pub fn on_peer(&mut self, event: PeerEvent) {
+        let groups = &mut self.groups;
+        match event {
+            PeerEvent::Packet(from, packet) => self.on_packet(from, packet),
+            PeerEvent::Connected { id, directory, process, commands, protocol } => {
+                if self.neighbours.directory(id).is_some_and(|before| before != directory) {
+                    warn!(self.settings.log, "a peer has a new data directory"; "peer" => id.get());
+                }
+                let versions =
+                    Versions { commands, protocol: if self.own.protocol == 0 { 0 } else { protocol } };
+                groups.tell(self.neighbours.on_connected(id, directory, process, versions));
+            }
+            PeerEvent::Disconnected(peer) => groups.tell(self.neighbours.on_disconnected(peer)),
+            PeerEvent::Unreachable(peer) => groups.with_all(|group| group.driver.unreachable(peer)),
+            // Another turn for each message to a dead node would double the work. The next tick is enough.
+            PeerEvent::Dropped(id, peer) => _ = groups.all.get_mut(&id).map(|it| it.driver.unreachable(peer)),
+            PeerEvent::Unsent(id, peer, relay) => {
+                _ = groups.all.get_mut(&id).map(|it| it.driver.unsent(peer, &relay))
+            }
+            PeerEvent::SnapshotDamaged(id) => groups.with(id, |group| group.driver.snapshot_damaged()),
+            PeerEvent::SnapshotSent { group, to, ok } => {
+                groups.with(group, |it| it.driver.snapshot_sent(to, ok))
+            }
+            PeerEvent::SnapshotTooLarge(group) => {
+                let detail =
+                    format!("the disk of node {} is too full for the leader's snapshot", self.own.id);
+                self.problems.raise_until(
+                    ProblemKind::DiskFull,
+                    detail,
+                    self.now.saturating_add(RETRIED_WITHIN),
+                );
+                self.too_large = Some(group);
+            }
+            PeerEvent::Dispute(Dispute::Claimed(other)) => self.on_claim(&other),
+            PeerEvent::Dispute(Dispute::Retired) => self.on_retired(),
+        }
+    }
+
+    fn on_packet(&mut self, from: NodeId, packet: Packet) {
+        self.ticks.on_message();
+        match packet {
+            Packet::Alive => self.groups.tell(self.neighbours.alive(from)),
+            Packet::Message(id, message) => {
+                if matches!(message.body, Body::InstallSnapshot(_)) && self.too_large == Some(id) {
+                    self.problems.resolve(ProblemKind::DiskFull);
+                }
+                self.groups.with(id, |group| group.driver.step(message));
+            }
+            Packet::Sleep(id, sleep) => self.groups.with(id, |group| group.driver.sleep(from, sleep)),
+            Packet::Relay(group, Relay::Inquiry { id }) => {
+                // Numbers, strings and lists can always be encoded.
+                let reply = serde_json::to_vec(&self.health()).unwrap_or_default();
+                self.groups.with(group, |group| group.driver.reply(from, id, reply.into()));
+            }
+            Packet::Relay(id, relay) => self.groups.with(id, |group| group.driver.on_relay(from, relay)),
+        }
+    }
+
+    /// Handles a member of another cluster that wants to connect: see [`Claims`].
+    fn on_claim(&mut self, other: &Identity) {
+        let Some((directory, first)) = self.directory().zip(self.groups.first()) else { return };
+        // While the node replays its log, its voters are those of the past.
+        let has_data = first.summary.complete_at.is_some_and(|index| first.applied() >= index);
+        if !has_data || !directory.reader.is_bootstrapped() || directory.snapshots.marks().is_established() {
+            return;
+        }
+        let voters = first.summary.members.voters.len();
+        if let Some(claimed_by) = self.claims.on_refused(other, self.now - self.started, voters) {
+            self.fail(Fatal::SecondCluster { claimed_by });
+        } else if voters == 1 && other.your_directory.is_some() {
+            let detail = format!(
+                "node {} of another cluster claims this node as its member. If this node was bootstrapped again after \
+                 a lost disk, start it with an empty directory. Otherwise stop the other node",
+                other.id
+            );
+            self.problems.raise_until(ProblemKind::Claimed, detail, self.now.saturating_add(Claims::WINDOW));
+        }
+    }
+
+    fn on_retired(&mut self) {
+        if let Some(directory) =
+            self.directory().filter(|_| self.settings.repairs() && self.failure.is_none())
+        {
+            let marked = directory.snapshots.marks().retire(RETIRED);
+            self.failure = Some(with_mark(Fatal::Damaged { reason: RETIRED.to_owned() }, marked));
+        }
+    }
+
+    pub fn on_written(&mut self, mut written: Written) {
+        let Some(storage) = self.state.storage() else { return };
+        if storage.is_full() != written.is_full {
+            self.groups.with_all(|group| group.driver.disk_full(written.is_full));
+        }
+        for need in storage.on_written(&written, self.now) {
+            if let Some(Err(failure)) = self.groups.touch(need.group()).map(|group| group.driver.heal(need)) {
+                return self.fail(failure);
+            }
+        }
+        self.effects
+            .extend(written.messages.into_iter().map(|(id, message)| Effect::Send(id, vec![message])));
+        for (id, number) in written.numbers {
+            let Some(group) = self.groups.touch(id) else { continue };
+            let received = written.received.take_if(|it| it.0 == id).map(|it| it.1);
+            group.installing = received.as_ref().map(|it| it.metadata().index).or(group.installing);
+            if let Err(error) = group.driver.written(number, received) {
+                return self.fail(error.into());
+            }
+        }
+    }
+
+    pub fn on_done(&mut self, Done { group, outcome, .. }: Done) {
+        let Some(storage) = self.state.storage() else { return };
+        match outcome {
+            Outcome::Written(written) => self.on_written(written),
+            Outcome::Snapshot(made) => self.on_snapshot_made(group, made),
+            Outcome::Digest(hash) => self.groups.with(group, |group| group.current().digest_made(hash)),
+            Outcome::Verified(verifier, is_finished) => storage.on_verified(verifier, is_finished, self.now),
+            Outcome::Manifest(stored, set_aside) => {
+                storage.on_manifest_stored(stored, set_aside, self.now, &mut self.problems);
+            }
+            Outcome::Failed(failure) => self.fail(failure),
+            // `handle` takes the results of the jobs that only `poll` creates.
+            Outcome::Applied | Outcome::ChunkRead(..) | Outcome::ChunkStored(_) | Outcome::Dropped => {}
+        }
+    }
+
+    fn on_snapshot_made(&mut self, id: GroupId, made: Result<Snapshot, String>) {
+        let Some(storage) = self.state.storage() else { return };
+        // The group was deleted meanwhile, and the new file must go too.
+        let Some(group) = self.groups.touch(id) else { return storage.push(LogTask::Delete(vec![id])) };
+        group.driver.snapshot_made(made.as_ref().map_err(String::as_str));
+        if let Ok(snapshot) = made {
+            storage.push(LogTask::Record(id, snapshot, group.driver.kept_after()));
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The work of a node that can block, and its results.
+
+use std::fmt;
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use raft_proto::{NodeId, Snapshot};
+
+use super::error::caught;
+use super::log_queue::Written;
+use crate::address_book::Uid;
+use crate::applier::{DigestJob, SnapshotJob};
+use crate::disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
+use crate::disk::{DiskError, SetAside, SnapshotStore, Verifier};
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+
+/// Work that can block, because it uses the disk or your state machine. [Run](Job::run) each job once, on any
+/// thread. The jobs that are outstanding at one time may run in any order, or in parallel.
+#[must_use = "the node waits until you run the job, and pass it the result"]
+pub struct Job {
+    kind: JobKind,
+    pub(crate) group: GroupId,
+    /// The process of the node that waits for the result.
+    pub(super) process: Uid,
+    work: Work,
+}
+
+type Work = Box<dyn FnOnce(&mut dyn Pace) -> Outcome + Send>;
+
+/// The purpose of a [`Job`], by which you can choose its thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobKind {
+    /// Writes and syncs the log. Clients wait for this.
+    Log,
+    /// Calls a state machine, usually to apply commands. Clients wait for this.
+    Apply,
+    /// Writes a whole state to a file.
+    Snapshot,
+    /// Hashes a whole state.
+    Digest,
+    /// Reads or stores a snapshot that one node sends to another.
+    Transfer,
+    /// Verifies a part of the files, or stores a small one.
+    Upkeep,
+    /// Drops a frozen state that is no longer needed.
+    Cleanup,
+}
+
+/// The result of a [`Job`], for [`Input::Done`](super::Input::Done).
+#[must_use = "the node waits until you pass it this result"]
+pub struct Done {
+    pub(super) process: Uid,
+    pub(super) group: GroupId,
+    pub(crate) outcome: Outcome,
+}
+
+pub(crate) enum Outcome {
+    Written(Written),
+    Applied,
+    Snapshot(Result<Snapshot, String>),
+    Digest(io::Result<u64>),
+    /// The verifier, and whether it has finished a pass.
+    Verified(Box<Verifier>, bool),
+    Manifest(Result<(), DiskError>, SetAside),
+    /// The next chunk of a snapshot for this peer, with the file and its description.
+    ChunkRead(NodeId, Result<Box<(SnapshotReader, Snapshot, Bytes)>, SnapshotError>),
+    /// The file of a received snapshot, unless it is complete.
+    ChunkStored(Result<Option<Box<SnapshotReceiver>>, SnapshotError>),
+    Dropped,
+    Failed(Fatal),
+}
+
+/// Lets a runtime slow down or cancel the jobs that read a whole state.
+#[doc(hidden)]
+pub trait Pace {
+    /// Writes a part of a snapshot.
+    fn write(&mut self, to: &mut dyn Write, bytes: &[u8]) -> io::Result<usize> {
+        to.write(bytes)
+    }
+
+    fn is_cancelled(&self) -> bool {
+        false
+    }
+}
+
+impl Pace for () {}
+
+struct Paced<'a>(&'a mut dyn Pace, &'a mut dyn Write);
+
+impl Write for Paced<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(self.1, bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.1.flush()
+    }
+}
+
+impl Job {
+    /// Returns the purpose of the job.
+    pub fn kind(&self) -> JobKind {
+        self.kind
+    }
+
+    /// Does the work, and blocks meanwhile. Errors and panics are part of the result.
+    pub fn run(self) -> Done {
+        self.run_paced(&mut ())
+    }
+
+    #[doc(hidden)]
+    pub fn run_paced(self, pace: &mut dyn Pace) -> Done {
+        let Job { group, process, work, .. } = self;
+        let outcome = caught(|| Ok(work(pace))).unwrap_or_else(|why| Outcome::Failed(Fatal::other(why)));
+        Done { process, group, outcome }
+    }
+
+    pub(super) fn new(
+        kind: JobKind,
+        group: GroupId,
+        work: impl FnOnce(&mut dyn Pace) -> Outcome + Send + 'static,
+    ) -> Job {
+        Job { kind, group, process: Uid(0), work: Box::new(work) }
+    }
+
+    pub(super) fn snapshot(group: GroupId, job: SnapshotJob, store: SnapshotStore) -> Job {
+        Job::new(JobKind::Snapshot, group, move |pace| {
+            let make = || -> Result<Snapshot, SnapshotError> {
+                let mut file = store.create(job.metadata, job.book.encode())?;
+                (job.write)(&mut Paced(pace, &mut file))?;
+                file.finish()
+            };
+            Outcome::Snapshot(caught(|| make().map_err(|error| error.to_string())))
+        })
+    }
+
+    pub(super) fn digest(group: GroupId, job: DigestJob) -> Job {
+        Job::new(JobKind::Digest, group, |pace| {
+            let hash = caught(|| job.run(|| pace.is_cancelled()).map_err(|error| error.to_string()));
+            Outcome::Digest(hash.map_err(io::Error::other))
+        })
+    }
+
+    /// Drops frozen states, which runs the service's code.
+    pub(super) fn cleanup(group: GroupId, unused: Vec<SnapshotJob>) -> Job {
+        Job::new(JobKind::Cleanup, group, |_| {
+            drop(unused);
+            Outcome::Dropped
+        })
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Job").field("kind", &self.kind).field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Done {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Done").field("group", &self.group).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,281 @@
+//! Starts and stops a node and its groups.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_proto::NodeId;
+use slog::info;
+
+use super::bootstrap::check_first_start;
+use super::calls::Calls;
+use super::directory::Directory;
+use super::effect::Effect;
+use super::group::Group;
+use super::groups::Groups;
+use super::log_queue::LogTask;
+use super::network::Network;
+use super::storage::Storage;
+use super::ticks::Ticks;
+use super::waiting::{Start, Waiting};
+use super::{MachineSource, Node, NodeSettings, StartError, State};
+use crate::disk::Disk;
+use crate::driver::GroupChanges;
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::handshake::{Claims, Identity};
+use crate::machine::Machine;
+use crate::neighbours::Change;
+use crate::repair::Wait;
+
+/// The shortest tick of a repair, because its rounds must leave time for the peers to connect.
+const MIN_REPAIR_TICK: Duration = Duration::from_millis(50);
+
+/// # Starting and stopping
+///
+/// These methods block while they read or write files.
+impl<M: Machine> Node<M> {
+    /// Starts a node from its data directory, at the [time](super::uptime) `now`. `machine` is a
+    /// [`StateMachine`](crate::StateMachine) in its state before the first command, or a machine
+    /// [`on_disk`](super::on_disk).
+    ///
+    /// This never [creates a cluster](NodeSettings::bootstrap): a node with an empty directory waits for a
+    /// leader, and catches up. A node with damaged files starts too, and [repairs itself](super#repair).
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do.
+    pub fn start<'a>(
+        mut settings: NodeSettings,
+        machine: impl Into<MachineSource<'a, M>>,
+        now: Duration,
+    ) -> Result<Node<M>, StartError> {
+        if settings.tick.is_zero() {
+            return Err(StartError::Options(
+                "a tick must be longer than zero: the default is 100 ms".to_owned(),
+            ));
+        }
+        let mut source = machine.into();
+        settings.hosted.machine_files = source.files_beside(&settings.data_dir)?;
+        let opened = settings.open_disk();
+        Node::open(Start::new(Arc::new(settings)), opened, &mut source, now)
+    }
+
+    /// Starts the node again, after [`Action::Restart`](super::Action::Restart). Pass a new `machine`, as
+    /// for [`start`](Node::start), and [add](Node::add_group) your further groups again.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] that says what to do. That includes damage if the node has no peers.
+    pub fn restart<'a>(
+        self,
+        machine: impl Into<MachineSource<'a, M>>,
+        now: Duration,
+    ) -> Result<Node<M>, StartError> {
+        let start = self.close()?;
+        let opened = start.settings.open_disk();
+        Node::open(start, opened, &mut machine.into(), now)
+    }
+
+    /// Starts a further group, which has its own log, leader and members, and shares the node's syncs. Call
+    /// this after each start and restart, for each group of this node.
+    ///
+    /// A new group begins with these `voters`. Pass the same on all of them, which must be members of the
+    /// first group. That group ensures that no other is bootstrapped twice. If the group's files are damaged,
+    /// the node repairs itself. It starts no group during a repair.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] if the group runs already, is known to be deleted, or can't be restored.
+    pub fn add_group<'a>(
+        &mut self,
+        id: GroupId,
+        voters: impl IntoIterator<Item = NodeId>,
+        machine: impl Into<MachineSource<'a, M>>,
+    ) -> Result<(), StartError> {
+        let Some(directory) = self.directory().filter(|_| self.failure.is_none()) else { return Ok(()) };
+        self.check_new(id)?;
+        let machine = machine.into().open()?;
+        match machine.and_then(|machine| directory.open_group(id, Vec::from_iter(voters), machine)) {
+            Ok(group) => return self.insert(group),
+            Err(error) if directory.repair_helps(&error) => {
+                self.fail(Fatal::Damaged { reason: format!("group {id}: {error}") });
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Finishes the pending writes of the log, and ends the requests that wait. The data directory is free
+    /// once you have also dropped all jobs and their results. Dropping the node is safe too, like a crash.
+    ///
+    /// # Errors
+    /// Returns the reason if the log can't be written.
+    pub fn stop(mut self) -> Result<(), Fatal> {
+        self.release_writes();
+        self.log_queue().map_or(Ok(()), |queue| queue.close())
+    }
+}
+
+#[doc(hidden)]
+impl<M: Machine> Node<M> {
+    /// Makes one attempt to start. The node runs afterwards, or waits for its repair.
+    pub fn open(
+        start: Start,
+        opened: Result<Disk, StartError>,
+        source: &mut MachineSource<'_, M>,
+        now: Duration,
+    ) -> Result<Node<M>, StartError> {
+        let settings = start.settings.clone();
+        let (cause, is_empty) = match start.examine(opened)? {
+            Err(cause) => (cause, false),
+            Ok(disk) => {
+                let is_empty = disk.reader.last_index().is_zero();
+                match source.open()?.and_then(|machine| Node::run(&start, disk, machine, now)) {
+                    Err(cause @ StartError::Machine(_)) if M::IS_ON_DISK && settings.repairs() => {
+                        (cause, is_empty)
+                    }
+                    started => return started,
+                }
+            }
+        };
+        let mut waiting = Box::new(Waiting::begin(start, cause, is_empty, M::KNOWN_COMMANDS)?);
+        let report = waiting.report(Wait::Listening, now);
+        let mut node = Node::new(settings, waiting.own.clone(), State::Waiting(waiting), now);
+        node.effects.extend(report.map(Effect::RepairWaits));
+        Ok(node)
+    }
+
+    /// Starts the first group from files that are usable.
+    pub fn run(start: &Start, disk: Disk, machine: M, now: Duration) -> Result<Node<M>, StartError> {
+        let settings = start.settings.clone();
+        let own = settings.identity(disk.uid(), M::KNOWN_COMMANDS)?;
+        check_first_start(&settings, &disk)?;
+        let Disk { reader, writer, snapshots } = disk;
+        let manifest = snapshots.marks().manifest();
+        let is_repaired = manifest.is_repaired();
+        let directory = Directory { id: own.id, reader, snapshots, settings: settings.clone(), is_repaired };
+        // Its configuration was set when the directory was bootstrapped.
+        let mut first = directory.open_group(GroupId::FIRST, Vec::new(), machine)?;
+        directory.reader.groups().into_iter().for_each(|group| first.driver.on_group_begun(group));
+        if start.has_failed {
+            first.driver.on_data_lost();
+        }
+        let storage = Storage::new(directory, writer, manifest, now);
+        let mut node = Node::new(settings, own, State::Running(Box::new(storage)), now);
+        node.insert(first)?;
+        node.publish(GroupId::FIRST);
+        Ok(node)
+    }
+
+    fn new(settings: Arc<NodeSettings>, own: Identity, state: State, now: Duration) -> Node<M> {
+        let (tick, is_first_start) = match &state {
+            State::Running(storage) => (settings.tick, storage.directory.reader.last_index().is_zero()),
+            State::Waiting(_) => (settings.tick.max(MIN_REPAIR_TICK), false),
+        };
+        Node {
+            now,
+            started: now,
+            ticks: Ticks::new(tick, now),
+            state,
+            failure: None,
+            problems: Default::default(),
+            groups: Groups::new(),
+            notices: Default::default(),
+            waiting: 0,
+            effects: VecDeque::new(),
+            known: Default::default(),
+            claims: Claims::new(is_first_start),
+            neighbours: Default::default(),
+            too_large: None,
+            network: Network::new(&settings, &own),
+            calls: Calls::new(),
+            jobs: Default::default(),
+            own,
+            settings,
+        }
+    }
+
+    /// Frees the data directory for the next attempt to start, and sets its files aside if that was decided.
+    pub fn close(self) -> Result<Start, StartError> {
+        match self.state {
+            State::Waiting(waiting) => waiting.finish(),
+            State::Running(storage) => {
+                // The next start finds out what is wrong with the files.
+                let _ = storage.queue.close();
+                storage.directory.reader.unlock_directory();
+                let mut start = Start::new(self.settings);
+                start.has_failed = self.failure.is_some();
+                Ok(start)
+            }
+        }
+    }
+
+    /// Queues the writes that wait for a tick, because the node stops.
+    pub fn release_writes(&mut self) {
+        self.state.storage().map(Storage::release);
+    }
+
+    /// Ends the node, and marks its directory accordingly.
+    pub(super) fn fail(&mut self, failure: Fatal) {
+        if self.failure.is_none() {
+            self.failure = self.directory().map(|directory| directory.mark(failure));
+        }
+    }
+
+    fn check_new(&self, id: GroupId) -> Result<(), StartError> {
+        if self.groups.all.contains_key(&id) {
+            return Err(StartError::Options(format!("group {id} runs already")));
+        }
+        if self.groups.first().is_some_and(|first| first.driver.groups().is_deleted(id)) {
+            return Err(StartError::Deleted(id));
+        }
+        Ok(())
+    }
+
+    /// Adds a restored group, unless it runs already or was deleted.
+    pub fn insert(&mut self, mut group: Box<Group<M>>) -> Result<(), StartError> {
+        let (id, request) = (group.id, group.bootstrap.take());
+        self.check_new(id)?;
+        for (peer, directory, versions) in self.neighbours.present() {
+            group.on_neighbour(Change::Connected(peer, directory, versions));
+        }
+        group.driver.disk_full(self.state.storage().is_some_and(|storage| storage.is_full()));
+        if let Some(first) = self.groups.first() {
+            group.driver.limit_formats(first.driver.formats());
+        }
+        self.groups.all.insert(id, group);
+        self.groups.touch(id);
+        if let Some((voters, consent)) = request {
+            self.groups.with(GroupId::FIRST, |first| first.driver.request_bootstrap(id, voters, consent));
+        }
+        self.follow_list()
+    }
+
+    /// Bootstraps and deletes groups as the first one has decided.
+    pub(super) fn follow_list(&mut self) -> Result<(), StartError> {
+        let Some(first) = self.groups.all.get_mut(&GroupId::FIRST).map(|it| &mut it.driver) else {
+            return Ok(());
+        };
+        let Some(GroupChanges { bootstraps, has_deletions, .. }) = first.group_changes() else {
+            return Ok(());
+        };
+        if has_deletions && let Some(storage) = self.state.storage() {
+            let mut deleted = storage.directory.reader.open_groups();
+            deleted.retain(|id| first.groups().is_deleted(*id));
+            for id in &deleted {
+                info!(self.settings.log, "deleting a group"; "group" => id.0);
+                self.groups.all.remove(id);
+                self.groups.awake.remove(id);
+                self.effects.push_back(Effect::Deleted(*id));
+            }
+            if !deleted.is_empty() {
+                storage.push(LogTask::Delete(deleted));
+            }
+        }
+        for (id, voters) in bootstraps {
+            let Some(group) = self.groups.touch(id) else { continue };
+            if group.driver.bootstrap(voters).map_err(StartError::Core)? && self.settings.hosted.vouch {
+                group.driver.vouch_for_storage();
+            }
+        }
+        Ok(())
+    }
+}

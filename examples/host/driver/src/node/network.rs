@@ -1,0 +1,221 @@
+//! Carries a node's packets, handshakes and snapshots in datagrams, so that a user's transport only moves
+//! bytes. raft-host carries the same over its connections instead.
+
+pub(crate) mod datagram;
+mod sessions;
+mod transfers;
+
+use raft_proto::{Body, ConfState, Message, NodeId};
+
+use self::datagram::{Content, Datagram, Greeting};
+use self::sessions::Sessions;
+use self::transfers::{Output, Transfers};
+use super::effect::Effect;
+use super::event::PeerEvent;
+use super::{Node, NodeSettings};
+use crate::address_book::AddressBook;
+use crate::driver::{Relay, SnapshotJob};
+use crate::group::GroupId;
+use crate::handshake::hello::{Dispute, Hello, Purpose};
+use crate::handshake::{Identity, Outage, Refusal};
+use crate::machine::Machine;
+use crate::protocol::packet::Packet;
+
+pub(super) struct Network {
+    pub(super) sessions: Sessions,
+    pub(super) transfers: Transfers,
+    /// The last tick that both have seen.
+    tick: Option<u64>,
+    refusals: Outage,
+}
+
+impl Network {
+    pub(super) fn new(settings: &NodeSettings, own: &Identity) -> Network {
+        let (timeout, log) = (u64::from(settings.election_ticks), &settings.log);
+        Network {
+            sessions: Sessions::new(own, settings.peers(), timeout, log.clone()),
+            transfers: Transfers::new(own.process.0, settings.tuning.first_chunk, timeout, log.clone()),
+            tick: None,
+            refusals: Outage::default(),
+        }
+    }
+
+    pub(super) fn set_members(&mut self, state: &ConfState, book: &AddressBook) {
+        self.sessions.set_members(state, book);
+    }
+
+    pub(super) fn broadcast(&mut self, packet: Packet) {
+        self.sessions.broadcast(&Content::Packet(packet));
+    }
+}
+
+impl<M: Machine> Node<M> {
+    /// Greets absent members and repeats chunks, once in each tick. Returns whether a tick has passed.
+    pub(super) fn tick_network(&mut self) -> bool {
+        let now = self.neighbours.now();
+        if self.network.tick.replace(now) == Some(now) {
+            return false;
+        }
+        let is_starting = self.now - self.started < Outage::START_GRACE;
+        for id in self.network.sessions.tick(now, |id| self.neighbours.is_present(id), is_starting) {
+            self.greet(id);
+        }
+        if let Some(storage) = self.state.storage() {
+            self.network.transfers.tick(now, &storage.directory.snapshots);
+        }
+        true
+    }
+
+    pub(crate) fn greet(&mut self, id: NodeId) {
+        let own = self.waiting().map_or_else(|| self.introduce(id), |waiting| waiting.announcement());
+        self.network.sessions.greet(id, own);
+    }
+
+    fn introduce(&self, to: NodeId) -> Identity {
+        self.known.introduce(&self.own, to).running_for(self.now - self.started)
+    }
+
+    /// Returns the process that is connected with this id.
+    pub(crate) fn connected(&self, id: NodeId) -> Option<&Identity> {
+        self.network.sessions.get(id).filter(|_| self.neighbours.is_present(id))
+    }
+
+    pub(super) fn on_datagram(&mut self, Datagram { from, to, sender, receiver, content }: Datagram) {
+        let is_for_me = receiver == self.own.process;
+        let is_admitted = is_for_me && self.network.sessions.get(from).is_some_and(|it| it.process == sender);
+        let store = self.state.storage().map(|storage| &storage.directory.snapshots);
+        match (content, store) {
+            (Content::Greeting(greeting), _) if is_for_me || greeting.answers.is_none() => {
+                self.on_greeting(*greeting, to)
+            }
+            (Content::Refusal(reason), _) if is_for_me => self.on_refusal(from, Refusal::ByPeer(reason)),
+            _ if !is_admitted => {}
+            (Content::Packet(packet), Some(_)) | (Content::Packet(packet @ Packet::Alive), None) => {
+                self.on_peer(PeerEvent::Packet(from, packet));
+            }
+            (Content::Packet(packet), None) => {
+                let requests = self.waiting_mut().map(|waiting| waiting.on_packet(from, packet));
+                self.send_packets(from, requests.unwrap_or_default());
+            }
+            (Content::Chunk(chunk), Some(store)) => {
+                // After an installation, the leader may not need to send another snapshot.
+                let is_ready = self.groups.all.get(&chunk.group).is_some_and(|it| it.installing.is_none());
+                self.network.transfers.on_chunk(*chunk, is_ready, store);
+            }
+            (Content::Receipt(transfer, stored), Some(store)) => {
+                self.network.transfers.on_receipt(from, transfer, stored, store);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_greeting(&mut self, greeting: Greeting, to: NodeId) {
+        let hello = Hello { purpose: Purpose::Control, from: greeting.identity.clone(), to };
+        let peer = &hello.from;
+        let own = match self.admit(&hello) {
+            Ok(own) => own,
+            Err(None) => return,
+            Err(Some(reason)) => {
+                self.network.refusals.on_refusing(&peer.addr, &reason, &self.settings.log);
+                return self.network.sessions.refuse(peer, reason);
+            }
+        };
+        let is_new = self.network.sessions.get(peer.id).is_none_or(|known| known.process != peer.process);
+        if self.network.sessions.on_greeting(greeting, own) {
+            if is_new {
+                self.on_peer(PeerEvent::connected(peer));
+            }
+            let first = self.waiting_mut().map_or_else(|| vec![Packet::Alive], |it| it.on_connected(peer));
+            self.send_packets(peer.id, first);
+        }
+    }
+
+    /// Returns the identity to tell a node that greets this one, or else the reason to tell it, if any.
+    fn admit(&mut self, hello: &Hello) -> Result<Identity, Option<String>> {
+        let peer = &hello.from;
+        if !self.network.sessions.has_room(peer.id) {
+            return Err(Some(Refusal::TooManyGuests.to_string()));
+        }
+        if let Some(waiting) = self.waiting() {
+            return waiting.accept(hello).map_err(Some);
+        }
+        let runs_twice = self.connected(peer.id).is_some_and(|known| known.process != peer.process);
+        let is_young = u128::from(peer.uptime_ms) < 3 * self.settings.election_timeout().as_millis();
+        match hello.admit(&self.own, &self.known, runs_twice) {
+            // After a restart, the earlier process counts as connected until its keepalives are missed.
+            Err(Refusal::RunsTwice(_)) if is_young => Err(None),
+            Err(refusal) if self.settings.tuning.checks_peers => {
+                if let Some(dispute) = hello.dispute(&refusal, self.own.id) {
+                    self.on_peer(PeerEvent::Dispute(dispute));
+                }
+                Err(Some(refusal.to_string()))
+            }
+            Ok(()) | Err(_) => Ok(self.introduce(peer.id)),
+        }
+    }
+
+    fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
+        if !self.neighbours.is_present(from) {
+            self.network.sessions.on_refused(from, &refusal.to_string());
+        }
+        if refusal.retires(self.own.id) {
+            self.on_peer(PeerEvent::Dispute(Dispute::Retired));
+        }
+    }
+
+    /// Ends the sessions of the processes that aren't who they said, or belong to another cluster.
+    pub(super) fn end_refuted_sessions(&mut self) {
+        let is_refuted =
+            |peer: &Identity| self.settings.tuning.checks_peers && self.own.check(peer, &self.known).is_err();
+        for id in self.network.sessions.end(is_refuted) {
+            self.on_peer(PeerEvent::Disconnected(id));
+        }
+    }
+
+    fn send_packets(&mut self, to: NodeId, packets: Vec<Packet>) {
+        packets.into_iter().for_each(|packet| _ = self.network.sessions.send(to, Content::Packet(packet)));
+    }
+
+    pub(super) fn send_message(&mut self, group: GroupId, message: Message, offer: Option<SnapshotJob>) {
+        let to = message.to;
+        match (&message.body, self.state.storage()) {
+            (Body::InstallSnapshot(_), Some(storage)) => {
+                self.network.transfers.send(group, message, offer, &storage.directory.snapshots);
+            }
+            // The leader would refuse the request of a third node, which asks again.
+            (Body::ReadIndex(_), _) if message.from != self.own.id => {}
+            _ => {
+                if !self.network.sessions.send(to, Content::Packet(Packet::Message(group, message))) {
+                    self.on_peer(PeerEvent::Dropped(group, to));
+                }
+            }
+        }
+    }
+
+    pub(super) fn send_relay(&mut self, group: GroupId, to: NodeId, relay: Relay) {
+        // A write to an unresponsive leader would have an unknown outcome. One that stays here is retried.
+        let peer = if let Relay::Propose { .. } = relay {
+            self.connected(to)
+        } else {
+            self.network.sessions.get(to)
+        };
+        if peer.is_some_and(|peer| relay.protocol() <= peer.protocol) {
+            self.network.sessions.send(to, Content::Packet(Packet::Relay(group, relay)));
+        } else {
+            self.on_peer(PeerEvent::Unsent(group, to, relay));
+        }
+    }
+
+    /// Passes on the results of the transfers.
+    pub(super) fn drain_transfers(&mut self) {
+        while let Some(output) = self.network.transfers.outputs.pop_front() {
+            match output {
+                Output::Send(to, content) => _ = self.network.sessions.send(to, content),
+                Output::Run(job) => self.effects.push_back(Effect::Run(job)),
+                // The core would take the snapshot of a refuted node for one of its own cluster.
+                Output::Event(PeerEvent::Packet(from, _)) if self.network.sessions.get(from).is_none() => {}
+                Output::Event(event) => self.on_peer(event),
+            }
+        }
+    }
+}

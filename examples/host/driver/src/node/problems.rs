@@ -1,0 +1,29 @@
+//! The problems of a whole node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::health::{Problem, ProblemKind};
+
+/// At most one problem of each kind, with the time at which it ends by itself.
+#[derive(Default)]
+pub(super) struct Problems(BTreeMap<ProblemKind, (String, Duration)>);
+
+impl Problems {
+    pub(super) fn raise(&mut self, kind: ProblemKind, detail: String) {
+        self.raise_until(kind, detail, Duration::MAX);
+    }
+
+    pub(super) fn raise_until(&mut self, kind: ProblemKind, detail: String, end: Duration) {
+        self.0.insert(kind, (detail, end));
+    }
+
+    pub(super) fn resolve(&mut self, kind: ProblemKind) {
+        self.0.remove(&kind);
+    }
+
+    pub(super) fn at(&self, now: Duration) -> impl Iterator<Item = Problem> {
+        let current = self.0.iter().filter(move |(_, (_, end))| now < *end);
+        current.map(|(kind, (detail, _))| Problem::new(*kind, detail))
+    }
+}

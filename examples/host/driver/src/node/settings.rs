@@ -1,0 +1,255 @@
+//! The settings of a node.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use raft_core::Config;
+use raft_proto::NodeId;
+use slog::{Level, Logger, o};
+
+use super::error::StartError;
+use crate::address_book::Uid;
+use crate::disk::identity::new_uid;
+use crate::disk::{self, Disk};
+use crate::driver::{LeaderPolicy, PROTOCOL};
+use crate::group::GroupId;
+use crate::handshake::Identity;
+use crate::logging;
+
+/// The time after which a leader resends a snapshot if it knows nothing about the transfer. The end of each
+/// transfer is reported, so this only covers a lost report.
+const SNAPSHOT_RETRY: Duration = Duration::from_secs(600);
+
+/// The settings of a [`Node`](super::Node), which stay the same at every start, and apply to every group. The
+/// protections need no setting.
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    /// The node's id, at least 1. It must differ from those of all other nodes, former ones included.
+    pub id: u64,
+    /// The data directory. It is created if it doesn't exist.
+    pub data_dir: PathBuf,
+    /// A name that all nodes of the cluster share. Nodes with another name are refused. Default `raft`.
+    pub cluster: String,
+    /// The addresses of the members as `HOST:PORT`, which only your transport interprets. A node that joins
+    /// needs its own and that of one running member, and learns the others.
+    pub members: BTreeMap<u64, String>,
+    /// The length of a tick. Default 100 ms.
+    pub tick: Duration,
+    /// The shortest election timeout, in ticks. Default 10. If clients use lease reads, leave a node stopped
+    /// for its old timeout before you start it with a shorter one.
+    pub election_ticks: u32,
+    /// The time between two heartbeats, in ticks. Default 1.
+    pub heartbeat_ticks: u32,
+    /// The number of entries after which to take a snapshot. If the last one had more than 16 MiB, the next
+    /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
+    /// 10,000.
+    pub snapshot_every: u64,
+    /// The time after which a [`Request`](super::Request) gives up. Default 10 s.
+    pub timeout: Duration,
+    /// Receives the log lines: see [`logging`]. Default: warnings and errors on standard error.
+    pub log: Logger,
+    /// Which node should lead. By default, any healthy one may.
+    pub leader_policy: LeaderPolicy,
+    /// The bytes per second at which the node verifies its files, with a pause of 10 s after each pass. With
+    /// zero, it heals only the damage that its start or a read finds. Default 4 MiB.
+    pub verify_rate: u64,
+    /// Declares that the data directory was restored from a copy, and so may lack votes and acknowledged
+    /// writes. The first start with this label treats the files as damaged. **Use a new label for each
+    /// restore.** Default: none.
+    pub restored_copy: Option<String>,
+    #[doc(hidden)]
+    pub hosted: HostedSettings,
+    pub(crate) tuning: Tuning,
+}
+
+/// The settings that only raft-host offers. Its `Settings` documents them.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct HostedSettings {
+    pub advertise: Option<String>,
+    pub service_addr: String,
+    pub pre_vote: bool,
+    pub vouch: bool,
+    pub assumed_command_version: u32,
+    pub upgrade_without_absent_members: bool,
+    pub trust_command_versions: bool,
+    pub manual_upgrades: bool,
+    pub is_unlabelled_copy: bool,
+    /// The files that a repair sets aside with the log. `None` for a machine on disk that hasn't named them.
+    pub machine_files: Option<Vec<PathBuf>>,
+    pub protections: Protections,
+}
+
+/// The protections that could break a program of an earlier release. Only the deprecated starts lack any.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Protections {
+    pub forwarding: bool,
+    pub detect_divergence: bool,
+    pub manage_groups: bool,
+    pub self_repair: bool,
+    /// Whether the start bootstraps no cluster.
+    pub joins: bool,
+}
+
+#[doc(hidden)]
+impl Protections {
+    pub fn all(on: bool) -> Protections {
+        Protections { forwarding: on, detect_divergence: on, manage_groups: on, self_repair: on, joins: on }
+    }
+}
+
+/// The constants that the simulation varies: to reach limits in a short run, to play an earlier release, or
+/// to show what a remedy prevents.
+#[derive(Clone, Debug)]
+pub(crate) struct Tuning {
+    pub(crate) disk: Option<disk::Options>,
+    pub(crate) leases: bool,
+    pub(crate) max_committed_bytes: u64,
+    pub(crate) max_uncommitted_bytes: u64,
+    /// The size of a snapshot's first chunk, in bytes.
+    pub(crate) first_chunk: usize,
+    /// The pause between two passes of verification.
+    pub(crate) verify_pause: Duration,
+    pub(crate) max_commands: u32,
+    pub(crate) protocol: u32,
+    pub(crate) has_policy: bool,
+    pub(crate) heals: bool,
+    pub(crate) checks_peers: bool,
+}
+
+impl NodeSettings {
+    /// Returns the default settings of the node `id`. `members` has the ids and addresses of the nodes, this
+    /// one included.
+    pub fn new<A: Into<String>>(
+        id: u64,
+        data_dir: impl Into<PathBuf>,
+        members: impl IntoIterator<Item = (u64, A)>,
+    ) -> NodeSettings {
+        NodeSettings {
+            id,
+            data_dir: data_dir.into(),
+            cluster: "raft".to_owned(),
+            members: members.into_iter().map(|(id, addr)| (id, addr.into())).collect(),
+            tick: Duration::from_millis(100),
+            election_ticks: 10,
+            heartbeat_ticks: 1,
+            snapshot_every: 10_000,
+            timeout: Duration::from_secs(10),
+            log: logging::stderr(Level::Warning).new(o!("node" => id)),
+            leader_policy: LeaderPolicy::new(),
+            verify_rate: 4 << 20,
+            restored_copy: None,
+            hosted: HostedSettings {
+                advertise: None,
+                service_addr: String::new(),
+                pre_vote: true,
+                vouch: false,
+                assumed_command_version: 1,
+                upgrade_without_absent_members: false,
+                trust_command_versions: false,
+                manual_upgrades: false,
+                is_unlabelled_copy: false,
+                machine_files: None,
+                protections: Protections::all(true),
+            },
+            tuning: Tuning {
+                disk: None,
+                leases: true,
+                // The node handles other inputs between two batches.
+                max_committed_bytes: 1 << 20,
+                max_uncommitted_bytes: 256 << 20,
+                first_chunk: 64 << 10,
+                verify_pause: Duration::from_secs(10),
+                max_commands: u32::MAX,
+                protocol: PROTOCOL,
+                has_policy: true,
+                heals: true,
+                checks_peers: true,
+            },
+        }
+    }
+
+    /// Opens the data directory, or creates an empty one. Damage in data that the node doesn't need is no
+    /// error.
+    #[doc(hidden)]
+    pub fn open_disk(&self) -> Result<Disk, StartError> {
+        let identity = disk::Identity { node: self.node()?, cluster: self.cluster.clone() };
+        // Lets a follower that is slightly behind catch up without a snapshot, and still discards most of the
+        // log.
+        let keep_entries = (self.snapshot_every / 2).min(1_000);
+        let options =
+            self.tuning.disk.clone().unwrap_or(disk::Options { keep_entries, ..Default::default() });
+        let open = if self.tuning.heals { Disk::open_healing } else { Disk::open };
+        open(&self.data_dir, &identity, options).map_err(StartError::Disk)
+    }
+
+    /// Returns the other members.
+    #[doc(hidden)]
+    pub fn peers(&self) -> BTreeMap<NodeId, String> {
+        let others = self.members.iter().filter(|(id, _)| **id != self.id);
+        others.filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone()))).collect()
+    }
+
+    /// Returns whether a start replaces damaged files.
+    pub(super) fn repairs(&self) -> bool {
+        self.hosted.protections.self_repair && self.hosted.machine_files.is_some()
+    }
+
+    pub(super) fn node(&self) -> Result<NodeId, StartError> {
+        NodeId::new(self.id).ok_or_else(|| StartError::Options("a node id must be at least 1".to_owned()))
+    }
+
+    pub(super) fn election_timeout(&self) -> Duration {
+        self.tick.saturating_mul(self.election_ticks)
+    }
+
+    /// Returns the identity of a new process, which doesn't know its cluster yet.
+    pub(super) fn identity(&self, directory: Uid, commands: u32) -> Result<Identity, StartError> {
+        let id = self.node()?;
+        let Some(addr) = self.hosted.advertise.as_ref().or(self.members.get(&self.id)) else {
+            return Err(StartError::Options(format!("node {id} has no address: add it to the members")));
+        };
+        Ok(Identity {
+            cluster: self.cluster.clone(),
+            cluster_uid: None,
+            founding: false,
+            your_directory: None,
+            id,
+            directory,
+            process: new_uid(),
+            addr: addr.clone(),
+            service_addr: self.hosted.service_addr.clone(),
+            commands: commands.min(self.tuning.max_commands),
+            silence_ms: 0,
+            uptime_ms: 0,
+            initial_voters: Vec::new(),
+            relays: true,
+            protocol: self.tuning.protocol,
+        })
+    }
+
+    pub(super) fn config(&self, node: NodeId, group: GroupId) -> Config {
+        // Allows for clocks that differ in speed by a tenth.
+        let lease_drift_ticks = self.election_ticks.div_ceil(10);
+        let retry = SNAPSHOT_RETRY.as_millis() / self.tick.as_millis().max(1);
+        let is_first = group == GroupId::FIRST;
+        Config {
+            election_ticks: self.election_ticks,
+            // Further groups notice the end of a process without heartbeats.
+            heartbeat_ticks: self.heartbeat_ticks.max(if is_first { 0 } else { self.election_ticks / 4 }),
+            pre_vote: self.hosted.pre_vote,
+            // A lease relies on a clock that doesn't stop.
+            lease_reads: is_first
+                && self.tuning.leases
+                && lease_drift_ticks.saturating_add(1) < self.election_ticks,
+            lease_drift_ticks,
+            max_inflight_bytes: 16 << 20,
+            max_uncommitted_bytes: self.tuning.max_uncommitted_bytes,
+            max_committed_bytes: self.tuning.max_committed_bytes,
+            snapshot_retry_ticks: u32::try_from(retry).unwrap_or(u32::MAX).max(1),
+            ..Config::new(node, new_uid().0)
+        }
+    }
+}

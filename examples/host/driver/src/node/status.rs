@@ -1,0 +1,120 @@
+//! The state of a node, for its runtime and its operators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::directory::Directory;
+use super::group::Group;
+use super::log_queue::LogQueue;
+use super::waiting::Waiting;
+use super::{Node, State};
+use crate::driver::{Shared, Status, View};
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::handshake::Identity;
+use crate::health::{NodeHealth, Problem, ProblemKind};
+use crate::machine::Machine;
+
+/// # State
+///
+/// Each node has the group [`GroupId::FIRST`]. The methods return `None` for a group that doesn't run here,
+/// and for all groups during a [repair](super#repair).
+impl<M: Machine> Node<M> {
+    /// Returns the [health](crate::health) of this node, with all of its groups. Wakes none of them.
+    pub fn health(&self) -> NodeHealth {
+        let mut groups = self.groups.all.values().map(|group| group.driver.health());
+        let mut health = groups.next().unwrap_or_else(|| NodeHealth::new(self.own.id, None));
+        groups.for_each(|other| health.merge(other));
+        // To the drivers, a peer that refuses this node is silent.
+        if let Some((fault, (peer, reason))) =
+            health.problems.iter_mut().find(|it| it.is_fault).zip(self.network.sessions.refusal())
+        {
+            fault.detail += &format!("; node {peer}: {reason}");
+        }
+        self.problems.at(self.now).for_each(|problem| health.add(problem));
+        if let Some(waiting) = self.waiting() {
+            health.add(Problem::new(ProblemKind::CatchingUp, waiting.describe()));
+        }
+        if let Some(failure) = &self.failure {
+            let kind = if failure.is_divergence() { ProblemKind::Diverged } else { ProblemKind::Unreachable };
+            health.add(Problem::new(kind, format!("the node has failed: {failure}")));
+        }
+        health
+    }
+
+    /// Returns this node's role in a group, the term and the leader.
+    pub fn view(&self, group: GroupId) -> Option<View> {
+        Some(self.group(group)?.driver.view())
+    }
+
+    /// Returns the members of a group, the state of its log, and the reasons for any delay.
+    pub fn status(&self, group: GroupId) -> Option<Status> {
+        let group = self.group(group)?;
+        let mut status = group.driver.status(self.directory()?.reader.last_write());
+        status.applied = group.applied().get();
+        status.disk_full |= self.problems.at(self.now).any(|problem| problem.kind == ProblemKind::DiskFull);
+        Some(status)
+    }
+
+    /// Returns a handle for reading a group's state machine on any thread. Its state may be old or still
+    /// empty: for a current one, use [`Request::read`](super::Request::read). Drop the handle before a
+    /// [restart](Node::restart), which replaces the machine.
+    pub fn machine(&self, group: GroupId) -> Option<Shared<M>> {
+        Some(self.group(group)?.machine.clone())
+    }
+}
+
+/// How busy a node is.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Load {
+    pub groups: usize,
+    pub awake: usize,
+    /// The number of requests that wait for a result, in the groups of the last turn.
+    pub waiting: usize,
+    /// Whether the last turn has left work for the next.
+    pub is_behind: bool,
+    pub next_tick: Duration,
+}
+
+#[doc(hidden)]
+impl<M: Machine> Node<M> {
+    pub fn group(&self, id: GroupId) -> Option<&Group<M>> {
+        self.groups.all.get(&id).map(Box::as_ref)
+    }
+
+    pub fn identity(&self) -> &Identity {
+        &self.own
+    }
+
+    /// Returns the reason why the node has ended.
+    pub fn failure(&self) -> Option<&Fatal> {
+        self.failure.as_ref()
+    }
+
+    pub fn directory(&self) -> Option<&Directory> {
+        if let State::Running(storage) = &self.state { Some(&storage.directory) } else { None }
+    }
+
+    pub fn log_queue(&self) -> Option<&Arc<LogQueue>> {
+        if let State::Running(storage) = &self.state { Some(&storage.queue) } else { None }
+    }
+
+    pub fn waiting(&self) -> Option<&Waiting> {
+        if let State::Waiting(waiting) = &self.state { Some(waiting) } else { None }
+    }
+
+    pub fn waiting_mut(&mut self) -> Option<&mut Waiting> {
+        if let State::Waiting(waiting) = &mut self.state { Some(waiting) } else { None }
+    }
+
+    pub fn load(&self) -> Load {
+        Load {
+            groups: self.groups.all.len(),
+            awake: self.groups.awake.len(),
+            waiting: self.waiting,
+            is_behind: !self.groups.due.is_empty(),
+            next_tick: self.ticks.next(),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Turns the inputs since the last turn into effects.
+//!
+//! A turn passes the writes of a group to its driver in one batch, and the reads in another. It looks only at
+//! groups that have had an input or a tick. It never waits for a disk, a peer or a state machine.
+
+use std::time::Duration;
+
+use raft_proto::Body;
+
+use super::effect::Effect;
+use super::groups::{Groups, mark};
+use super::job::Job;
+use super::log_queue::LogTask;
+use super::{Node, State};
+use crate::driver::Formats;
+use crate::fatal::Fatal;
+use crate::group::GroupId;
+use crate::machine::Machine;
+
+/// The maximum number of steps of a group in one turn, because the other groups and the inputs wait
+/// meanwhile.
+const STEPS: usize = 4;
+
+#[doc(hidden)]
+impl<M: Machine> Node<M> {
+    /// Does the work that results from all inputs so far.
+    pub fn turn(&mut self) {
+        if self.failure.is_none()
+            && let Err(failure) = self.try_turn()
+        {
+            self.fail(failure);
+        }
+    }
+
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Returns the time of the next turn if no input arrives.
+    pub fn next_turn(&self) -> Duration {
+        let storage =
+            if let State::Running(storage) = &self.state { storage.deadline() } else { Duration::MAX };
+        let groups = if self.groups.due.is_empty() { self.ticks.next() } else { Duration::ZERO };
+        groups.min(storage).min(self.notices.deadline().unwrap_or(Duration::MAX))
+    }
+
+    fn try_turn(&mut self) -> Result<(), Fatal> {
+        self.ticks.on_turn(self.groups.awake.len());
+        self.waiting = 0;
+        let mut due = std::mem::take(&mut self.groups.due);
+        due.drain(..).try_for_each(|id| self.work(id))?;
+        // Keeps the memory of the list.
+        due.append(&mut self.groups.due);
+        self.groups.due = due;
+        self.follow_list().map_err(Fatal::other)?;
+        for ((id, _), notice) in self.notices.due(self.now) {
+            self.effects.push_back(Effect::Send(id, vec![notice]));
+        }
+        if let Some(storage) = self.state.storage() {
+            storage.turn(self.now, &mut self.problems, &mut self.effects);
+        }
+        Ok(())
+    }
+
+    /// Does the work that results from the inputs of a group.
+    fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
+        let (Groups { all, awake, due }, effects) = (&mut self.groups, &mut self.effects);
+        let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
+        group.is_due = false;
+        group.pass_on();
+        effects.extend(group.driver.received_calls().into_iter().map(|call| Effect::Call(id, call)));
+        effects.extend(group.driver.relays().into_iter().map(|(to, relay)| Effect::Relay(id, to, relay)));
+        for step in 1.. {
+            let Some(work) = group.driver.work()? else { break };
+            let mut messages = work.messages;
+            for message in
+                messages.extract_if(.., |it| M::IS_ON_DISK && matches!(it.body, Body::InstallSnapshot(_)))
+            {
+                match group.driver.take_offer(message.to) {
+                    Some(offer) => effects.push_back(Effect::Stream(id, Box::new((message, offer)))),
+                    None => group.driver.snapshot_sent(message.to, false),
+                }
+            }
+            if !messages.is_empty() {
+                let is_urgent = |to, commit| group.driver.awaits_commit(to, commit);
+                effects.push_back(Effect::Send(id, self.notices.pass(id, messages, self.now, is_urgent)));
+            }
+            if let Some(write) = work.write {
+                storage.push(LogTask::Write(write));
+            }
+            if step == STEPS {
+                mark(group, due);
+                break;
+            }
+        }
+        self.waiting += group.driver.waiting();
+        let unused = group.driver.make_offers();
+        effects.extend((!unused.is_empty()).then(|| Effect::Run(Job::cleanup(id, unused))));
+        effects.extend(group.driver.due_digest().map(|job| Effect::Run(Job::digest(id, job))));
+        if let Some(job) = group.driver.due_snapshot() {
+            effects.push_back(Effect::Run(Job::snapshot(id, job, storage.directory.snapshots.group(id))));
+        }
+        if group.driver.uses_applier() {
+            if group.mailbox.await_applied(group.driver.awaited()) {
+                mark(group, due);
+            }
+            effects.extend(group.driver.has_tasks().then_some(Effect::Apply(id)));
+        }
+        if group.driver.is_asleep() {
+            awake.remove(&id);
+        } else {
+            awake.insert(id);
+        }
+        self.publish(id);
+        Ok(())
+    }
+
+    /// Passes on what has changed in a group. The members of the first group are the nodes of the cluster.
+    pub(super) fn publish(&mut self, id: GroupId) {
+        let Some((group, storage)) = self.groups.all.get_mut(&id).zip(self.state.storage()) else { return };
+        if group.installing.take_if(|index| *index <= group.driver.applied()).is_some() {
+            self.effects.push_back(Effect::Restored(id));
+        }
+        let (is_first, mut has_changed) = (id == GroupId::FIRST, group.summarise());
+        let (mut knows_more, mut has_begun, mut formats) = (false, false, None);
+        if let Some((members, book)) = group.driver.changed_members() {
+            storage.on_members(id, members, book);
+            (group.summary.members, has_changed, has_begun) =
+                (members.clone(), true, book.cluster().is_some());
+            if is_first {
+                formats = Some(Formats::of(book)).filter(|new| *new != Formats::of(self.known.book()));
+                knows_more = self.known.set_members(&self.own, members, book);
+                self.effects.push_back(Effect::Connect(Box::new((members.clone(), book.clone()))));
+            }
+        }
+        if let Some(founders) = group.driver.founders().filter(|_| is_first) {
+            knows_more |= self.known.add_founders(founders);
+        }
+        self.effects.extend(knows_more.then(|| Effect::Admit(Box::new(self.known.clone()))));
+        self.effects.extend(has_changed.then(|| Effect::Publish(id, Box::new(group.summary.clone()))));
+        if let Some(formats) = formats {
+            self.groups.with_all(|group| {
+                if group.id != GroupId::FIRST {
+                    group.driver.limit_formats(formats);
+                }
+            });
+        }
+        if has_begun && !is_first {
+            self.groups.with(GroupId::FIRST, |first| first.driver.on_group_begun(id));
+        }
+    }
+}

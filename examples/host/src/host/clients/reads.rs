@@ -1,0 +1,158 @@
+//! Reads of the state machine.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use raft_core::{ReadError, ReadMode};
+use raft_driver::Machine;
+use raft_driver::driver::{Read, is_transient};
+use raft_proto::Index;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::call_options::{Consistency, ReadOptions};
+use crate::host::handle::Host;
+use crate::host::request::Request;
+
+/// The time after which a read stops relying on a shared round trip alone. The caller that makes it may have
+/// stopped polling.
+const SHARED_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// # Reading
+impl<M: Machine> Host<M> {
+    /// Reads the state machine. Works on every node, and retries through elections and transfers until
+    /// [`Settings::timeout`](crate::Settings::timeout). Concurrent reads share their round trips.
+    ///
+    /// The call waits for a busy state machine without blocking. Then `read` runs on the caller's thread. The
+    /// group applies no commands on this node meanwhile, but heartbeats and replication continue. Don't call
+    /// the `Host` from it.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the read can't be confirmed in time, or after an error or a panic in
+    /// `apply`.
+    pub async fn read<T>(
+        &self,
+        consistency: Consistency,
+        read: impl FnOnce(&M::State) -> T,
+    ) -> Result<T, ReadError> {
+        self.read_with(ReadOptions::new(consistency), read).await
+    }
+
+    /// Like [`read`](Host::read), with options such as a deadline.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] in the same cases.
+    pub async fn read_with<T>(
+        &self,
+        options: ReadOptions,
+        read: impl FnOnce(&M::State) -> T,
+    ) -> Result<T, ReadError> {
+        self.confirm_with(options).await?;
+        let mut read = Some(read);
+        let mut attempt = || {
+            let result = self.group.machine.try_read(|state| read.take().map(|read| read(state)));
+            let result = result.map(Option::flatten).transpose();
+            if M::IS_ON_DISK && result.is_some() {
+                self.group.readers.wake_next();
+            }
+            result
+        };
+        if let Some(result) = attempt() {
+            return result;
+        }
+        let waited = Box::pin(self.group.readers.wait(attempt));
+        match options.deadline {
+            Some(deadline) => timeout_at(deadline, waited).await.unwrap_or(Err(ReadError::TimedOut)),
+            None => waited.await,
+        }
+    }
+
+    /// Waits as [`read`](Host::read) does, but takes no lock. Afterwards you can query a
+    /// [database](crate::DurableMachine) through a connection of your own.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the read can't be confirmed in time.
+    pub async fn confirm(&self, consistency: Consistency) -> Result<(), ReadError> {
+        self.confirm_with(ReadOptions::new(consistency)).await
+    }
+
+    /// Like [`confirm`](Host::confirm), with options such as a deadline.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] in the same cases as [`read`](Host::read).
+    pub async fn confirm_with(&self, options: ReadOptions) -> Result<(), ReadError> {
+        let mode = match options.consistency {
+            Consistency::Linearizable => ReadMode::Quorum,
+            Consistency::Lease => ReadMode::Lease,
+            Consistency::Stale if options.allow_incomplete || self.group.has_data() => {
+                return self.group.machine.check_intact();
+            }
+            Consistency::Stale => return Box::pin(self.confirm_data(options)).await,
+        };
+        let deadline = options.deadline.unwrap_or_else(|| self.deadline());
+        if options.single_attempt {
+            return Box::pin(self.confirm_once(mode, deadline)).await;
+        }
+        let confirmed = loop {
+            let before = self.view();
+            let confirmed = match mode {
+                _ if before.leader.is_none() => Err(ReadError::NoLeader),
+                ReadMode::Quorum => self.confirm_shared(deadline).await,
+                _ => Box::pin(self.confirm_once(mode, deadline)).await,
+            };
+            if !confirmed.is_err_and(is_transient)
+                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
+            {
+                break confirmed;
+            }
+        };
+        self.group.machine.check_intact().and(confirmed)
+    }
+
+    async fn confirm_data(&self, options: ReadOptions) -> Result<(), ReadError> {
+        let _ =
+            timeout_at(options.deadline.unwrap_or_else(|| self.deadline()), self.group.await_data()).await;
+        self.group.machine.check_intact()?;
+        let error = self.view().leader.map_or(ReadError::NoLeader, |_| ReadError::TimedOut);
+        self.group.has_data().then_some(()).ok_or(error)
+    }
+
+    async fn confirm_shared(&self, deadline: Instant) -> Result<(), ReadError> {
+        let mut shared = pin!(self.group.rounds.join(|| self.request_read(ReadMode::Quorum)));
+        if let Ok(confirmed) = timeout_at(deadline.min(Instant::now() + SHARED_TIMEOUT), &mut shared).await {
+            return confirmed;
+        }
+        self.group.rounds.close();
+        tokio::select! {
+            confirmed = shared => confirmed,
+            confirmed = Box::pin(self.confirm_once(ReadMode::Quorum, deadline)) => confirmed,
+        }
+    }
+
+    /// Returns the index up to which this node has applied the log.
+    pub fn applied_index(&self) -> Index {
+        self.group.progress.borrow().applied
+    }
+
+    /// Reads the state machine from code that can't await. The state may be old or still empty, and the call
+    /// blocks while a batch is applied. In async code, use [`read`](Host::read) with [`Consistency::Stale`].
+    ///
+    /// # Panics
+    /// Panics if `apply` has panicked, because the state may include a part of a command.
+    pub fn read_stale<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
+        self.group.machine.with_state(read)
+    }
+
+    /// Makes one attempt to confirm a read, with a round trip of its own.
+    pub(crate) async fn confirm_once(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
+        let confirmed = timeout_at(deadline, self.request_read(mode)).await;
+        self.group.machine.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
+    }
+
+    async fn request_read(&self, mode: ReadMode) -> Result<(), ReadError> {
+        let (answer, answered) = oneshot::channel();
+        // If the node has stopped, this drops the answer.
+        drop(self.node.inputs.send(self.request(Request::Read(Read { mode, answer }))).await);
+        answered.await.unwrap_or(Err(ReadError::NoLeader))
+    }
+}

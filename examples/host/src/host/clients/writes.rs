@@ -1,0 +1,269 @@
+//! Writes: checks them, queues them, and retries those that have had no effect.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::ProposeError;
+use raft_driver::driver::{Write, WriteRetries};
+use raft_driver::internal::Answer;
+use raft_driver::{Applied, MAX_COMMAND, Machine, RequestId, WriteError};
+use raft_proto::{Index, NodeId, Term};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::call_options::WriteOptions;
+use crate::host::handle::Host;
+use crate::host::input::Input;
+use crate::host::request::Request;
+
+/// The number of bytes of a group's writes that may wait for a busy state machine to check them.
+const UNCHECKED_BYTES: usize = 256 << 20;
+/// The approximate memory of such a write without its command, in bytes.
+const OVERHEAD: usize = 512;
+
+/// The number of election timeouts after which [`Host::write_once`] sends a write again.
+const REPEAT: u32 = 2;
+
+/// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
+const WATCH_AFTER: Duration = Duration::from_millis(200);
+
+const TIMED_OUT: &str = "the write was not applied on this node in time; it may be committed nevertheless";
+
+/// The result of [`Host::write_with`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Written<T> {
+    /// The term of the command's entry.
+    pub term: Term,
+    /// The index of that entry.
+    pub index: Index,
+    /// The state machine's answer.
+    pub output: T,
+    /// The leader, as this node knew it when it sent the command.
+    pub leader: Option<NodeId>,
+    /// Whether an earlier attempt had an unknown outcome, so that the log may have the command again.
+    pub is_resent: bool,
+}
+
+/// A write, before it is checked.
+struct Attempt {
+    number: u64,
+    command: Bytes,
+    /// The command with its request id, if it has one.
+    entry: Bytes,
+    forwards: bool,
+    /// Whether to fail after the check, because no leader is known.
+    is_leaderless: bool,
+}
+
+impl Attempt {
+    fn into_request<M: Machine>(self, answer: Answer<M::Output>) -> Request<M> {
+        Request::Write(Write { number: self.number, command: self.entry, answer }, self.forwards)
+    }
+}
+
+/// # Writing
+impl<M: Machine> Host<M> {
+    /// Replicates a command, and returns the state machine's answer once a majority has stored it and it is
+    /// applied here. A command has at most [`MAX_COMMAND`] bytes, and must pass the state machine's `check`.
+    ///
+    /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
+    /// the leader's state machine. A write that has certainly had no effect is retried until
+    /// [`Settings::timeout`](crate::Settings::timeout). If the handle
+    /// [doesn't forward](Host::without_forwarding) and another node leads, this fails at once with
+    /// [`ProposeError::NotLeader`].
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`]. Only after [`WriteError::Unknown`] may the command have taken effect, or do
+    /// so later.
+    pub async fn write(&self, command: impl Into<Bytes>) -> Result<M::Output, WriteError> {
+        Ok(self.write_with(command, WriteOptions::new()).await?.output)
+    }
+
+    /// Like [`write`](Host::write), but a command with the same `id` takes effect only once, and later calls
+    /// return the same output. It works on any node, and retries by itself if the outcome is unknown. A
+    /// client whose node has failed can repeat its write on another one.
+    ///
+    /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC). If you add one to a
+    /// running service, raise [`COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION) too, and call this
+    /// only once all members know that version.
+    ///
+    /// A group remembers only the last write of each client, so a client must have one write in progress at a
+    /// time. For one key per request, use the key as the client, with serial 1.
+    ///
+    /// **One call never takes effect twice.** A later call is recognised while its client is among the
+    /// [`remembered_clients`](crate::Settings::remembered_clients). After that it is `Expired`, except
+    /// that serial 1 looks like a new client unless you pass [`WriteOptions::since`].
+    ///
+    /// Until an upgrade from version 0.1.0 is complete, a call with serial 1 doesn't retry after an unknown
+    /// outcome, and a reused id isn't noticed.
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`]. After [`WriteError::Unknown`], repeat the call with the same `id` and
+    /// command. After [`WriteError::Expired`], the command has taken effect once or not at all. Another
+    /// command with the same `id` gets [`WriteError::IdReused`]. Commands are compared as bytes, so if an
+    /// upgrade changes their encoding, try the other encoding then, as `examples/sqlite` does.
+    pub async fn write_once(
+        &self,
+        id: RequestId,
+        command: impl Into<Bytes>,
+    ) -> Result<M::Output, WriteError> {
+        Ok(self.write_with(command, WriteOptions::new().id(id)).await?.output)
+    }
+
+    /// Like [`write`](Host::write), with options such as a deadline or an id. Also returns the position of
+    /// the command in the log. The other calls for writing are shorthands for this one.
+    ///
+    /// # Errors
+    /// Returns a [`WriteError`], which says whether the command may still take effect.
+    pub async fn write_with(
+        &self,
+        command: impl Into<Bytes>,
+        options: WriteOptions,
+    ) -> Result<Written<M::Output>, WriteError> {
+        let (command, start, timing) = (command.into(), Instant::now(), &self.node.settings);
+        let deadline = options.deadline.unwrap_or_else(|| start + timing.timeout);
+        let number = options.number.unwrap_or_else(|| self.next_write());
+        let mut retries = self.retries(&options);
+        let mut resend_after = timing.tick.saturating_mul(timing.election_ticks.saturating_mul(REPEAT));
+        let result = loop {
+            let before = self.view();
+            let applied = options.id.map_or(Index::ZERO, |_| self.applied_index());
+            let tried = match retries.prepare(&self.group.machine, applied, &command) {
+                Ok(entry) => {
+                    // A forwarded write can get lost with its connection.
+                    let resends = retries.is_deduplicated() && !options.single_attempt;
+                    let until = if resends { deadline.min(Instant::now() + resend_after) } else { deadline };
+                    let is_leaderless = before.leader.is_none() && !options.single_attempt;
+                    let (command, forwards) = (command.clone(), retries.forwards);
+                    let attempt = Attempt { number, command, entry, forwards, is_leaderless };
+                    self.propose(attempt, until, options.leaderless_timeout).await
+                }
+                Err(error) => Err(error),
+            };
+            let error = match tried {
+                Ok(Applied { term, index, output }) => {
+                    break Ok(Written {
+                        term,
+                        index,
+                        output,
+                        leader: before.leader,
+                        is_resent: retries.is_in_doubt(),
+                    });
+                }
+                Err(error) => error,
+            };
+            if let WriteError::Unknown(_) = error {
+                resend_after = resend_after.saturating_mul(2).min(timing.timeout);
+            }
+            if options.single_attempt
+                || !retries.may_retry(&error)
+                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
+            {
+                break Err(retries.give_up(error));
+            }
+        };
+        self.node.measured.write(start.elapsed(), result.is_ok());
+        result
+    }
+
+    /// Makes the writes and membership changes of this handle and its clones succeed only while this node
+    /// leads. A follower then returns an error that names the leader.
+    #[must_use]
+    pub fn without_forwarding(self) -> Host<M> {
+        Host { forwards: false, ..self }
+    }
+
+    fn retries(&self, options: &WriteOptions) -> WriteRetries {
+        let mut retries = WriteRetries::default();
+        retries.forwards = self.forwards || options.id.is_some();
+        retries.clients = self.node.settings.remembered_clients;
+        (retries.id, retries.since) = (options.id, options.since);
+        (retries.idempotent, retries.fail_fast) = (options.idempotent, options.fail_fast);
+        retries
+    }
+
+    /// Returns a number for the next write, which identifies it in the log lines.
+    pub fn next_write(&self) -> u64 {
+        self.node.writes.fetch_add(1, Ordering::Relaxed).wrapping_add(1)
+    }
+
+    /// Returns the latest version of commands that all members know. Encode no command that needs a later
+    /// one: see [`StateMachine::COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION).
+    pub fn command_version(&self) -> u32 {
+        self.group.machine.command_version()
+    }
+
+    async fn propose(
+        &self,
+        attempt: Attempt,
+        deadline: Instant,
+        leaderless_timeout: Option<Duration>,
+    ) -> Result<Applied<M::Output>, WriteError> {
+        if attempt.command.len() > MAX_COMMAND {
+            return Err(WriteError::TooLarge { bytes: attempt.command.len(), limit: MAX_COMMAND });
+        }
+        let (answer, mut answered) = oneshot::channel();
+        // A write doesn't overtake those that wait for their check.
+        let is_first = self.group.unchecked.load(Ordering::Acquire) == 0;
+        if let Some(checked) = is_first.then(|| self.group.machine.try_check(&attempt.command)).flatten() {
+            checked?;
+            if attempt.is_leaderless {
+                return Err(WriteError::NotProposed(ProposeError::NoLeader));
+            }
+            match timeout_at(deadline, self.node.inputs.reserve()).await {
+                Ok(Ok(place)) => place.send(self.request(attempt.into_request(answer))),
+                Ok(Err(_)) => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
+                Err(_) => return Err(WriteError::Overloaded),
+            }
+        } else {
+            self.check_later(attempt, answer)?;
+        }
+        let until = leaderless_timeout.map_or(deadline, |_| deadline.min(Instant::now() + WATCH_AFTER));
+        let mut outcome = timeout_at(until, &mut answered).await;
+        if let Some(timeout) = leaderless_timeout.filter(|_| outcome.is_err()) {
+            outcome = tokio::select! {
+                biased;
+                outcome = timeout_at(deadline, answered) => outcome,
+                () = Box::pin(self.leaderless_for(timeout)) => {
+                    return Err(WriteError::Unknown("the leader was lost before the write was committed"));
+                }
+            };
+        }
+        match outcome {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(WriteError::Unknown("the server stopped before it had applied the write")),
+            Err(_) => Err(WriteError::Unknown(TIMED_OUT)),
+        }
+    }
+
+    /// Lets the pool check and queue a write, because the caller's thread must not wait for the state
+    /// machine.
+    fn check_later(&self, attempt: Attempt, answer: Answer<M::Output>) -> Result<(), WriteError> {
+        match self.view().leader {
+            None => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
+            Some(leader) if leader != self.node.directory.id && !attempt.forwards => {
+                return Err(WriteError::NotProposed(ProposeError::NotLeader { leader }));
+            }
+            Some(_) if self.group.unchecked.load(Ordering::Acquire) >= UNCHECKED_BYTES => {
+                return Err(WriteError::Overloaded);
+            }
+            Some(_) => {}
+        }
+        let bytes = attempt.command.len() + OVERHEAD;
+        self.group.unchecked.fetch_add(bytes, Ordering::AcqRel);
+        let (group, inputs) = (self.group.clone(), self.node.inputs.clone());
+        self.group.mailbox.push_run(move || {
+            match group.machine.check(&attempt.command) {
+                Err(refusal) => drop(answer.send(Err(refusal))),
+                Ok(()) if answer.is_closed() => {}
+                // If the node has stopped, the caller notices that the answer is dropped.
+                Ok(()) => drop(inputs.blocking_send(Input::Request(group.id, attempt.into_request(answer)))),
+            }
+            group.unchecked.fetch_sub(bytes, Ordering::AcqRel);
+        });
+        self.node.pool.schedule(&self.group);
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Prepares the data directory of a new cluster's initial voter.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_driver::internal::Bootstrap;
+use raft_driver::node::StartError;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::host::settings::Settings;
+use crate::transport::identify;
+
+/// The time to wait for the other members if this node's socket is bound already, on the loopback interface.
+/// Theirs probably are too, and accept a connection although no node serves it yet.
+const LOCAL_TIMEOUT: Duration = Duration::from_millis(300);
+
+impl Settings {
+    /// Prepares the data directory for a new cluster whose voters are the `members`. Call this **once on each
+    /// of them**, with the same members, while its node isn't running. They elect their first leader once all
+    /// have [started](Settings::start). A node that you add later, or that has lost its disk, only starts.
+    ///
+    /// Make this a command that an operator runs. **Never call it because the directory is empty**, or from a
+    /// boot script: after lost disks, that could create a second cluster.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] if the directory is in use or belongs to a cluster, or if a member that is
+    /// running has a cluster already.
+    pub async fn bootstrap(&self) -> Result<(), StartError> {
+        let (node, tls) = (self.for_node(), self.load_tls()?.map(Arc::new));
+        let bootstrap = Bootstrap::begin(&node, || self.open_disk())?;
+        let is_local =
+            self.listener.as_ref().is_some_and(|it| it.local_addr().is_ok_and(|it| it.ip().is_loopback()));
+        let limit = if is_local { LOCAL_TIMEOUT } else { Duration::MAX };
+        let mut inquiries = JoinSet::new();
+        for (id, addr) in node.peers() {
+            let (own, tls) = (bootstrap.own.clone(), tls.clone());
+            inquiries.spawn(async move {
+                let response = match timeout(limit, identify(&own, tls.as_deref(), id, &addr)).await.ok()? {
+                    Err(error) if error.kind() != ErrorKind::InvalidData => return None,
+                    response => response.map_err(|refusal| refusal.to_string()),
+                };
+                Some((id, Bootstrap::check_member(id, &addr, response).err()?))
+            });
+        }
+        let objection = inquiries.join_all().await.into_iter().flatten().min_by_key(|(id, _)| *id);
+        objection.map_or_else(|| bootstrap.finish(), |(_, error)| Err(error))
+    }
+}

@@ -1,0 +1,17 @@
+//! The calls of operators: members, groups, backups, upgrades and monitoring.
+
+pub(super) mod administration;
+pub(super) mod backups;
+pub(super) mod catch_up;
+pub(super) mod groups;
+pub(super) mod joining;
+pub(super) mod leaving;
+pub(super) mod operators;
+pub(super) mod serve;
+pub(super) mod upgrades;
+
+pub(super) mod health;
+pub(super) mod monitoring;
+
+#[cfg(feature = "faults")]
+pub(super) mod faults;

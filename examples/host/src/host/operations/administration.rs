@@ -1,0 +1,265 @@
+//! Carries out the [requests of operators](crate::admin).
+
+use std::fmt;
+use std::io::Write;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::time::Duration;
+
+use prometheus_client::encoding::prometheus_text;
+use raft_core::ReadMode;
+use raft_driver::backup::{Progress, Summary};
+use raft_driver::driver::{AdminError, Member, Members};
+use raft_driver::{AddressBook, GroupId, Machine};
+use raft_proto::{ConfChangeV2, NodeId};
+use slog::info;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::admin::{MemberChange, Request, Response};
+use crate::host::clients::call_options::Consistency;
+use crate::host::handle::Host;
+
+/// The longest pause between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// # Administration
+impl<M: Machine> Host<M> {
+    /// Carries out a [request of an operator](crate::admin) for this handle's group. Await the result, or set
+    /// its options first.
+    ///
+    /// A node that is removed from the first group or replaced there leaves all other groups too, unless the
+    /// removal is forced.
+    ///
+    /// It works on any node, even if this handle doesn't forward, and retries during an election or another
+    /// change. All requests except those for [monitoring](Request::is_monitoring) are logged.
+    ///
+    /// # Errors
+    /// Awaiting returns an [`AdminError`]. After [`AdminError::Unknown`], the request may still take effect.
+    pub fn administer(&self, request: Request) -> Administration<M> {
+        let log = self.node.settings.log.clone();
+        let report = Box::new(move |now: &str| info!(log, "administration continues"; "progress" => now));
+        Administration {
+            host: Host { forwards: true, ..self.clone() },
+            request,
+            deadline: None,
+            report,
+            output: None,
+        }
+    }
+}
+
+/// A request with its options, from [`Host::administer`]. Awaiting it returns the [`Response`].
+#[must_use = "the request is carried out only if you await it"]
+pub struct Administration<M: Machine> {
+    host: Host<M>,
+    request: Request,
+    deadline: Option<Instant>,
+    report: Box<dyn FnMut(&str) + Send>,
+    output: Option<Box<dyn Write + Send>>,
+}
+
+impl<M: Machine> fmt::Debug for Administration<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Administration").field("request", &self.request).finish_non_exhaustive()
+    }
+}
+
+impl<M: Machine> IntoFuture for Administration<M> {
+    type Output = Result<Response, AdminError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move {
+            if self.request.is_monitoring() {
+                return self.attempt().await;
+            }
+            let log = self.host.node.settings.log.clone();
+            info!(log, "administration requested"; "task" => ?self.request);
+            self.retry().await.inspect_err(|error| {
+                info!(log, "administration failed"; "task" => ?self.request, "reason" => %error);
+            })
+        })
+    }
+}
+
+impl<M: Machine> Administration<M> {
+    /// Gives up a change or [`Request::Ready`] at this time. A new voter that is still catching up then
+    /// yields [`AdminError::StillLearner`], in place of reports on its progress. By default, a change gives
+    /// up after [`Settings::timeout`](crate::Settings::timeout) without progress. To end a backup, drop it.
+    pub fn deadline(self, deadline: Instant) -> Administration<M> {
+        Administration { deadline: Some(deadline), ..self }
+    }
+
+    /// Calls `report` with a sentence as a new member or a backup makes progress. It must not block. By
+    /// default, these sentences are logged.
+    pub fn on_progress(self, report: impl FnMut(&str) + Send + 'static) -> Administration<M> {
+        Administration { report: Box::new(report), ..self }
+    }
+
+    /// Streams a [`Request::Backup`] that names no file to this writer, which may block. Other requests drop
+    /// it unused. After an error the stream is incomplete, and a restore refuses it.
+    pub fn output(self, to: impl Write + Send + 'static) -> Administration<M> {
+        Administration { output: Some(Box::new(to)), ..self }
+    }
+
+    /// Makes attempts until the outcome is known, or the time is up.
+    async fn retry(&mut self) -> Result<Response, AdminError> {
+        let deadline = self.deadline.unwrap_or_else(|| self.host.deadline());
+        // Its steps follow from the configuration, so the next leader can do the rest.
+        let is_repeatable = matches!(self.request, Request::SetMember(_));
+        // A failed attempt says nothing about an earlier one whose outcome is unknown.
+        let mut doubt = None;
+        loop {
+            let before = self.host.view();
+            let error = match self.attempt().await {
+                Err(error @ AdminError::Unknown(_)) if is_repeatable => doubt.insert(error).clone(),
+                Err(error @ (AdminError::Refused(_) | AdminError::Unreachable(_))) if doubt.is_some() => {
+                    error
+                }
+                Err(error @ (AdminError::NoLeader(_) | AdminError::NotDone(_))) => error,
+                Err(AdminError::NotLeader) => no_leader("no leader can be reached from this node"),
+                outcome => return outcome,
+            };
+            let is_out = self.host.is_removed() || self.host.node.inputs.is_closed();
+            if is_out || Instant::now() + 2 * RETRY_INTERVAL >= deadline {
+                return Err(doubt.unwrap_or(error));
+            }
+            let _ = timeout(RETRY_INTERVAL, self.host.when(|now| now.view != before)).await;
+        }
+    }
+
+    async fn attempt(&mut self) -> Result<Response, AdminError> {
+        let host = &self.host;
+        let deadline = self.deadline.unwrap_or_else(|| host.deadline());
+        Ok(match self.request.clone() {
+            Request::Status => Response::Status(Box::new(host.inspect().await.ok_or_else(unresponsive)?)),
+            Request::Health => Response::Health(host.health().await),
+            Request::ClusterHealth => Response::ClusterHealth(host.cluster_health().await),
+            Request::CanStop(id) => {
+                host.cluster_health().await.can_stop(id).map_err(AdminError::NotDone)?;
+                Response::Done(format!("node {id} can be stopped"))
+            }
+            Request::Ready => {
+                let late = |_| Err("the cluster can't lose a node yet; its health says why".to_owned());
+                let ready = match self.deadline {
+                    Some(deadline) => timeout_at(deadline, host.ready()).await.unwrap_or_else(late),
+                    None => host.ready().await,
+                };
+                ready.map_err(AdminError::NotDone)?;
+                Response::Done("the cluster can lose a node".to_owned())
+            }
+            Request::Metrics => {
+                let (all, mut text) = (host.metrics().await.ok_or_else(unresponsive)?, String::new());
+                // Writing to a string can't fail.
+                let _ = prometheus_text::encode(&mut text, &all);
+                Response::Metrics(text)
+            }
+            Request::Members => Response::Members(host.members().await.ok_or_else(unresponsive)?),
+            Request::Backup { file, stale } => Response::Backup(self.backup(file, stale).await?),
+            Request::Groups => {
+                let others = host.groups().await?;
+                Response::Groups([GroupId::FIRST].into_iter().chain(others.iter()).map(|id| id.0).collect())
+            }
+            _ if host.is_removed() => return Err(no_leader("this node is not a member of the cluster")),
+            _ if host.view().leader.is_none() => return Err(no_leader("no leader is known")),
+            Request::SetMember(member) => Response::Changed(self.set_member(member, deadline).await?),
+            Request::Remove { id, force } => Response::Changed(remove(host, id, force, self.deadline).await?),
+            Request::DeleteGroup(id) => {
+                let late = Err(AdminError::Unknown("the deletion did not finish in time"));
+                timeout_at(deadline, host.delete_group(GroupId(id))).await.unwrap_or(late)?;
+                Response::Done(format!("group {id} is deleted"))
+            }
+            Request::HoldUpgrade => {
+                host.hold_upgrade(deadline).await?;
+                Response::Done("new commands are held back until the upgrade is confirmed".to_owned())
+            }
+            Request::ConfirmUpgrade => {
+                host.confirm_upgrade(deadline).await?;
+                Response::Done("the upgrade is confirmed".to_owned())
+            }
+            Request::Transfer(to) => {
+                host.transfer(to, deadline).await?;
+                let to = to.map(|to| format!(" to node {to}")).unwrap_or_default();
+                Response::Done(format!("leadership was transferred{to}"))
+            }
+        })
+    }
+
+    async fn backup(&mut self, file: Option<PathBuf>, stale: bool) -> Result<Summary, AdminError> {
+        let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
+        let report = |now: &Progress| (self.report)(&now.to_string());
+        let written = match (file, self.output.take()) {
+            (Some(file), _) => self.host.backup_to_file(consistency, file, report).await,
+            (None, Some(to)) => self.host.backup(consistency, to, report).await,
+            (None, None) => {
+                return Err(AdminError::Refused("this service streams no backup: name a file".into()));
+            }
+        };
+        written.map_err(|error| AdminError::Refused(error.to_string()))
+    }
+
+    async fn set_member(&mut self, member: Member, deadline: Instant) -> Result<MemberChange, AdminError> {
+        let (host, report) = (&self.host, &mut self.report);
+        let happened = describe(&member, &confirmed_members(host, deadline).await?);
+        let (id, votes) = (member.id, member.votes);
+        let changed = match self.deadline {
+            Some(deadline) => {
+                host.replace_in_groups(&member, Some(deadline), |_| ()).await?;
+                host.set_own_member(member, deadline).await?
+            }
+            None => host.set_member_with(member, |now| report(&now.to_string())).await?,
+        };
+        let deadline = self.deadline.unwrap_or_else(|| host.deadline());
+        let health = if votes { timeout_at(deadline, host.cluster_health()).await.ok() } else { None };
+        let warning = health.and_then(|health| health.warning_for_new_voter(id, None));
+        Ok(MemberChange { happened, changed, warning })
+    }
+}
+
+async fn remove<M: Machine>(
+    host: &Host<M>,
+    id: NodeId,
+    force: bool,
+    limit: Option<Instant>,
+) -> Result<MemberChange, AdminError> {
+    let deadline = || limit.unwrap_or_else(|| host.deadline());
+    let now = confirmed_members(host, deadline()).await?;
+    if ![now.voters, now.learners, now.voters_outgoing].concat().contains(&id.get()) {
+        return Err(AdminError::Refused(format!("node {id} is not a member")));
+    }
+    if !force {
+        host.leave_groups(id, None, limit, |_| ()).await?;
+    }
+    let changed =
+        host.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), force, deadline()).await?;
+    Ok(MemberChange { happened: format!("node {id} is removed"), changed, warning: None })
+}
+
+/// Returns the members, with every change that was acknowledged before.
+async fn confirmed_members<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<Members, AdminError> {
+    host.confirm_once(ReadMode::Quorum, deadline).await.map_err(|error| no_leader(&error.to_string()))?;
+    Ok(host.group_status().await.ok_or(AdminError::NotLeader)?.conf_state)
+}
+
+/// Describes the change from the members `before` to this member.
+fn describe(member: &Member, before: &Members) -> String {
+    let id = member.id;
+    let voted = before.voters.contains(&id.get());
+    let had_role = if member.votes { voted } else { before.learners.contains(&id.get()) };
+    match (member.replaces, &member.addr) {
+        (Some(old), _) => format!("node {id} has replaced node {old} as a voter"),
+        (None, None) if had_role => format!("node {id} already has this role"),
+        (None, Some(addr)) if had_role => format!("node {id} already has this role; its address is {addr}"),
+        _ if member.votes => format!("node {id} is a voter now"),
+        _ if voted => format!("node {id} is now a learner and no longer votes"),
+        _ => format!("node {id} is added as a learner"),
+    }
+}
+
+fn no_leader(why: &str) -> AdminError {
+    AdminError::NoLeader(why.to_owned())
+}
+
+fn unresponsive() -> AdminError {
+    AdminError::NotDone("the node doesn't respond".to_owned())
+}

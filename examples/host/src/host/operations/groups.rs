@@ -1,0 +1,66 @@
+//! Lists and deletes the groups of a cluster.
+
+use raft_driver::driver::AdminError;
+use raft_driver::{GroupId, GroupList, Machine};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use crate::host::clients::call_options::Consistency;
+use crate::host::handle::Host;
+use crate::host::input::Input;
+
+/// # Listing and deleting groups
+impl<M: Machine> Host<M> {
+    /// Returns the cluster's [groups](Host::group), including those that don't run on this node. Works on any
+    /// member, and with a handle to any group.
+    ///
+    /// A group is in the list before its first
+    /// election. Any other group appears a few ticks after that, or after the upgrade of its nodes.
+    ///
+    /// # Errors
+    /// Returns [`AdminError::NotDone`] if the first group can't confirm a read in time.
+    pub async fn groups(&self) -> Result<GroupList, AdminError> {
+        let first = self.first();
+        let confirmed = first.confirm(Consistency::Linearizable).await;
+        confirmed.map_err(|error| AdminError::NotDone(format!("can't list the groups: {error}")))?;
+        let list = first.query(|driver| driver.groups().clone()).await;
+        list.ok_or_else(|| AdminError::NotDone("the node has stopped".to_owned()))
+    }
+
+    /// Deletes a group **with all its data**. Its id can never be used again, even if no group had it. Works
+    /// on any member, and needs a majority of the first group only.
+    ///
+    /// Each node stops the group and deletes its log and snapshots when it learns of this, which may be after
+    /// a restart or a partition. Until then it keeps serving the group. Afterwards the group's handles fail
+    /// as on a stopped node. Remove the files of a [machine on disk](crate::DurableMachine) yourself.
+    ///
+    /// # Errors
+    /// Returns [`AdminError::Refused`] for the first group, and while a member runs version 0.1.0. After
+    /// [`AdminError::Unknown`], repeat the request.
+    pub async fn delete_group(&self, id: GroupId) -> Result<(), AdminError> {
+        self.first().admin(self.deadline(), move |driver, answer| driver.delete_group(id, answer)).await
+    }
+
+    /// Returns a handle to the first group.
+    pub(crate) fn first(&self) -> Host<M> {
+        Host { group: self.node.first.clone(), ..self.clone() }
+    }
+
+    /// Returns a handle to each group that runs on this node, in ascending order.
+    pub(crate) async fn running_groups(&self) -> Vec<Host<M>> {
+        let (answer, answered) = oneshot::channel();
+        let _ = self.node.inputs.send(Input::Groups(answer)).await;
+        answered.await.unwrap_or_default().into_iter().map(|group| Host { group, ..self.clone() }).collect()
+    }
+
+    /// Returns whether this node has learned that a group is deleted, also before its last start.
+    pub(crate) async fn has_deleted(&self, id: GroupId) -> bool {
+        let first = self.first();
+        loop {
+            match first.query(move |it| it.has_replayed().then(|| it.groups().is_deleted(id))).await {
+                Some(None) => sleep(self.node.settings.tick).await,
+                known => return known == Some(Some(true)),
+            }
+        }
+    }
+}

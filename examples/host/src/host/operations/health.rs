@@ -1,0 +1,152 @@
+//! Collects the [health](crate::health) of this node and of the others.
+
+use std::time::Duration;
+
+use raft_driver::disk::Quarantine;
+use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
+use raft_driver::internal::GroupDriver;
+use raft_driver::internal::handshake::Refusal;
+use raft_driver::{GroupId, Machine};
+use raft_proto::{Index, NodeId};
+use slog::warn;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::host::handle::Host;
+use crate::host::input::Input;
+use crate::host::request::Request;
+
+/// The time after which a node counts as unreachable.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a node of an earlier release is polled again.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// # Health
+impl<M: Machine> Host<M> {
+    /// Returns the [health](crate::health) of this node, with all of its groups. Asks no other node, and
+    /// doesn't wait for a state machine. A node that has ended or doesn't respond within a second is
+    /// [`Unreachable`](ProblemKind::Unreachable).
+    ///
+    /// Restart a node only for that problem: a restart doesn't bring back a majority.
+    pub async fn health(&self) -> NodeHealth {
+        let (answer, answered) = oneshot::channel();
+        let asked = async {
+            self.node.inputs.send(Input::Health(answer)).await.ok()?;
+            answered.await.ok().map(|health| self.with_refusal(health))
+        };
+        timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_else(|| {
+            let (id, ended) = (self.node.directory.id, self.node.ended.borrow().clone());
+            let silent = |detail| NodeHealth::new(id, Some(Problem::new(ProblemKind::Unreachable, detail)));
+            let Some(Err(reason)) = ended else { return silent("the node doesn't respond".to_owned()) };
+            let mut health = silent(format!("the node has failed: {reason}"));
+            if Quarantine::is_imposed(&self.node.settings.data_dir) {
+                health.add(Problem::new(ProblemKind::Diverged, reason));
+            }
+            health
+        })
+    }
+
+    /// Adds a refused connection to the reasons for having no leader. To the driver, that peer is silent.
+    fn with_refusal(&self, mut health: NodeHealth) -> NodeHealth {
+        let kinds = [ProblemKind::NoLeader, ProblemKind::Bootstrapping];
+        if let Some(problem) = health.problems.iter_mut().find(|it| kinds.contains(&it.kind)) {
+            let prefix = Refusal::ByPeer(String::new()).to_string();
+            let refusal = self.node.transport.links().into_iter().find_map(|link| {
+                let error = link.error?;
+                if error == Refusal::RolledBack(NodeId::new(link.id)?).to_string() {
+                    return Some(format!("; {error}. If most nodes do, stop all nodes, and upgrade them"));
+                }
+                Some(format!("; node {} refuses it: {}", link.id, error.strip_prefix(&prefix)?))
+            });
+            problem.detail.extend(refusal);
+        }
+        health
+    }
+
+    /// Returns the health of all members in all groups, how many more failures the cluster survives, and
+    /// which nodes [can be stopped](ClusterHealth::can_stop). Works on any node, also without a leader.
+    ///
+    /// It asks each member, and counts one as failed if it doesn't respond to this node within a second. It
+    /// doesn't see a group whose members all fail to respond or run version 0.1.0.
+    pub async fn cluster_health(&self) -> ClusterHealth {
+        self.cluster_health_with(self.health().await).await
+    }
+
+    pub(crate) async fn cluster_health_with(&self, own: NodeHealth) -> ClusterHealth {
+        let mut inquiries = JoinSet::new();
+        for link in self.node.transport.links().into_iter().filter(|link| link.member && link.connected) {
+            let host = self.clone();
+            inquiries
+                .spawn(async move { timeout(TIMEOUT, host.health_of(NodeId::new(link.id)?)).await.ok()? });
+        }
+        let mut nodes = vec![own];
+        while let Some(reply) = inquiries.join_next().await {
+            nodes.extend(reply.ok().flatten());
+        }
+        ClusterHealth::of(&nodes)
+    }
+
+    async fn health_of(&self, id: NodeId) -> Option<NodeHealth> {
+        let known = self.ask_first(move |driver, answer| {
+            let _ = answer.send((driver.protocol_of(id), driver.raft().commit_index()));
+        });
+        let (protocol, commit): (u32, Index) = known.await?;
+        if protocol > 0 {
+            let reply = self.ask_first(move |driver, answer| driver.inquire(id, answer)).await?.ok()?;
+            return serde_json::from_slice(&reply).ok();
+        }
+        // An earlier release only tells whether it has its full vote and this entry.
+        while self.ask_first(move |driver, answer| driver.poll(id, commit, answer)).await?.is_err() {
+            sleep(POLL_INTERVAL).await;
+        }
+        Some(NodeHealth::new(id, None))
+    }
+
+    /// Makes a request to the group that every node has.
+    async fn ask_first<T: Send + 'static>(
+        &self,
+        ask: impl FnOnce(&mut GroupDriver<M>, oneshot::Sender<T>) + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        let request = Request::with(|driver| ask(driver, answer));
+        self.node.inputs.send(Input::Request(GroupId::FIRST, request)).await.ok()?;
+        answered.await.ok()
+    }
+
+    /// Logs a warning in the background if a voter other than this new one isn't healthy.
+    pub(crate) fn check_other_voters(&self, new: NodeId) {
+        let host = Host { stop_guard: None, ..self.clone() };
+        self.node.transport.spawn(async move {
+            if let Some(reason) = host.cluster_health().await.warning_for_new_voter(new, None) {
+                let log = &host.node.settings.log;
+                warn!(log, "added a voter while another one is unhealthy"; "reason" => reason);
+            }
+        });
+    }
+
+    /// Returns whether this node knows the members of this group, and isn't one of them. This is cheap enough
+    /// for every request.
+    pub fn is_removed(&self) -> bool {
+        self.group.published.borrow().excludes(self.node.directory.id)
+    }
+
+    /// Waits until this node [is removed](Host::is_removed). Never returns if the node ends before.
+    pub async fn removed(&self) {
+        // This handle keeps the sender alive.
+        let _ = self.group.published.subscribe().wait_for(|now| now.excludes(self.node.directory.id)).await;
+    }
+
+    /// Waits until this node has known no leader for this long, including the time before the call. Use it to
+    /// end streams whose clients should move to another node.
+    pub async fn leaderless_for(&self, time: Duration) {
+        let mut published = self.group.published.subscribe();
+        loop {
+            let since = published.borrow_and_update().leaderless_since;
+            let left = since.map_or(Duration::MAX, |since| time.saturating_sub(since.elapsed()));
+            if timeout(left, published.changed()).await.is_err() {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Adds or replaces a voter, and waits for it as long as it makes progress.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use raft_driver::Machine;
+use raft_driver::driver::{AdminError, Changed, Member};
+use raft_proto::NodeId;
+use slog::info;
+use tokio::time::timeout;
+
+use super::catch_up::{CatchUp, Furthest};
+use crate::host::handle::Host;
+use crate::host::remote::Operation;
+
+/// The longest time between two reports.
+const REPORT: Duration = Duration::from_secs(1);
+
+pub(crate) fn voter(id: NodeId, addr: String) -> Member {
+    let mut member = Member::new(id, true);
+    member.addr = Some(addr);
+    member
+}
+
+/// # Adding and replacing a node
+///
+/// A follower forwards these requests to the leader.
+impl<M: Machine> Host<M> {
+    /// Adds a node that was started with an empty data directory, and waits until it is a
+    /// voter. `addr` is the address at which the others reach it.
+    ///
+    /// The node first receives the data, which can take long. This waits as long as it makes progress, and
+    /// logs that. It gives up after [`Settings::timeout`](crate::Settings::timeout) without any.
+    ///
+    /// # Errors
+    /// Returns the errors of [`set_member_with`](Host::set_member_with), for which this is a shorthand.
+    pub async fn add_voter(&self, id: NodeId, addr: impl Into<String>) -> Result<Changed, AdminError> {
+        let log = &self.node.settings.log;
+        let report = |now: &CatchUp| info!(log, "adding a voter"; "progress" => %now);
+        self.set_member_with(voter(id, addr.into()), report).await
+    }
+
+    /// Adds or replaces a member, or changes its role or address, and waits until that is done. Returns the
+    /// last change, or the last applied index if there was nothing to change.
+    ///
+    /// A new node must respond before anything changes, unless it [may be down](Member::may_be_down). A new
+    /// voter is a learner until it has caught up. This waits as long as the node makes progress, and calls
+    /// `report` about once a second meanwhile. For a fixed deadline, use [`administer`](Host::administer).
+    ///
+    /// A member that is running gets another address only if the same process responds there. If the
+    /// first group gains a voter while another one isn't healthy, the leader logs a
+    /// [warning](crate::health::ClusterHealth::warning_for_new_voter).
+    ///
+    /// A replacement in the first group also gives the new node the old one's role in all other groups, so it
+    /// must [start](Host::group) them. It can [list](Host::groups) them once this call has made it a learner.
+    ///
+    /// # Errors
+    /// Returns an [`AdminError`], which may name a group. Nothing has changed, except after
+    /// [`AdminError::StillLearner`] and [`AdminError::Unknown`], and in the other groups. Repeat the request
+    /// then: it continues where it stopped, on any leader.
+    pub async fn set_member_with(
+        &self,
+        member: Member,
+        mut report: impl FnMut(&CatchUp),
+    ) -> Result<Changed, AdminError> {
+        self.replace_in_groups(&member, None, &mut report).await?;
+        let id = member.id;
+        let pause = REPORT.min(self.node.settings.timeout / 4);
+        let mut furthest = Furthest::default();
+        loop {
+            let mut attempt = pin!(self.set_own_member(member.clone(), self.deadline()));
+            let mut has_moved = false;
+            let outcome = loop {
+                let outcome = timeout(pause, &mut attempt).await.ok();
+                if matches!(
+                    outcome,
+                    None | Some(Err(AdminError::StillLearner { .. } | AdminError::Unknown(_)))
+                ) {
+                    let asked =
+                        self.operate(Operation::CatchUp(id), self.deadline(), || self.catch_up_here(id));
+                    if let Ok(Some(now)) = asked.await {
+                        has_moved |= furthest.is_progress(&now);
+                        report(&now);
+                    }
+                }
+                if let Some(outcome) = outcome {
+                    break outcome;
+                }
+            };
+            // The steps of the request follow from the configuration, so it continues where it has stopped.
+            if !(has_moved
+                && matches!(outcome, Err(AdminError::StillLearner { .. } | AdminError::Unknown(_))))
+            {
+                return outcome;
+            }
+        }
+    }
+}
