@@ -152,9 +152,14 @@ impl<M: Machine> Node<M> {
         });
         if let Some(storage) = self.state.storage().filter(|it| !*is_writing && it.queue.has_work()) {
             let queue = storage.queue.clone();
-            ready.push_back(Job::new(JobKind::Log, GroupId::FIRST, move |_| {
-                queue.write_next().map_or_else(Outcome::Failed, Outcome::Written)
-            }));
+            // The leader waits for the write. Only this node's own callers wait for the state machine.
+            let place = if self.waiting == 0 { 0 } else { ready.len() };
+            ready.insert(
+                place,
+                Job::new(JobKind::Log, GroupId::FIRST, move |_| {
+                    queue.write_next().map_or_else(Outcome::Failed, Outcome::Written)
+                }),
+            );
             *is_writing = true;
         }
     }

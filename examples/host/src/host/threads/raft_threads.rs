@@ -156,9 +156,13 @@ impl<M: Machine> Running<M> {
     /// Wakes other threads for the work of the last turn. If this thread `may_leave` the loop, returns the
     /// next part that it should do itself.
     fn dispatch(&mut self, may_leave: bool) -> Option<Exit<M>> {
-        let EventLoop { measured, pool, to_apply, has_writes, .. } = &mut self.event_loop;
+        let EventLoop { node, measured, pool, to_apply, has_writes, .. } = &mut self.event_loop;
         if !(may_leave && measured.average_sync() <= QUICK_SYNC) && std::mem::take(has_writes) {
             self.disk.wake();
+        }
+        // The leader waits for the write. Only this node's own callers wait for the state machine.
+        if to_apply.len() == 1 && node.load().waiting == 0 && std::mem::take(has_writes) {
+            return Some(Exit::Write(self.disk.clone()));
         }
         if may_leave
             && to_apply.len() == 1

@@ -2,13 +2,15 @@
 //!
 //! Waking another thread for such a call, and being woken by it, takes longer than the call. So the thread
 //! puts the loop down and makes the call itself. A standby thread looks for the loop at intervals, and
-//! continues it if it finds it. The two have then swapped their roles.
+//! continues it if the call lasts. The two have then swapped their roles.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time after which the standby thread takes over, at the latest.
 pub(crate) const TAKEOVER: Duration = Duration::from_millis(4);
+/// The time before which it doesn't. A swap would cost more than the rest of a quick call.
+const GRACE: Duration = Duration::from_millis(1);
 
 /// The place where one of two threads leaves its work for the other.
 pub(crate) struct Standby<T> {
@@ -17,13 +19,21 @@ pub(crate) struct Standby<T> {
 }
 
 struct State<T> {
-    left: Option<T>,
+    /// The work, and when it was left.
+    left: Option<(T, Instant)>,
     /// Whether a thread waits in `take_over`, and whether it does so without a timeout.
     is_ready: bool,
     is_asleep: bool,
     /// Whether the work was left since the standby thread began its last interval.
     was_used: bool,
     has_ended: bool,
+}
+
+impl<T> State<T> {
+    /// Returns how long the current call has lasted, or zero if there is none.
+    fn absence(&self) -> Duration {
+        self.left.as_ref().map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
 }
 
 impl<T> Standby<T> {
@@ -45,14 +55,14 @@ impl<T> Standby<T> {
     /// Makes the call, and returns the work unless the other thread has taken it meanwhile.
     pub(crate) fn cover(&self, work: T, call: impl FnOnce()) -> Option<T> {
         let mut state = self.state();
-        (state.left, state.was_used) = (Some(work), true);
+        (state.left, state.was_used) = (Some((work, Instant::now())), true);
         let is_asleep = std::mem::take(&mut state.is_asleep);
         drop(state);
         if is_asleep {
             self.changed.notify_one();
         }
         call();
-        self.state().left.take()
+        self.state().left.take().map(|(work, _)| work)
     }
 
     /// Waits for work that the other thread has left. Returns `None` if no work is left after
@@ -60,16 +70,17 @@ impl<T> Standby<T> {
     pub(crate) fn take_over(&self) -> Option<T> {
         let mut state = self.state();
         state.is_ready = true;
-        while state.left.is_none() && !state.has_ended {
-            state.is_asleep = !state.was_used;
+        while state.absence() < GRACE && !state.has_ended {
+            state.is_asleep = !state.was_used && state.left.is_none();
             let woken = self.changed.wait_while(state, |it| it.is_asleep && !it.has_ended);
             state = woken.unwrap_or_else(PoisonError::into_inner);
             state.was_used = false;
-            let waited = self.changed.wait_timeout_while(state, TAKEOVER, |it| !it.has_ended);
+            let interval = TAKEOVER.saturating_sub(state.absence());
+            let waited = self.changed.wait_timeout_while(state, interval, |it| !it.has_ended);
             (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         }
         state.is_ready = false;
-        state.left.take()
+        state.left.take().map(|(work, _)| work)
     }
 
     /// Releases the other thread, because the work has ended.
@@ -104,13 +115,14 @@ mod tests {
     #[test]
     fn the_work_is_never_lost_and_its_end_releases_both_threads() {
         let standby = Standby::new();
+        let slow_call = || std::thread::sleep(GRACE * 2);
         let run = |mut own: Option<u32>| {
             while let Some(swaps) = own.or_else(|| standby.take_over().map(|swaps| swaps + 1)) {
                 if swaps == 20 {
                     standby.end();
                     return 1;
                 }
-                own = if standby.is_ready() { standby.cover(swaps, yield_now) } else { Some(swaps) };
+                own = if standby.is_ready() { standby.cover(swaps, slow_call) } else { Some(swaps) };
             }
             0
         };

@@ -37,6 +37,9 @@ const GROWTH: u64 = 256 << 10;
 const SIMULATED_GROWTH: u64 = 2 << 10;
 /// Zeros don't follow longer records than this, because writing them would take longer than it saves.
 const LONG: u64 = GROWTH / 2;
+/// Zeros after a shorter record are written in pieces of this size. Linux caches a long write in large units,
+/// and every later write and flush within such a unit visits all of its blocks.
+const PAGE: u64 = 4 << 10;
 /// The largest buffer to keep for the next commit. New memory costs more than the rest of a commit of long
 /// entries, because the system clears it.
 const BUFFER: usize = 4 << 20;
@@ -321,7 +324,11 @@ impl Wal {
             self.len = if record > LONG { end } else { end.next_multiple_of(growth) };
             bytes.resize(bytes.len() + (self.len - end) as usize, 0);
         }
-        let written = file.write(self.end, &bytes).and_then(|()| file.flush());
+        let at_once = if record < PAGE { end.next_multiple_of(PAGE) } else { self.len };
+        let (first, zeros) = bytes.split_at(bytes.len().min((at_once - self.end) as usize));
+        let pages = (at_once..).step_by(PAGE as usize).zip(zeros.chunks(PAGE as usize));
+        let mut pieces = std::iter::once((self.end, first)).chain(pages);
+        let written = pieces.try_for_each(|(at, piece)| file.write(at, piece)).and_then(|()| file.flush());
         written.map_err(|error| self.data_dir.unwritten(&segment.name, error))?;
         let places = located(segment, self.end, places);
         (self.end, self.last) = (end, Some(file));
