@@ -87,12 +87,13 @@ pub(in crate::simulation) fn stray_bootstrap<M: Machine<Output: Debug>, V: Compa
     cluster.start(id)?;
     requests.wait(SECOND)?;
     requests.set_member(0, Member::new(id, true))?;
+    requests.wait(SECOND)?;
     liveness::check(requests)?;
     let cluster = &mut requests.cluster;
     let [own, right] = [leader.on(id), leader].map(|at| cluster.replica(at).map(|it| it.conf_state().voters));
     if right.as_ref().is_none_or(|voters| !voters.contains(&id)) {
         // The operator has had to wait for another change. The node must not meet a wiped one as it is.
-        return cluster.crash(id).and_then(|()| damage::wipe(cluster, id));
+        return cluster.crash(id).and_then(|()| damage::wipe(cluster, id)).and_then(|()| cluster.start(id));
     }
     if own != right {
         return Err(format!("node {id} counts the voters {own:?}, and its cluster {right:?}"));
