@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_host::{Batch, Bytes, Codec, DurableMachine, Record, WriteSnapshot};
+use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 use tokio::sync::RwLock;
 
@@ -24,6 +25,9 @@ type Done = Vec<(String, Option<Limits>)>;
 
 /// The files that a repair sets aside.
 pub(crate) const FILES: [&str; 4] = ["db.sqlite", "db.sqlite-wal", "db.sqlite-shm", "db.sqlite-journal"];
+
+/// The length of the WAL from which each commit tries a checkpoint, in pages. This is SQLite's default.
+const CHECKPOINT_PAGES: i32 = 1000;
 
 pub(crate) struct Database {
     pub(crate) db: Connection,
@@ -57,6 +61,18 @@ fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     Ok(db)
 }
 
+/// Makes SQLite recover from the disk. After a failed sync, the page cache has commits that the disk lacks.
+fn forget_cached_wal(path: &Path) -> io::Result<()> {
+    let file = match File::open(wal(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    file.sync_all()?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    Ok(())
+}
+
 /// Opens the connection that writes. Its commits aren't synced, because Raft's log has the commands.
 fn writer(path: &Path) -> rusqlite::Result<Connection> {
     let db = Connection::open(path)?;
@@ -66,7 +82,7 @@ fn writer(path: &Path) -> rusqlite::Result<Connection> {
     // A deferred foreign key would fail the commit of a whole batch, and batches differ between nodes.
     db.execute_batch(
         "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 16000000;
-        PRAGMA foreign_keys = OFF;
+        PRAGMA foreign_keys = OFF; PRAGMA wal_autocheckpoint = 0;
         CREATE TABLE IF NOT EXISTS raft_records(key INTEGER PRIMARY KEY, value BLOB NOT NULL)",
     )?;
     Ok(db)
@@ -90,10 +106,42 @@ impl Database {
     /// Opens or creates `db.sqlite` in `directory`.
     pub(crate) fn open(directory: &Path) -> io::Result<Database> {
         fs::create_dir_all(directory)?;
+        forget_cached_wal(&directory.join("db.sqlite"))?;
+        Database::share(directory)
+    }
+
+    /// Opens a database that a node has open. It syncs nothing, because the node must get any error.
+    pub(crate) fn share(directory: &Path) -> io::Result<Database> {
         let path = directory.join("db.sqlite");
         let db = writer(&path).map_err(io::Error::other)?;
         let (file, location) = (Arc::new(File::open(&path)?), Arc::new(RwLock::new(path.clone())));
         Ok(Database { db, file, path, location, trials: Trials::new(directory) })
+    }
+
+    /// Ends the transaction, and runs a checkpoint if one is due. SQLite's automatic one would discard its
+    /// errors, and a failed sync is reported only once.
+    fn commit(&self) -> rusqlite::Result<()> {
+        self.db.execute_batch("COMMIT")?;
+        let pages: i32 = self.db.query_row("PRAGMA wal_checkpoint(NOOP)", [], |row| row.get(1))?;
+        if pages >= CHECKPOINT_PAGES {
+            self.db.query_row("PRAGMA wal_checkpoint", [], |_| Ok(()))?;
+        }
+        Ok(())
+    }
+
+    /// Skips the checkpoint at the end, after an error. It would copy lost pages without checking them.
+    fn distrust_wal(&self) {
+        let _ = self.db.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
+    }
+
+    /// Fails after [`distrust_wal`](Database::distrust_wal), also if only a backup has got the first error.
+    fn check_wal(&self) -> io::Result<()> {
+        let has_failed = io(|| Ok(self.db.db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE)?))?;
+        if has_failed {
+            Err(io::Error::other("a write of the WAL has failed: restart the node"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Runs a command in the open transaction, entirely or not at all. `done` has the transaction's commands.
@@ -157,6 +205,7 @@ impl DurableMachine for Database {
     }
 
     fn apply(&mut self, batch: &mut Batch<'_, Outcome>) -> io::Result<()> {
+        self.check_wal()?;
         let trials = self.trials.clone();
         let _paused = trials.pause();
         io(|| {
@@ -165,22 +214,24 @@ impl DurableMachine for Database {
             for Record { key, value } in batch.run(|_, command| self.execute(command, &mut done))? {
                 self.db.execute("REPLACE INTO raft_records VALUES (?, ?)", (key, value))?;
             }
-            Ok(self.db.execute_batch("COMMIT")?)
+            Ok(self.commit().inspect_err(|_| self.distrust_wal())?)
         })
     }
 
     /// Syncs the write-ahead log (WAL). SQLite syncs the database before it removes anything from the WAL.
     fn sync(&mut self) -> io::Result<()> {
-        File::open(wal(&self.path))?.sync_all()
+        self.check_wal()?;
+        File::open(wal(&self.path))?.sync_all().inspect_err(|_| self.distrust_wal())
     }
 
     /// Streams the live files: the length of the WAL, the WAL, and the database. While a reader is open,
     /// SQLite copies no later commit into the database, and keeps the part of the WAL that it hasn't copied.
     fn snapshot(&mut self) -> io::Result<WriteSnapshot> {
+        self.check_wal()?;
         let _paused = self.trials.pause();
         io(|| {
-            let (_, frames, copied): (bool, u32, u32) =
-                self.db.query_row("PRAGMA wal_checkpoint", [], |row| row.try_into())?;
+            let merged = self.db.query_row("PRAGMA wal_checkpoint", [], |row| row.try_into());
+            let (_, frames, copied): (bool, u32, u32) = merged.inspect_err(|_| self.distrust_wal())?;
             let frozen = (reader(&self.path)?, self.location.clone().try_read_owned()?);
             let page: u32 = self.db.query_row("PRAGMA page_size", [], |row| row.get(0))?;
             // The WAL has a header of 32 bytes, and each frame has one of 24.

@@ -40,7 +40,7 @@ pub(crate) fn timeout() -> io::Result<Duration> {
 /// Responds to each line of standard input. Exits as soon as the parent has gone, even during a trial.
 pub(crate) fn serve(directory: &Path) -> io::Result<()> {
     let ((commands, received), (events, watched)) = (mpsc::channel::<String>(), mpsc::channel());
-    let mut database = or_exit(Database::open(directory));
+    let mut database = or_exit(Database::share(directory));
     let (wal, timeout) = (directory.join("db.sqlite-wal"), timeout()?);
     thread::spawn(move || or_exit(watch(&watched, &wal, timeout)));
     thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {

@@ -17,7 +17,7 @@ fn batch(database: &mut Database, commands: &[&str]) -> io::Result<Vec<Outcome>>
     let outcomes =
         commands.iter().map(|sql| database.execute(&[sql::VERSION_2, sql].concat().into(), &mut done));
     let outcomes = outcomes.collect::<io::Result<_>>()?;
-    database.db.execute_batch("COMMIT").unwrap();
+    database.commit().unwrap();
     Ok(outcomes)
 }
 
@@ -528,4 +528,22 @@ fn calls_with_many_arguments_get_fewer_steps_except_in_version_1() {
     assert!(execute(&mut database, &sum(900)).unwrap_err().contains("wide calls"));
     assert_eq!(database.execute(&sum(900).into(), &mut Vec::new()).unwrap().unwrap(), "[[16384]]");
     assert_refused("too many arguments", &[&sum(1000)]);
+}
+
+#[test]
+fn a_commit_reports_the_error_of_its_checkpoint() {
+    let (mut database, _directory) = database("CREATE TABLE t(a)");
+    assert!(database.file.metadata().unwrap().len() <= 4096, "a short WAL needs no checkpoint");
+    database.db.execute_batch(&format!("BEGIN; {}", fill(12_000))).unwrap();
+    database.commit().unwrap();
+    assert!(database.file.metadata().unwrap().len() > 12_000_000, "a checkpoint has copied the rows");
+    // The new table is in the WAL, so only a checkpoint notices the damage.
+    database.db.execute_batch("ALTER TABLE t RENAME TO old; CREATE TABLE t(a)").unwrap();
+    File::options().write(true).open(&database.path).unwrap().set_len(4096).unwrap();
+    database.db.execute_batch(&format!("BEGIN; {}", fill(5_000))).unwrap();
+    let error = database.commit().unwrap_err();
+    assert_eq!(error.sqlite_error_code(), Some(ErrorCode::DatabaseCorrupt));
+
+    assert!(database.snapshot().is_err());
+    assert!(database.sync().unwrap_err().to_string().contains("restart the node"));
 }

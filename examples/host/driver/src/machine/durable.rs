@@ -21,6 +21,14 @@ use super::record::Record;
 /// error stops the node, and `Host::ended` returns it. A `Host` calls the methods on threads of its own,
 /// where they may block. Only `check` can run within the caller's task.
 ///
+/// After a failed sync, Linux keeps showing the data, and later syncs succeed without storing it. So a machine
+/// has two more duties:
+///
+/// - **Return the error of every sync**, also of one that your database starts by itself. SQLite discards the
+///   errors of its automatic checkpoints.
+/// - **Don't trust the page cache at a start.** Sync the files that recovery reads and drop their cache, with
+///   `POSIX_FADV_DONTNEED`, or write them again.
+///
 /// This counter replaces one file for each batch. A database would use a transaction, and a table for the
 /// records.
 ///
