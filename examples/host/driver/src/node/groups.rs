@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::Group;
+use crate::fatal::Fatal;
 use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::neighbours::Change;
@@ -13,15 +14,26 @@ pub(super) struct Groups<M: Machine> {
     pub(super) awake: BTreeSet<GroupId>,
     /// The groups to look at in the next turn.
     pub(super) due: Vec<GroupId>,
+    /// The groups that can't be restored, with the reason, while the first one may yet apply their deletion.
+    pub(super) unusable: Vec<(GroupId, String)>,
 }
 
 impl<M: Machine> Groups<M> {
     pub(super) fn new() -> Groups<M> {
-        Groups { all: BTreeMap::new(), awake: BTreeSet::new(), due: Vec::new() }
+        Groups { all: BTreeMap::new(), awake: BTreeSet::new(), due: Vec::new(), unusable: Vec::new() }
     }
 
     pub(super) fn first(&self) -> Option<&Group<M>> {
         self.all.get(&GroupId::FIRST).map(Box::as_ref)
+    }
+
+    /// Fails if an unusable group is known not to be deleted. A machine's files outlive a deleted log.
+    pub(super) fn check_unusable(&mut self) -> Result<(), Fatal> {
+        let Some(first) = self.all.get(&GroupId::FIRST).filter(|it| it.driver.has_replayed()) else {
+            return Ok(());
+        };
+        let damaged = self.unusable.drain(..).find(|(id, _)| !first.driver.groups().is_deleted(*id));
+        damaged.map_or(Ok(()), |(id, why)| Err(Fatal::Damaged { reason: format!("group {id}: {why}") }))
     }
 
     /// Returns a group for a change, and lets the next turn look at it.

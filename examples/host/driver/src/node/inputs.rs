@@ -46,7 +46,7 @@ impl<M: Machine> Node<M> {
             State::Waiting(waiting) => self.effects.extend(waiting.tick(self.now).map(Effect::RepairWaits)),
             State::Running(storage) => {
                 storage.hurry();
-                let (Groups { all, awake, due }, sync_time) = (&mut self.groups, storage.sync_time());
+                let (Groups { all, awake, due, .. }, sync_time) = (&mut self.groups, storage.sync_time());
                 for id in &*awake {
                     let passed = if *id == GroupId::FIRST { passed } else { for_others };
                     let group = (passed > 0).then(|| all.get_mut(id)).flatten();

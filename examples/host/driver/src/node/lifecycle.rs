@@ -96,7 +96,8 @@ impl<M: Machine> Node<M> {
         match machine.and_then(|machine| directory.open_group(id, Vec::from_iter(voters), machine)) {
             Ok(group) => return self.insert(group),
             Err(error) if directory.repair_helps(&error) => {
-                self.fail(Fatal::Damaged { reason: format!("group {id}: {error}") });
+                self.groups.unusable.push((id, error.to_string()));
+                self.groups.touch(GroupId::FIRST);
             }
             Err(error) => return Err(error),
         }

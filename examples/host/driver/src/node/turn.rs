@@ -52,6 +52,7 @@ impl<M: Machine> Node<M> {
         // Keeps the memory of the list.
         due.append(&mut self.groups.due);
         self.groups.due = due;
+        self.groups.check_unusable()?;
         self.follow_list().map_err(Fatal::other)?;
         for ((id, _), notice) in self.notices.due(self.now) {
             self.effects.push_back(Effect::Send(id, vec![notice]));
@@ -64,7 +65,7 @@ impl<M: Machine> Node<M> {
 
     /// Does the work that results from the inputs of a group.
     fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
-        let (Groups { all, awake, due }, effects) = (&mut self.groups, &mut self.effects);
+        let (Groups { all, awake, due, .. }, effects) = (&mut self.groups, &mut self.effects);
         let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
         group.is_due = false;
         group.pass_on();

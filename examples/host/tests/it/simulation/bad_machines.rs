@@ -25,9 +25,12 @@ fn mixed(seed: u64) -> Outcome {
     if !seed.is_multiple_of(3) {
         return chain().groups(groups).simulate(seed);
     }
+    database(seed).groups(groups).simulate(seed)
+}
+
+fn database(seed: u64) -> Simulation<'static, impl Machine<Output: Debug>, impl PartialEq + Debug> {
     let behaviour = [Behaviour::WritesEachBatch, Behaviour::WritesAtSync][seed as usize % 2];
-    let database = Simulation::new(|directory| Database::open(directory, behaviour), number, Database::state);
-    bad(database).groups(groups).simulate(seed)
+    bad(Simulation::new(move |directory| Database::open(directory, behaviour), number, Database::state))
 }
 
 /// Returns this many random bytes, after the one that chooses the lasting fault.
@@ -63,6 +66,8 @@ fn a_deleted_group_stays_deleted() {
     for seed in 0..3 {
         let report = chain().groups(2).simulate_bytes(&input(16, seed, 100)).unwrap();
         assert!(report.count(Mark::DeletedGroup) > 0);
+        // Its machine keeps its files, which fit no log any more.
+        database(seed).groups(2).simulate_bytes(&input(16, seed, 100)).unwrap();
     }
 }
 
