@@ -184,13 +184,19 @@ fn a_new_cluster_has_everything_that_the_survivor_has() {
 async fn a_group_that_is_opened_with_different_voters_gets_those_of_its_leader() {
     let (site, mut nodes) = (Site::empty(1..=3), Vec::new());
     for number in 1..=3 {
-        nodes.push(start(options(&site, number)).await);
+        // The snapshot for the third node follows a heartbeat.
+        nodes.push(start(Options { election_ticks: 500, ..options(&site, number) }).await);
     }
-    // The third node can't win, because node 4 doesn't exist.
-    let third = open(&nodes[2..], 7, &[1, 3, 4]).await.remove(0);
+    until("the links", async || {
+        nodes.iter().flat_map(Host::links).filter(|link| link.connected).count() == 6
+    })
+    .await;
+    let third = open(&nodes[2..], 6, &[1, 3, 4]).await.remove(0);
     has_voters(&third, &[1, 3, 4]).await;
-    let groups = open(&nodes[..2], 7, &[1, 2, 3]).await;
-    elect(&groups).await;
+    let _second = open(&nodes[1..2], 6, &[1, 2, 3]).await;
+    // With this group's id, both lists give the first campaign to node 1.
+    let groups = open(&nodes[..1], 6, &[1, 2, 3]).await;
+    leader(&groups).await;
     count_to(&groups[0], 1).await;
     has_count(&third, 1).await;
     assert_eq!(status(&third).await.conf_state.voters, [1, 2, 3]);
