@@ -114,7 +114,10 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
     }
     let next =
         LogPosition::new(replica.driver.raft().term(), replica.driver.raft().inspect().last_index().next());
+    let reported = replica.mailbox.reports(|reports| reports.applied);
     replica.applier().replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
+    // The driver hasn't delivered that index yet.
+    replica.mailbox.set_applied(reported);
     requests.cluster.allow_divergence();
     requests.cluster.mark(Mark::OtherState, format_args!("{odd} applies another command at {next}"));
     requests.write(leader, 1, 0)?;
