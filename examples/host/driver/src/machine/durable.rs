@@ -21,8 +21,8 @@ use super::record::Record;
 /// error stops the node, and `Host::ended` returns it. A `Host` calls the methods on threads of its own,
 /// where they may block. Only `check` can run within the caller's task.
 ///
-/// After a failed sync, Linux keeps showing the data, and later syncs succeed without storing it. So a machine
-/// has two more duties:
+/// After a failed sync, Linux keeps showing the data, and later syncs succeed without storing it. So a
+/// machine has two more duties:
 ///
 /// - **Return the error of every sync**, also of one that your database starts by itself. SQLite discards the
 ///   errors of its automatic checkpoints.

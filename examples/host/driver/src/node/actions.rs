@@ -180,7 +180,7 @@ impl<M: Machine> Node<M> {
                     self.jobs.to_apply.push(id)
                 }
                 Effect::Run(job) => self.jobs.ready.push_back(job),
-                // `step` looks at the log's queue, and the caller asks for the state. Only a host makes calls.
+                // `step` looks at the log's queue, and the caller asks for the state. Only hosts make calls.
                 Effect::Apply(_)
                 | Effect::Write
                 | Effect::Call(..)

@@ -33,7 +33,7 @@ impl<M: Machine<Output: Debug>> Replica<M> {
         self.driver.raft().membership().contains(id)
     }
 
-    /// Runs a task, and checks the state after it. Also returns the index of a snapshot that it has installed.
+    /// Runs a task, and checks the state after it. Also returns the index of an installed snapshot.
     pub(super) fn run_task<V: Comparable>(
         &self,
         job: Job,

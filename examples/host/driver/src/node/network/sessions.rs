@@ -16,7 +16,7 @@ use crate::handshake::{Identity, MAX_GUESTS, Outage};
 
 /// The ticks between two greetings to the same peer.
 const GREETING_TICKS: u64 = 3;
-/// The election timeouts within which a greeting needs its reply, and after which a silent guest is forgotten.
+/// The election timeouts within which a greeting needs its reply, and after which silent guests expire.
 const SESSION_TIMEOUTS: u64 = 10;
 
 #[derive(Default)]
