@@ -1,3 +1,4 @@
+//! [A durable loop]: crate::guide::durable_loop
 //! [Checklist]: crate::guide::duties
 //! [Coming from etcd]: crate::guide::from_etcd
 //! [Coming from raft-rs]: crate::guide::from_raft_rs
@@ -28,6 +29,10 @@
 // links for rustdoc first, because the first definition wins. `the_loop.md` is part of the crate's front
 // page.
 
+// Its blocks are parts of the example `journal`. `tests/it/guide.rs` compares them.
+#[cfg(not(doctest))]
+#[allow(rustdoc::invalid_rust_codeblocks, reason = "an `impl` spans several blocks")]
+pub mod durable_loop;
 pub mod duties;
 // Its blocks are the parts of `examples/four.rs`. `tests/it/guide.rs` compares them.
 #[cfg(not(doctest))]

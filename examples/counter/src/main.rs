@@ -8,7 +8,8 @@
 //!
 //! Type `+1` or `get`. Kill any process with `kill -9`, continue on the other two, and start it again.
 //! You may also delete its file first. `+1 CLIENT SEQUENCE`, with two numbers, is safe to repeat. On the
-//! leader, `remove ID` and `add ID` change the voters.
+//! leader, `remove ID` and `add ID ADDRESS` change the voters. Start a new node with a list that ends with its
+//! own address.
 
 mod network;
 
@@ -17,13 +18,15 @@ use std::error::Error;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::mpsc::{self, SyncSender};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_core::{ConfChangeV2, Message, NodeId};
-use raft_example_counter::counter::session;
+use raft_example_counter::counter::{introduction, session};
 use raft_example_counter::server::{Network, Reply, Server, Settings};
+
+use network::Peers;
 
 const TICK: Duration = Duration::from_millis(50);
 
@@ -32,19 +35,16 @@ const QUEUE: usize = 1024;
 
 enum Input {
     Message(Message),
+    /// A node has connected, and listens at this address.
+    Peer(NodeId, SocketAddr),
     /// A line that was typed.
     Line(String),
 }
 
-/// The queues to the peers. The only client is the terminal.
-struct Peers(BTreeMap<NodeId, SyncSender<Message>>);
-
-impl Network for Peers {
+/// The only client is the terminal.
+impl Network for &Peers {
     fn send(&self, message: Message) {
-        if let Some(peer) = self.0.get(&message.to) {
-            // Fails if the queue is full. Raft sends again what is lost.
-            let _ = peer.try_send(message);
-        }
+        self.enqueue(message);
     }
 
     fn reply(&self, _: u64, reply: Reply) {
@@ -71,14 +71,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (sender, inputs) = mpsc::sync_channel(QUEUE);
     let own = nodes.remove(&id).ok_or("there is no address for this id")?;
     let is_new = network::IsNew::default();
-    let peers = Peers(network::start(own, nodes.clone().into_iter(), &sender, is_new.clone())?);
+    network::listen(own, &sender, is_new.clone())?;
+    let peers = Peers::new((id, own));
     thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
             let _ = sender.send(Input::Line(line));
         }
     });
     std::fs::create_dir_all(directory)?;
-    let mut server = Server::start(settings, PathBuf::from(directory), peers, || {
+    let mut server = Server::start(settings, PathBuf::from(directory), &peers, || {
         eprintln!("this node has no data: asking the others whether the cluster is new");
         *is_new.lock().unwrap() = Some(true);
         network::is_new_cluster(&nodes)
@@ -86,12 +87,17 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let mut next_tick = Instant::now() + TICK;
     loop {
+        // The command line overrides the replicated addresses, and those override what a peer says.
+        let added = server.counter.addresses.iter().filter(|(id, _)| !nodes.contains_key(id));
+        added.chain(&nodes).for_each(|(id, address)| peers.set_address(*id, *address));
         let first = inputs.recv_timeout(next_tick.saturating_duration_since(Instant::now()));
         // Take all inputs that have queued up, so that one `Ready` and one sync cover them.
         for input in first.into_iter().chain(inputs.try_iter().take(QUEUE)) {
             match input {
                 Input::Line(line) => process(&mut server, line).unwrap_or_else(|error| println!("{error}")),
                 Input::Message(message) => server.step(message)?,
+                Input::Peer(id, address) if !peers.knows(id) => peers.set_address(id, address),
+                Input::Peer(..) => {}
             }
         }
         if Instant::now() >= next_tick {
@@ -104,8 +110,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Starts a command. Its result is printed when it is known.
-fn process(server: &mut Server<PathBuf, Peers>, line: String) -> Result<(), Box<dyn Error>> {
+fn process(server: &mut Server<PathBuf, &Peers>, line: String) -> Result<(), Box<dyn Error>> {
     match line.split_once(' ') {
+        Some(("add", node)) if node.contains(' ') => {
+            let (id, _) = introduction(node.as_bytes()).ok_or("type add ID IP:PORT")?;
+            server.change(ConfChangeV2 { context: node.to_owned().into(), ..ConfChangeV2::add_voter(id) })?;
+        }
         Some(("add", id)) => server.change(ConfChangeV2::add_voter(id.parse()?))?,
         Some(("remove", id)) => server.change(ConfChangeV2::remove(id.parse()?))?,
         _ if line == "get" => server.read(0),

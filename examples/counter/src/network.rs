@@ -1,10 +1,13 @@
 //! Messages over TCP: one connection to each peer, and the length before each message.
 //!
-//! The length zero asks whether the receiver takes the cluster for new, and one byte replies.
+//! A connection begins with the sender's id and address, because a node that has lost its disk must answer a
+//! leader that may have joined later. The length zero instead asks whether the receiver takes the cluster for
+//! new, and one byte replies.
 //!
 //! Messages may be lost, so no thread ever waits for a peer that is slow or down. A real server must also
 //! authenticate its peers.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -17,6 +20,7 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use raft_core::proto::wire;
 use raft_core::{Message, NodeId};
+use raft_example_counter::counter::introduction;
 
 use crate::{Input, QUEUE, TICK};
 
@@ -46,13 +50,40 @@ fn ask(address: &SocketAddr) -> io::Result<bool> {
     Ok(reply == [1])
 }
 
-/// Starts to receive messages at `own`, and returns a queue to each peer.
-pub(crate) fn start(
-    own: SocketAddr,
-    peers: impl Iterator<Item = (NodeId, SocketAddr)>,
-    inputs: &SyncSender<Input>,
-    is_new: IsNew,
-) -> io::Result<BTreeMap<NodeId, SyncSender<Message>>> {
+/// The queues to the peers, each with a thread.
+pub(crate) struct Peers {
+    own: (NodeId, SocketAddr),
+    queues: RefCell<BTreeMap<NodeId, (SocketAddr, SyncSender<Message>)>>,
+}
+
+impl Peers {
+    pub(crate) fn new(own: (NodeId, SocketAddr)) -> Peers {
+        Peers { own, queues: RefCell::default() }
+    }
+
+    pub(crate) fn knows(&self, id: NodeId) -> bool {
+        self.queues.borrow().contains_key(&id)
+    }
+
+    pub(crate) fn set_address(&self, id: NodeId, address: SocketAddr) {
+        let (own, mut queues) = (self.own, self.queues.borrow_mut());
+        if queues.get(&id).is_none_or(|(known, _)| *known != address) {
+            let (sender, queue) = mpsc::sync_channel(QUEUE);
+            thread::spawn(move || send(own, address, &queue));
+            queues.insert(id, (address, sender));
+        }
+    }
+
+    pub(crate) fn enqueue(&self, message: Message) {
+        if let Some((_, queue)) = self.queues.borrow().get(&message.to) {
+            // Fails if the queue is full. Raft sends again what is lost.
+            let _ = queue.try_send(message);
+        }
+    }
+}
+
+/// Starts to receive messages.
+pub(crate) fn listen(own: SocketAddr, inputs: &SyncSender<Input>, is_new: IsNew) -> io::Result<()> {
     let (listener, inputs) = (TcpListener::bind(own)?, inputs.clone());
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -60,12 +91,7 @@ pub(crate) fn start(
             thread::spawn(move || receive(stream, &inputs, &is_new).map_err(|error| error.to_string()));
         }
     });
-    let start = |(id, address)| {
-        let (sender, queue) = mpsc::sync_channel(QUEUE);
-        thread::spawn(move || send(address, &queue));
-        (id, sender)
-    };
-    Ok(peers.map(start).collect())
+    Ok(())
 }
 
 fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>, is_new: &IsNew) -> Result<(), Box<dyn Error>> {
@@ -78,17 +104,25 @@ fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>, is_new: &IsNew) ->
         }
         let mut bytes = Vec::new();
         Read::by_ref(&mut stream).take(u32::from_be_bytes(length).into()).read_to_end(&mut bytes)?;
-        inputs.send(Input::Message(wire::decode_message(bytes.into())?))?;
+        inputs.send(match introduction(&bytes) {
+            Some((id, address)) => Input::Peer(id, address),
+            None => Input::Message(wire::decode_message(bytes.into())?),
+        })?;
     }
 }
 
-fn send(address: SocketAddr, queue: &Receiver<Message>) {
+fn send((id, own): (NodeId, SocketAddr), address: SocketAddr, queue: &Receiver<Message>) {
     let mut connection = None;
     for message in queue {
         let mut bytes = BytesMut::new();
+        if connection.is_none() {
+            connection = TcpStream::connect(address).ok();
+            let text = format!("{id} {own}");
+            bytes.put_u32(text.len() as u32);
+            bytes.put(text.as_bytes());
+        }
         bytes.put_u32(wire::encoded_len(&message) as u32);
         wire::encode_message(&message, &mut bytes);
-        connection = connection.or_else(|| TcpStream::connect(address).ok());
         connection = connection.filter(|mut stream| stream.write_all(&bytes).is_ok());
     }
 }

@@ -183,7 +183,9 @@ impl<F: Files, N: Network> Server<F, N> {
             self.counter.apply(command);
         } else if let Some(change) = entry.payload.as_conf_change() {
             // All nodes ignore an invalid change. The next snapshot stores the members.
-            let _ = self.node.apply_conf_change(&change);
+            if self.node.apply_conf_change(&change).is_ok() {
+                self.counter.apply_change(&change);
+            }
         }
         self.applied = entry.position();
         if let Some((request, _)) = self.pending.on_entry(entry.position()) {

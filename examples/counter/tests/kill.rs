@@ -117,6 +117,34 @@ fn a_node_that_lost_its_file_joins_instead_of_bootstrapping() {
 }
 
 #[test]
+fn a_node_that_lost_its_file_finds_a_leader_that_joined_later() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses: Vec<String> = addresses::free(4).into_iter().map(|(_, addr)| addr).collect();
+    let start = |id: usize| Some(Node::start(id, directory.path(), &addresses[..id.max(3)]));
+    let mut nodes: Vec<Option<Node>> = (1..=3).map(start).collect();
+    let all_have = |nodes: &mut [Option<Node>], total: u64| {
+        nodes.iter_mut().flatten().for_each(|node| assert_eq!(node.ask("get"), total.to_string()));
+    };
+    let (mut leader, mut total) = (count(&mut nodes, 0, 1), 1);
+    all_have(&mut nodes, total);
+    nodes.push(start(4));
+    assert_eq!(nodes[leader].as_mut().unwrap().ask(&format!("add 4 {}\nget", addresses[3])), "1");
+    while leader != 3 {
+        assert!(total < 100, "node 4 is never elected");
+        all_have(&mut nodes, total);
+        nodes[leader] = None;
+        nodes[leader] = start(leader + 1);
+        all_have(&mut nodes, total);
+        (leader, total) = (count(&mut nodes, total, total + 1), total + 1);
+    }
+
+    nodes[0] = None;
+    std::fs::remove_file(directory.path().join("1.log")).unwrap();
+    nodes[0] = start(1);
+    all_have(&mut nodes, total);
+}
+
+#[test]
 fn files_without_members_and_sessions_still_open() {
     let id = NodeId::new(1).unwrap();
     let position = LogPosition::new(Term::new(1), Index::new(1));

@@ -5,16 +5,13 @@
 //! `harmless` in place of a duty must raise no alarm, and `harmless/LOOP` changes nothing. A mistake that
 //! neglects two duties has both, with `+` between them.
 //!
-//! Each function panics if it gets another name.
+//! `rare.rs` has more, which take longer to find. Each function panics if it gets another name.
 
-// The original, so that rustfmt and clippy see it.
-#[allow(dead_code)]
-#[path = "pipeline.rs"]
-mod original;
+mod rare;
 
 use std::cell::Cell;
 
-use raft_sim::program::{self, EventLoop, Finding, Plan, Summary};
+use raft_kit::{EventLoop, Finding, Plan, Summary};
 
 include!(concat!(env!("OUT_DIR"), "/loops.rs"));
 
@@ -26,13 +23,19 @@ thread_local! {
 struct Kit {
     run: fn(&Plan) -> Result<Summary, Box<Finding>>,
     fuzz: fn(&[u8]),
+    trace: fn(&str),
 }
 
 const fn kit<L: EventLoop>() -> Kit {
-    Kit { run: Plan::run::<L>, fuzz: program::fuzz::<L> }
+    Kit { run: Plan::run::<L>, fuzz: raft_kit::fuzz::<L>, trace: raft_kit::trace::<L> }
 }
 
 fn plant(name: &str) -> &'static Kit {
+    if let Some((_, events)) = rare::MISTAKES.iter().find(|(it, _)| *it == name) {
+        plant("harmless/counter");
+        rare::EVENTS.set(events);
+        return const { &kit::<rare::Simulated>() };
+    }
     let number = MISTAKES.iter().position(|it| *it == name);
     PLANTED.set(number.unwrap_or_else(|| panic!("there is no mistake {name:?}: choose one of {MISTAKES:?}")));
     &KITS[PLANTED.get()]
@@ -47,7 +50,13 @@ pub fn run(mistake: &str, plan: &Plan) -> Result<Summary, Box<Finding>> {
     (plant(mistake).run)(plan)
 }
 
-/// Runs a fuzzer's input on the loop with this mistake, and panics with the shrunk finding.
+/// Runs a fuzzer's input on the loop with this mistake, and panics with the shrunk finding. Use one
+/// mistake on each thread.
 pub fn fuzz(mistake: &str, data: &[u8]) {
     (plant(mistake).fuzz)(data);
+}
+
+/// Runs a plan on the loop with this mistake, prints its trace, and panics with any finding.
+pub fn trace(mistake: &str, plan: &str) {
+    (plant(mistake).trace)(plan);
 }

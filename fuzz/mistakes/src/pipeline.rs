@@ -10,8 +10,7 @@ use raft_core::{
     Body, ConfState, Config, Entry, Index, LogPosition, MemoryStorage, Message, Pending, RawNode, ReadMode,
     Ready, Snapshot,
 };
-use raft_sim::parts::Command;
-use raft_sim::program::{EventLoop, Input, Io, Reply, Store};
+use raft_kit::{Command, EventLoop, Input, Io, Reply, Store};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 type Pair = (Vec<u8>, Option<Vec<u8>>);
@@ -95,7 +94,9 @@ impl Simulated {
             batch.extend(write.hard_state.map(|it| put("hard state", &it, wire::encode_hard_state)));
             self.log.write(batch, false)?;
         }
-        self.log.write([], writes.iter().any(|write| write.must_sync))?;
+        if writes.iter().any(|write| write.must_sync) {
+            self.log.flush()?;
+        }
         self.reports.push_back(Report::Written(writes));
         Ok(())
     }
@@ -188,7 +189,9 @@ impl EventLoop for Simulated {
     const THREADS: usize = 2;
 
     fn start(io: Io) -> Outcome<Self> {
-        let (log, machine, mut storage) = (io.store("log")?, io.store("machine")?, MemoryStorage::joining());
+        let (log, machine) = (io.database("log")?, io.database("machine")?);
+        [&log, &machine].into_iter().try_for_each(Store::flush)?;
+        let mut storage = MemoryStorage::joining();
         log.write(io.is_new_cluster().then(|| (b"initial".to_vec(), Some(Vec::new()))), true)?;
         let voters = log.get(b"initial").map_or(Vec::new(), |_| io.initial_voters());
         let mut state = Snapshot::new(LogPosition::ZERO, ConfState::of_voters(voters), Bytes::new());

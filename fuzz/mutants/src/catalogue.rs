@@ -41,7 +41,7 @@ impl fmt::Display for Severity {
 pub enum Package {
     /// raft-core. The scripts and the simulator test it, too.
     Core,
-    /// raft-host, the runtime, together with raft-driver.
+    /// raft-host, the runtime, together with raft-driver and raft-disk.
     Host,
     /// raft-kv-store, the state machine of raft-kv.
     Store,

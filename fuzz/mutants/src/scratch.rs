@@ -172,7 +172,7 @@ impl Scratch {
     pub fn build_tests(&self, package: Package, stop: &Stop) -> Result<Vec<PathBuf>, String> {
         let targets: &[&str] = match package {
             Package::Core => return self.build(TestKind::Tests, stop),
-            Package::Host => &["-p", "raft-driver", "--lib", "--test", "it"],
+            Package::Host => &["-p", "raft-disk", "-p", "raft-driver", "--lib", "--test", "it"],
             Package::Store => &["--lib"],
         };
         let found =

@@ -1,12 +1,19 @@
-//! Simulates clusters of raft-core nodes, and tests your own storage and state machine in them.
+//! Tests your [`EventLoop`](program::EventLoop), storage or state machine in simulated clusters.
+//!
+//! # Test your event loop
+//!
+//! Implement [`EventLoop`](program::EventLoop) for your server. [`program::test`] then runs it through random
+//! faults in `cargo test`, and [`program::fuzz`] under cargo-fuzz. Both name each [`Duty`](program::Duty) that
+//! it neglects. `raft_core::guide::fuzzing` has the instructions. If you need nothing else, depend on
+//! [`raft_kit`], which has only these items and builds faster.
+//!
+//! # The simulator
 //!
 //! A simulation runs real [`RawNode`](raft_core::RawNode)s on a simulated [`network`] with simulated
 //! [`disk`]s, clocks and clients. It is deterministic: the same `u64` seed always gives the same run. After
 //! every event, the [`oracle`] checks every [`Invariant`](invariant::Invariant). At the end, the simulator
 //! checks liveness: the cluster must make progress with only a bare majority healthy, and again with all
 //! nodes healthy.
-//!
-//! To test or fuzz your own event loop, start with [`program`].
 //!
 //! # Test your own state machine and storage
 //!
@@ -104,10 +111,8 @@ pub mod cluster;
 pub mod coverage;
 pub mod disk;
 pub mod explore;
-pub mod hash;
 pub mod invariant;
 pub mod machine;
-pub mod members;
 pub mod network;
 pub mod oracle;
 pub mod parts;
@@ -118,6 +123,9 @@ pub mod storage_suite;
 pub mod store;
 pub mod violation;
 
+use raft_kit::random;
+#[doc(inline)]
+pub use raft_kit::{hash, members};
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};
 
 /// The chapter of raft-core's guide whose example needs this crate.

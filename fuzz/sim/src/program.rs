@@ -2,116 +2,28 @@
 //!
 //! # Testing your loop
 //!
-//! Implement [`EventLoop`] for your server. The kit lends it files and a network ([`Io`]), runs a [`Plan`] of
-//! requests and faults, and names each [`Duty`] that the loop neglects. `raft_core::guide::fuzzing`
-//! has the instructions, and `examples/counter` is the template to copy. This is the README's loop, which has
-//! no files, snapshots or clients:
-//!
-//! ```
-//! use std::error::Error;
-//!
-//! use raft_core::{Bytes, Config, MemoryStorage, RawNode};
-//! use raft_sim::parts::Command;
-//! use raft_sim::program::{self, EventLoop, Input, Io, Plan, Reply};
-//!
-//! struct Server {
-//!     node: RawNode<MemoryStorage>,
-//!     applied: Vec<String>,
-//!     io: Io,
-//! }
-//!
-//! impl EventLoop for Server {
-//!     type Storage = MemoryStorage;
-//!     type State = Vec<String>;
-//!
-//!     const DURABLE: bool = false;
-//!     const SNAPSHOTS: bool = false;
-//!     const SESSIONS: bool = false;
-//!
-//!     fn start(io: Io) -> Result<Self, Box<dyn Error>> {
-//!         let storage = MemoryStorage::new_cluster(io.initial_voters());
-//!         let node = RawNode::builder(Config::new(io.id(), io.seed())).start(storage)?;
-//!         Ok(Server { node, applied: Vec::new(), io })
-//!     }
-//!     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {
-//!         match input {
-//!             Input::Tick => self.node.tick(),
-//!             Input::Message(message) => match self.node.step(message) {
-//!                 Err(error) if error.is_fatal() => return Err(error.into()),
-//!                 _ => {}
-//!             },
-//!             Input::Write(request, command) => {
-//!                 let proposal = self.node.propose(command);
-//!                 self.io.reply(request, if proposal.is_ok() { Reply::Unknown } else { Reply::Failed });
-//!             }
-//!             Input::Read(request) => self.io.reply(request, Reply::Failed),
-//!             _ => {}
-//!         }
-//!         Ok(())
-//!     }
-//!     fn work(&mut self) -> Result<(), Box<dyn Error>> {
-//!         let mut network = Vec::new();
-//!         while self.node.has_ready() {
-//!             let mut ready = self.node.ready();
-//!             network.append(&mut ready.messages);
-//!             self.node.storage_mut().persist(&ready)?;
-//!             network.append(&mut ready.persisted_messages);
-//!             for entry in &ready.committed_entries {
-//!                 if let Some(data) = entry.data() {
-//!                     self.applied.push(String::from_utf8_lossy(data).into_owned());
-//!                 }
-//!             }
-//!             self.node.advance(ready)?;
-//!         }
-//!         network.into_iter().for_each(|message| self.io.send(message));
-//!         Ok(())
-//!     }
-//!     fn node(&self) -> &RawNode<MemoryStorage> {
-//!         &self.node
-//!     }
-//!     fn state(&self) -> Vec<String> {
-//!         self.applied.clone()
-//!     }
-//!     fn command(command: Command) -> Bytes {
-//!         format!("{} {}", command.client, command.sequence).into()
-//!     }
-//!     fn apply(state: &mut Vec<String>, command: &Bytes) {
-//!         state.push(String::from_utf8_lossy(command).into_owned());
-//!     }
-//!     fn query(state: &Vec<String>) -> String {
-//!         state.len().to_string()
-//!     }
-//! }
-//!
-//! // In a fuzz target:
-//! program::fuzz::<Server>(b"any bytes");
-//! // In tests:
-//! program::replay::<Server>("seed 7, elect, write leader, isolate leader, elect, write leader");
-//! Plan::from_seed(1).run::<Server>().unwrap();
-//! // With the feature `proptest`:
-//! # #[cfg(feature = "proptest")]
-//! proptest::proptest!(proptest::test_runner::Config::with_cases(3), |(plan in program::plans())| {
-//!     plan.run::<Server>()?;
-//! });
-//! ```
+//! Implement [`EventLoop`] for your server, and pass it to [`test()`] or [`fuzz`]. These are the items of
+//! [`raft_kit`], whose front page has an example.
 //!
 //! # Scripting a cluster
 //!
-//! [`Cluster`] is the simulated network and clock below that kit. A test that scripts each fault itself, such
+//! [`Cluster`] is a simulated network and clock. A test that scripts each fault itself, such
 //! as one with several groups, can run any [`Program`] on it. That checks no duties.
 
 mod cluster;
 mod hardware;
-mod kit;
 mod legacy;
 
 pub use cluster::{Cluster, Traffic};
 pub use hardware::{Event, Flight, Hardware};
-#[cfg(feature = "proptest")]
-pub use kit::plans;
-pub use kit::{Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Store, Summary, fuzz, replay};
 #[allow(deprecated)]
 pub use legacy::{Service, run, run_bytes};
+#[cfg(feature = "proptest")]
+pub use raft_kit::plans;
+#[doc(inline)]
+pub use raft_kit::{
+    Duty, EventLoop, File, Finding, Input, Io, Plan, Reply, Store, Summary, fuzz, replay, test, trace,
+};
 
 use bytes::Bytes;
 use raft_core::{Index, Message, NodeId};

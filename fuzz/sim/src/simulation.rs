@@ -17,7 +17,6 @@ mod observe;
 mod outage;
 mod plain;
 mod premises;
-pub(crate) mod random;
 mod replay;
 mod report;
 mod requests;

@@ -5,7 +5,7 @@ mod glue;
 #[path = "../../../examples/host/driver/examples/journal/server.rs"]
 mod server;
 
-/// Checks that a loop on raft-driver's storage keeps its duties, whatever the disk does.
+/// Checks that a loop on `DiskStorage` keeps its duties, whatever the disk does.
 pub fn disk(data: &[u8]) {
-    raft_sim::program::fuzz::<glue::Simulated>(data);
+    raft_kit::fuzz::<glue::Simulated>(data);
 }

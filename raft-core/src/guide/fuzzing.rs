@@ -4,6 +4,7 @@
 //! [`fuzz/mistakes/tests/it/separate_files.rs`]: crate::guide#files-in-the-repository
 //! [duty]: super::duties
 //! [from raft-rs]: super::from_raft_rs
-//! [storage]: super::storage#the-ready-made-storage
+//! [a durable loop]: super::durable_loop
+//! [measurements]: crate::guide#files-in-the-repository
 //!
 #![doc = include_str!("../../guide/fuzzing.md")]

@@ -1,3 +1,4 @@
+//! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`raft-core/COMPATIBILITY.md`]: crate::guide#files-in-the-repository
 //! [`Config::like_etcd`]: crate::Config::like_etcd
 //! [`InstallSnapshot`]: crate::InstallSnapshot

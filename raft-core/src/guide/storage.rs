@@ -1,4 +1,4 @@
-//! [The example `journal`]: crate::guide#files-in-the-repository
+//! [A durable loop]: super::durable_loop
 //! [`ConfState`]: crate::ConfState
 //! [`Config::applied`]: crate::Config::applied
 //! [`InitialState`]: crate::InitialState

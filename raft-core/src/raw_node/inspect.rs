@@ -47,6 +47,12 @@ impl<'a, S: Storage> Inspect<'a, S> {
         self.raft.common.log.last()
     }
 
+    /// Returns the last index that a `Ready` has delivered to apply. It exceeds the
+    /// [applied index](crate::RawNode::applied_index) until you acknowledge those entries.
+    pub fn delivered_index(&self) -> Index {
+        self.raft.common.log.delivered()
+    }
+
     /// Returns the term of the log entry at `index`, durable or not. `None` if the entry is compacted, after
     /// the end of the log, or can't be read.
     pub fn term_at(&self, index: Index) -> Option<Term> {

@@ -15,6 +15,17 @@ fn the_first_service_is_the_example_four() {
 }
 
 #[test]
+fn the_durable_loop_is_the_example_journal() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/host/driver/examples/journal");
+    let code =
+        |name| fs::read_to_string(example.join(name)).unwrap().split_once("\n\n").unwrap().1.to_owned();
+    let blocks = code_blocks(include_str!("../../guide/durable_loop.md"));
+    let [server @ .., limits, start, glue] = &blocks[..] else { panic!("blocks are missing") };
+    assert_eq!((server.join("\n"), glue.to_string()), (code("server.rs"), code("glue.rs")));
+    assert!(code("main.rs").contains(limits) && code("main.rs").contains(start));
+}
+
+#[test]
 fn each_chapter_is_in_the_index_and_hides_no_code() {
     let index = include_str!("../../guide/README.md");
     for chapter in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("guide")).unwrap() {

@@ -6,8 +6,7 @@ use raft_core::{Bytes, ConfState, Config, MemoryStorage, RawNode, Ready, Snapsho
 use raft_example_async_writer::log::LogFile;
 use raft_example_async_writer::server::{Output, Server};
 use raft_example_counter::files::Files;
-use raft_sim::parts::Command;
-use raft_sim::program::{EventLoop, File, Input, Io, Reply};
+use raft_kit::{Command, EventLoop, File, Input, Io, Reply};
 
 struct Lent(Io);
 

@@ -3,7 +3,7 @@
 mod glue;
 
 use glue::Simulated;
-use raft_sim::program::Plan;
+use raft_kit::Plan;
 
 #[test]
 fn the_server_keeps_its_duties() {

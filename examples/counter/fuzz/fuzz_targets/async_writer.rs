@@ -3,4 +3,7 @@
 #[path = "../../../async-writer/tests/simulated/glue.rs"]
 mod glue;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| raft_sim::program::fuzz::<glue::Simulated>(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| raft_kit::fuzz::<glue::Simulated>(data));
+libfuzzer_sys::fuzz_mutator!(|data: &mut [u8], size: usize, max: usize, seed: u32| {
+    raft_kit::mutate(data, size, max, seed)
+});

@@ -2,11 +2,10 @@
 
 use std::{error::Error, io};
 
-use raft_core::{Bytes, MemoryStorage, Message, RawNode, SnapshotMetadata};
+use raft_core::{Bytes, ConfChangeV2, ConfState, MemoryStorage, Message, RawNode, SnapshotMetadata};
 use raft_example_counter::server::{Network, Reply, Server, Settings};
 use raft_example_counter::{counter::Counter, files::Files};
-use raft_sim::parts::Command;
-use raft_sim::program::{self, EventLoop, File, Input, Io};
+use raft_kit::{Command, EventLoop, File, Input, Io};
 
 struct Lent(Io);
 
@@ -25,9 +24,9 @@ impl Network for Lent {
     fn send(&self, message: Message) { self.0.send(message) }
     fn reply(&self, request: u64, reply: Reply) {
         self.0.reply(request, match reply {
-            Reply::Written(count) | Reply::Read(count) => program::Reply::Value(count.to_string()),
-            Reply::NotLeader(_) => program::Reply::Failed,
-            Reply::Unknown => program::Reply::Unknown,
+            Reply::Written(count) | Reply::Read(count) => raft_kit::Reply::Value(count.to_string()),
+            Reply::NotLeader(_) => raft_kit::Reply::Failed,
+            Reply::Unknown => raft_kit::Reply::Unknown,
         });
     }
 }
@@ -68,6 +67,10 @@ impl EventLoop for Simulated {
         format!("+1 {} {}{}", write.client, "0".repeat(bytes), write.sequence).into()
     }
     fn apply(counter: &mut Counter, command: &Bytes) { counter.apply(command) }
+    fn context(change: &ConfChangeV2) -> Bytes {
+        change.changes[0].node.map(|id| format!("{id} 127.0.0.1:740{id}").into()).unwrap_or_default()
+    }
+    fn apply_change(state: &mut Counter, change: &ConfChangeV2, _: &ConfState) { state.apply_change(change) }
     fn query(counter: &Counter) -> String { counter.count.to_string() }
     fn result(_: &Counter, after: &Counter, _: &Bytes) -> Option<String> { Some(Self::query(after)) }
     fn empty_snapshot(_: &SnapshotMetadata) -> Option<Bytes> { Some(Counter::default().encode().into()) }

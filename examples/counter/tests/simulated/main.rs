@@ -2,21 +2,15 @@
 
 mod glue;
 
-use raft_sim::program::{Plan, replay};
+use raft_kit::replay;
 
 use glue::Simulated;
 
 #[test]
 fn the_server_keeps_its_duties() {
-    let run = |seed| {
-        Plan::from_seed(seed).run::<Simulated>().map_err(|finding| finding.shrink::<Simulated>().to_string())
-    };
-    let runs: Vec<_> = (0..10).map(|seed| run(seed).unwrap_or_else(|report| panic!("{report}"))).collect();
+    let it = raft_kit::test::<Simulated>(0..30);
     // A server that refuses everything would pass too.
-    assert!(
-        runs.iter()
-            .any(|it| ![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0))
-    );
+    assert!(![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0), "{it:?}");
 }
 
 /// A finding of the fuzzer ends with such a line.

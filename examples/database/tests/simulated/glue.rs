@@ -8,8 +8,7 @@ use raft_example_database::database::{Batch, Database, Result};
 use raft_example_database::machine::{self, COUNT, Rows};
 use raft_example_database::server::{Network, Reply, Server, open_envelope};
 use raft_example_database::tables::Tables;
-use raft_sim::parts::Command;
-use raft_sim::program::{self, EventLoop, Input, Io, Store};
+use raft_kit::{Command, EventLoop, Input, Io, Store};
 
 /// A database on the kit's files.
 pub(crate) trait Open: Database + Sized {
@@ -22,7 +21,11 @@ pub(crate) struct Lent<T>(pub(crate) T);
 
 #[rustfmt::skip]
 impl Open for Lent<Store> {
-    fn open(io: &Io) -> Result<Self> { Ok(Lent(io.store("raft")?)) }
+    fn open(io: &Io) -> Result<Self> {
+        let store = io.database("raft")?;
+        store.flush()?;
+        Ok(Lent(store))
+    }
 }
 
 #[rustfmt::skip]
@@ -39,9 +42,9 @@ impl Network for Lent<Io> {
     fn send(&self, message: Message) { self.0.send(message) }
     fn reply(&self, request: u64, reply: Reply) {
         self.0.reply(request, match reply {
-            Reply::Count(count) => program::Reply::Value(count.to_string()),
-            Reply::Failed => program::Reply::Failed,
-            Reply::Unknown => program::Reply::Unknown,
+            Reply::Count(count) => raft_kit::Reply::Value(count.to_string()),
+            Reply::Failed => raft_kit::Reply::Failed,
+            Reply::Unknown => raft_kit::Reply::Unknown,
         });
     }
 }

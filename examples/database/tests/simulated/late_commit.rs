@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use raft_core::proto::wire;
 use raft_example_database::database::{Batch, Database, Result};
-use raft_sim::program::{Io, Plan, Store};
+use raft_kit::{Io, Plan, Store};
 
 use crate::glue::{Lent, Open, Simulated};
 

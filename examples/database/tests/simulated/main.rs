@@ -1,5 +1,6 @@
 //! Runs the server in simulated clusters, which check its duties.
 
+mod background;
 mod glue;
 mod late_commit;
 #[cfg(feature = "redb")]
@@ -8,7 +9,7 @@ mod storage;
 #[cfg(feature = "redb")]
 mod volatile_redb;
 
-use raft_sim::program::{EventLoop, Plan, Summary};
+use raft_kit::{EventLoop, Plan, Summary};
 
 use glue::Simulated;
 
@@ -18,12 +19,9 @@ fn run<L: EventLoop>(plan: Plan) -> Summary {
 
 #[test]
 fn the_server_keeps_its_duties() {
-    let runs: Vec<_> = (0..10).map(Plan::from_seed).map(run::<Simulated>).collect();
+    let it = raft_kit::test::<Simulated>(0..30);
     // A server that refuses everything would pass too.
-    assert!(
-        runs.iter()
-            .any(|it| ![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0))
-    );
+    assert!(![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0), "{it:?}");
 }
 
 /// The plan is short, because redb is slow without optimisation.

@@ -4,7 +4,7 @@ use std::io;
 
 use raft_example_database::database::Result;
 use raft_example_database::on_redb::{self, Directory};
-use raft_sim::program::{File, Io};
+use raft_kit::{File, Io};
 use redb::StorageBackend;
 
 use crate::glue::{Lent, Open};

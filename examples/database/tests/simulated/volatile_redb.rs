@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use raft_example_database::database::{Batch, Database, Result};
-use raft_sim::program::{Duty, Io, Plan};
+use raft_kit::{Duty, Io, Plan};
 
 use crate::glue::{Open, Simulated};
 

@@ -24,10 +24,9 @@ use bytes::Bytes;
 use raft_proto::{Index, LogPosition, SnapshotMetadata, Term};
 use slog::{Logger, debug, info};
 
-use crate::address_book::{AddressBook, Layout, Uid};
-use crate::disk::{LogReader, SnapshotStore};
-use crate::fatal::Fatal;
-use crate::group::GroupId;
+use crate::disk::internal::Layout;
+use crate::disk::{AddressBook, GroupId, LogReader, SnapshotStore, Uid};
+use crate::fatal::{Fatal, admit_version};
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
@@ -94,7 +93,7 @@ impl<M: Machine> Applier<M> {
         term: impl Fn(Index) -> Option<Term>,
     ) -> Result<(), OpenError> {
         if let Some(snapshot) = &snapshot {
-            snapshot.book.admit_version(M::KNOWN_COMMANDS).map_err(OpenError::Outdated)?;
+            admit_version(&snapshot.book, M::KNOWN_COMMANDS).map_err(OpenError::Outdated)?;
         }
         if M::IS_ON_DISK {
             let unread = |error| OpenError::Files(format!("its records can't be read: {error}"));

@@ -61,7 +61,7 @@ use raft_core::{Pending, RawNode, ReadError};
 use slog::Logger;
 
 use crate::applier::Mailbox;
-use crate::group::GroupId;
+use crate::disk::GroupId;
 use crate::health::Problem;
 use crate::machine::Machine;
 use crate::parts::delivery::Delivery;

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use raft_core::AckError;
+use raft_disk::AddressBook;
 use raft_proto::{Index, NodeId};
 
 const KEEP_FILES: &str = "keep its files, which may be the last copy of some data, and start the node as one \
@@ -91,6 +92,11 @@ impl Fatal {
     pub(crate) fn machine<E: ToString>(doing: &'static str) -> impl FnOnce(E) -> Fatal {
         move |error| Fatal::Machine { doing, reason: error.to_string() }
     }
+}
+
+/// Checks that a program which knows this version of commands can use the state that has this book.
+pub(crate) fn admit_version(book: &AddressBook, known: u32) -> Result<(), Fatal> {
+    if book.commands > known { Err(Fatal::Outdated { used: book.commands, known }) } else { Ok(()) }
 }
 
 impl fmt::Display for Fatal {

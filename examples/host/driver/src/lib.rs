@@ -19,15 +19,12 @@
 //! | `tokio` | no | uses tokio's channel for [`driver::oneshot`]; raft-host enables it |
 //! | `simulation` | no | adds the module `simulation` and `DiskStorage::simulated`; for dev-dependencies |
 
-mod address_book;
 mod applier;
 pub mod backup;
-pub mod disk;
 pub mod driver;
 mod fatal;
 #[cfg(test)]
 mod fixtures;
-mod group;
 #[doc(hidden)]
 pub mod handshake;
 pub mod health;
@@ -48,28 +45,25 @@ use request::channel as oneshot;
 #[cfg(feature = "tokio")]
 use tokio::sync::oneshot;
 
-pub use address_book::group_list::GroupList;
-pub use address_book::{AddressBook, Uid};
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use fatal::Fatal;
-pub use group::GroupId;
 pub use machine::{
     Batch, Codec, DurableMachine, Machine, OnDisk, Record, RequestId, StateMachine, WriteSnapshot,
 };
 #[doc(inline)]
 pub use node::{Node, NodeSettings};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
+#[doc(inline)]
+pub use raft_disk::{self as disk, AddressBook, GroupId, GroupList, Uid};
 pub use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId, Term};
 pub use request::write::{Applied, MAX_COMMAND, WriteError};
 
 /// Items for raft-host alone. They can change in any version, like the hidden methods of this crate.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::address_book::members;
     pub use crate::applier::{Mailbox, Progress};
-    pub use crate::disk::fs::files::needs_open_files;
-    pub use crate::disk::identity::new_uid;
+    pub use crate::disk::internal::{members, needs_open_files, new_uid};
     pub use crate::node::bootstrap::Bootstrap;
     pub use crate::node::directory::Directory;
     pub use crate::node::effect::Effect;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_proto::NodeId;
 
-use crate::address_book::Uid;
+use crate::disk::Uid;
 
 /// The latest versions that a node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -43,8 +43,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 use crate::handshake::{Claims, Identity, Known};
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;

@@ -32,11 +32,9 @@ use std::fmt;
 use bytes::Bytes;
 use raft_proto::{Body, Message, NodeId, ReadIndex, Term};
 
-use crate::address_book::Uid;
-use crate::address_book::group_list::GroupList;
-pub use crate::disk::manifest::Manifest;
-use crate::disk::manifest::Membership;
-use crate::group::GroupId;
+pub use crate::disk::internal::Manifest;
+use crate::disk::internal::Membership;
+use crate::disk::{GroupId, GroupList, Uid};
 
 /// The number of repairs whose files a node keeps. It makes no further repair until an operator removes some.
 pub const MAX_SET_ASIDE: usize = 3;

@@ -49,7 +49,8 @@ impl<const ASYNC: bool> EventLoop for Simulated<ASYNC> {
             ..Config::new(io.id().get())
         };
         let voters = io.initial_voters().iter().map(|id| id.get()).collect();
-        let lent = Lent(io.clone(), io.store("database")?);
+        let lent = Lent(io.clone(), io.database("database")?);
+        lent.1.flush()?;
         Ok(Simulated(native::with_seed(io.seed(), || Server::start(config, voters, lent))?))
     }
     fn handle(&mut self, input: Input) -> Result<(), Box<dyn Error>> {

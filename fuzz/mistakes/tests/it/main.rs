@@ -1,4 +1,13 @@
 //! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
 
+#[path = "../../../../examples/host/driver/examples/journal"]
+mod journal {
+    pub(crate) mod glue;
+    mod server;
+}
+#[path = "../../src/pipeline.rs"]
+mod pipeline;
+mod plans;
 mod planted;
+mod reports;
 mod separate_files;

@@ -3,8 +3,8 @@
 use std::panic::catch_unwind;
 
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
+use raft_kit::{Duty, Plan, plans};
 use raft_mistakes::{MISTAKES, fuzz, run};
-use raft_sim::program::{Duty, Plan, plans};
 
 #[test]
 fn each_mistake_is_found_and_named() {
@@ -20,6 +20,16 @@ fn each_mistake_is_found_and_named() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_first_input_of_a_fuzzer_names_each_mistake() {
+    for mistake in MISTAKES.iter().filter(|it| !it.starts_with("harmless/")) {
+        let panic = std::thread::spawn(|| fuzz(mistake, &[])).join().expect_err(mistake);
+        let report = panic.downcast::<String>().unwrap();
+        let is_named = |duty| report.starts_with(&format!("neglected duty `{duty}`"));
+        assert!(mistake.split(['+', '/']).any(is_named), "{mistake} is reported as {report}");
+    }
 }
 
 #[test]
@@ -53,16 +63,6 @@ fn a_report_has_a_short_plan_that_repeats_it() {
     let plan = report.rsplit('"').nth(1).unwrap();
     assert!(plan.split(',').count() <= 6 && report.contains("Leader in term"), "{report}");
     assert_eq!(run(mistake, &plan.parse().unwrap()).unwrap_err().to_string(), *report);
-}
-
-#[test]
-fn plans_are_read_as_they_are_printed() {
-    for plan in (0..20).map(Plan::from_seed) {
-        assert_eq!(plan.to_string().parse(), Ok(plan));
-    }
-    for text in ["", "elect", "seed 1, crash 0", "seed 1, crash 6", "seed 1, wait 256", "seed 1, jump 2"] {
-        assert!(text.parse::<Plan>().is_err(), "{text}");
-    }
 }
 
 #[test]

@@ -6,8 +6,7 @@ use std::error::Error;
 use bytes::{Buf, Bytes, BytesMut};
 use raft_core::proto::wire;
 use raft_core::{Config, Entry, Index, LogPosition, MemoryStorage, RawNode, Ready, Snapshot, Storage};
-use raft_sim::parts::Command;
-use raft_sim::program::{Duty, EventLoop, Input, Io, Plan, Reply};
+use raft_kit::{Command, Duty, EventLoop, Input, Io, Plan, Reply};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 

@@ -12,7 +12,7 @@ use raft_core::{Body, Index, Message, NodeId};
 use super::{DiskWrite, Event, Hardware, Program, Work};
 use crate::invariant::Invariant;
 use crate::network::{Kind, NetworkConditions};
-use crate::simulation::random::AnyIndex;
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// The messages that have arrived.

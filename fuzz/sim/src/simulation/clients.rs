@@ -4,12 +4,12 @@ use raft_core::{ConfChangeKind, ConfChangeTransition};
 
 use super::action::{Action, Change, Limits};
 use super::driver::{Driver, Due};
-use super::random::AnyIndex;
 use super::trigger::Trigger;
 use super::world::World;
 use crate::members::Set;
 use crate::oracle::Request;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::Check;
 
 impl Driver {

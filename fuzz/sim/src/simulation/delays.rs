@@ -6,8 +6,8 @@ use fastrand::Rng;
 use raft_core::Body;
 
 use super::action::{MessageId, Sent};
-use super::random::AnyIndex;
 use crate::network::Kind;
+use crate::random::AnyIndex;
 
 /// A set of nodes or of message types, as a bit for each position.
 pub(super) type Bits = u16;

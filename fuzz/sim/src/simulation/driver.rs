@@ -9,7 +9,6 @@ use raft_core::Term;
 use super::action::{Action, MessageId, Sent};
 use super::delays::{Archive, Defect, Holds};
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::setup::{Ending, Plan};
 use super::trigger::Trigger;
 use super::world::World;
@@ -17,6 +16,7 @@ use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::network::{Kind, Links, NetworkConditions};
 use crate::parts::{CLIENTS, Parts};
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// A scheduled event. The last number of some is the node's incarnation: the event is void if the node has

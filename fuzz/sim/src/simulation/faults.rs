@@ -3,7 +3,6 @@
 use super::action::Action;
 use super::driver::{Driver, Due};
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::trigger::Trigger;
 use super::world::World;
 use crate::cluster::{CrashPoint, Occasion};
@@ -12,6 +11,7 @@ use crate::disk::ReadFault;
 use crate::members::Set;
 use crate::network::NetworkConditions;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::Check;
 
 impl Driver {

@@ -9,7 +9,7 @@ use crate::cluster::{CrashPoint, Raw};
 use crate::coverage::{InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::oracle::{Cause, Outcome};
-use crate::parts::{Command, Parts, StateMachine};
+use crate::parts::{Command, Parts, StateMachine, is_recognised_by};
 use crate::store::Store;
 use crate::violation::{Check, broken};
 
@@ -333,7 +333,7 @@ impl<P: Parts> World<P> {
             let last = node.machine.sessions[usize::from(command.client)].sequence;
             (command.sequence == last && first < entry.index).then_some(first)
         };
-        let is_known = |(command, _): &(Command, Index)| command.is_recognised_by::<P::Machine>();
+        let is_known = |(command, _): &(Command, Index)| is_recognised_by::<P::Machine>(*command);
         let first = done.filter(is_known).and_then(again);
         let outcome = Outcome { answer, digest: node.tested.digest() };
         self.oracle.on_outcome(node.id, entry.index, outcome, first)?;

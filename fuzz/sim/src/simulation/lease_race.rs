@@ -8,12 +8,12 @@ use raft_core::ConfChangeKind;
 use super::action::{Action, Change};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::world::World;
 use crate::coverage::Mark;
 use crate::members::Members;
 use crate::network::NetworkConditions;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::Check;
 
 impl Driver {

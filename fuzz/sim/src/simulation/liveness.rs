@@ -8,7 +8,6 @@ use raft_core::{ConfChangeKind, ConfChangeProposal, NodeId, PeerState, RoleKind,
 use super::action::{Action, Change};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::trail::describe_cluster;
 use super::world::World;
 use crate::cluster::Node;
@@ -16,6 +15,7 @@ use crate::disk::ReadFault;
 use crate::invariant::Invariant;
 use crate::members::{Members, Set};
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// The number of election timeouts within which the cluster must settle.

@@ -7,13 +7,13 @@ use super::action::Action;
 use super::delays::{ALL, Defect, of_kind};
 use super::driver::Driver;
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::trail::describe_cluster;
 use super::world::World;
 use crate::invariant::Invariant;
 use crate::members::Set;
 use crate::network::Kind;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// The number of election timeouts within which the cluster must make progress. Several broken nodes may

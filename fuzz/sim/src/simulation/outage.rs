@@ -8,13 +8,13 @@ use super::delays::{Defect, of_kind};
 use super::driver::Driver;
 use super::fault::Fault;
 use super::plain::Plain;
-use super::random::AnyIndex;
 use super::trail::describe_cluster;
 use super::world::World;
 use crate::invariant::Invariant;
 use crate::members::Set;
 use crate::network::Kind;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// The number of election timeouts by which the cluster may be later than plain Raft. Both draw their own

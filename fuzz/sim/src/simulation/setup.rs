@@ -4,7 +4,6 @@ use fastrand::Rng;
 use raft_core::{ConfState, Config, Index, LogPosition, NodeId, Term};
 
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::report::Options;
 use super::world::World;
 use crate::cluster::{LogRecord, Node, NodeOptions};
@@ -12,6 +11,7 @@ use crate::machine::Machine;
 use crate::members::Members;
 use crate::oracle::Oracle;
 use crate::parts::{CLIENTS, Parts};
+use crate::random::AnyIndex;
 use crate::store::Store;
 use crate::violation::Check;
 

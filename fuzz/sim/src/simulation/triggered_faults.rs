@@ -5,12 +5,12 @@ use super::action::{Action, MessageId};
 use super::delays::{ALL, Hold, of_kind, only};
 use super::driver::{Driver, Due};
 use super::fault::Fault;
-use super::random::AnyIndex;
 use super::trigger::Trigger;
 use super::world::World;
 use crate::members::Members;
 use crate::network::Kind;
 use crate::parts::Parts;
+use crate::random::AnyIndex;
 use crate::violation::Check;
 
 /// How many more appends pass on a failing link, and whether heartbeats do. Most peers get either the commit

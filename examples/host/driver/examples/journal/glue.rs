@@ -1,11 +1,10 @@
-//! Connects the server to the test kit. The fuzz target `disk` includes this file too.
+//! Connects the server to the test kit. The fuzz targets include this file too.
 
 use raft_core::{Bytes, ConfState, Config, RawNode, SnapshotMetadata};
-use raft_driver::disk::{DiskStorage, Options};
-use raft_sim::parts::Command;
-use raft_sim::program::{self, EventLoop, Io, Reply};
+use raft_disk::{DiskStorage, Options};
+use raft_kit::{Command, EventLoop, Io, Reply};
 
-use super::server::{Input, Output, Result, Server};
+use super::server::{Input, Limits, Output, Result, Server};
 
 pub(crate) struct Simulated(Server, Io);
 
@@ -21,16 +20,18 @@ impl EventLoop for Simulated {
         let mut config = Config::new(io.id(), io.seed());
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
-        Ok(Simulated(Server::start(config, DiskStorage::simulated(&io, options)?, 8)?, io))
+        // A timeout would hide a request that the server has forgotten.
+        let limits = Limits { snapshot_every: 8, timeout: u64::MAX };
+        Ok(Simulated(Server::start(config, DiskStorage::simulated(&io, options)?, limits)?, io))
     }
 
-    fn handle(&mut self, input: program::Input) -> Result<()> {
+    fn handle(&mut self, input: raft_kit::Input) -> Result<()> {
         self.0.handle(match input {
-            program::Input::Tick => Input::Tick,
-            program::Input::Message(message) => Input::Message(message),
-            program::Input::Write(request, command) => Input::Write(request, command),
-            program::Input::Read(request) => Input::Read(request),
-            program::Input::Change(change) => Input::Change(change),
+            raft_kit::Input::Tick => Input::Tick,
+            raft_kit::Input::Message(message) => Input::Message(message),
+            raft_kit::Input::Write(request, command) => Input::Write(request, command),
+            raft_kit::Input::Read(request) => Input::Read(request),
+            raft_kit::Input::Change(change) => Input::Change(0, change),
             _ => return Ok(()),
         })
     }

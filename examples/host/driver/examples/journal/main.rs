@@ -19,12 +19,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 
 use raft_core::{ConfChangeV2, ConfState, Config, NodeId};
-use raft_driver::disk::{DiskStorage, Identity, Options};
+use raft_disk::{DiskStorage, Identity, Options};
 
-use server::{Input, Output, Result, Server};
+use server::{Input, Limits, Output, Result, Server};
 
 /// Low enough to see snapshot files. A real service takes a snapshot after thousands of entries.
-const SNAPSHOT_EVERY: u64 = 4;
+const LIMITS: Limits = Limits { snapshot_every: 4, timeout: 50 };
 const MAX_TICKS: usize = 1_000;
 
 fn main() -> Result<()> {
@@ -32,6 +32,14 @@ fn main() -> Result<()> {
     let (dir, words) = args.split_first().ok_or("usage: journal DIRECTORY [--bootstrap] [WORD]...")?;
     print!("{}", Cluster::start(Path::new(dir), !flags.is_empty())?.append(words)?);
     Ok(())
+}
+
+/// Starts a node. `initial_voters` must be empty unless the operator creates the cluster.
+fn start(dir: &Path, id: NodeId, initial_voters: Vec<NodeId>) -> Result<Server> {
+    let identity = Identity { node: id, cluster: "journal".to_owned() };
+    let options = Options { bootstrap: ConfState::of_voters(initial_voters), ..Options::default() };
+    let config = Config::new(id, RandomState::new().hash_one(id));
+    Server::start(config, DiskStorage::open(dir, &identity, options)?, LIMITS)
 }
 
 struct Cluster(BTreeMap<NodeId, Server>);
@@ -44,18 +52,12 @@ impl Cluster {
         let (voters, learner) = ((1..=3).filter_map(NodeId::new), NodeId::try_from(4)?);
         let mut cluster = Cluster(BTreeMap::new());
         for id in voters.clone().chain([learner]) {
-            let mut options = Options::default();
-            if is_new_cluster && id != learner {
-                options.bootstrap = ConfState::of_voters(voters.clone());
-            }
-            let identity = Identity { node: id, cluster: "journal".to_owned() };
-            let disk = DiskStorage::open(dir.join(id.to_string()), &identity, options)?;
-            let config = Config::new(id, RandomState::new().hash_one(id));
-            cluster.0.insert(id, Server::start(config, disk, SNAPSHOT_EVERY)?);
+            let initial = if is_new_cluster && id != learner { voters.clone().collect() } else { Vec::new() };
+            cluster.0.insert(id, start(&dir.join(id.to_string()), id, initial)?);
         }
         let leader = cluster.leader()?;
         if !cluster.0[&leader].node.membership().contains(learner) {
-            cluster.deliver(leader, Input::Change(ConfChangeV2::add_learner(learner)))?;
+            cluster.deliver(leader, Input::Change(0, ConfChangeV2::add_learner(learner)))?;
         }
         Ok(cluster)
     }
@@ -80,7 +82,7 @@ impl Cluster {
                 return Ok(*id);
             }
         }
-        Err("there is no leader: start a new cluster in a new directory, with --bootstrap".into())
+        Err("there is no leader: to create the cluster, add --bootstrap".into())
     }
 
     /// Delivers an input and all messages that it causes. Returns the result if it is a read.
@@ -91,6 +93,7 @@ impl Cluster {
             server.handle(input)?;
             server.work(|output| match output {
                 Output::Message(message) => queue.push_back((message.to, Input::Message(message))),
+                Output::Written(0) => eprintln!("the fourth node is added"),
                 Output::Written(request) => eprintln!("word {request} is committed"),
                 Output::Read(_request, journal) => result = Ok(journal),
                 Output::Failed(request) | Output::Unknown(request) => {

@@ -2,22 +2,16 @@
 
 use std::fs;
 
-use raft_driver::disk::DiskError;
+use raft_disk::DiskError;
 
 use super::*;
 
 #[cfg(feature = "simulation")]
 #[test]
 fn the_server_keeps_its_duties() {
-    use glue::Simulated;
-    let run = |seed| {
-        let run = raft_sim::program::Plan::from_seed(seed).run::<Simulated>();
-        run.unwrap_or_else(|finding| panic!("{}", finding.shrink::<Simulated>()))
-    };
-    let runs: Vec<_> = (0..5).map(run).collect();
+    let it = raft_kit::test::<glue::Simulated>(0..20);
     // A server that refuses everything would pass too.
-    let counts = runs.iter().map(|it| [it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes]);
-    assert!((0..6).all(|kind| counts.clone().any(|run| run[kind] > 0)), "{runs:?}");
+    assert!(![it.writes, it.reads, it.changes, it.snapshots, it.crashes, it.wipes].contains(&0), "{it:?}");
 }
 
 #[test]
@@ -48,5 +42,50 @@ fn a_damaged_snapshot_is_refused_and_replaced() -> Result<()> {
     assert!(matches!(damaged, Err(StorageError::SnapshotTemporarilyUnavailable)));
     DiskStorage::compact(&mut node, b"state")?;
     assert_eq!(node.storage().snapshot(Index::ZERO, id)?.data, "state");
+    Ok(())
+}
+
+#[test]
+fn a_forgotten_bootstrap_can_be_added_but_not_changed() -> Result<()> {
+    let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
+    assert!(Cluster::start(dir.path(), false).is_err());
+    assert_eq!(Cluster::start(dir.path(), true)?.append(&["a".to_owned()])?, "a\n");
+    assert_eq!(start(&dir.path().join("1"), id, vec![id])?.node.inspect().conf_state().voters.len(), 3);
+    Ok(())
+}
+
+#[test]
+fn compact_is_refused_before_advance() -> Result<()> {
+    let (dir, id) = (tempfile::tempdir()?, NodeId::try_from(1)?);
+    let (mut node, mut refusals) = (start(dir.path(), id, vec![id])?.node, 0);
+    node.campaign()?;
+    while node.has_ready() {
+        let ready = node.ready();
+        node.storage_mut().persist(&ready)?;
+        if !ready.committed_entries.is_empty() {
+            let early = DiskStorage::compact(&mut node, b"early");
+            assert!(matches!(early, Err(DiskError::CompactBeforeAdvance { .. })), "{early:?}");
+            refusals += 1;
+        }
+        node.advance(ready)?;
+    }
+    assert_eq!((refusals, node.storage().read_snapshot()?), (1, None));
+    DiskStorage::compact(&mut node, b"state")?;
+    assert_eq!(node.storage().snapshot_index(), node.commit_index());
+    Ok(())
+}
+
+#[test]
+fn requests_to_a_partitioned_leader_end() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(dir.path(), true)?;
+    let (leader, change) = (cluster.leader()?, ConfChangeV2::add_learner(NodeId::try_from(5)?));
+    let (server, mut replies) = (cluster.0.get_mut(&leader).unwrap(), Vec::new());
+    let requests = [Input::Change(1, change.clone()), Input::Change(2, change), Input::Write(3, "a".into())];
+    for input in requests.into_iter().chain((0..=LIMITS.timeout).map(|_| Input::Tick)) {
+        server.handle(input)?;
+        server.work(|output| replies.extend(Some(output).filter(|it| !matches!(it, Output::Message(_)))))?;
+    }
+    assert!(matches!(replies[..], [Output::Failed(2), Output::Unknown(1), Output::Unknown(3)]));
     Ok(())
 }

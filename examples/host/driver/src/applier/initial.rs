@@ -6,8 +6,8 @@ use raft_proto::{Index, LogPosition, SnapshotMetadata};
 use slog::{Discard, Logger, info, o};
 
 use super::{Applier, OpenError, SnapshotJob, StoredSnapshot, position};
-use crate::address_book::{AddressBook, Layout, Uid};
-use crate::group::GroupId;
+use crate::disk::internal::Layout;
+use crate::disk::{AddressBook, GroupId, Uid};
 use crate::machine::{Bookmark, Machine};
 
 /// The number of bytes between two log lines of an installation.

@@ -9,7 +9,7 @@ use raft_proto::{Index, LogPosition, SnapshotMetadata};
 
 use super::digest::DigestJob;
 use super::stored::StoredSnapshot;
-use crate::address_book::AddressBook;
+use crate::disk::AddressBook;
 use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
 

@@ -2,8 +2,7 @@
 
 use raft_proto::{Index, LogPosition, Term};
 
-use crate::address_book::Uid;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid};
 use crate::machine::Bookmark;
 
 const REMEDY: &str = "If you have the right files, put them back. Otherwise keep the data directory and the \

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use raft_core::ReadError;
 use raft_proto::Index;
 
-use crate::address_book::{AddressBook, FIRST_VERSION, Uid};
+use crate::disk::internal::FIRST_VERSION;
+use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
 use crate::machine::{Envelope, Machine, WriteSnapshot};
 use crate::request::write::WriteError;

@@ -4,9 +4,8 @@ use std::io::{self, Read};
 
 use raft_proto::{Snapshot, SnapshotMetadata};
 
-use crate::address_book::AddressBook;
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotState};
-use crate::disk::{DiskError, SnapshotStore};
+use crate::disk::{AddressBook, DiskError, SnapshotStore};
 use crate::fatal::Fatal;
 
 /// A complete snapshot, opened for reading.

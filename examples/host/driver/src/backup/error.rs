@@ -2,8 +2,7 @@
 
 use std::{fmt, io};
 
-use crate::disk::{DiskError, MergeError};
-use crate::group::GroupId;
+use crate::disk::{DiskError, GroupId, MergeError};
 
 /// The reason why a backup or a new cluster wasn't created.
 #[derive(Debug)]

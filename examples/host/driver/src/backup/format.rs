@@ -18,9 +18,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::error::BackupError;
 use super::progress::{Meter, Metered, Progress};
-use crate::address_book::{AddressBook, Uid};
 use crate::applier::SnapshotJob;
-use crate::group::GroupId;
+use crate::disk::{AddressBook, GroupId, Uid};
 
 const MAGIC: &[u8; 8] = b"RAFTBAK1";
 /// The maximum length of a frame with state.

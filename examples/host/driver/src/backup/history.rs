@@ -11,10 +11,10 @@ use raft_proto::{ConfState, Index, LogPosition, NodeId, Payload};
 use super::error::BackupError;
 use super::progress::Meter;
 use super::staging::Staging;
-use crate::address_book::{AddressBook, Layout, change_of};
 use crate::applier::{Applier, StoredSnapshot};
-use crate::disk::{Merged, Remains};
-use crate::group::GroupId;
+use crate::disk::internal::{Layout, change_of};
+use crate::disk::{AddressBook, GroupId, Merged, Remains};
+use crate::fatal::admit_version;
 use crate::machine::Machine;
 
 pub(super) const NOTHING_LEFT: &str =
@@ -102,7 +102,7 @@ impl History {
         if last.index.is_zero() {
             return Err(BackupError::of(group)(NOTHING_LEFT));
         }
-        self.book.admit_version(M::KNOWN_COMMANDS).map_err(BackupError::of(group))?;
+        admit_version(&self.book, M::KNOWN_COMMANDS).map_err(BackupError::of(group))?;
         let mut applier = self.apply(machine, &mut staging.meter)?;
         adjust(&mut applier.machine.write());
         staging.add_job(group, applier.export(last, self.book.clone()).map_err(BackupError::of(group))?)

@@ -12,10 +12,8 @@ use super::format::{Reader, Summary};
 use super::progress::{Meter, Progress};
 use super::recovery::Recovery;
 use super::staging::Staging;
-use crate::address_book::AddressBook;
 use crate::applier::{Applier, SnapshotJob};
-use crate::disk::Identity;
-use crate::group::GroupId;
+use crate::disk::{AddressBook, GroupId, Identity};
 use crate::machine::{Machine, StateMachine};
 
 /// Creates the data directory with which one node begins a new cluster from existing data.

@@ -10,8 +10,7 @@ use super::error::BackupError;
 use super::history::{History, NOTHING_LEFT};
 use super::progress::{Meter, Progress};
 use super::staging::Staging;
-use crate::disk::{Identity, Merged, Remains};
-use crate::group::GroupId;
+use crate::disk::{GroupId, Identity, Merged, Remains};
 use crate::machine::Machine;
 
 /// The merged data of stopped nodes, for [`NewCluster::recover`](super::NewCluster::recover).

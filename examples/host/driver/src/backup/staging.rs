@@ -9,12 +9,9 @@ use raft_proto::{ConfState, Entry, HardState, Index, LogPosition, NodeId, Payloa
 
 use super::error::BackupError;
 use super::progress::{Meter, Metered};
-use crate::address_book::AddressBook;
 use crate::applier::SnapshotJob;
-use crate::disk::fs::directory;
-use crate::disk::manifest::Manifest;
-use crate::disk::{Disk, DiskError, Identity, Marks, Options, WriteBatch};
-use crate::group::GroupId;
+use crate::disk::internal::{Manifest, directory};
+use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Marks, Options, WriteBatch};
 
 /// A directory that is deleted when this is dropped.
 struct Temporary(PathBuf);

@@ -7,7 +7,7 @@ use raft_proto::{ConfChangeKind, ConfChangeSingle, Index, NodeId};
 use slog::{info, warn};
 
 use super::{AdminError, Change, Changed, Driver, Formats, Report, SetMember, Transfer};
-use crate::address_book::AddressBook;
+use crate::disk::AddressBook;
 use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::oneshot::Sender;

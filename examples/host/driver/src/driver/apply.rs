@@ -10,9 +10,9 @@ use raft_proto::{Entry, Index, LogPosition, NodeId, Payload, Snapshot, SnapshotM
 use slog::{error, info, warn};
 
 use super::{Driver, Fatal, Offering, SnapshotJob};
-use crate::address_book::{AddressBook, change_of};
 use crate::applier::Task;
-use crate::disk::Need;
+use crate::disk::internal::change_of;
+use crate::disk::{AddressBook, Need};
 use crate::health::ProblemKind;
 use crate::machine::{Command, Machine};
 use crate::parts::divergence::term_id;

@@ -4,8 +4,7 @@ use raft_core::Storage;
 use raft_proto::{ConfState, NodeId};
 
 use super::{Driver, Relay, Report};
-use crate::address_book::{AddressBook, Uid};
-use crate::group::GroupId;
+use crate::disk::{AddressBook, GroupId, Uid};
 use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::parts::leadership::succession::has_stepped_down;

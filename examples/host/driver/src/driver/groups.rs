@@ -5,10 +5,7 @@ use raft_proto::{ConfState, NodeId};
 
 use super::setup::start_core;
 use super::{AdminError, Consent, Driver, GroupChanges, Offering};
-use crate::address_book::AddressBook;
-use crate::address_book::group_list::GroupList;
-use crate::disk::LogReader;
-use crate::group::GroupId;
+use crate::disk::{AddressBook, GroupId, GroupList, LogReader};
 use crate::machine::Machine;
 use crate::oneshot;
 use crate::parts::listing::FirstGroup;

@@ -6,9 +6,8 @@ use raft_core::{AckError, StartError, Storage};
 use raft_proto::{NodeId, Snapshot, SnapshotMetadata};
 
 use super::{Applier, Driver, DriverOptions, Write};
-use crate::address_book::{AddressBook, Uid};
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError};
-use crate::disk::{LogReader, SnapshotStore};
+use crate::disk::{AddressBook, LogReader, SnapshotStore, Uid};
 use crate::machine::{Machine, Sessions, StateMachine};
 
 /// A state machine, and the position in the log up to which it includes all commands.

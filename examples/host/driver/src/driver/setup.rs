@@ -7,8 +7,8 @@ use raft_proto::{LogPosition, SnapshotMetadata};
 use slog::Logger;
 
 use super::{Applier, Callers, Driver, DriverOptions, LeaderPolicy, Offering, OpenError, StoredSnapshot};
-use crate::address_book::{AddressBook, Layout};
-use crate::disk::{LogReader, SnapshotStore};
+use crate::disk::internal::Layout;
+use crate::disk::{AddressBook, LogReader, SnapshotStore};
 use crate::machine::Machine;
 use crate::parts::delivery::Delivery;
 use crate::parts::disk_state::DiskState;

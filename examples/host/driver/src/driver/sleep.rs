@@ -4,7 +4,7 @@ use raft_core::{RoleKind, Storage};
 use raft_proto::NodeId;
 
 use super::{Driver, Sleep};
-use crate::group::GroupId;
+use crate::disk::GroupId;
 use crate::machine::Machine;
 use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;

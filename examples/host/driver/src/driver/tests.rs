@@ -15,7 +15,7 @@ use raft_core::{ReadMode, RoleKind};
 use raft_proto::{Body, ConfChangeV2, Index, Message, Term};
 
 use super::*;
-use crate::address_book::{AddressBook, Uid};
+use crate::disk::{AddressBook, Uid};
 use crate::fixtures::id;
 use crate::simulation::scripted::{Cluster, Plan, Program, SECOND, Sum};
 

@@ -4,9 +4,7 @@ use raft_core::{Config, RoleKind};
 use raft_proto::{Message, NodeId, Term};
 use slog::{Discard, Logger, o};
 
-use crate::address_book::Uid;
-use crate::disk::WriteBatch;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid, WriteBatch};
 
 /// A node's role, term and leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

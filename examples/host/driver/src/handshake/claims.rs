@@ -14,7 +14,7 @@ use std::time::Duration;
 use raft_proto::NodeId;
 
 use super::identity::Identity;
-use crate::address_book::Uid;
+use crate::disk::Uid;
 
 /// The recent claims on a node that has bootstrapped its cluster.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_proto::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::Uid;
+use crate::disk::Uid;
 
 /// The identity that a node sends in the handshake.
 ///

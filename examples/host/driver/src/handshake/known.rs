@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use raft_proto::{ConfState, NodeId};
 
 use super::identity::Identity;
-use crate::address_book::{AddressBook, Uid};
+use crate::disk::{AddressBook, Uid};
 
 /// The facts about the cluster, as far as this node knows.
 #[derive(Clone, Debug, Default)]

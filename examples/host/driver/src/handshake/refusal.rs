@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use raft_proto::NodeId;
 
-use crate::address_book::Uid;
+use crate::disk::Uid;
 
 /// The version of the whole protocol between nodes.
 pub const VERSION: u16 = 2;

@@ -3,8 +3,7 @@
 use bytes::{Buf, BufMut};
 use raft_proto::LogPosition;
 
-use crate::address_book::Uid;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid};
 
 /// A value that a [`DurableMachine`](crate::DurableMachine) stores for its node, in the same transaction as
 /// a batch of commands. It replaces an earlier record with the same key.

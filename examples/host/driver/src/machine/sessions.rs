@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
-use crate::address_book::Layout;
+use crate::disk::internal::Layout;
 
 /// The default number of clients. The one whose last write is oldest gives way to the next.
 pub(crate) const CLIENTS: usize = 65_536;

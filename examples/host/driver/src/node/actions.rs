@@ -11,8 +11,8 @@ use super::effect::Effect;
 use super::event::PeerEvent;
 use super::job::Outcome;
 use super::{Datagram, Done, Job, JobKind, Node, Request};
+use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 use crate::machine::Machine;
 
 /// The part of a tick after which a busy node lets its caller look for inputs.

@@ -6,7 +6,7 @@ use raft_proto::{ConfState, NodeId};
 
 use super::error::StartError;
 use super::settings::NodeSettings;
-use crate::disk::identity::new_uid;
+use crate::disk::internal::new_uid;
 use crate::disk::{Disk, LogReader};
 use crate::handshake::Identity;
 

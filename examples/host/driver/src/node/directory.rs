@@ -8,10 +8,9 @@ use slog::o;
 use super::error::{StartError, not_opened};
 use super::group::Group;
 use super::settings::NodeSettings;
-use crate::disk::{DiskError, LogReader, SnapshotStore};
+use crate::disk::{DiskError, GroupId, LogReader, SnapshotStore};
 use crate::driver::{Consent, Driver, DriverOptions};
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 use crate::machine::Machine;
 
 /// A handle for any thread. Its methods block.

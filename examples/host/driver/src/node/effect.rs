@@ -4,9 +4,8 @@ use raft_proto::{ConfState, Message, NodeId};
 
 use super::group::Summary;
 use super::job::Job;
-use crate::address_book::AddressBook;
+use crate::disk::{AddressBook, GroupId};
 use crate::driver::{ReceivedCall, Relay, SnapshotJob};
-use crate::group::GroupId;
 use crate::handshake::Known;
 use crate::protocol::packet::Packet;
 

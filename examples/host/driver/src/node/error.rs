@@ -4,8 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::{fmt, io};
 
 use crate::applier::{OpenError, describe_panic};
-use crate::disk::DiskError;
-use crate::group::GroupId;
+use crate::disk::{DiskError, GroupId};
 
 /// The reason why a node can't start.
 #[non_exhaustive]

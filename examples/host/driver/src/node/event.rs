@@ -4,9 +4,8 @@ use std::io::ErrorKind;
 
 use raft_proto::NodeId;
 
-use crate::address_book::Uid;
 use crate::disk::snapshot::SnapshotError;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid};
 use crate::handshake::Identity;
 use crate::handshake::hello::Dispute;
 use crate::protocol::packet::Packet;

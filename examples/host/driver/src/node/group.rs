@@ -6,9 +6,8 @@ use raft_core::Standing;
 use raft_proto::{ConfState, Index, NodeId};
 
 use crate::applier::{Applier, Mailbox, Shared};
-use crate::disk::LogReader;
+use crate::disk::{GroupId, LogReader};
 use crate::driver::{Consent, Driver, Offering, Read, View, Write};
-use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::neighbours::Change;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::Group;
+use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::neighbours::Change;
 

@@ -8,12 +8,10 @@ use raft_proto::{NodeId, Snapshot};
 
 use super::error::caught;
 use super::log_queue::Written;
-use crate::address_book::Uid;
 use crate::applier::{DigestJob, SnapshotJob};
 use crate::disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
-use crate::disk::{DiskError, SetAside, SnapshotStore, Verifier};
+use crate::disk::{DiskError, GroupId, SetAside, SnapshotStore, Uid, Verifier};
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 
 /// Work that can block, because it uses the disk or your state machine. [Run](Job::run) each job once, on any
 /// thread. The jobs that are outstanding at one time may run in any order, or in parallel.

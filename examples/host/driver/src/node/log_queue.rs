@@ -15,10 +15,9 @@ use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 
 use crate::applier::StoredSnapshot;
-use crate::disk::{DiskError, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
+use crate::disk::{DiskError, GroupId, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
 use crate::driver::DiskWrite;
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 
 /// The maximum number of batches in one write, and the number of bytes after which no more are added.
 const MAX_BATCHES: usize = 1024;

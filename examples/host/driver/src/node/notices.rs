@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_proto::{Body, Index, Message, NodeId};
 
-use crate::group::GroupId;
+use crate::disk::GroupId;
 
 /// The longest time for which a notice waits.
 const MOMENT: Duration = Duration::from_millis(1);

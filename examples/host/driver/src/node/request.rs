@@ -11,10 +11,10 @@ use raft_proto::{ConfChangeV2, NodeId};
 
 use super::group::{Group, GroupDriver};
 use super::settings::NodeSettings;
+use crate::disk::GroupId;
 use crate::driver::{
     AdminError, Change, Changed, Member, Read, SetMember, Transfer, Write, WriteRetries, is_transient,
 };
-use crate::group::GroupId;
 use crate::machine::{Machine, RequestId};
 use crate::oneshot::{self, Receiver, Sender};
 use crate::request::write::{Applied, MAX_COMMAND, WriteError};

@@ -9,11 +9,9 @@ use raft_proto::NodeId;
 use slog::{Level, Logger, o};
 
 use super::error::StartError;
-use crate::address_book::Uid;
-use crate::disk::identity::new_uid;
-use crate::disk::{self, Disk};
+use crate::disk::internal::new_uid;
+use crate::disk::{self, Disk, GroupId, Uid};
 use crate::driver::{LeaderPolicy, PROTOCOL};
-use crate::group::GroupId;
 use crate::handshake::Identity;
 use crate::logging;
 

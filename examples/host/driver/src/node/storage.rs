@@ -12,10 +12,8 @@ use super::effect::Effect;
 use super::job::{Job, JobKind, Outcome};
 use super::log_queue::{LogQueue, LogTask, Written};
 use super::problems::Problems;
-use crate::address_book::AddressBook;
-use crate::disk::{Damage, DiskError, LogWriter, Need, SetAside, Verifier};
+use crate::disk::{AddressBook, Damage, DiskError, GroupId, LogWriter, Need, SetAside, Verifier};
 use crate::driver::{SyncTime, SyncTimes};
-use crate::group::GroupId;
 use crate::health::ProblemKind;
 use crate::repair::{MAX_SET_ASIDE, Manifest};
 
@@ -198,7 +196,7 @@ impl Storage {
     pub(super) fn on_manifest_stored(
         &mut self,
         stored: Result<(), DiskError>,
-        SetAside { count, bytes }: SetAside,
+        SetAside { count, bytes, .. }: SetAside,
         now: Duration,
         problems: &mut Problems,
     ) {

@@ -12,9 +12,9 @@ use super::groups::{Groups, mark};
 use super::job::Job;
 use super::log_queue::LogTask;
 use super::{Node, State};
+use crate::disk::GroupId;
 use crate::driver::Formats;
 use crate::fatal::Fatal;
-use crate::group::GroupId;
 use crate::machine::Machine;
 
 /// The maximum number of steps of a group in one turn, because the other groups and the inputs wait

@@ -8,10 +8,9 @@ use slog::{error, warn};
 
 use super::error::StartError;
 use super::settings::NodeSettings;
-use crate::disk::identity::new_uid;
-use crate::disk::{Disk, Marks, Unusable};
+use crate::disk::internal::new_uid;
+use crate::disk::{Disk, GroupId, Marks, Unusable};
 use crate::driver::Relay;
-use crate::group::GroupId;
 use crate::handshake::Identity;
 use crate::handshake::hello::{Hello, Purpose};
 use crate::protocol::packet::Packet;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_proto::NodeId;
 
-use crate::address_book::Uid;
+use crate::disk::Uid;
 use crate::health::Links;
 use crate::parts::part::{Moment, Part};
 use crate::protocol::report::Report;

@@ -2,8 +2,8 @@
 
 use raft_proto::{ConfState, Index, LogPosition, NodeId};
 
-use crate::address_book::timeline::Timeline;
-use crate::address_book::{AddressBook, Layout, members};
+use crate::disk::AddressBook;
+use crate::disk::internal::{Layout, Timeline, members};
 use crate::parts::part::{Moment, Part};
 use crate::protocol::report::VotersHash;
 

@@ -6,8 +6,9 @@ use raft_proto::{Index, NodeId};
 
 use super::peers::Peers;
 use super::roster::Roster;
-use crate::address_book::{AddressBook, FIRST_VERSION, change_of};
-use crate::fatal::Fatal;
+use crate::disk::AddressBook;
+use crate::disk::internal::{FIRST_VERSION, change_of};
+use crate::fatal::{Fatal, admit_version};
 use crate::parts::part::{Moment, Part};
 use crate::request::admin::AdminError;
 
@@ -144,7 +145,7 @@ impl Upgrades {
 
     /// Checks that this node knows the commands that its group has enabled.
     pub(crate) fn check(&self, roster: &Roster, peers: &Peers) -> Result<(), Fatal> {
-        roster.book().admit_version(self.own_version(peers))
+        admit_version(roster.book(), self.own_version(peers))
     }
 }
 
@@ -161,7 +162,7 @@ pub(crate) fn check_applied_versions(
         && let Some(last) = entries.last()
     {
         for change in entries.iter().filter_map(change_of) {
-            AddressBook::decode(&change.context).admit_version(known)?;
+            admit_version(&AddressBook::decode(&change.context), known)?;
         }
         after = last.index;
     }
@@ -177,7 +178,7 @@ impl Part for Upgrades {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address_book::Uid;
+    use crate::disk::Uid;
     use crate::fixtures::id;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::timeline::Timeline;
+use crate::disk::internal::Timeline;
 
 /// A step in the comparison of two nodes' data: see
 /// [`Driver::detect_divergence`](crate::driver::Driver::detect_divergence).

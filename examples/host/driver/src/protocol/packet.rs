@@ -16,7 +16,7 @@ use raft_proto::{Body, Message, NodeId, wire};
 
 use super::relay::Relay;
 use super::sleep::Sleep;
-use crate::group::GroupId;
+use crate::disk::GroupId;
 
 const MESSAGE: u8 = 0;
 const SLEEP: u8 = 1;

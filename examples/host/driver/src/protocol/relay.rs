@@ -24,7 +24,7 @@ use raft_proto::{Index, NodeId, Term};
 
 use super::comparison::{Comparison, Step};
 use super::report::Report;
-use crate::address_book::group_list::GroupList;
+use crate::disk::GroupList;
 
 /// A request to a leader, its reply, or a report. The requesting node chooses the `id`.
 ///

@@ -1,7 +1,7 @@
 use raft_proto::{ConfState, Heartbeat, Index, LogPosition, ReadIndexReply, RequestVote};
 
 use super::*;
-use crate::address_book::AddressBook;
+use crate::disk::AddressBook;
 use crate::fixtures::id;
 
 const FIRST: GroupId = GroupId::FIRST;

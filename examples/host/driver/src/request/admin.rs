@@ -5,7 +5,7 @@ use std::fmt;
 use raft_proto::{ConfChangeSingle, ConfState, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::AddressBook;
+use crate::disk::AddressBook;
 use crate::oneshot;
 
 /// A change of one member, or a joint change of several, to propose.

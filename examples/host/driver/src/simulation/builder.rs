@@ -21,7 +21,7 @@ use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
 use super::{liveness, script, trials};
-use crate::disk::fs::system::simulated::Guard;
+use crate::disk::internal::simulated::Guard;
 use crate::machine::Machine;
 
 /// The number of bytes that a seed stands for. They make several hundred requests and faults.

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use fastrand::Rng;
 
-use crate::disk::fs::system::simulated;
+use crate::disk::internal::simulated;
 use crate::disk::{Disk, Marks};
 
 /// The data directory and the machines' directories of a node. They outlive its crashes.

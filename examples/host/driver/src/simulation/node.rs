@@ -8,7 +8,7 @@ use super::files::Files;
 use super::history::History;
 use super::settings::{Program, QUICK, Settings};
 use crate::disk::Damage;
-use crate::disk::fs::system::simulated::Fault;
+use crate::disk::internal::simulated::Fault;
 use crate::health::NodeHealth;
 use crate::machine::Machine;
 use crate::node::Job;

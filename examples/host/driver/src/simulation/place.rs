@@ -4,7 +4,7 @@ use std::fmt;
 
 use raft_proto::NodeId;
 
-use crate::group::GroupId;
+use crate::disk::GroupId;
 
 /// A node, and the number of one of its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,8 +10,7 @@ use raft_proto::{Entry, Index, LogPosition, Payload};
 use super::outcome::Check;
 use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Comparable, Subject};
-use crate::address_book::Uid;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid};
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 
 /// A committed command.

@@ -21,7 +21,7 @@ use super::slots::Slot;
 use super::subject::Subject;
 use super::{cluster, damage, liveness, script};
 use crate::disk::LogReader;
-use crate::disk::fs::system::simulated::Guard;
+use crate::disk::internal::simulated::Guard;
 use crate::driver::{Applied, Applier, Driver, Offering, WriteError, oneshot};
 use crate::fixtures::{id, scratch};
 use crate::machine::{StateMachine, WriteSnapshot};

@@ -12,7 +12,7 @@ use crate::invariant::Invariant;
 use crate::network::NetworkConditions;
 use crate::parts::{CLIENTS, Command, StateMachine};
 use crate::program::{Cluster, Program};
-use crate::simulation::random::AnyIndex;
+use crate::random::AnyIndex;
 use crate::violation::{Check, broken};
 
 /// A program that answers clients.

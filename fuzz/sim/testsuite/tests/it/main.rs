@@ -2,7 +2,6 @@
 
 mod clauses;
 mod course;
-mod crashes;
 mod explore;
 mod histories;
 mod inputs;
@@ -23,12 +22,6 @@ mod oracle {
 /// The private module that `proof` needs.
 #[path = "../../../src/cancel.rs"]
 mod cancel;
-
-/// The private module that `crashes` needs.
-#[path = "../../../src/simulation"]
-mod simulation {
-    pub mod random;
-}
 
 // The module `proof` names these through `crate`.
 use raft_sim::{invariant, members, violation};

@@ -12,8 +12,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Message, NodeId, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::Uid;
-use crate::group::GroupId;
+use crate::disk::{GroupId, Uid};
 use crate::handshake::Identity;
 use crate::protocol::packet::{Packet, invalid};
 

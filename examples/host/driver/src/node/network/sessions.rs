@@ -11,7 +11,8 @@ use raft_proto::{ConfState, NodeId};
 use slog::Logger;
 
 use super::datagram::{Challenge, Content, Datagram, Greeting};
-use crate::address_book::{AddressBook, Uid, members};
+use crate::disk::internal::members;
+use crate::disk::{AddressBook, Uid};
 use crate::handshake::{Identity, MAX_GUESTS, Outage};
 
 /// The ticks between two greetings to the same peer.

@@ -13,10 +13,9 @@ use raft_proto::{Body, Message, NodeId, Snapshot};
 use slog::{Logger, info, warn};
 
 use super::datagram::{Chunk, Content};
-use crate::disk::SnapshotStore;
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotReceiver};
+use crate::disk::{GroupId, SnapshotStore};
 use crate::driver::SnapshotJob;
-use crate::group::GroupId;
 use crate::node::error::caught;
 use crate::node::event::PeerEvent;
 use crate::node::job::{Job, JobKind, Outcome};

@@ -3,7 +3,7 @@
 //! A report leaves once in each election timeout, at the first tick after an important change, and when the
 //! group falls asleep. It wakes no group, so the last one stands until its sender disconnects.
 
-use crate::group::GroupId;
+use crate::disk::GroupId;
 use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::roster::Roster;

@@ -16,7 +16,7 @@ use raft_core::{RawNode, Storage};
 use raft_proto::{NodeId, Term};
 
 use super::favourite;
-use crate::group::GroupId;
+use crate::disk::GroupId;
 use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;

@@ -11,7 +11,7 @@
 use raft_core::{ConfChangeProposal, Configuration, RawNode, Storage};
 use raft_proto::{ConfChangeV2, Entry, LogPosition, Term};
 
-use crate::address_book::change_of;
+use crate::disk::internal::change_of;
 use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;

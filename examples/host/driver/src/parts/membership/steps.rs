@@ -14,8 +14,8 @@ use raft_core::{PeerState, PeerStatus, ReadError, ReadMode};
 use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfState, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::address_book::{AddressBook, members};
-use crate::group::GroupId;
+use crate::disk::internal::members;
+use crate::disk::{AddressBook, GroupId};
 use crate::oneshot;
 use crate::oneshot::error::TryRecvError;
 use crate::request::admin::{AdminError, Change, Changed};

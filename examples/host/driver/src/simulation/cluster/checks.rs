@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use raft_proto::{ConfChangeKind, Entry, Payload};
 
 use super::{Cluster, Group};
-use crate::address_book::change_of;
+use crate::disk::internal::change_of;
 use crate::machine::Machine;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};

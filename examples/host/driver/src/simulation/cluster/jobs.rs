@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_proto::{AppendEntriesReply, Body, NodeId};
 
 use super::{Cluster, Timer, about, slot};
-use crate::disk::fs::system::simulated::{Fault, with_fault};
+use crate::disk::internal::simulated::{Fault, with_fault};
 use crate::machine::Machine;
 use crate::node::job::Outcome;
 use crate::node::log_queue::Written;

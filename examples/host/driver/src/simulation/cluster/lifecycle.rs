@@ -7,7 +7,7 @@ use raft_proto::{Index, NodeId};
 
 use super::{Cluster, Timer, about};
 use crate::disk::DiskError;
-use crate::disk::fs::system::simulated::{self, Fault, with_fault};
+use crate::disk::internal::simulated::{self, Fault, with_fault};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
 use crate::node::{MachineSource, Node, NodeSettings, StartError};

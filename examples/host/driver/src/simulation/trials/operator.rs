@@ -4,8 +4,8 @@ use std::fmt::Debug;
 
 use raft_proto::NodeId;
 
+use crate::disk::GroupId;
 use crate::driver::Member;
-use crate::group::GroupId;
 use crate::machine::Machine;
 use crate::node::{Input, Request};
 use crate::simulation::outcome::{Check, Mark};

@@ -1,0 +1,350 @@
+//! The files of a repair: its marks, and the data that it sets aside.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::diverged::Quarantine;
+use crate::address_book::Uid;
+use crate::data_dir::{self, DataDir};
+use crate::error::DiskError;
+use crate::fs::directory;
+use crate::fs::files::{Files, restrict};
+use crate::fs::names::{
+    ACKNOWLEDGED, DAMAGED, ESTABLISHED, IDENTITY, MANIFEST, RESERVE, RESTORED, RETIRED, SET_ASIDE_PREFIX,
+    SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
+};
+use crate::fs::system;
+use crate::manifest::Manifest;
+
+/// The files of earlier repairs in a data directory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SetAside {
+    /// The number of repairs.
+    pub count: usize,
+    /// The size of their files.
+    pub bytes: u64,
+}
+
+/// The small files of a data directory that control a repair. They are usable even if the log isn't. Change
+/// them only while you have the directory open or [locked](Marks::lock).
+#[derive(Clone, Debug)]
+pub struct Marks(PathBuf);
+
+impl Marks {
+    /// Returns the marks of a data directory, which needn't exist.
+    pub fn of(dir: &Path) -> Marks {
+        Marks(dir.to_path_buf())
+    }
+
+    /// Returns the manifest, which is empty if its file is missing or damaged.
+    pub fn manifest(&self) -> Manifest {
+        fs::read(self.0.join(MANIFEST)).ok().and_then(|bytes| Manifest::decode(&bytes)).unwrap_or_default()
+    }
+
+    /// Replaces the manifest, durably.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the file can't be written.
+    pub fn store(&self, manifest: &Manifest) -> Result<(), DiskError> {
+        self.write(MANIFEST, &manifest.encode())
+    }
+
+    /// Requests a repair at the next start, which might not find the damage itself.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn damaged(&self, reason: &str) -> Result<(), DiskError> {
+        self.write(DAMAGED, reason.as_bytes())
+    }
+
+    /// Requests a repair at every start, because the cluster has replaced this directory.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn retire(&self, reason: &str) -> Result<(), DiskError> {
+        self.write(RETIRED, reason.as_bytes())
+    }
+
+    /// Returns the reason if a repair was requested.
+    pub fn damage(&self) -> Option<String> {
+        let mark = [RETIRED, DAMAGED].map(|name| self.0.join(name)).into_iter().find(|path| path.exists())?;
+        Some(String::from_utf8_lossy(&fs::read(mark).unwrap_or_default()).into_owned())
+    }
+
+    /// Declares the directory a restored copy, until its files are set aside.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn declare_restored(&self) -> Result<(), DiskError> {
+        self.write(RESTORED, &[])
+    }
+
+    /// Returns whether the directory was declared a restored copy. No node may start from it.
+    pub fn is_restored(&self) -> bool {
+        self.0.join(RESTORED).exists()
+    }
+
+    /// Withdraws a mistaken declaration from the directory of a stopped node. Returns false if it has none,
+    /// or if its repair has begun to move the files. **A real copy can lose acknowledged writes afterwards.**
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the directory is in use, or if the mark can't be removed.
+    pub fn withdraw_restored(&self) -> Result<bool, DiskError> {
+        if !self.is_restored() {
+            return Ok(false);
+        }
+        let locked = Unusable(Arc::new(DataDir::lock(&self.0)?));
+        if locked.is_interrupted() { Ok(false) } else { self.remove(RESTORED).map(|()| true) }
+    }
+
+    /// Notes that the node's cluster replaces an earlier one on purpose, whose members must not stop it.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be written.
+    pub fn establish(&self) -> Result<(), DiskError> {
+        self.write(ESTABLISHED, &[])
+    }
+
+    /// Returns whether [`establish`](Marks::establish) was called.
+    pub fn is_established(&self) -> bool {
+        self.0.join(ESTABLISHED).exists()
+    }
+
+    #[doc(hidden)]
+    pub fn declare_unstarted(&self) -> Result<(), DiskError> {
+        self.write(UNSTARTED, &[])
+    }
+
+    /// Returns whether the directory begins a new cluster, and its first start must be
+    /// checked.
+    pub fn is_unstarted(&self) -> bool {
+        self.0.join(UNSTARTED).exists()
+    }
+
+    /// Notes that the first start has passed that check.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the mark can't be removed.
+    pub fn started(&self) -> Result<(), DiskError> {
+        self.remove(UNSTARTED)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), DiskError> {
+        let path = self.0.join(name);
+        let removed = fs::remove_file(&path).and_then(|()| directory::sync(&self.0));
+        removed.map_err(|source| DiskError::Io { doing: "removing", path, source })
+    }
+
+    /// Measures the files of earlier repairs.
+    pub fn set_aside(&self) -> SetAside {
+        let is_set = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(SET_ASIDE_PREFIX);
+        let sizes: Vec<u64> = entries(&self.0).filter(is_set).map(size).collect();
+        SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
+    }
+
+    /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
+    /// files again if they are still in place.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if the directory is in use, or has diverged and so must stay as it is.
+    pub fn lock(&self) -> Result<Unusable, DiskError> {
+        let data_dir = Arc::new(DataDir::lock(&self.0)?);
+        Quarantine(data_dir.clone()).check()?;
+        // The second file makes room for the marks on a full disk.
+        for name in [DAMAGED, RESERVE] {
+            match data_dir.remove(name) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(data_dir.failed("removing", name, error));
+                }
+                _ => {}
+            }
+        }
+        Ok(Unusable(data_dir))
+    }
+
+    fn write(&self, name: &str, content: &[u8]) -> Result<(), DiskError> {
+        let (temporary, path) = (self.0.join(format!("{name}{TEMPORARY}")), self.0.join(name));
+        let written = File::create(&temporary).and_then(|mut file| {
+            restrict(&file)?;
+            file.write_all(content)?;
+            system::sync_all(&file)?;
+            fs::rename(&temporary, &path)?;
+            directory::sync(&self.0)
+        });
+        written.map_err(|source| DiskError::Io { doing: "writing", path, source })
+    }
+}
+
+/// A data directory that awaits its repair. It is locked until this is dropped.
+#[derive(Debug)]
+pub struct Unusable(Arc<DataDir>);
+
+impl Unusable {
+    /// Returns the identity of the directory, if it is readable. Returns `None` for a declared copy, because
+    /// the cluster may have recorded a later directory since.
+    pub fn uid(&self) -> Option<Uid> {
+        data_dir::stored_uid(self.0.dir()).filter(|_| !Marks::of(self.0.dir()).is_restored())
+    }
+
+    /// Returns whether a crash has interrupted [`set_aside`](Unusable::set_aside). Call that again at once,
+    /// with the stored manifest.
+    pub fn is_interrupted(&self) -> bool {
+        self.0.path(SETTING_ASIDE).exists()
+    }
+
+    /// Stores the manifest, and moves the node's data into a new subdirectory, whose path it returns. The
+    /// data directory opens as a new one afterwards, and not at all if this is interrupted.
+    ///
+    /// `machine` lists the files and directories of state machines on disk. One on another file system is
+    /// renamed in its own directory.
+    ///
+    /// # Errors
+    /// Returns a [`DiskError`] if a file can't be moved.
+    pub fn set_aside(self, manifest: &Manifest, machine: &[PathBuf]) -> Result<PathBuf, DiskError> {
+        let (dir, unfinished) = (&self.0, self.0.path(SETTING_ASIDE));
+        let failed = |error| dir.failed("moving files to", SETTING_ASIDE, error);
+        Marks::of(dir.dir()).store(manifest)?;
+        directory::create(&unfinished).map_err(failed)?;
+        for name in dir.names().map_err(failed)?.iter().filter(|name| is_data(name)) {
+            fs::rename(dir.path(name), unfinished.join(name)).map_err(failed)?;
+        }
+        for path in machine {
+            let failed = |source| DiskError::Io { doing: "setting aside", path: path.clone(), source };
+            move_machine(path, &unfinished.join("machine")).map_err(failed)?;
+        }
+        directory::sync(&unfinished).and_then(|()| dir.sync()).map_err(failed)?;
+        let finished = unused(dir.dir(), "");
+        fs::rename(&unfinished, &finished).and_then(|()| dir.sync()).map_err(failed)?;
+        Ok(finished)
+    }
+}
+
+impl DiskError {
+    /// Returns whether files are damaged, missing or unreadable, so that a repair helps.
+    /// After an unknown format, this reads `IDENTITY` to tell a damaged digit from a later version.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            DiskError::Corrupt { .. } => true,
+            DiskError::Io { source, .. } => crate::error::storage_fault(source).is_some(),
+            DiskError::UnknownFormat { dir, .. } => data_dir::stored_uid(dir).is_some(),
+            _ => false,
+        }
+    }
+}
+
+fn is_data(name: &str) -> bool {
+    [IDENTITY, ACKNOWLEDGED, RESTORED, RETIRED].contains(&name)
+        || number_of(name).is_some()
+        || name.starts_with(SNAPSHOT_PREFIX)
+}
+
+/// Returns a path in `dir` for files that are set aside.
+fn unused(dir: &Path, prefix: &str) -> PathBuf {
+    let mut paths = (1..u64::MAX).map(|number| dir.join(format!("{prefix}{SET_ASIDE_PREFIX}{number}")));
+    paths.find(|path| !path.exists()).unwrap_or_default()
+}
+
+/// Moves a file or a directory into `to`, or else renames it in place. Overwrites nothing.
+fn move_machine(path: &Path, to: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let (parent, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    if !path.try_exists()? {
+        return Ok(());
+    }
+    directory::create(to)?;
+    if to.join(name).exists() || fs::rename(&path, to.join(name)).is_err() {
+        fs::rename(&path, unused(parent, &format!("{}.", name.display())))?;
+    }
+    directory::sync(to).and_then(|()| directory::sync(parent))
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = fs::DirEntry> {
+    fs::read_dir(dir).into_iter().flatten().flatten()
+}
+
+fn size(entry: fs::DirEntry) -> u64 {
+    match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => entries(&entry.path()).map(size).sum(),
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_proto::{ConfState, NodeId};
+
+    use super::*;
+    use crate::{Disk, Identity, Options};
+
+    fn open(dir: &Path) -> Result<Disk, DiskError> {
+        let node = NodeId::new(1).unwrap();
+        let options = Options { bootstrap: ConfState::of_voters([node]), ..Options::default() };
+        Disk::open(dir, &Identity { node, cluster: "one".to_owned() }, options)
+    }
+
+    #[test]
+    fn an_interrupted_repair_continues_and_never_bootstraps() {
+        let names = [IDENTITY, ACKNOWLEDGED, "log-1"];
+        for moved in 0..1 << names.len() {
+            let root = tempfile::tempdir().unwrap();
+            let (dir, machine) = (root.path().join("raft"), root.path().join("db"));
+            let old = open(&dir).unwrap().uid();
+            fs::write(&machine, "rows").unwrap();
+            fs::write(dir.join("notes.txt"), "").unwrap();
+            fs::create_dir(dir.join(SETTING_ASIDE)).unwrap();
+            for (_, name) in names.iter().enumerate().filter(|(bit, _)| (moved >> bit) & 1 == 1) {
+                fs::rename(dir.join(name), dir.join(SETTING_ASIDE).join(name)).unwrap();
+            }
+            assert!(open(&dir).unwrap_err().is_damage());
+            Marks::of(&dir).declare_restored().unwrap();
+            assert!(!Marks::of(&dir).withdraw_restored().unwrap());
+            let unusable = Marks::of(&dir).lock().unwrap();
+            assert!(unusable.is_interrupted());
+            let aside = unusable.set_aside(&Manifest::default(), &[machine]).unwrap();
+            assert_eq!(open(&aside).unwrap().uid(), old);
+            assert_eq!(fs::read(aside.join("machine/db")).unwrap(), b"rows");
+            let new = open(&dir).unwrap();
+            assert!(new.uid() != old && new.reader.initial_state().1.voters.is_empty());
+            assert!(matches!(Marks::of(&dir).set_aside(), SetAside { count: 1, bytes: 4_096.. }));
+        }
+    }
+
+    #[test]
+    fn each_flipped_bit_of_the_identity_is_damage_but_a_later_format_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(open(dir.path()));
+        let path = dir.path().join(IDENTITY);
+        let intact = fs::read_to_string(&path).unwrap();
+        for at in 0..intact.len() {
+            let mut bytes = intact.clone().into_bytes();
+            bytes[at] ^= 1;
+            fs::write(&path, bytes).unwrap();
+            assert!(open(dir.path()).unwrap_err().is_damage(), "byte {at}");
+        }
+        fs::write(&path, intact.replace("format ", "format 1").replace("checksum ", "checksum 1")).unwrap();
+        assert!(!open(dir.path()).unwrap_err().is_damage());
+    }
+
+    #[test]
+    fn a_declared_copy_need_not_be_the_directory_on_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let (uid, marks) = (open(dir.path()).unwrap().uid(), Marks::of(dir.path()));
+        let unusable = marks.lock().unwrap();
+        assert_eq!(unusable.uid(), Some(uid));
+        marks.declare_restored().unwrap();
+        assert_eq!(unusable.uid(), None);
+    }
+
+    #[test]
+    fn a_directory_that_is_in_use_or_has_diverged_is_not_repaired() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = open(dir.path()).unwrap();
+        assert!(matches!(disk.snapshots.marks().lock(), Err(DiskError::Locked { .. })));
+        disk.snapshots.quarantine().impose("another history").unwrap();
+        drop(disk);
+        assert!(matches!(Marks::of(dir.path()).lock(), Err(DiskError::Diverged { .. })));
+    }
+}

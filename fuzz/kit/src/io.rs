@@ -1,0 +1,177 @@
+//! The files and the network that the kit lends to a loop.
+
+use std::io::{self, Seek, SeekFrom, Write};
+use std::sync::MutexGuard;
+
+use bytes::Bytes;
+use raft_core::{Message, NodeId};
+
+use crate::file::File;
+use crate::recorder::{DiskFault, Effect, Recorder, Reply, SharedRecorder};
+use crate::store::Store;
+
+/// Returns the voters of a new cluster.
+pub(crate) fn initial_voters() -> Vec<NodeId> {
+    (1..=3).filter_map(NodeId::new).collect()
+}
+
+/// A node's command line, network, clients and data directory. Clones refer to the same ones.
+///
+/// # Files
+///
+/// The directory is flat, and a name may be any string. After a crash:
+///
+/// - A file has its synced contents. Its length, and each sector of 512 bytes, has the later changes up to
+///   any one. So writes survive in any order, and an append may hold zeros. An append may also end at any
+///   byte.
+/// - The directory has its [synced](Io::sync_directory) names, and each name has its later changes up to any
+///   one. Syncing a file doesn't make its name durable, and renaming it doesn't sync its contents.
+///
+/// Methods that don't create their file return [`io::ErrorKind::NotFound`] if it is missing. Each change and
+/// each [sync](File::sync_all) sometimes fails, a write perhaps after a part. Reads never fail.
+#[derive(Clone, Debug)]
+pub struct Io {
+    pub(crate) id: NodeId,
+    pub(crate) seed: u64,
+    pub(crate) is_new_cluster: bool,
+    pub(crate) limit: u64,
+    pub(crate) recorder: SharedRecorder,
+}
+
+impl Io {
+    pub(crate) fn recorder(&self) -> MutexGuard<'_, Recorder> {
+        self.recorder.lock()
+    }
+
+    /// Returns the node's id, from 1 to 5.
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// Returns a random number for `Config::seed`. Each start has another one.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// Returns the voters with which the cluster began: 1, 2 and 3. Nodes 4 and 5 may be added later.
+    pub fn initial_voters(&self) -> Vec<NodeId> {
+        initial_voters()
+    }
+
+    /// Returns whether the operator bootstraps the cluster with this start: the node is an initial voter, and
+    /// has never stored anything. It is false at later starts, after a wiped disk, and on nodes that join.
+    ///
+    /// After a crash during that start, the kit tries both values. The node must start with one of them.
+    pub fn is_new_cluster(&self) -> bool {
+        self.is_new_cluster
+    }
+
+    /// Returns `bytes`, or in some runs a smaller number down to 1. Use it for `Config::max_message_bytes`,
+    /// `Config::max_committed_bytes` and the sizes of your own batches, so that runs reach these limits.
+    pub fn limit(&self, bytes: u64) -> u64 {
+        bytes.min(self.limit)
+    }
+
+    /// Returns whether this is a copy that the kit starts only to check the files. Use it to keep such copies
+    /// out of your own log, and for nothing else.
+    pub fn is_copy(&self) -> bool {
+        self.recorder().is_copy
+    }
+
+    /// Sends a message. It may be lost, delayed or duplicated.
+    pub fn send(&self, message: Message) {
+        self.recorder().effects.push(Effect::Send(message.into()));
+    }
+
+    /// Sends an `InstallSnapshot` message with the contents of the file that it names. Both arrive in one
+    /// [`Input::File`](crate::Input::File), or neither does.
+    pub fn send_file(&self, message: Message, contents: Bytes) {
+        self.recorder().transfers.push((message.clone(), contents));
+        self.send(message);
+    }
+
+    /// Replies to the write or read with this number. Each needs one reply, unless the node crashes.
+    pub fn reply(&self, request: u64, reply: Reply) {
+        self.recorder().effects.push(Effect::Reply(request, reply));
+    }
+
+    /// Returns the names of all files, in ascending order.
+    pub fn list(&self) -> Vec<String> {
+        self.recorder().files.names().keys().cloned().collect()
+    }
+
+    /// Opens a file to read and write from its beginning. Creates the file if it is missing.
+    pub fn open(&self, name: &str) -> io::Result<File> {
+        File::open(&self.recorder, name)
+    }
+
+    /// Opens a key-value store, which is kept in the file with this name. Creates the store if it is missing.
+    pub fn database(&self, name: &str) -> io::Result<Store> {
+        Store::open(&self.recorder, name, false)
+    }
+
+    /// Like [`database`](Io::database), but the store is also flushed when you open it, and by an empty batch
+    /// with `sync`. RocksDB behaves so.
+    #[deprecated(since = "0.1.3", note = "a loop that passes with it may be unsafe on LMDB: use `database`")]
+    pub fn store(&self, name: &str) -> io::Result<Store> {
+        Store::open(&self.recorder, name, true)
+    }
+
+    /// Returns the contents of a file.
+    pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        let recorder = self.recorder();
+        let data = recorder.files.data(recorder.find(name)?);
+        Ok(data.read(0..data.len()))
+    }
+
+    /// Creates or empties a file, and writes `data` to it. Like [`std::fs::write`], this isn't atomic.
+    pub fn write(&self, name: &str, data: &[u8]) -> io::Result<()> {
+        let mut file = self.open(name)?;
+        file.set_len(0)?;
+        file.write_all(data)
+    }
+
+    /// Appends to a file. Creates the file if it is missing.
+    pub fn append(&self, name: &str, data: &[u8]) -> io::Result<()> {
+        let mut file = self.open(name)?;
+        file.seek(SeekFrom::End(0))?;
+        file.write_all(data)
+    }
+
+    /// Truncates a file to `length` bytes, or extends it with zeros.
+    pub fn set_len(&self, name: &str, length: u64) -> io::Result<()> {
+        self.recorder().find(name)?;
+        self.open(name)?.set_len(length)
+    }
+
+    /// Makes the contents of a file durable.
+    pub fn sync(&self, name: &str) -> io::Result<()> {
+        self.recorder().find(name)?;
+        self.open(name)?.sync_all()
+    }
+
+    /// Renames a file atomically. It replaces any file with the new name.
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut recorder = self.recorder();
+        let inode = recorder.find(from)?;
+        recorder.admit(&[DiskFault::Write], from)?;
+        recorder.files.rename(inode, from, to);
+        recorder.record("renames a file to", to);
+        Ok(())
+    }
+
+    /// Removes a file.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        let mut recorder = self.recorder();
+        recorder.find(name)?;
+        recorder.admit(&[DiskFault::Write], name)?;
+        recorder.files.remove(name);
+        recorder.record("removes", name);
+        Ok(())
+    }
+
+    /// Makes the creation, renaming and removal of files durable.
+    pub fn sync_directory(&self) -> io::Result<()> {
+        self.recorder().sync_directory()
+    }
+}
