@@ -116,6 +116,9 @@ duties! {
         "Let the effect of a command depend only on the command and the state."
 }
 
+/// An error of a loop can name its duty as its [source](std::error::Error::source).
+impl std::error::Error for Duty {}
+
 /// The evidence against a loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Neglect {

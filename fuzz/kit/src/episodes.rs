@@ -207,6 +207,12 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
             Wait(4),
             Resume,
         ],
+        // A node learns of a membership change only from a snapshot.
+        35 => {
+            let missed =
+                [On(Isolate, voter), Elect, On(Change, Some(amount as usize % 3)), Wait(22), Flood(16)];
+            [&[Heal, Elect, On(Change, None), Wait(4)], &missed[..], &[Wait(3), Heal, Wait(8)]].concat()
+        }
         // Later requests can hide one that is stuck.
         36 => vec![Settle],
         // A leader is deposed with requests that no other node knows.

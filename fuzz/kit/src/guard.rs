@@ -70,6 +70,9 @@ fn failure(duty: Option<Duty>, cause: Cause, reason: &str) -> Neglect {
 
 /// Finds an error of the core among an error and its sources.
 fn recognise(error: &(dyn Error + 'static)) -> Option<(Option<Duty>, Cause)> {
+    if let Some(duty) = error.downcast_ref::<Duty>() {
+        return Some((Some(*duty), Cause::Core));
+    }
     if let Some(error) = error.downcast_ref::<StartError>() {
         return Some(match error {
             StartError::TermBelowLog { .. } => (Some(Duty::StoreHardState), Cause::LostData),

@@ -61,6 +61,8 @@ fn snapshot<L: EventLoop>(position: LogPosition) -> Option<Snapshot> {
     Some(snapshot)
 }
 
+/// Inlined, so that a loop on `MemoryStorage` compiles its node only once.
+#[inline]
 fn stand_in(id: NodeId, snapshot: &Snapshot) -> Result<RawNode<MemoryStorage>, Box<dyn Error>> {
     let (mut storage, LogPosition { term, index }) = (MemoryStorage::joining(), snapshot.position());
     storage.apply_snapshot(snapshot.clone())?;

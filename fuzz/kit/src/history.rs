@@ -201,6 +201,8 @@ impl<L: EventLoop> History<L> {
         let mut neglect = Neglect::new(duty, format!("has a wrong state at the applied index {applied}"));
         if duty == Duty::ApplyCommitted && !self.at(applied).change.is_zero() {
             neglect = neglect.note("If membership changes affect your state, see `EventLoop::apply_change`");
+        } else if duty == Duty::RestoreAtStart {
+            neglect = neglect.note("If the start is right, the snapshot or the state was stored wrongly");
         }
         Err(neglect.show(&difference([("found", &state), ("expected", expected)])))
     }

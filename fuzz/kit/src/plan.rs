@@ -172,10 +172,13 @@ impl FromStr for Plan {
             }
             _ => None,
         };
-        let step = |part| parse_step(part).ok_or(format!("{part:?} isn't a step: see `raft_kit::Plan`"));
+        let step = |part| {
+            parse_step(part)
+                .ok_or(format!("{part:?} isn't a step of `raft_kit::Plan`, with nodes from 1 to 5"))
+        };
         Ok(Plan {
             has_version: first.len() > 2,
-            seed: seed.ok_or("a plan must begin with `seed` and a number, before a comma")?,
+            seed: seed.ok_or("a plan must begin like `seed 7,` or `seed 7 v1,`")?,
             steps: parts.map(step).collect::<Result<_, _>>()?,
         })
     }

@@ -18,7 +18,7 @@ use crate::run::run;
 const SHRINK_RUNS: usize = 400;
 
 /// The number of steps in those runs after which shrinking ends early.
-const SHRINK_STEPS: usize = 4_000;
+const SHRINK_STEPS: usize = 30_000;
 
 thread_local! {
     /// The loop that is being fuzzed, and its copies. Most inputs begin like an earlier one.

@@ -406,6 +406,8 @@ impl std::error::Error for DiskError {
         match self {
             DiskError::Io { source, .. } => Some(source),
             DiskError::Refused(refusal) => Some(refusal),
+            #[cfg(feature = "simulation")]
+            DiskError::CompactBeforeAdvance { .. } => Some(&raft_kit::Duty::ProvideSnapshot),
             _ => None,
         }
     }

@@ -20,8 +20,8 @@ impl EventLoop for Simulated {
         let mut config = Config::new(io.id(), io.seed());
         config.max_message_bytes = io.limit(config.max_message_bytes);
         config.max_committed_bytes = io.limit(config.max_committed_bytes);
-        // A timeout would hide a request that the server has forgotten.
-        let limits = Limits { snapshot_every: 8, timeout: u64::MAX };
+        // Only some nodes have a timeout, because it hides a request that the server has forgotten.
+        let limits = Limits { snapshot_every: 8, timeout: if io.seed() % 4 == 1 { 5 } else { u64::MAX } };
         Ok(Simulated(Server::start(config, DiskStorage::simulated(&io, options)?, limits)?, io))
     }
 
@@ -31,6 +31,7 @@ impl EventLoop for Simulated {
             raft_kit::Input::Message(message) => Input::Message(message),
             raft_kit::Input::Write(request, command) => Input::Write(request, command),
             raft_kit::Input::Read(request) => Input::Read(request),
+            // The kit has no request 0, so it ignores the reply.
             raft_kit::Input::Change(change) => Input::Change(0, change),
             _ => return Ok(()),
         })
