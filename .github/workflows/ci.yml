@@ -49,3 +49,19 @@ jobs:
           path: |
             target/ci-logs
             fuzz/artifacts
+
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { os: macos-latest, packages: --workspace }
+          # The default members are the libraries. raft-kv needs Unix.
+          - { os: windows-latest, packages: "" }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: cargo test --locked --no-fail-fast ${{ matrix.packages }}

@@ -20,7 +20,7 @@
 mod issuer;
 
 use std::fmt::Display;
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -101,10 +101,8 @@ fn create<E: Display>(
     }
     let key = KeyPair::generate().map_err(at(&files.key))?;
     let cert = sign(&key).map_err(at(&files.cert))?;
-    let mut options = File::options();
+    let mut options = raft_driver::internal::platform::private_file();
     options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     for (path, pem) in [(&files.key, key.serialize_pem()), (&files.cert, cert)] {
         options.open(path).and_then(|mut file| file.write_all(pem.as_bytes())).map_err(at(path))?;
     }

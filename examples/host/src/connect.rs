@@ -110,38 +110,7 @@ async fn race(plan: &Plan) -> io::Result<TcpStream> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{IpAddr, TcpListener};
-
     use super::*;
-
-    /// A listener whose queue is full. The kernel drops what else arrives, like a firewall or a dead machine.
-    struct Deaf {
-        address: SocketAddr,
-        _listener: socket2::Socket,
-        _queue: Vec<socket2::Socket>,
-    }
-
-    fn deaf(ip: &str) -> Deaf {
-        let socket = || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-        let listener = socket();
-        listener.bind(&SocketAddr::new(ip.parse().unwrap(), 0).into()).unwrap();
-        listener.listen(0).unwrap();
-        let address = listener.local_addr().unwrap().as_socket().unwrap();
-        let connect = |_| {
-            let client = socket();
-            client.set_nonblocking(true).unwrap();
-            // This begins to connect, and returns at once.
-            let _ = client.connect(&address.into());
-            client
-        };
-        Deaf { address, _listener: listener, _queue: (0..4).map(connect).collect() }
-    }
-
-    fn listen(ip: &str) -> (TcpListener, SocketAddr) {
-        let listener = TcpListener::bind((ip.parse::<IpAddr>().unwrap(), 0)).unwrap();
-        let address = listener.local_addr().unwrap();
-        (listener, address)
-    }
 
     fn addresses(all: &[&str]) -> Vec<SocketAddr> {
         all.iter().map(|address| address.parse().unwrap()).collect()
@@ -176,6 +145,44 @@ mod tests {
                 .as_millis()
         };
         assert_eq!((pause(1, 1000), pause(2, 1000), pause(9, 1000), pause(0, 1000)), (250, 250, 100, 250));
+    }
+}
+
+/// Other systems enlarge a queue of length 0, or refuse what exceeds it.
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod with_sockets {
+    use std::net::{IpAddr, TcpListener};
+
+    use super::*;
+
+    /// A listener whose queue is full. The kernel drops what else arrives, like a firewall or a dead machine.
+    struct Deaf {
+        address: SocketAddr,
+        _listener: socket2::Socket,
+        _queue: Vec<socket2::Socket>,
+    }
+
+    fn deaf(ip: &str) -> Deaf {
+        let socket = || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+        let listener = socket();
+        listener.bind(&SocketAddr::new(ip.parse().unwrap(), 0).into()).unwrap();
+        listener.listen(0).unwrap();
+        let address = listener.local_addr().unwrap().as_socket().unwrap();
+        let connect = |_| {
+            let client = socket();
+            client.set_nonblocking(true).unwrap();
+            // This begins to connect, and returns at once.
+            let _ = client.connect(&address.into());
+            client
+        };
+        Deaf { address, _listener: listener, _queue: (0..4).map(connect).collect() }
+    }
+
+    fn listen(ip: &str) -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind((ip.parse::<IpAddr>().unwrap(), 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        (listener, address)
     }
 
     #[tokio::test]

@@ -22,3 +22,7 @@ pub fn raise_file_limit() {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit });
     }
 }
+
+/// Does nothing, because the system has no such limit.
+#[cfg(not(unix))]
+pub fn raise_file_limit() {}

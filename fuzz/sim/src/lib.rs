@@ -123,7 +123,8 @@ pub mod storage_suite;
 pub mod store;
 pub mod violation;
 
-use raft_kit::random;
+#[doc(hidden)]
+pub use raft_kit::random;
 #[doc(inline)]
 pub use raft_kit::{hash, members};
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::error::{Corruption, DiskError};
 use super::fs::directory;
-use super::fs::files::{Files, LogFile, needs_open_files, read_around_damage, restrict, shows_damage};
+use super::fs::files::{Files, LogFile, read_around_damage, shows_damage};
 use super::fs::names::{
     ACKNOWLEDGED, IDENTITY, LOCK, MANIFEST, RESERVE, SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, number_of,
 };
@@ -21,6 +21,7 @@ use super::identity::Identity;
 use super::inventory::{Damage, Inventory};
 use super::manifest::Manifest;
 use crate::address_book::Uid;
+use crate::platform::{self, needs_open_files, restrict};
 
 /// The format version of the directories that this program writes.
 pub const FORMAT: u32 = 3;
@@ -48,18 +49,13 @@ pub(crate) enum Age {
     Existing,
 }
 
-fn file_id(metadata: fs::Metadata) -> (u64, u64) {
-    use std::os::unix::fs::MetadataExt;
-    (metadata.dev(), metadata.ino())
-}
-
 impl DataDir {
     fn new(dir: &Path, lock: File, owner: Option<Identity>) -> DataDir {
         DataDir::on(Volume::Real(dir.to_path_buf()), dir, Some(lock), owner)
     }
 
     fn on(volume: Volume, dir: &Path, lock: Option<File>, owner: Option<Identity>) -> DataDir {
-        let lock_id = lock.as_ref().and_then(|lock| lock.metadata().map(file_id).ok());
+        let lock_id = lock.as_ref().and_then(|lock| platform::id_of(lock).ok());
         DataDir {
             dir: dir.to_path_buf(),
             uid: Uid(volume.random(IDENTITY)),
@@ -149,8 +145,8 @@ impl DataDir {
         // Files that were set aside have no lock of their own.
         let lock = Some(dir.join(LOCK)).filter(|lock| lock.exists()).unwrap_or_else(|| path.clone());
         let failed = |source| DiskError::Io { doing: "locking", path: lock.clone(), source };
-        let file = File::open(&lock).map_err(failed)?;
-        match file.try_lock_shared() {
+        let file = platform::open_any(&lock).map_err(failed)?;
+        match platform::try_lock_shared(&file) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let holder = fs::read_to_string(&lock).ok().and_then(|pid| pid.trim().parse().ok());
@@ -201,8 +197,8 @@ impl DataDir {
     pub(crate) fn check_exists(&self) -> Result<(), DiskError> {
         let Some(lock) = &self.lock else { return Ok(()) };
         let failed = |error| self.failed("examining", LOCK, error);
-        let own = self.lock_id.map_or_else(|| lock.metadata().map(file_id), Ok).map_err(failed)?;
-        match fs::metadata(self.path(LOCK)).map(file_id) {
+        let own = self.lock_id.map_or_else(|| platform::id_of(lock), Ok).map_err(failed)?;
+        match platform::id_at(&self.path(LOCK)) {
             Ok(found) if found == own => Ok(()),
             Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 Err(failed(error))

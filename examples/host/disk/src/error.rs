@@ -5,7 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 use raft_proto::{Index, LogPosition, NodeId, Term};
-use rustix::io::Errno;
+
+use crate::platform::storage_fault;
 
 /// An error when opening, reading or writing the data directory.
 #[derive(Debug)]
@@ -222,18 +223,6 @@ pub enum WriteRefusal {
 const REPLACE: &str = "Keep the files, which may be the last copy. If the other nodes have a healthy \
     majority, this node repairs itself from them; if self-repair is off, let it join with an empty \
     directory. Otherwise recover the cluster from the directories of all nodes, or restore a backup";
-
-/// Returns the advice for an error that shows a fault of the disk or its file system.
-pub(crate) fn storage_fault(error: &io::Error) -> Option<&'static str> {
-    const FILE_SYSTEM: &str = "The file system is damaged: run fsck, or replace the disk";
-    match Errno::from_io_error(error)? {
-        Errno::IO => Some("The disk has a fault: replace it"),
-        Errno::BADMSG => Some(FILE_SYSTEM),
-        #[cfg(target_os = "linux")]
-        Errno::UCLEAN => Some(FILE_SYSTEM),
-        _ => None,
-    }
-}
 
 impl DiskError {
     /// Returns whether nothing was written, and the same write can be tried again.

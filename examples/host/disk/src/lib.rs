@@ -36,6 +36,8 @@ mod log;
 mod manifest;
 mod markers;
 mod options;
+#[doc(hidden)]
+pub mod platform;
 mod recovery;
 mod scrub;
 pub mod snapshot;
@@ -86,7 +88,6 @@ pub mod internal {
     pub use crate::address_book::timeline::Timeline;
     pub use crate::address_book::{FIRST_VERSION, Layout, change_of, members};
     pub use crate::fs::directory;
-    pub use crate::fs::files::needs_open_files;
     #[cfg(feature = "simulation")]
     pub use crate::fs::system::simulated;
     pub use crate::identity::new_uid;

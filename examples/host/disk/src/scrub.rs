@@ -2,13 +2,11 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::data_dir::DataDir;
 use super::error::DiskError;
-use super::fs::files::forget_cached;
 use super::fs::names::{ACKNOWLEDGED, IDENTITY, LOCK, number_of};
 use super::inventory::{Damage, Extent};
 use super::log::last_write::LastWrite;
@@ -16,6 +14,7 @@ use super::log::reader::Logs;
 use super::log::record::{self, FILE_HEADER};
 use super::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotReader, SnapshotStore};
 use crate::group::GroupId;
+use crate::platform::{FileExt, forget_cached};
 
 /// The number of bytes to read at once, unless a record is longer.
 const CHUNK: u64 = 256 << 10;

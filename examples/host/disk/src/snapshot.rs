@@ -24,7 +24,7 @@ use raft_proto::{Snapshot, SnapshotMetadata};
 
 use super::data_dir::DataDir;
 use super::error::{Corruption, DiskError};
-use super::fs::files::{Files, LogFile, needs_open_files, shows_damage};
+use super::fs::files::{Files, LogFile, shows_damage};
 use super::fs::names::{SNAPSHOT_PREFIX, TEMPORARY};
 use super::fs::volume::File;
 use super::inventory::Damage;
@@ -33,6 +33,8 @@ use super::markers::repair::Marks;
 use crate::group::GroupId;
 use catalog::Catalog;
 use unfinished::Unfinished;
+
+use crate::platform::needs_open_files;
 
 pub use descriptor::SnapshotDescriptor;
 pub use error::SnapshotError;

@@ -63,7 +63,9 @@ pub use request::write::{Applied, MAX_COMMAND, WriteError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::applier::{Mailbox, Progress};
-    pub use crate::disk::internal::{members, needs_open_files, new_uid};
+    pub use crate::disk::internal::directory;
+    pub use crate::disk::internal::{members, new_uid};
+    pub use crate::disk::platform::{self, needs_open_files};
     pub use crate::node::bootstrap::Bootstrap;
     pub use crate::node::directory::Directory;
     pub use crate::node::effect::Effect;

@@ -32,7 +32,7 @@ impl Counter {
     fn store(&self) -> io::Result<()> {
         let new = self.dir.join("count.new");
         fs::write(&new, self.encode()?)?;
-        File::open(&new)?.sync_all()?;
+        File::options().write(true).open(&new)?.sync_all()?;
         fs::rename(new, self.dir.join("count.json"))
     }
 }
@@ -56,7 +56,8 @@ impl DurableMachine for Counter {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        File::open(&self.dir)?.sync_all()
+        // Windows can't sync a directory.
+        if cfg!(unix) { File::open(&self.dir)?.sync_all() } else { Ok(()) }
     }
 
     fn snapshot(&mut self) -> io::Result<WriteSnapshot> {

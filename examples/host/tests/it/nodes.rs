@@ -22,6 +22,7 @@ mod links;
 mod members;
 mod on_disk;
 mod once;
+#[cfg(unix)]
 mod open_files;
 mod peers;
 mod reads;

@@ -137,7 +137,7 @@ fn a_corrupt_data_directory_is_rejected() {
 fn bash_completes_more_than_the_first_word() {
     let complete = |line: &str| {
         let script = r#"
-            source <("$0" completions bash)
+            eval "$("$0" completions bash)"
             words=($1) last=$((${#words[@]} - 1))
             [[ $1 == *" " ]] && last=$((last + 1)) words[last]=""
             function=$(complete -p raft-kv | grep -o -- '-F [^ ]*') COMP_WORDS=("${words[@]}") COMP_CWORD=$last

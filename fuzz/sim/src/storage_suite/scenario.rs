@@ -2,6 +2,8 @@
 
 use fastrand::Rng;
 
+use crate::random::AnyIndex;
+
 /// A step.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
@@ -195,7 +197,7 @@ pub(super) fn scenarios() -> Vec<(&'static str, Vec<Step>)> {
 /// Returns a random scenario.
 pub(super) fn random_scenario(seed: u64) -> Vec<Step> {
     let mut rng = Rng::with_seed(seed);
-    (0..rng.usize(5..40)).map(|_| random_step(&mut rng)).collect()
+    (0..rng.index(5..40)).map(|_| random_step(&mut rng)).collect()
 }
 
 fn random_step(rng: &mut Rng) -> Step {
@@ -215,11 +217,11 @@ fn random_write(rng: &mut Rng) -> Write {
         append: (rng.u32(0..5) > 0).then(|| Append {
             back: if rng.bool() { 0 } else { rng.u64(0..6) },
             count: rng.u64(1..6),
-            size: [0, 5, 40, 200, 5_000][rng.usize(0..5)],
+            size: [0, 5, 40, 200, 5_000][rng.index(0..5)],
             all_kinds: rng.bool(),
         }),
         new_term: rng.u32(0..5) == 0,
-        commit_percent: [0, 0, 50, 100][rng.usize(0..4)],
+        commit_percent: [0, 0, 50, 100][rng.index(0..4)],
         catching_up: (rng.u32(0..10) == 0).then(|| rng.bool()),
     }
 }

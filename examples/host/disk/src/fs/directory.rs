@@ -1,15 +1,15 @@
 //! Operations on directories: durable names, and quick removal of large files.
 
-use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+
+use crate::platform;
 
 /// Creates a directory that only its owner can enter, because it holds all data of the service. Also creates
 /// those above it that are missing, and makes all the new names durable.
 pub fn create(dir: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
     let parents = parents_of_missing(dir, Path::exists);
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    platform::create_directories(dir)?;
     parents.iter().try_for_each(|parent| sync(parent))
 }
 
@@ -23,7 +23,7 @@ pub fn unfinished(dir: &Path) -> PathBuf {
 
 /// Makes the names in a directory durable.
 pub fn sync(dir: &Path) -> io::Result<()> {
-    super::system::sync_all(&File::open(dir)?)
+    super::system::sync_directory(&platform::open_any(dir)?)
 }
 
 /// Closes removed files on a thread of its own. Only then does the operating system free their space, which

@@ -1,8 +1,8 @@
 //! Access to single files, behind traits that tests can replace.
 
-use std::fmt;
-use std::fs::{self, File};
-use std::io;
+use std::{fmt, io};
+
+use crate::platform::{is_in_use, needs_open_files};
 
 /// The files of a directory. Tests replace them to simulate power failures.
 pub(crate) trait Files: fmt::Debug + Send + Sync {
@@ -30,16 +30,12 @@ pub(crate) trait LogFile: fmt::Debug + Send + Sync {
     fn truncate(&self, len: u64) -> io::Result<()>;
 }
 
-/// Returns whether the process or the system has too many open files.
-pub fn needs_open_files(error: &io::Error) -> bool {
-    use rustix::io::Errno;
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
-}
-
 /// Returns whether a failed read is the fault of the file or the disk, and not of the process.
 pub(crate) fn shows_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{OutOfMemory, PermissionDenied, ReadOnlyFilesystem};
-    !needs_open_files(error) && !matches!(error.kind(), OutOfMemory | PermissionDenied | ReadOnlyFilesystem)
+    !needs_open_files(error)
+        && !is_in_use(error)
+        && !matches!(error.kind(), OutOfMemory | PermissionDenied | ReadOnlyFilesystem)
 }
 
 /// Reads a whole file. A missing file counts as empty, and unreadable pages as bytes that fail each checksum.
@@ -59,18 +55,4 @@ pub(crate) fn read_around_damage(files: &dyn Files, name: &str) -> io::Result<Ve
         }
     }
     Ok(content)
-}
-
-/// Asks the system to read a file from the disk next time, because its cache would hide damage. Given only a
-/// range, Linux would keep each large folio that crosses its end.
-#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
-pub(crate) fn forget_cached(file: &File) {
-    #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-}
-
-/// Hides a file from all but its owner.
-pub(crate) fn restrict(file: &File) -> io::Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    file.set_permissions(fs::Permissions::from_mode(0o600))
 }

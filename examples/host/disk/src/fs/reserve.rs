@@ -1,14 +1,13 @@
 //! Disk space that is set aside for when the disk is full.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::files::restrict;
 use crate::identity::new_uid;
+use crate::platform::{self, restrict};
 
 /// Occupies this many bytes of the disk with a file, unless it does so already. Until the file is complete,
 /// it has the name `temporary`.
@@ -17,7 +16,7 @@ pub(crate) fn fill(path: &Path, temporary: &Path, bytes: u64) -> io::Result<()> 
     if let Some(result) = super::system::simulated::reserve() {
         return result;
     }
-    if fs::metadata(path).is_ok_and(|file| file.len() == bytes && occupies(&file)) {
+    if fs::metadata(path).is_ok_and(|file| file.len() == bytes && platform::occupies(&file)) {
         return Ok(());
     }
     let fill = || {
@@ -30,20 +29,10 @@ pub(crate) fn fill(path: &Path, temporary: &Path, bytes: u64) -> io::Result<()> 
     fill().inspect_err(|_| drop(fs::remove_file(temporary)))
 }
 
-/// Returns whether the disk has blocks for the whole file.
-fn occupies(file: &Metadata) -> bool {
-    file.blocks().saturating_mul(512) >= file.len()
-}
-
 /// Extends an empty file to this length, and occupies the disk with all of it.
 fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
-        // Some file systems don't support this.
-        Err(rustix::io::Errno::OPNOTSUPP) => {}
-        // Others, such as ZFS, only check that there is enough space.
-        Ok(()) if !occupies(&file.metadata()?) => {}
-        allocated => return Ok(allocated?),
+    if platform::allocate(file, bytes)? {
+        return Ok(());
     }
     write_random(file, bytes)?;
     // Some file systems look for space only now.
@@ -67,7 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
     fn the_reserve_occupies_the_disk() {
+        use std::os::unix::fs::MetadataExt;
         let dir = tempfile::tempdir().unwrap();
         let (path, temporary) = (dir.path().join("RESERVE"), dir.path().join("RESERVE.tmp"));
         // An earlier version may have left a file without blocks.

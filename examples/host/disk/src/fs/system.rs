@@ -5,7 +5,8 @@ pub mod simulated;
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+
+use crate::platform::{self, FileExt};
 
 /// Overwrites the bytes at this offset.
 pub(crate) fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -19,9 +20,14 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
     sync(file, File::sync_data)
 }
 
-/// Makes the contents and the metadata of a file or a directory durable.
+/// Makes the contents and the metadata of a file durable.
 pub(crate) fn sync_all(file: &File) -> io::Result<()> {
     sync(file, File::sync_all)
+}
+
+/// Makes the names in a directory durable.
+pub(crate) fn sync_directory(dir: &File) -> io::Result<()> {
+    sync(dir, platform::sync_directory)
 }
 
 fn sync(file: &File, real: fn(&File) -> io::Result<()>) -> io::Result<()> {

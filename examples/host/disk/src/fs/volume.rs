@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::directory;
-use super::files::restrict;
 use crate::identity::new_uid;
+use crate::platform::restrict;
 
 pub(crate) use file::File;
 

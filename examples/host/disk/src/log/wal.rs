@@ -25,10 +25,11 @@ use super::last_write::LastWrite;
 use super::record::{self, FILE_HEADER, Part, State};
 use crate::data_dir::DataDir;
 use crate::error::{Corruption, DiskError};
-use crate::fs::files::{Files, LogFile, needs_open_files, read_around_damage};
+use crate::fs::files::{Files, LogFile, read_around_damage};
 use crate::fs::names::{ACKNOWLEDGED, LOG_PREFIX, number_of};
 use crate::group::GroupId;
 use crate::inventory::{Damage, Extent};
+use crate::platform::needs_open_files;
 
 /// Files grow by zeros, up to the next multiple of this many bytes. A flush within them is faster, because it
 /// needn't store a new length or place.

@@ -10,13 +10,14 @@ use crate::address_book::Uid;
 use crate::data_dir::{self, DataDir};
 use crate::error::DiskError;
 use crate::fs::directory;
-use crate::fs::files::{Files, restrict};
+use crate::fs::files::Files;
 use crate::fs::names::{
     ACKNOWLEDGED, DAMAGED, ESTABLISHED, IDENTITY, MANIFEST, RESERVE, RESTORED, RETIRED, SET_ASIDE_PREFIX,
     SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
 };
 use crate::fs::system;
 use crate::manifest::Manifest;
+use crate::platform::{self, restrict};
 
 /// The files of earlier repairs in a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -228,7 +229,7 @@ impl DiskError {
     pub fn is_damage(&self) -> bool {
         match self {
             DiskError::Corrupt { .. } => true,
-            DiskError::Io { source, .. } => crate::error::storage_fault(source).is_some(),
+            DiskError::Io { source, .. } => platform::storage_fault(source).is_some(),
             DiskError::UnknownFormat { dir, .. } => data_dir::stored_uid(dir).is_some(),
             _ => false,
         }

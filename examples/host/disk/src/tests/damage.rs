@@ -269,6 +269,17 @@ fn a_deleted_group_frees_its_files_and_leaves_the_others_intact() {
 }
 
 #[test]
+#[cfg(windows)]
+fn a_file_that_another_program_uses_is_not_damaged() {
+    use std::os::windows::fs::OpenOptionsExt;
+    let (dir, _) = written(&[]);
+    let _scanner = fs::File::options().read(true).share_mode(0).open(dir.path().join("log-1")).unwrap();
+    assert!(!shows_damage(&fs::read(dir.path().join("log-1")).unwrap_err()));
+    assert!(!open(dir.path()).unwrap_err().is_damage());
+}
+
+#[test]
+#[cfg(unix)]
 fn a_limit_of_the_process_is_not_damage() {
     use rustix::io::Errno;
     for errno in [Errno::MFILE, Errno::NOMEM, Errno::ACCESS, Errno::ROFS, Errno::IO] {

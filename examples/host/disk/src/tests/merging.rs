@@ -236,6 +236,7 @@ fn a_snapshot_without_its_log_rules_out_the_entries_that_it_has_replaced() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_snapshot_that_can_not_be_opened_counts_as_damaged_unless_a_permission_is_missing() {
     let (dir, mut disk) = written(&[batch(1..4)]);
     let file = SnapshotDescriptor::of(&compact(&mut disk, GroupId::FIRST, at(1, 2))).unwrap();

@@ -114,7 +114,7 @@ impl Files for Recorded {
     fn open(&self, name: &str) -> io::Result<Box<dyn LogFile>> {
         let mut recording = self.0.lock().unwrap();
         if recording.needs_files {
-            return Err(rustix::io::Errno::MFILE.into());
+            return Err(io::Error::from_raw_os_error(crate::platform::ERROR_TOO_MANY_OPEN_FILES));
         }
         recording.open += 1;
         recording.most_open = recording.most_open.max(recording.open);

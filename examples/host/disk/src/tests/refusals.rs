@@ -51,6 +51,7 @@ fn a_directory_with_other_files_is_rejected_and_unchanged() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_directory_with_a_link_is_rejected() {
     let ((dir, _), elsewhere) = (written(&[]), scratch());
     let [link, target] = [&dir, &elsewhere].map(|it| it.path().join("log-1"));
@@ -193,6 +194,7 @@ fn a_deleted_lock_file_costs_no_data() {
 
 /// The directory can't be examined for another reason, so its data must not be given up.
 #[test]
+#[cfg(unix)]
 fn a_directory_that_is_out_of_reach_is_not_taken_for_a_deleted_one() {
     let parent = scratch();
     let dir = parent.path().join("data");

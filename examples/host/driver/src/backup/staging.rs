@@ -11,7 +11,7 @@ use super::error::BackupError;
 use super::progress::{Meter, Metered};
 use crate::applier::SnapshotJob;
 use crate::disk::internal::{Manifest, directory};
-use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Marks, Options, WriteBatch};
+use crate::disk::{AddressBook, Disk, DiskError, GroupId, Identity, Marks, Options, WriteBatch, platform};
 
 /// A directory that is deleted when this is dropped.
 struct Temporary(PathBuf);
@@ -136,7 +136,7 @@ impl<'a> Staging<'a> {
         }
         self.marks().store(&self.manifest)?;
         self.disk.writer.close()?;
-        fs::rename(&self.temporary.0, &self.target)
+        platform::rename_directory(&self.temporary.0, &self.target, (self.disk.reader, self.disk.snapshots))
             .and_then(|()| directory::sync(&self.target.join("..")))
             .map_err(failed("creating", &self.target))?;
         Ok(self.groups)

@@ -73,7 +73,9 @@ use super::record::Record;
 ///     }
 ///
 ///     fn sync(&mut self) -> io::Result<()> {
-///         File::open(self.0.parent().unwrap_or(Path::new(".")))?.sync_all()
+///         let directory = self.0.parent().unwrap_or(Path::new("."));
+///         // Windows can't sync a directory.
+///         if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
 ///     }
 ///
 ///     fn snapshot(&mut self) -> io::Result<WriteSnapshot> {

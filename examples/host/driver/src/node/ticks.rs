@@ -75,17 +75,13 @@ impl Ticks {
     }
 }
 
-/// Returns the time since the machine was started, including the time for which it was suspended.
+/// Returns the time since the machine was started, including the time for which it was suspended. On
+/// Windows, it counts from the first call.
 ///
 /// A leader's lease must run out meanwhile, because the other nodes continue. An
 /// [`Instant`](std::time::Instant) may stand still instead.
 pub fn uptime() -> Duration {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let clock = rustix::time::ClockId::Boottime;
-    // Elsewhere, this clock includes that time.
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let clock = rustix::time::ClockId::Monotonic;
-    rustix::time::clock_gettime(clock).try_into().unwrap_or_default()
+    crate::disk::platform::uptime()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use fastrand::Rng;
+use raft_sim::random::AnyIndex;
 
 use crate::disk::internal::simulated;
 use crate::disk::{Disk, Marks};
@@ -60,16 +61,16 @@ impl Files {
 
     /// Damages a file of the data directory, most often one of the log. Returns its name.
     pub(super) fn damage(&self, harm: Harm, rng: &mut Rng) -> io::Result<String> {
-        let prefix = ["log-", "log-", "snapshot-", ""][rng.usize(..4)];
+        let prefix = ["log-", "log-", "snapshot-", ""][rng.index(..4)];
         let mut names = self.names(prefix)?;
         if names.is_empty() {
             names = self.names("")?;
         }
-        let name = rng.choice(names).ok_or(io::ErrorKind::NotFound)?;
+        let name = names.get(rng.index(..names.len().max(1))).cloned().ok_or(io::ErrorKind::NotFound)?;
         let path = self.data().join(&name);
         let mut content = fs::read(&path)?;
         // The zeros after the last record hold no data.
-        let at = rng.usize(..=content.iter().rposition(|byte| *byte != 0).unwrap_or(0));
+        let at = rng.index(..=content.iter().rposition(|byte| *byte != 0).unwrap_or(0));
         match harm {
             Harm::FlippedBit => {
                 content.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << rng.u8(..8))
@@ -127,6 +128,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         if from.is_dir() {
             copy(&from, &to)?;
+        } else if from.ends_with("data/LOCK") {
+            // On Windows, a locked file can't be read.
+            fs::write(to, [])?;
         } else {
             fs::copy(from, to)?;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use rustix::process::{Resource, getrlimit};
+use crate::disk::platform::open_file_limit;
 
 /// The share of the process's open files for each run. Its logs need about 20.
 const FILES_PER_RUN: u64 = 64;
@@ -15,7 +15,7 @@ pub(super) struct Slot(());
 
 impl Slot {
     pub(super) fn wait() -> Slot {
-        let limit = (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILES_PER_RUN).max(1);
+        let limit = (open_file_limit().unwrap_or(u64::MAX) / FILES_PER_RUN).max(1);
         let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
         *ENDED.wait_while(running, |running| *running >= limit).unwrap_or_else(PoisonError::into_inner) += 1;
         Slot(())

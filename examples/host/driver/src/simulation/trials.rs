@@ -9,6 +9,7 @@ pub(super) mod operator;
 use std::fmt::Debug;
 
 use raft_proto::NodeId;
+use raft_sim::random::AnyIndex;
 
 use super::files::unusable;
 use super::outcome::{Check, Mark};
@@ -28,11 +29,11 @@ pub(super) fn run<M: Machine<Output: Debug>, V: Comparable>(
     trial: usize,
 ) -> Check {
     let cluster = &mut requests.cluster;
-    let group = cluster.rng.usize(cluster.settings.groups());
+    let group = cluster.rng.index(cluster.settings.groups());
     let Some((leader, mut voters)) = cluster.leader(group).zip(cluster.settled_voters(group)) else {
         return Ok(());
     };
-    cluster.rng.shuffle(&mut voters);
+    (1..voters.len()).for_each(|at| voters.swap(at, cluster.rng.index(..=at)));
     match trial {
         0 => leadership::bad_leader(requests, leader, Mark::LeftSlowDisk),
         1 => leadership::bad_leader(requests, leader, Mark::LeftFullDisk),

@@ -1,12 +1,11 @@
 //! Leads from damage in a running node to its repair, which needs a new start.
 
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, io};
 
-use raft_driver::disk::DiskError;
+use raft_driver::disk::{DiskError, platform};
 use raft_driver::{Fatal, Machine};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -67,11 +66,11 @@ async fn last_words(line: String) {
 
 /// Replaces this process with a new run of the same command line, for a node that
 /// [needs a repair](Host::needs_repair). The process keeps its id and its standard streams, and no destructor
-/// runs. Returns only if that fails.
+/// runs. Returns only if that fails, as it always does on Windows.
 pub fn restart_process() -> io::Error {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_default();
     // An upgrade may have replaced the file that is running.
     let program = env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| name.clone().into());
-    Command::new(program).arg0(name).args(arguments).exec()
+    platform::exec(Command::new(program).args(arguments), &name)
 }

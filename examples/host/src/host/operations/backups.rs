@@ -2,11 +2,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_driver::backup::{BackupError, Progress, Summary, Writer};
 use raft_driver::driver::SnapshotJob;
+use raft_driver::internal::{directory, platform};
 use raft_driver::{GroupId, Machine};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -182,7 +182,7 @@ impl NewFile {
     fn create(path: &Path) -> io::Result<NewFile> {
         let mut temporary = path.to_path_buf();
         temporary.as_mut_os_string().push(".unfinished");
-        let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(&temporary)?;
+        let file = platform::private_file().write(true).create(true).truncate(false).open(&temporary)?;
         if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
             return Err(io::Error::other("another backup is writing it"));
         }
@@ -206,7 +206,7 @@ impl Write for NewFile {
     fn flush(&mut self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.temporary, &self.path)?;
-        File::open(self.path.with_file_name("."))?.sync_all()
+        directory::sync(&self.path.with_file_name("."))
     }
 }
 

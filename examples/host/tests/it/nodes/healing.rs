@@ -1,7 +1,6 @@
 //! Damage that a running node finds.
 
-use std::os::unix::fs::FileExt;
-
+use raft_host::disk::platform::FileExt;
 use raft_host::disk::{self, Remains};
 use raft_host::health::ProblemKind;
 

@@ -44,6 +44,7 @@ pub(super) async fn has_count<M: Kind>(node: &Host<M>, count: u64) {
     until("the count", async || node.read_stale(M::count) == count).await;
 }
 
+#[cfg(unix)]
 pub(super) async fn has_leader<M: Machine>(node: &Host<M>) {
     until("a leader", async || node.view().leader.is_some()).await;
 }

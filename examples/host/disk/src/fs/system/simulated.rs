@@ -5,12 +5,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use fastrand::Rng;
 
 use crate::fs::names::{ACKNOWLEDGED, number_of};
+use crate::platform::{self, FileExt};
 
 /// The number of bytes that a disk writes atomically.
 const SECTOR: usize = 512;
@@ -23,7 +23,7 @@ struct System {
     rng: Rng,
     fault: Option<Fault>,
     /// The durable contents of the sectors that have changed since the last sync, by inode and offset.
-    unsynced: BTreeMap<u64, BTreeMap<u64, [u8; SECTOR]>>,
+    unsynced: BTreeMap<(u64, u64), BTreeMap<u64, [u8; SECTOR]>>,
 }
 
 /// A reason why calls fail.
@@ -82,7 +82,7 @@ pub(super) fn before_write(file: &File, offset: u64, bytes: &[u8]) -> io::Result
         if system.fault == Some(Fault::Ended) {
             return Err(ended());
         }
-        let sectors = system.unsynced.entry(file.metadata()?.ino()).or_default();
+        let sectors = system.unsynced.entry(platform::id_of(file)?).or_default();
         for start in (offset - offset % SECTOR as u64..offset + bytes.len() as u64).step_by(SECTOR) {
             let mut durable = [0; SECTOR];
             // Zeros remain after the end of the file.
@@ -109,7 +109,7 @@ pub(super) fn sync(file: &File) -> Option<io::Result<()>> {
             Some(Fault::EndsAtSync(left)) => *left -= 1,
             Some(Fault::NearlyFull) | None => {}
         }
-        system.unsynced.remove(&file.metadata()?.ino());
+        system.unsynced.remove(&platform::id_of(file)?);
         Ok(())
     })
 }
@@ -132,8 +132,8 @@ pub fn settle(dir: &Path, mut is_lost: impl FnMut() -> bool) -> io::Result<u64> 
     paths.sort();
     let mut lost = 0;
     for path in paths {
-        let metadata = fs::metadata(&path)?;
-        let sectors = with(|system| system.unsynced.remove(&metadata.ino())).flatten();
+        let (metadata, id) = (fs::metadata(&path)?, platform::id_at(&path)?);
+        let sectors = with(|system| system.unsynced.remove(&id)).flatten();
         for (start, durable) in sectors.into_iter().flatten().filter(|_| is_lost()) {
             let len = metadata.len().saturating_sub(start).min(SECTOR as u64) as usize;
             File::options().write(true).open(&path)?.write_all_at(&durable[..len], start)?;

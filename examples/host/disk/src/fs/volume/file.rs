@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
 
 use crate::fs::files;
 use crate::fs::system;
+use crate::platform::{self, FileExt};
 
 #[derive(Debug)]
 pub(crate) enum File {
@@ -41,7 +41,7 @@ impl File {
 
     /// Evicts the file from the page cache.
     pub(crate) fn forget_cached(&self) {
-        either!(self, file => files::forget_cached(file), file.drop_cache());
+        either!(self, file => platform::forget_cached(file), file.drop_cache());
     }
 }
 

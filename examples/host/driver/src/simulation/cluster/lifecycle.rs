@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use raft_proto::{Index, NodeId};
+use raft_sim::random::AnyIndex;
 
 use super::{Cluster, Timer, about};
 use crate::disk::DiskError;
@@ -135,7 +136,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let (was_writing, mut rng) = (writing.as_ref().is_some_and(|it| it.syncs), self.rng.fork());
         let node = self.node(id);
         // The process ends during one of the syncs of the write in flight, or after them.
-        let end = Fault::EndsAtSync([0, 0, 0, 1, 2, 3][rng.usize(..6)]);
+        let end = Fault::EndsAtSync([0, 0, 0, 1, 2, 3][rng.index(..6)]);
         let fault = fault.filter(|fault| *fault == Fault::Full).unwrap_or(end);
         with_fault(Some(fault), || writing.filter(|_| !node.is_disk_hung).map(|it| drop(it.job.run())));
         let kills = rng.bool();

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use raft_proto::{LogPosition, NodeId};
 use raft_sim::choices::Choices;
+use raft_sim::random::AnyIndex;
 
 use crate::machine::Machine;
 use crate::simulation::history::difference;
@@ -27,7 +28,7 @@ pub(super) fn undeclared_copies<M: Machine<Output: Debug>, V: Comparable>(
     voters: &[NodeId],
 ) -> Check {
     let mut rng = requests.cluster.rng.fork();
-    let count = if rng.u8(..4) == 0 { rng.usize(1..=voters.len()) } else { voters.len() / 2 + 1 };
+    let count = if rng.u8(..4) == 0 { rng.index(1..=voters.len()) } else { voters.len() / 2 + 1 };
     let (restored, others) = voters.split_at(count);
     for &id in restored {
         if requests.cluster.node(id).copied.is_none() || rng.u8(..8) > 0 {
@@ -75,7 +76,7 @@ fn write_and_disturb<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Re
     let seconds = requests.cluster.rng.u64(1..5);
     write_for(requests, seconds)?;
     let rng = &mut requests.cluster.rng;
-    let data: Vec<u8> = (0..rng.usize(..SCRIPT_BYTES)).map(|_| rng.u8(..)).collect();
+    let data: Vec<u8> = (0..rng.index(..SCRIPT_BYTES)).map(|_| rng.u8(..)).collect();
     let mut choices = Choices::new(&data);
     while !choices.is_empty() {
         script::act(requests, &mut choices)?;
@@ -90,7 +91,7 @@ fn write_for<M: Machine<Output: Debug>, V: Comparable>(
     for _ in 0..seconds {
         requests.wait(SECOND * 4 / 5)?;
         for group in requests.cluster.settings.groups() {
-            let count = requests.cluster.rng.usize(1..8);
+            let count = requests.cluster.rng.index(1..8);
             requests.cluster.leader(group).map_or(Ok(()), |leader| requests.write(leader, count, 0))?;
         }
         requests.wait(SECOND / 5)?;
