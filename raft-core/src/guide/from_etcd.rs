@@ -1,4 +1,3 @@
-//! [`raft-core/COMPATIBILITY.md`]: crate::guide#files-in-the-repository
 //! [`Config::like_etcd`]: crate::Config::like_etcd
 //! [`Config::new(id, seed)`]: crate::Config::new
 //! [`Config`]: crate::Config

@@ -38,7 +38,8 @@
 //!   [replaced data directories](crate::AddressBook::is_retired).
 //! - The driver has no deadline for writes and reads. A caller gives up by dropping its receiver.
 
-// These modules connect the parts. `events` has the order in which the parts see each event.
+// These modules connect the parts, and decide what concerns several of them, such as sleep. `events` has the
+// order in which the parts see each event.
 mod events;
 mod setup;
 
