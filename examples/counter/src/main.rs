@@ -8,8 +8,8 @@
 //!
 //! Type `+1` or `get`. Kill any process with `kill -9`, continue on the other two, and start it again.
 //! You may also delete its file first. `+1 CLIENT SEQUENCE`, with two numbers, is safe to repeat. On the
-//! leader, `remove ID` and `add ID ADDRESS` change the voters. Start a new node with a list that ends with its
-//! own address.
+//! leader, `remove ID` and `add ID ADDRESS` change the voters. Start a new node with a list that ends with
+//! its own address.
 
 mod network;
 

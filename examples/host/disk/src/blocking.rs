@@ -120,8 +120,8 @@ impl DiskStorage {
     /// # Errors
     /// Returns a [`DiskError`] if the disk fails or is full. Stop the node then.
     ///
-    /// Returns [`DiskError::CompactBeforeAdvance`], and changes nothing, if the node has delivered entries that
-    /// aren't acknowledged.
+    /// Returns [`DiskError::CompactBeforeAdvance`], and changes nothing, if the node has delivered entries
+    /// that aren't acknowledged.
     pub fn compact(node: &mut RawNode<DiskStorage>, state: &[u8]) -> Result<(), DiskError> {
         let (index, inspect) = (node.applied_index(), node.inspect());
         if inspect.delivered_index() > index {
