@@ -29,11 +29,15 @@ items:
               runAsGroup: 10001
               fsGroup: 10001
               seccompProfile: { type: RuntimeDefault }
-            # A local volume stays on the machine of its first pod.
+            # A volume stays in the zone of its first pod, and a local one on its machine.
             affinity:
               podAntiAffinity:
                 preferredDuringSchedulingIgnoredDuringExecution:
                   - weight: 100
+                    podAffinityTerm:
+                      topologyKey: topology.kubernetes.io/zone
+                      labelSelector: { matchLabels: *labels }
+                  - weight: 50
                     podAffinityTerm:
                       topologyKey: kubernetes.io/hostname
                       labelSelector: { matchLabels: *labels }
@@ -48,12 +52,14 @@ items:
                   - bootstrap
                   - --id=$(ID)
                   - --cluster=1/raft-kv-1.$(DOMAIN):7101,2/raft-kv-2.$(DOMAIN):7101,3/raft-kv-3.$(DOMAIN):7101
-                  - --raft-addr=0.0.0.0:7101
+                  - --raft-addr=[::]:7101
                   - --http-addr=127.0.0.1:7001
                   - --data-dir=/var/lib/raft-kv/data
                   - --raft-ca=/etc/raft-kv/ca.pem
                   - --raft-cert=/etc/raft-kv/node-$(ID).pem
                   - --raft-key=/etc/raft-kv/node-$(ID)-key.pem
+                # As in kubernetes.yaml, so that the node fits where its volume is.
+                resources: { requests: { cpu: 250m, memory: 3Gi } }
                 securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
                 volumeMounts:
                   - { name: data, mountPath: /var/lib/raft-kv }

@@ -71,11 +71,17 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # One node on each machine, as far as there are enough machines.
+      # One node in each zone and on each machine, as far as there are enough.
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: raft-kv
+            - weight: 50
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
@@ -101,9 +107,10 @@ spec:
             - --id=$(ID)
             # The initial voters. Leave this as it is when you scale: all other pods join.
             - --cluster=1/raft-kv-1.$(DOMAIN):7101,2/raft-kv-2.$(DOMAIN):7101,3/raft-kv-3.$(DOMAIN):7101
-            - --raft-addr=0.0.0.0:7101
+            # `[::]` serves IPv4 too. If the kernel is booted without IPv6, write 0.0.0.0 here and below.
+            - --raft-addr=[::]:7101
             - --advertise-raft-addr=raft-kv-$(ID).$(DOMAIN):7101
-            - --http-addr=0.0.0.0:7001
+            - --http-addr=[::]:7001
             - --advertise-http-addr=raft-kv-$(ID).$(DOMAIN):7001
             - --allow-host=raft-kv.$(NAMESPACE).svc
             - --data-dir=/var/lib/raft-kv/data
@@ -124,9 +131,9 @@ spec:
           livenessProbe:
             tcpSocket: { port: https }
             failureThreshold: 6
-          # All keys and values must fit into the memory.
+          # Enough for data that takes 512 MiB of memory: see "Plan a cluster" in docs/operations.md.
           resources:
-            requests: { cpu: 250m, memory: 1Gi }
+            requests: { cpu: 250m, memory: 3Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -28,7 +28,7 @@ impl StatefulSet {
         let lines = rest.lines().map(str::trim).filter(|line| !line.starts_with('#'));
         let arguments = lines.map_while(|line| line.strip_prefix("- ")).map(|argument| {
             argument
-                .replace("0.0.0.0", "raft-kv-$(ID)")
+                .replace("[::]", "raft-kv-$(ID)")
                 .replace("/var/lib/raft-kv/", "volume-$(ID)/")
                 .replace("/etc/raft-kv/", "")
                 .replace("raft-kv-", &self.network)
