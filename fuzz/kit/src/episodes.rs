@@ -28,16 +28,15 @@ impl Plan {
     pub fn from_bytes(data: &[u8]) -> Plan {
         let Some(first) = data.first() else { return Plan::from_seed(0) };
         let amount = |byte: &u8| Rng::with_seed(u16::from_be_bytes([*first, *byte]).into()).u8(..);
-        plan(
-            (*first).into(),
-            u8::MAX - first,
-            continued(data).iter().map(|byte| [*byte, byte / KINDS, amount(byte)]),
-        )
+        // The slow sizes belong to bytes that no fuzzer prefers.
+        let size = first.wrapping_sub(200);
+        plan((*first).into(), size, continued(data).iter().map(|byte| [*byte, byte / KINDS, amount(byte)]))
     }
 
     /// Makes a long random plan, for tests without a fuzzer.
     pub fn from_seed(seed: u64) -> Plan {
         let mut rng = Rng::with_seed(!seed);
+        // Any 32 seeds in a row have all sizes.
         plan(seed, (!seed).wrapping_mul(7) as u8 % 32, repeat_with(|| any_episode(&mut rng)))
     }
 }

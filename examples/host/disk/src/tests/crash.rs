@@ -30,7 +30,7 @@ fn acknowledged_writes_survive_a_kill_at_any_moment() {
     let (mut model, mut delays) = (Model::default(), Rng::with_seed(1));
     for seed in 0..25 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "disk::tests::crash::child", "--nocapture", "--test-threads=1"])
+            .args(["--exact", "tests::crash::child", "--nocapture", "--test-threads=1"])
             .env(DIR, dir.path())
             .env(SEED, seed.to_string())
             .stdout(Stdio::null())
