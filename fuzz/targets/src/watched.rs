@@ -138,7 +138,10 @@ pub(super) fn state_hash<S: Storage>(node: &RawNode<S>) -> u64 {
 fn state_text<S: Debug>(node: &RawNode<S>) -> String {
     let text = format!("{node:?}").replace("may_be_due: true", "may_be_due: false");
     let text = without(&text, "sleeps_until", "election_since");
-    without(&text, "diagnostics", "trace")
+    let text = without(&text, "diagnostics", "trace");
+    // A refused campaign may have read the log's membership changes. An earlier field has the same name.
+    let (start, rest) = text.split_once(" read_failed: ").expect("the fields of a node have changed");
+    format!("{start} read_failed: {}", without(rest, "changes", "committed"))
 }
 
 /// Returns the text without the part from one field to the next.
