@@ -84,7 +84,7 @@ impl Batches {
     }
 
     /// Returns the place of the batch that contains the entry at `index`.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn place(&self, index: Index) -> Option<usize> {
         let back = self.list.back()?;
         if index > back.last.index {
@@ -185,7 +185,7 @@ impl Batches {
     }
 
     /// Appends a batch, which must follow the last entry.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, entries: Entries) {
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
             let bytes = entries.encoded_len();
@@ -237,7 +237,7 @@ impl Batches {
     }
 
     /// Removes the first batch and returns it.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn take_first(&mut self) -> Entries {
         let Some(Batch { last, bytes, entries, .. }) = self.list.pop_front() else {
             return Entries::default();

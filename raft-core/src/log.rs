@@ -199,7 +199,7 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Returns the last position, durable or not.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn last(&self) -> LogPosition {
         self.tail.last()
     }
@@ -255,7 +255,7 @@ impl<S: Storage> RaftLog<S> {
     /// Returns the last index that the leader counts on according to its heartbeat, if this log lacks that
     /// entry. Compacted entries aren't missing, because they were committed. If the leader sends only its
     /// commit index, that alone can show a loss.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn missing(&self, heartbeat: &Heartbeat) -> Result<Option<Index>, StorageError> {
         let Heartbeat { commit, match_position, .. } = heartbeat;
         let counted = match_position.index.max(*commit);
@@ -309,7 +309,7 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Returns the batch that the leader has just appended, if it begins at `first` and fits `max_bytes`.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn new_batch(&mut self, first: Index, max_bytes: u64) -> Option<&Entries> {
         self.tail.new_batch(first).filter(|batch| batch.encoded_len() <= max_bytes)
     }
@@ -372,7 +372,7 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Appends `entries` after `prev`. They replace whatever is there.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn append(&mut self, prev: LogPosition, entries: impl Into<Entries>) {
         if prev.index < self.last().index {
             self.in_flight.on_cut(prev.index);
@@ -440,7 +440,7 @@ impl<S: Storage> RaftLog<S> {
 
     /// Returns whether the log must not grow, so that the requested snapshot can cover it. It still grows up
     /// to an entry of the current `term`, because the leader may be unable to commit without that (§5.4.2).
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn is_frozen(&self, term: Term) -> bool {
         self.snapshot_request == WHOLE_LOG && self.last().term == term
     }

@@ -14,7 +14,7 @@ use raft_proto::{ConfState, NodeId};
 
 pub(crate) use history::{History, PendingChange};
 
-use crate::quorum::{JointQuorum, MajorityQuorum};
+use crate::quorum::{JointQuorum, MajorityQuorum, sorted};
 
 /// A valid configuration of a cluster: its voters and learners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -126,16 +126,13 @@ impl Configuration {
 
     /// Returns all members, in ascending order.
     pub fn members(&self) -> Vec<NodeId> {
-        let mut members: Vec<NodeId> = self.voters.voters().chain(self.learners().iter().copied()).collect();
-        members.sort_unstable();
-        members
+        sorted(self.voters.voters().chain(self.learners().iter().copied()).collect())
     }
 }
 
 /// Sorts the ids and checks that there are no duplicates.
 fn distinct(ids: &[NodeId]) -> Result<Vec<NodeId>, ConfStateError> {
-    let mut sorted = ids.to_vec();
-    sorted.sort_unstable();
+    let sorted = sorted(ids.to_vec());
     match sorted.windows(2).find_map(|pair| match pair {
         [a, b] if a == b => Some(*a),
         _ => None,

@@ -492,7 +492,7 @@ impl Progress {
 
     /// Notes that an append was sent, with `count` entries up to `last`, `bytes` of payload and this commit
     /// index.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn on_sent(&mut self, count: usize, last: Index, bytes: u64, commit: Index) {
         self.log_reads = LogReads::Succeed;
         match &mut self.state {

@@ -34,7 +34,7 @@ impl<T: Hash> Hash for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, item: T) {
         match self.front {
             None => self.front = Some(item),
@@ -43,7 +43,7 @@ impl<T> Queue<T> {
     }
 
     /// Removes the oldest item and returns it, if it `is_done`.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn pop_if(&mut self, is_done: impl FnOnce(&T) -> bool) -> Option<T> {
         let item = self.front.take_if(|item| is_done(item))?;
         if let Some(rest) = &mut self.rest {

@@ -8,7 +8,7 @@ mod tests;
 
 pub use joint::JointQuorum;
 pub use majority::MajorityQuorum;
-pub(crate) use majority::median;
+pub(crate) use majority::{median, sorted};
 pub(crate) use promises::Electorate;
 
 /// The result of an election so far.

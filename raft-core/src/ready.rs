@@ -169,7 +169,7 @@ impl Ready {
 }
 
 /// Clears a list. Checks first, because nearly all lists of nearly every `Ready` are empty.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn empty<T>(list: &mut Vec<T>) {
     if !list.is_empty() {
         list.clear();

@@ -44,7 +44,7 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn of(config: &Config, switches: &Switches) -> Rules {
         let imitates = switches.ignore_gray_failures;
         let judges_progress = config.check_quorum_each_tick && !imitates;

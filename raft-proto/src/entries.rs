@@ -62,7 +62,7 @@ impl Sums {
     }
 
     /// Adds an entry with these sizes that isn't a membership change.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn add(&mut self, encoded: u64, payload: u64) {
         self.encoded = self.encoded.saturating_add(encoded);
         self.payload = self.payload.saturating_add(payload);
@@ -95,7 +95,7 @@ impl Entries {
     ///
     /// Returns the error of `fill`.
     #[cfg(feature = "wire")]
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn filled<E>(
         count: usize,
         fill: impl FnOnce(&mut [Entry]) -> Result<Sums, E>,
@@ -203,7 +203,7 @@ impl Entries {
 
     /// Converts each entry into a type of your own. If no other value shares the batch, `convert` gets the
     /// entries themselves, so that it needn't clone their payloads. Otherwise it borrows them.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub fn map_into<T>(mut self, mut convert: impl FnMut(Cow<'_, Entry>) -> T) -> Vec<T> {
         let before = usize::try_from(self.part.before()).unwrap_or(usize::MAX);
         let range = before..before.saturating_add(self.len());
@@ -212,7 +212,7 @@ impl Entries {
             return self
                 .iter()
                 .map(
-                    #[inline(always)]
+                    #[cfg_attr(not(target_os = "none"), inline(always))]
                     |entry| convert(Cow::Borrowed(entry)),
                 )
                 .collect();
@@ -220,7 +220,7 @@ impl Entries {
         entries
             .iter_mut()
             .map(
-                #[inline(always)]
+                #[cfg_attr(not(target_os = "none"), inline(always))]
                 |entry| {
                     convert(Cow::Owned(Entry {
                         payload: core::mem::replace(&mut entry.payload, Payload::TermStart),

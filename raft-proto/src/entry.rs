@@ -63,7 +63,7 @@ impl Payload {
 
     /// Returns the payload's length, and how many bytes it adds to an encoded entry: the type, if it is
     /// written, and the data with its key and length.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn lens(&self) -> (u64, u64) {
         if let Payload::Normal(data) = self {
             let len = count(data.len());

@@ -59,7 +59,7 @@ impl InFlight {
     }
 
     /// Adds a write that is handed out now.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, write: Write) {
         self.writes.push(write);
     }

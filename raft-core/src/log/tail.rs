@@ -100,7 +100,7 @@ impl LogTail {
         self.base
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn last(&self) -> LogPosition {
         self.last
     }
@@ -205,7 +205,7 @@ impl LogTail {
     }
 
     /// Appends `entries` after `prev`. They replace whatever is there.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn replace_after(&mut self, prev: LogPosition, entries: Entries) {
         self.seal();
         if prev.index < self.last.index {
@@ -286,7 +286,7 @@ impl LogTail {
     }
 
     /// Removes the first batch and returns it.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn take_first(&mut self) -> Entries {
         self.batches.take_first()
     }

@@ -44,7 +44,7 @@ pub(crate) struct History {
 impl Deref for History {
     type Target = Configuration;
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn deref(&self) -> &Configuration {
         &self.present
     }

@@ -1,6 +1,7 @@
 //! A set of voters in which more than half must agree.
 
 use alloc::boxed::Box;
+use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 
 use raft_proto::{Index, NodeId};
@@ -28,11 +29,32 @@ pub(crate) fn median(a: Index, b: Index, c: Index) -> Index {
     a.max(b).min(a.min(b).max(c))
 }
 
+/// Returns the items in ascending order. Each sort of a slice would take several KiB of a device's flash.
+pub(crate) fn sorted<T: Ord>(items: Vec<T>) -> Vec<T> {
+    BinaryHeap::from(items).into_sorted_vec()
+}
+
+/// Returns the highest index that `count` of the indexes reach. Each step halves the range, and drops at least
+/// one of the distinct indexes, which are usually few.
+fn reached_by(count: usize, indexes: &[Index]) -> Option<Index> {
+    let all = || indexes.iter().map(|index| index.get());
+    let (mut low, mut high) = (all().min()?, all().max()?);
+    while low < high {
+        let middle = low.midpoint(high);
+        let above = || all().filter(|index| *index > middle);
+        if above().count() >= count {
+            low = above().min()?;
+        } else {
+            high = all().filter(|index| *index <= middle).max()?;
+        }
+    }
+    Some(Index::new(low))
+}
+
 impl MajorityQuorum {
     /// Creates a set of voters. Duplicates count once.
     pub fn new(voters: impl IntoIterator<Item = NodeId>) -> MajorityQuorum {
-        let mut voters: Vec<NodeId> = voters.into_iter().collect();
-        voters.sort_unstable();
+        let mut voters = sorted(voters.into_iter().collect());
         voters.dedup();
         MajorityQuorum { voters: voters.into() }
     }
@@ -70,7 +92,9 @@ impl MajorityQuorum {
             return Some(median(acked(a), acked(b), acked(c)));
         }
         let (count, size) = (self.voters.len(), self.size());
-        let skip = count.checked_sub(size)?;
+        if count == 0 {
+            return None;
+        }
         let mut largest = [Index::ZERO; SMALL];
         if let Some(largest) = largest.get_mut(..size) {
             for voter in &self.voters {
@@ -93,9 +117,7 @@ impl MajorityQuorum {
         for (index, voter) in indexes.iter_mut().zip(&self.voters) {
             *index = acked(*voter);
         }
-        // In ascending order, the lowest index of the quorum comes right after those of the minority.
-        let (_, quorum, _) = indexes.select_nth_unstable(skip);
-        Some(*quorum)
+        reached_by(size, indexes)
     }
 
     /// Returns the highest index that a quorum from at least two commit groups has acknowledged. If each zone
@@ -105,8 +127,8 @@ impl MajorityQuorum {
     /// voters are in the same group, a plain quorum is enough. If some voters have no group and no two groups
     /// hold an entry, all voters must hold it. The rule is the one of TiKV's raft-rs.
     pub fn group_committed_index(&self, acked: impl Fn(NodeId) -> (Index, u64)) -> Option<Index> {
-        let mut known: Vec<(Index, u64)> = self.voters.iter().map(|id| acked(*id)).collect();
-        known.sort_by_key(|(index, _)| core::cmp::Reverse(*index));
+        let mut known = sorted(self.voters.iter().map(|id| acked(*id)).collect());
+        known.reverse();
         let (quorum, mut group) = *known.get(self.size().saturating_sub(1))?;
         let mut one_group = true;
         for (index, its) in &known {

@@ -144,17 +144,17 @@ impl<S: Storage> Common<S> {
         self.config.id
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn term(&self) -> Term {
         self.election.term()
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn vote(&self) -> Option<NodeId> {
         self.election.vote()
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn standing(&self) -> Standing {
         self.election.standing()
     }
@@ -181,7 +181,7 @@ impl<S: Storage> Common<S> {
     }
 
     /// Returns the added rules that run on this node.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn rules(&self) -> Rules {
         Rules::of(&self.config, &self.switches)
     }
@@ -230,7 +230,7 @@ impl<S: Storage> Common<S> {
     }
 
     /// Sends a heartbeat.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn send_heartbeat(&mut self, to: NodeId, heartbeat: impl FnOnce() -> Heartbeat) {
         trace!(self.trace, "send", "kind" => "Heartbeat", "to" => to, "term" => self.term());
         let (from, term) = (self.id(), self.term());

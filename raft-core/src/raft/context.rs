@@ -103,7 +103,7 @@ pub(crate) fn provisional(context: &[u8]) -> Bytes {
 }
 
 /// Returns whether this context may be a note. Nearly no context is.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 pub(crate) fn may_be_note(context: &[u8]) -> bool {
     context.len() >= LEN
 }

@@ -72,7 +72,7 @@ impl Follower {
     }
 
     /// Handles AppendEntries (§5.3). `plan` says what the message means for the log.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn on_append<S: Storage>(
         &mut self,
         common: &mut Common<S>,
@@ -154,7 +154,7 @@ impl Follower {
     /// Handles a heartbeat, whose commit index is at most the match index. If this log lacks an entry that
     /// the leader counts on, `missing` is its index. Then this node has lost data, and tells the leader to
     /// count on none of its entries.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn on_heartbeat<S: Storage>(
         &mut self,
         common: &mut Common<S>,
@@ -232,7 +232,7 @@ impl Follower {
     }
 
     /// Reports that the forwarded reads won't be answered.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn drop_reads<S: Storage>(&mut self, common: &mut Common<S>) {
         let Some(reads) = self.reads.take() else { return };
         for context in reads.into_contexts() {

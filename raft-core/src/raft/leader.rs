@@ -214,7 +214,7 @@ impl Leader {
     }
 
     /// Starts to write and to replicate new entries.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn on_appended<S: Storage>(&mut self, common: &mut Common<S>) {
         if !common.config.batch_messages {
             queue_self_ack(common);
@@ -223,7 +223,7 @@ impl Leader {
     }
 
     /// Appends entries to the log, after setting their terms and indexes.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn append<S: Storage>(&mut self, common: &mut Common<S>, entries: &mut Vec<Entry>) {
         let term = common.term();
         let mut index = common.log.last().index;

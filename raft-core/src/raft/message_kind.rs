@@ -21,7 +21,7 @@ const REQUEST: MessageKind =
     MessageKind { from_leader: false, is_reply: false, has_term: true, waits_for_disk: false };
 
 impl MessageKind {
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn of(body: &Body) -> MessageKind {
         match body {
             Body::AppendEntries(_) | Body::Heartbeat(_) | Body::InstallSnapshot(_) => {

@@ -61,7 +61,7 @@ impl Outbox {
     }
 
     /// Queues a message. Its kind decides whether it waits for the disk.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, message: Message) {
         if MessageKind::of(&message.body).waits_for_disk {
             push_tight(&mut self.held, message);
@@ -71,7 +71,7 @@ impl Outbox {
     }
 
     /// Queues a heartbeat, which may be sent at once. It is created in place, after its memory is reserved.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push_heartbeat(&mut self, make: impl FnOnce() -> Message) {
         self.messages.extend(core::iter::once_with(make));
     }
@@ -102,7 +102,7 @@ pub(crate) fn reserve(queue: &mut Vec<Message>, messages: usize) {
 
 /// Reserves memory for a single item at first. Most nodes never have two at a time, and there may be many
 /// nodes.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn push_tight<T>(list: &mut Vec<T>, one: T) {
     // With nothing to drop if the allocation panics, the item is built in place instead of on the stack.
     let one = ManuallyDrop::new(one);

@@ -143,7 +143,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Validates and handles a message. Parts that the node keeps are taken out of it.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn process(&mut self, message: &mut Message) -> Result<(), StepError> {
         trace!(self.common.trace, "receive", "kind" => message.body.name(), "from" => message.from,
             "term" => message.term);
@@ -165,7 +165,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles a valid message from another node, or a reply of this node to itself.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn receive(&mut self, message: &mut Message) -> Result<(), StepError> {
         let campaigns = matches!(self.role, Role::Candidate(_));
         if !term_gate::passes(self.common.term(), campaigns, message) {
@@ -209,7 +209,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Reads everything from the log that the message's handler needs.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn prepare<'a>(&self, body: &'a mut Body) -> Result<Prepared<'a>, StepError> {
         let log = &self.common.log;
         match body {
@@ -251,7 +251,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Calls the handler for this message and the current role.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn deliver(&mut self, from: NodeId, term: Term, prepared: Prepared) -> Result<(), StepError> {
         let Raft { common, role } = self;
         match (prepared, role) {

@@ -60,7 +60,7 @@ impl Hash for SelfAcks {
 
 impl SelfAcks {
     /// Waitings a reply that depends on the next write.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn push(&mut self, ack: SelfAck) {
         let Waiting { list, next } = &mut **self.0.get_or_insert_default();
         list.push(ack);

@@ -94,7 +94,7 @@ impl core::fmt::Display for Dropped {
 
 /// Returns whether a message goes straight to the current role, as nearly all do. `campaigns` is true for
 /// candidates and pre-candidates, which must first follow any leader of their term.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 pub(crate) fn passes(term: Term, campaigns: bool, message: &Message) -> bool {
     let grants_pre_vote = grants_pre_vote(&message.body);
     let kind = MessageKind::of(&message.body);
@@ -183,7 +183,7 @@ fn grants_pre_vote(body: &Body) -> bool {
 }
 
 /// Checks that a message from the network is valid in itself, whatever the node's term and role.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 pub(crate) fn validate(id: NodeId, membership: &Configuration, message: &Message) -> Result<(), StepError> {
     if message.to != id {
         return Err(StepError::NotForThisNode { to: message.to });

@@ -90,7 +90,7 @@ impl MemoryStorage {
     ///
     /// # Errors
     /// Returns [`StorageError::Unavailable`] if this would leave a gap.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub fn append(&mut self, entries: &Entries) -> Result<(), StorageError> {
         let entries = entries.clone();
         let Some(first) = entries.first().map(|entry| entry.index) else { return Ok(()) };

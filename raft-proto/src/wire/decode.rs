@@ -322,13 +322,13 @@ fn carries_entries(body: &Body) -> bool {
     }
 }
 
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn term(raw: u64) -> Result<Term> {
     let term = Term::new(raw);
     if term > Term::LIMIT { Err(DecodeError::TermPastLimit(raw)) } else { Ok(term) }
 }
 
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn index(raw: u64) -> Result<Index> {
     let index = Index::new(raw);
     if index > Index::LIMIT { Err(DecodeError::IndexPastLimit(raw)) } else { Ok(index) }

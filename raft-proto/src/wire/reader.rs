@@ -30,7 +30,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the key of the next field, or `None` at the end. The caller must then read the field's value.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn key(&mut self) -> Result<Option<Key>> {
         if self.is_at_end() {
             return Ok(None);
@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
 
     /// Skips the key of the next field if it is `key`, and returns whether it was. `key` must take a single
     /// byte. This is a quick way to read fields in their usual order.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn eat(&mut self, key: Key) -> bool {
         let is_next = self.bytes.get(self.at).is_some_and(|byte| u32::from(*byte) == key.get());
         if is_next {
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a number.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn varint(&mut self) -> Result<u64> {
         // Nearly all numbers (keys, lengths, terms, indexes) take at most four bytes.
         let mut at = self.at;
@@ -86,14 +86,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length, skips that many bytes, and returns their range in the input.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn bytes(&mut self) -> Result<Range<usize>> {
         let len = self.varint()?;
         self.take(len)
     }
 
     /// Returns a reader for a nested message.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn message(&mut self) -> Result<Reader<'a>> {
         let range = self.bytes()?;
         Ok(Reader::of(self.bytes, range))
@@ -105,13 +105,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the next `N` bytes, or `None` if fewer are left.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn peek<const N: usize>(&self) -> Option<&'a [u8; N]> {
         self.bytes.get(self.at..)?.first_chunk()
     }
 
     /// Skips `len` bytes, or returns `None` if fewer are left.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn advance(&mut self, len: usize) -> Option<()> {
         let end = self.at.checked_add(len)?;
         if end > self.bytes.len() {
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns a reader for the message in this range of the input.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn of(bytes: &'a [u8], range: Range<usize>) -> Reader<'a> {
         Reader { bytes: bytes.get(..range.end).unwrap_or_default(), at: range.start }
     }
@@ -130,14 +130,14 @@ impl<'a> Reader<'a> {
     /// Skips a field that the message type doesn't define, as a later version might write. Returns an error
     /// if the field number is known, because then its wire type is wrong. `depth` limits how deep groups may
     /// nest in the field.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn other(&mut self, key: Key, is_known: fn(u32) -> bool, depth: u8) -> Result<()> {
         self.at = other(self.bytes, self.at, key, is_known, depth)?;
         Ok(())
     }
 
     /// Skips fields up to the first one with this key, and skips its key.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn pass_until(&mut self, key: Key) -> Result<()> {
         self.at = pass_until(self.bytes, self.at, key)?;
         Ok(())
@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn take(&mut self, len: u64) -> Result<Range<usize>> {
         let start = self.at;
         usize::try_from(len).ok().and_then(|len| self.advance(len)).ok_or(Flaw::Truncated)?;

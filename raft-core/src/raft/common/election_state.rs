@@ -58,17 +58,17 @@ impl ElectionState {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn term(&self) -> Term {
         self.term
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn vote(&self) -> Option<NodeId> {
         self.vote
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn standing(&self) -> Standing {
         self.standing
     }

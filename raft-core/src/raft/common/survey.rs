@@ -43,11 +43,13 @@ impl Survey {
         let next = change.iter().flat_map(|change| change.voters.voters());
         let all = common.membership.voters().voters().chain(next);
         let others: Vec<NodeId> = all.filter(|id| *id != common.id()).collect();
-        let routes = others.iter().flat_map(|hub| others.iter().map(|voter| ((*hub, *voter), false)));
+        // `collect` would link a sort, which is large.
+        let mut routes = BTreeMap::new();
+        routes.extend(others.iter().flat_map(|hub| others.iter().map(|voter| ((*hub, *voter), false))));
         Survey {
             term: common.term(),
             began: common.clock.now(),
-            routes: routes.collect(),
+            routes,
             change,
             commit: common.log.committed(),
         }

@@ -87,7 +87,7 @@ pub(super) fn send_append<S: Storage>(
 
 /// Sends a peer as many entries as its window allows. With `sends_commit`, first sends the commit index if
 /// the peer lacks it, even without entries.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn send_next<S: Storage>(
     common: &mut Common<S>,
     to: NodeId,
@@ -147,7 +147,7 @@ pub(super) fn send_log<S: Storage>(
 }
 
 /// Repeats the appends that are lost. If their entries can't be read, a probe deals with that.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn send_repairs<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
     while let Some(range) = peer.next_repair(common.clock.now()) {
         if send_range(common, to, range).is_err() {
@@ -348,7 +348,7 @@ impl Leader {
 
     /// Handles a heartbeat reply. The peer is active, so it is sent the entries that it lacks, if necessary
     /// again. Reads cause any number of replies, which lead to one such retry per heartbeat interval.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn on_heartbeat_reply<S: Storage>(
         &mut self,
         common: &mut Common<S>,

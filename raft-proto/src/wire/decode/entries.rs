@@ -24,7 +24,7 @@ pub(super) struct RawEntries<'a> {
 
 impl<'a> RawEntries<'a> {
     /// Counts the entry whose key, a single byte, is at `here`, and all entries that follow it directly.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn count(&mut self, mut here: Reader<'a>, reader: &mut Reader<'a>) -> Result<(), Flaw> {
         loop {
             reader.bytes()?;
@@ -46,7 +46,7 @@ impl<'a> RawEntries<'a> {
     }
 
     /// Records one more entry. `here` is the position of its key.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn note(&mut self, here: Reader<'a>) {
         if self.count == 0 {
             self.reader = here;
@@ -55,7 +55,7 @@ impl<'a> RawEntries<'a> {
     }
 
     /// Returns a reader for the next entry. Skips other fields before it.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn next(&mut self) -> Result<Reader<'a>, Flaw> {
         if !self.reader.eat(message::ENTRIES) {
             self.reader.pass_until(message::ENTRIES)?;
@@ -111,7 +111,7 @@ impl<'a> RawEntries<'a> {
 }
 
 /// Puts a command's data into its entry. An entry without data is already complete.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn put(entry: &mut Entry, data: Bytes) {
     if !data.is_empty() {
         // The old payload owns no memory, so it needn't be dropped.
@@ -132,7 +132,7 @@ struct EntriesReader<'a> {
 impl EntriesReader<'_> {
     /// Reads an entry. Returns the range of the data that must still be put into it, which is empty if the
     /// entry is complete.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn next(&mut self, entry: &mut Entry) -> Result<Range<usize>> {
         if let Some((index, data)) = self.template.read(&mut self.raw.reader) {
             entry.term = self.template.term;
@@ -180,7 +180,7 @@ struct Command {
 
 impl Command {
     /// Returns `None` if the entry has another form or is invalid.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn read(mut reader: Reader<'_>) -> Option<Command> {
         if !reader.eat(entry::TERM) {
             return None;
@@ -251,7 +251,7 @@ impl RunTemplate {
     }
 
     /// Reads an entry that matches the template. Returns its index, and the range of its data.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn read(&self, reader: &mut Reader<'_>) -> Option<(Index, Range<usize>)> {
         let head = u128::from_le_bytes(*reader.peek()?);
         if (head ^ self.head) & self.mask != 0 {
@@ -289,7 +289,7 @@ impl RawEntry {
         Ok(raw)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn entry(self, source: &Bytes) -> Result<Entry> {
         Ok(Entry {
             term: term(self.term)?,
@@ -308,7 +308,7 @@ impl RawEntry {
 
 /// Returns the payload. An entry without data was written by a leader itself, and its type tells which one it
 /// is.
-#[inline(always)]
+#[cfg_attr(not(target_os = "none"), inline(always))]
 fn payload(kind: Option<i32>, data: Option<Range<usize>>, source: &Bytes) -> Result<Payload> {
     Ok(match (kind.unwrap_or_default(), data) {
         (entry_type::NORMAL, Some(data)) => Payload::Normal(source.slice(data)),

@@ -16,14 +16,14 @@ pub(super) struct Run {
 
 impl Run {
     /// Returns the run that the entry belongs to, or `None` if it isn't a command.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn of(entry: &Entry) -> Option<Run> {
         let Payload::Normal(data) = &entry.payload else { return None };
         Some(Run { term: entry.term, index: entry.index.get(), len: data.len() })
     }
 
     /// Returns whether the entry belongs to the run.
-    #[inline(always)]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(super) fn has(&self, entry: &Entry) -> bool {
         let Payload::Normal(data) = &entry.payload else { return false };
         data.len() == self.len && entry.term == self.term && (entry.index.get() ^ self.index) < 0x80
