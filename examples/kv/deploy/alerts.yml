@@ -119,11 +119,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses puts. `raft-kv limit` shows the reason."
 
+      - alert: RaftKvDiskNearlyFull
+        expr: raft_problem{job=~".*raft-kv.*", kind="disk_nearly_full"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling up. Enlarge the volume, and set a quota."
+
       - alert: RaftKvDiskFull
         expr: raft_disk_full{job=~".*raft-kv.*"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full. Free some space."
+          summary: "The disk of {{ $labels.instance }} is full. Enlarge the volume. Never delete log-* or snapshot-*."
 
       - alert: RaftKvDiskHangs
         expr: raft_disk_write_unfinished_seconds{job=~".*raft-kv.*"} > 10

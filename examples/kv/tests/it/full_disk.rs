@@ -39,6 +39,28 @@ fn a_server_with_a_full_disk_serves_reads_and_recovers_by_itself() {
 }
 
 #[test]
+fn a_server_warns_of_a_filling_disk_while_writes_still_work() {
+    if !can_mount() {
+        return;
+    }
+    let mut cluster = Cluster::new(1, &[]);
+    cluster.nodes[0].limit_disk(DISK);
+    cluster.start_all();
+    cluster.leader();
+    let node = &cluster.nodes[0];
+    let warns = || node.get("/health").unwrap().text().contains("disk_nearly_full");
+    assert!(!warns());
+    for _ in 0..7 {
+        assert_eq!(node.put("/kv/large", VALUE).unwrap().status, 204);
+    }
+    wait_until("health has the warning", warns);
+    assert_eq!(node.put("/kv/large", VALUE).unwrap().status, 204);
+    assert_eq!(node.get("/health").unwrap().status, 200);
+    node.free_disk();
+    wait_until("the warning ends", || !warns());
+}
+
+#[test]
 fn a_follower_says_that_a_snapshot_does_not_fit_until_it_does() {
     if !can_mount() {
         return;

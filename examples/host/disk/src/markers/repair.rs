@@ -146,6 +146,12 @@ impl Marks {
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
+    /// Returns the size of all files in the directory, and the free space of its volume, in bytes.
+    #[doc(hidden)]
+    pub fn used_and_free(&self) -> Option<(u64, u64)> {
+        platform::free_bytes(&self.0).map(|free| (entries(&self.0).map(size).sum(), free))
+    }
+
     /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
     /// files again if they are still in place.
     ///

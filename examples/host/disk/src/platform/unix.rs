@@ -85,6 +85,13 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
     Ok(false)
 }
 
+/// Returns how many more bytes a process without privileges can store on the volume of a directory.
+pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
+    // A file system without a fixed size reports no blocks.
+    let volume = rustix::fs::statvfs(dir).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+}
+
 /// Asks the system to read a file from the disk next time, because its cache would hide damage. Given only a
 /// range, Linux would keep each large folio that crosses its end.
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]

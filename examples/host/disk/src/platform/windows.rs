@@ -84,7 +84,7 @@ pub(crate) fn open_any(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }
 
-/// Does nothing, because Windows documents no way to sync a directory. So a power failure may undo a rename.
+/// Returns at once, because Windows documents no way to sync a directory. A power failure may undo a rename.
 pub(crate) fn sync_directory(_dir: &File) -> io::Result<()> {
     Ok(())
 }
@@ -121,6 +121,11 @@ pub(crate) fn occupies(_file: &Metadata) -> bool {
 /// Extends an empty file, which occupies the disk.
 pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
     file.set_len(bytes).map(|()| true)
+}
+
+/// Returns `None`, because std can't measure a volume.
+pub(crate) fn free_bytes(_dir: &Path) -> Option<u64> {
+    None
 }
 
 /// Leaves the file in the cache, for lack of a call that evicts it.

@@ -72,6 +72,8 @@ kinds! {
     SnapshotFailed = "snapshot_failed",
     /// A warning: this node is the only voter of its cluster, and another cluster claims it as its member.
     Claimed = "claimed",
+    /// A warning: the data directory has taken two thirds of the space that its volume has for it.
+    DiskNearlyFull = "disk_nearly_full",
     /// A kind that only a later version knows.
     #[serde(other)]
     Unknown = "unknown",

@@ -191,7 +191,8 @@ impl<M: Machine> Node<M> {
             Outcome::Snapshot(made) => self.on_snapshot_made(group, made),
             Outcome::Digest(hash) => self.groups.with(group, |group| group.current().digest_made(hash)),
             Outcome::Verified(verifier, is_finished) => storage.on_verified(verifier, is_finished, self.now),
-            Outcome::Manifest(stored, set_aside) => {
+            Outcome::Manifest(stored, set_aside, space) => {
+                storage.on_space(space, &mut self.problems);
                 storage.on_manifest_stored(stored, set_aside, self.now, &mut self.problems);
             }
             Outcome::Failed(failure) => self.fail(failure),

@@ -61,7 +61,8 @@ pub(crate) enum Outcome {
     Digest(io::Result<u64>),
     /// The verifier, and whether it has finished a pass.
     Verified(Box<Verifier>, bool),
-    Manifest(Result<(), DiskError>, SetAside),
+    /// Also has the used and the free bytes of the data directory.
+    Manifest(Result<(), DiskError>, SetAside, Option<(u64, u64)>),
     /// The next chunk of a snapshot for this peer, with the file and its description.
     ChunkRead(NodeId, Result<Box<(SnapshotReader, Snapshot, Bytes)>, SnapshotError>),
     /// The file of a received snapshot, unless it is complete.

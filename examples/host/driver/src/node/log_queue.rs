@@ -300,7 +300,7 @@ impl Writer {
     fn set_full(&mut self, is_full: bool) {
         match (std::mem::replace(&mut self.is_full, is_full), is_full) {
             (false, true) => {
-                error!(self.log, "the disk is full; free some space, and this node goes on by itself")
+                error!(self.log, "the disk is full; enlarge the volume, and never delete log-* or snapshot-*")
             }
             (true, false) => warn!(self.log, "the disk has space again"),
             _ => {}

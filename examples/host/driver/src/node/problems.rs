@@ -22,6 +22,11 @@ impl Problems {
         self.0.remove(&kind);
     }
 
+    /// Returns whether a problem was raised and not resolved.
+    pub(super) fn has(&self, kind: ProblemKind) -> bool {
+        self.0.contains_key(&kind)
+    }
+
     pub(super) fn at(&self, now: Duration) -> impl Iterator<Item = Problem> {
         let current = self.0.iter().filter(move |(_, (_, end))| now < *end);
         current.map(|(kind, (detail, _))| Problem::new(*kind, detail))

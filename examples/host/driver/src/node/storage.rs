@@ -24,7 +24,7 @@ const STEP: Duration = Duration::from_millis(1000 / STEPS_PER_SECOND);
 const WARNING: Duration = Duration::from_secs(3600);
 /// The number of snapshots to ask for in one step, because each may take a thread.
 const MAX_NEEDS: usize = 32;
-/// The time between two looks at the manifest's file.
+/// The time between two looks at the manifest's file and at the free space.
 const MANIFEST_INTERVAL: Duration = Duration::from_secs(10);
 /// The least such time for each group, because the file lists all of them.
 const PAUSE_PER_GROUP: Duration = Duration::from_micros(50);
@@ -189,8 +189,26 @@ impl Storage {
         Job::new(JobKind::Upkeep, GroupId::FIRST, move |_| {
             let marks = snapshots.marks();
             let stays = marks.manifest() == manifest || reader.is_displaced();
-            Outcome::Manifest(if stays { Ok(()) } else { marks.store(&manifest) }, marks.set_aside())
+            let stored = if stays { Ok(()) } else { marks.store(&manifest) };
+            Outcome::Manifest(stored, marks.set_aside(), marks.used_and_free())
         })
+    }
+
+    /// Warns before the volume is full. The measure is the node's own files, because the volume may be
+    /// shared.
+    pub(super) fn on_space(&self, used_and_free: Option<(u64, u64)>, problems: &mut Problems) {
+        let Some((used, free)) = used_and_free.filter(|(used, free)| *free < used / 2) else {
+            return problems.resolve(ProblemKind::DiskNearlyFull);
+        };
+        if !problems.has(ProblemKind::DiskNearlyFull) {
+            warn!(self.directory.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
+        }
+        let (id, used, free) = (self.directory.id, used >> 20, free >> 20);
+        let detail = format!(
+            "node {id} uses {used} MiB of its disk, and only {free} MiB are free: enlarge the volume, and never \
+             delete log-* or snapshot-*"
+        );
+        problems.raise(ProblemKind::DiskNearlyFull, detail);
     }
 
     pub(super) fn on_manifest_stored(

@@ -80,7 +80,7 @@ impl fmt::Display for WriteError {
             WriteError::NotProposed(error) => error.fmt(f),
             WriteError::Overloaded => f.write_str("too many requests are waiting"),
             WriteError::DiskFull => {
-                f.write_str("the leader's disk is full; free some space there, and writes work again")
+                f.write_str("the leader's disk is full; enlarge its volume, and writes work again")
             }
             WriteError::TooLarge { bytes, limit } => {
                 write!(f, "the command has {bytes} bytes, which is too many (limit {limit})")

@@ -115,7 +115,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             Outcome::ChunkStored(Err(error)) if !self.node(id).is_harmed => {
                 return Err(format!("{at} can't receive a snapshot: {error}"));
             }
-            Outcome::Manifest(Err(error), _) => {
+            Outcome::Manifest(Err(error), ..) => {
                 return Err(format!("node {id} can't store its manifest: {error}"));
             }
             _ => {}
