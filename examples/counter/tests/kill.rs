@@ -2,6 +2,8 @@
 
 #[path = "../../host/tests/addresses/mod.rs"]
 mod addresses;
+#[path = "../../host/tests/captured/mod.rs"]
+mod captured;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -32,6 +34,7 @@ impl Node {
             .args(addresses)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(captured::output())
             .spawn()
             .unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());

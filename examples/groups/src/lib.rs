@@ -132,7 +132,15 @@ impl Cluster {
     /// # Errors
     /// Returns an error if the program can't be started.
     pub fn start_node(&mut self, id: u64) -> io::Result<()> {
-        let mut process = self.command("start", id).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut process = self
+            .command("start", id)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        // Unlike an inherited stream, this reaches the terminal of a test only if it fails.
+        let log = BufReader::new(process.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        std::thread::spawn(|| log.lines().map_while(Result::ok).for_each(|line| eprintln!("{line}")));
         let answers = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         self.nodes.insert(id, Node { process, answers: BufReader::new(answers) });
         Ok(())

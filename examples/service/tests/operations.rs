@@ -2,6 +2,8 @@
 
 #[path = "../../host/tests/addresses/mod.rs"]
 mod addresses;
+#[path = "../../host/tests/captured/mod.rs"]
+mod captured;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -15,6 +17,16 @@ use tempfile::TempDir;
 
 /// The longest time that a test waits for anything.
 const LIMIT: Duration = Duration::from_secs(60);
+
+/// Returns the service, or the build in `RAFT_SERVICE` under the program in `RAFT_EMULATOR`.
+fn program() -> Command {
+    let Some(service) = std::env::var_os("RAFT_SERVICE") else {
+        return Command::new(env!("CARGO_BIN_EXE_raft-example-service"));
+    };
+    let mut command = Command::new(std::env::var_os("RAFT_EMULATOR").unwrap());
+    command.arg(service);
+    command
+}
 
 struct Node {
     process: Child,
@@ -68,8 +80,8 @@ impl Service {
     }
 
     fn command(&self, id: u64, words: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-service"));
-        command.args(words).arg(id.to_string()).arg(self.data_dir(id));
+        let mut command = program();
+        command.stderr(captured::output()).args(words).arg(id.to_string()).arg(self.data_dir(id));
         command.args(self.addrs.iter().map(|(id, addr)| format!("{id}={addr}")));
         command
     }
@@ -187,6 +199,7 @@ fn a_node_with_a_new_disk_counts_after_a_power_failure() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_node_that_loses_its_volume_while_it_runs_restarts_by_itself() {
     let mut service = Service::start(3);
     service.increment(10);

@@ -1,6 +1,8 @@
 //! Runs the database in processes of its own, kills them under load, and compares their files.
 
 mod backups;
+#[path = "../../host/tests/captured/mod.rs"]
+mod captured;
 mod cluster;
 mod formats;
 #[path = "../benches/scale/measure.rs"]

@@ -23,6 +23,6 @@ pub fn raise_file_limit() {
     }
 }
 
-/// Does nothing, because the system has no such limit.
+/// Returns at once, because Windows has no such limit.
 #[cfg(not(unix))]
 pub fn raise_file_limit() {}

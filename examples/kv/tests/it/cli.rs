@@ -181,8 +181,12 @@ fn options_are_accepted_as_people_type_them() {
 #[test]
 fn the_lab_opens_a_copied_link() {
     let link = "http://127.0.0.1:1/#lab/nodes=5;1:kill=1@2.00004";
-    let mut lab =
-        program().args(["lab", link, "--port", "0"]).stdout(std::process::Stdio::piped()).spawn().unwrap();
+    let mut lab = program()
+        .args(["lab", link, "--port", "0"])
+        .stdout(std::process::Stdio::piped())
+        .stderr(crate::captured::output())
+        .spawn()
+        .unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(lab.stdout.take().unwrap()), &mut line).unwrap();
     lab.kill().unwrap();

@@ -37,6 +37,7 @@ impl Command {
             .arg(dir)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
+            .stderr(crate::captured::output())
             .spawn()
             .unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());

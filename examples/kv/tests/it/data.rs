@@ -21,7 +21,12 @@ fn data_is_written_read_and_listed_from_the_command_line() {
     assert_eq!(run(&["put", "a b/ü?", "two words"]), "");
     assert_eq!(run(&["get", "a b/ü?"]), "two words");
     // A value from standard input can have any bytes, and a program gets exactly these.
-    let mut put = node.command(&["put", "raw"]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut put = node
+        .command(&["put", "raw"])
+        .stdin(Stdio::piped())
+        .stderr(crate::captured::output())
+        .spawn()
+        .unwrap();
     put.stdin.take().unwrap().write_all(b"\0\xff\n").unwrap();
     assert!(put.wait().unwrap().success());
     assert_eq!(node.command(&["get", "raw", "--consistency", "stale"]).output().unwrap().stdout, b"\0\xff\n");

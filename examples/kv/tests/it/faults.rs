@@ -176,7 +176,12 @@ fn the_command_line_injects_faults_and_tells_what_happens() {
         let output = program().args(["fault", "--url", &url]).args(arguments).output().unwrap();
         (output.status.code(), String::from_utf8(output.stdout).unwrap())
     };
-    let mut watch = program().args(["watch", "--url", &url]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut watch = program()
+        .args(["watch", "--url", &url])
+        .stdout(Stdio::piped())
+        .stderr(crate::captured::output())
+        .spawn()
+        .unwrap();
     let output = BufReader::new(watch.stdout.take().unwrap());
     let (sender, lines) = mpsc::channel();
     std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));

@@ -6,6 +6,8 @@
 mod access;
 mod authorities;
 mod bench;
+#[path = "../../../host/tests/captured/mod.rs"]
+mod captured;
 mod certificates;
 mod cli;
 mod cluster_command;

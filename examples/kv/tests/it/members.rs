@@ -110,8 +110,12 @@ fn the_command_line_manages_the_cluster_through_any_node() {
 
     let table = run(&["status"]);
     assert!(table.lines().count() >= 3 && table.contains("leader"), "{table}");
-    let mut watch =
-        node.command(&["status", "--watch", "--every-ms", "20"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut watch = node
+        .command(&["status", "--watch", "--every-ms", "20"])
+        .stdout(Stdio::piped())
+        .stderr(crate::captured::output())
+        .spawn()
+        .unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watch.stdout.take().unwrap()));
     for _ in 0..20 {
         let line = lines.next().unwrap().unwrap();

@@ -100,7 +100,7 @@ fn nobody_needs_to_read_the_warnings() {
     drop(reader);
     let mut serve = program();
     serve.args(["serve", "--config", "node.toml", "--plain-http", "--check"]).current_dir(dir.path());
-    assert_eq!(serve.stderr(writer).status().unwrap().code(), Some(0));
+    assert_eq!(serve.stderr(writer).output().unwrap().status.code(), Some(0));
 }
 
 #[test]

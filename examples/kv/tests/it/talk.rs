@@ -38,7 +38,10 @@ impl Demo {
     fn start(&self, id: usize, options: &[&str]) -> Terminal {
         let (mut command, path) = (self.command(id), self.dir.path().join(format!("output-{id}")));
         command.args(options).env("RAFT_KV_STOP_ON_STDIN_EOF", "1").stdin(Stdio::piped());
-        Terminal(command.stdout(File::create(&path).unwrap()).spawn().unwrap(), path)
+        Terminal(
+            command.stdout(File::create(&path).unwrap()).stderr(crate::captured::output()).spawn().unwrap(),
+            path,
+        )
     }
 
     fn wait_for_response(&self, id: usize, target: &str, expected: &str) {

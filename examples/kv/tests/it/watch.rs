@@ -155,7 +155,12 @@ fn frames_show_crashes_elections_and_transfers() {
 #[test]
 fn the_command_ends_if_the_server_hangs() {
     let mut cluster = Cluster::start(1, &[]);
-    let mut watch = cluster.nodes[0].command(&["watch"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut watch = cluster.nodes[0]
+        .command(&["watch"])
+        .stdout(Stdio::piped())
+        .stderr(crate::captured::output())
+        .spawn()
+        .unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.next().unwrap().unwrap().contains("node 1 leads"));
     cluster.nodes[0].pause();

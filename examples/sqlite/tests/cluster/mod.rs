@@ -71,7 +71,7 @@ impl Cluster {
             let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-sqlite"));
             command.args(["bootstrap", &id.to_string()]).arg(cluster.directory(id));
             command.args(cluster.addrs.range(..=3).map(|(id, addr)| format!("{id}={addr}")));
-            assert!(command.status().unwrap().success());
+            assert!(command.stderr(crate::captured::output()).status().unwrap().success());
             cluster.start_node(id);
         }
         cluster.ask(1, "ready");
@@ -95,6 +95,7 @@ impl Cluster {
             .env("TOKIO_WORKER_THREADS", "2")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(crate::captured::output())
             .spawn()
             .unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());

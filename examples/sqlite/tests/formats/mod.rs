@@ -16,7 +16,12 @@ fn the_data_of_each_release_opens() {
         assert!(Command::new("cp").arg("-R").args([&sample, &copy]).status().unwrap().success());
         let mut command = Command::new(env!("CARGO_BIN_EXE_raft-example-sqlite"));
         command.arg("1").arg(copy).arg("1=127.0.0.1:0");
-        let mut node = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut node = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(crate::captured::output())
+            .spawn()
+            .unwrap();
         let mut responses = BufReader::new(node.stdout.take().unwrap()).lines().skip(1);
         for (request, response) in [
             ("ready", "the cluster can lose a node"),

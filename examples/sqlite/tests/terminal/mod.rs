@@ -26,7 +26,12 @@ pub(crate) struct Terminal {
 
 impl Terminal {
     pub(crate) fn open(mut command: Command) -> Terminal {
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(crate::captured::output())
+            .spawn()
+            .unwrap();
         let (output, (sender, lines)) = (BufReader::new(process.stdout.take().unwrap()), mpsc::channel());
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
         Terminal { process, lines }

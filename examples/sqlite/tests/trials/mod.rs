@@ -123,7 +123,7 @@ fn writes_of_any_size_are_refused_before_the_disk_is_full() {
     let Single { directory, member } = Single::new();
     let disk =
         r#"mkdir -p disk; exec unshare -rm sh -ec 'mount -t tmpfs -o size=140m none disk; exec "$@"' -"#;
-    if !terminal::command(directory.path(), &format!("{disk} true"), "").status().unwrap().success() {
+    if !terminal::command(directory.path(), &format!("{disk} true"), "").output().unwrap().status.success() {
         return println!("SKIPPED: can't mount a small disk");
     }
     let (setup, arguments) = (format!(r#"{disk} "$0" "$@""#), format!("1 disk/data {member}"));

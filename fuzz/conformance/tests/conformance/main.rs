@@ -2,7 +2,6 @@
 
 mod scenario_command;
 
-use std::io::Write;
 use std::path::Path;
 
 use raft_conformance::{MORE_SCRIPTS, more_scripts, own_scripts, run_file, scripts};
@@ -32,10 +31,6 @@ fn the_scripts_of_this_repository_pass() {
 fn the_scripts_of_a_larger_collection_pass() {
     match more_scripts().unwrap() {
         Some(directory) => all_pass(&directory),
-        // Bypasses the test harness, which hides the output of tests that pass.
-        None => {
-            writeln!(std::io::stderr(), "running only fuzz/conformance/scripts: {MORE_SCRIPTS} isn't set")
-                .unwrap()
-        }
+        None => println!("running only fuzz/conformance/scripts: {MORE_SCRIPTS} isn't set"),
     }
 }

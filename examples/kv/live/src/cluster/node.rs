@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use raft_kv_client::{Exit, this_program};
@@ -33,8 +33,10 @@ pub struct Node {
     pub variables: &'static [(&'static str, &'static str)],
     /// A command that replaces itself with the program, such as `nsenter`, or nothing.
     pub starter: Vec<String>,
-    /// A file to which standard error is appended. Without one, standard error is inherited.
+    /// A file to which standard error is appended.
     pub stderr: Option<PathBuf>,
+    /// Returns where standard error goes without such a file. By default, it is inherited.
+    pub default_stderr: fn() -> Stdio,
     /// `None` stands for the current binary, whose path changes when a build replaces it.
     program: Option<PathBuf>,
     process: Option<Process>,
@@ -53,6 +55,7 @@ impl Node {
             variables: &[],
             starter: Vec::new(),
             stderr: None,
+            default_stderr: Stdio::inherit,
             program: None,
             process: None,
         }
@@ -143,9 +146,10 @@ impl Node {
             return Err(Exit::failed(format!("node {} is already started", self.id)));
         }
         let mut command = self.command(&self.starter)?;
-        if let Some(path) = &self.stderr {
-            command.stderr(File::options().create(true).append(true).open(path).map_err(Exit::failed)?);
-        }
+        command.stderr(match &self.stderr {
+            Some(path) => File::options().create(true).append(true).open(path).map_err(Exit::failed)?.into(),
+            None => (self.default_stderr)(),
+        });
         self.process = Some(Process::spawn(command.args(&self.arguments))?);
         Ok(())
     }

@@ -151,7 +151,8 @@ fn a_backup_passes_through_a_pipe() {
     std::fs::write(&token, WRITER).unwrap();
     let command =
         |servers: &Servers, verb| servers.cluster.nodes[0].command(&[verb, "-", "--token-file", &token]);
-    let mut backup = command(&old, "backup").stdout(Stdio::piped()).spawn().unwrap();
+    let mut backup =
+        command(&old, "backup").stdout(Stdio::piped()).stderr(crate::captured::output()).spawn().unwrap();
     command(&new, "restore").stdin(backup.stdout.take().unwrap()).succeeds();
     assert!(backup.wait().unwrap().success());
     assert!(all(&new.clients[0]).kvs == all(&old.clients[0]).kvs);
