@@ -34,8 +34,8 @@ pub(crate) fn sorted<T: Ord>(items: Vec<T>) -> Vec<T> {
     BinaryHeap::from(items).into_sorted_vec()
 }
 
-/// Returns the highest index that `count` of the indexes reach. Each step halves the range, and drops at least
-/// one of the distinct indexes, which are usually few.
+/// Returns the highest index that `count` of the indexes reach. Each step halves the range, and drops at
+/// least one of the distinct indexes, which are usually few.
 fn reached_by(count: usize, indexes: &[Index]) -> Option<Index> {
     let all = || indexes.iter().map(|index| index.get());
     let (mut low, mut high) = (all().min()?, all().max()?);

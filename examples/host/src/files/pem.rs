@@ -121,7 +121,7 @@ mod tests {
     fn certificates_and_keys_are_read_in_all_forms() {
         let key = rcgen::KeyPair::generate().unwrap();
         let cert = rcgen::CertificateParams::default().self_signed(&key).unwrap();
-        let (pem, secret) = (cert.pem(), key.serialize_pem());
+        let [pem, secret] = [cert.pem(), key.serialize_pem()].map(|it| it.replace('\r', ""));
         let forms: [(&str, Form); 9] = [
             ("as written", |pem| pem.to_owned()),
             ("with a byte order mark", |pem| format!("\u{feff}{pem}")),
@@ -149,7 +149,7 @@ mod tests {
     fn other_files_are_refused_with_the_remedy() {
         let key = rcgen::KeyPair::generate().unwrap();
         let cert = rcgen::CertificateParams::default().self_signed(&key).unwrap();
-        let (pem, secret) = (cert.pem(), key.serialize_pem());
+        let [pem, secret] = [cert.pem(), key.serialize_pem()].map(|it| it.replace('\r', ""));
         let passphrase = secret.replace("PRIVATE", "ENCRYPTED PRIVATE");
         let old = secret.replace("KEY-----\nM", "KEY-----\nProc-Type: 4,ENCRYPTED\n\nM");
         for (content, why) in [

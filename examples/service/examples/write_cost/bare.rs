@@ -4,9 +4,10 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Instant;
+
+use raft_driver::internal::platform::FileExt;
 
 use crate::node::{Node, Result, SIZE};
 

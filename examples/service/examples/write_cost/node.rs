@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+#[cfg(unix)]
 use rustix::time::{ClockId, clock_gettime};
 
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -41,6 +42,9 @@ pub(crate) fn serve<N: Node>(dir: &Path) -> Result<()> {
             }
             ["cpu", writes] => {
                 node.finish(writes.parse()?)?;
+                #[cfg(not(unix))]
+                return Err("this benchmark needs Unix: on Windows, run it inside WSL".into());
+                #[cfg(unix)]
                 println!("{}", Duration::try_from(clock_gettime(ClockId::ProcessCPUTime))?.as_micros());
             }
             _ => return Err("unknown request".into()),

@@ -1,5 +1,7 @@
 //! The same leader, with its real disk thread and standby thread.
 
+#![cfg_attr(windows, allow(unused_imports))]
+
 use std::fs::{self, File};
 use std::process::Command;
 use std::sync::Arc;
@@ -118,6 +120,7 @@ impl Takeover {
 }
 
 #[test]
+#[cfg(unix)]
 fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails() {
     for fails in [false, true] {
         let leader = Leader::elected();

@@ -122,6 +122,7 @@ async fn a_node_with_other_initial_voters_takes_those_of_the_cluster_that_adds_i
 }
 
 #[tokio::test]
+#[cfg(unix)]
 async fn a_volume_that_is_mounted_under_a_running_node_stays_untouched() {
     let (site, volume) = (Site::empty(1..=2).with(electing), Site::new(1).await);
     let log = fs::read(volume.data_dir(1).join("log-1")).unwrap();

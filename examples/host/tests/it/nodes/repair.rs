@@ -395,6 +395,7 @@ async fn a_node_without_a_manifest_waits_for_the_peers_in_its_settings() {
 
 /// Runs itself again for each fault, because the supervisor ends or replaces its process.
 #[tokio::test]
+#[cfg(unix)]
 async fn the_supervisor_restarts_after_a_lost_directory_but_not_after_a_panic() {
     const RESTARTED: i32 = 7;
     let Ok(fault) = std::env::var("TEST_FAULT") else {
