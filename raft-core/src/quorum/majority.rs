@@ -34,23 +34,6 @@ pub(crate) fn sorted<T: Ord>(items: Vec<T>) -> Vec<T> {
     BinaryHeap::from(items).into_sorted_vec()
 }
 
-/// Returns the highest index that `count` of the indexes reach. Each step halves the range, and drops at
-/// least one of the distinct indexes, which are usually few.
-fn reached_by(count: usize, indexes: &[Index]) -> Option<Index> {
-    let all = || indexes.iter().map(|index| index.get());
-    let (mut low, mut high) = (all().min()?, all().max()?);
-    while low < high {
-        let middle = low.midpoint(high);
-        let above = || all().filter(|index| *index > middle);
-        if above().count() >= count {
-            low = above().min()?;
-        } else {
-            high = all().filter(|index| *index <= middle).max()?;
-        }
-    }
-    Some(Index::new(low))
-}
-
 impl MajorityQuorum {
     /// Creates a set of voters. Duplicates count once.
     pub fn new(voters: impl IntoIterator<Item = NodeId>) -> MajorityQuorum {
@@ -92,9 +75,7 @@ impl MajorityQuorum {
             return Some(median(acked(a), acked(b), acked(c)));
         }
         let (count, size) = (self.voters.len(), self.size());
-        if count == 0 {
-            return None;
-        }
+        let skip = count.checked_sub(size)?;
         let mut largest = [Index::ZERO; SMALL];
         if let Some(largest) = largest.get_mut(..size) {
             for voter in &self.voters {
@@ -117,7 +98,13 @@ impl MajorityQuorum {
         for (index, voter) in indexes.iter_mut().zip(&self.voters) {
             *index = acked(*voter);
         }
-        reached_by(size, indexes)
+        // Selecting is faster than sorting, but takes more of a device's flash.
+        if cfg!(target_os = "none") {
+            return sorted(indexes.to_vec()).get(skip).copied();
+        }
+        // In ascending order, the lowest index of the quorum comes right after those of the minority.
+        let (_, quorum, _) = indexes.select_nth_unstable(skip);
+        Some(*quorum)
     }
 
     /// Returns the highest index that a quorum from at least two commit groups has acknowledged. If each zone
