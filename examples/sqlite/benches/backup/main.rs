@@ -6,6 +6,8 @@
 
 #[path = "../../../host/tests/addresses/mod.rs"]
 mod addresses;
+#[path = "../../../host/tests/captured/mod.rs"]
+mod captured;
 mod steps;
 #[path = "../../tests/terminal/mod.rs"]
 mod terminal;

@@ -4,6 +4,8 @@
 //! cargo bench -p raft-example-sqlite --profile release -- MEMORY_MB DATABASE_MB...
 //! ```
 
+#[path = "../../../host/tests/captured/mod.rs"]
+mod captured;
 #[path = "../../tests/cluster/mod.rs"]
 mod cluster;
 mod measure;
