@@ -107,7 +107,7 @@ spec:
             - --id=$(ID)
             # The initial voters. Leave this as it is when you scale: all other pods join.
             - --cluster=1/raft-kv-1.$(DOMAIN):7101,2/raft-kv-2.$(DOMAIN):7101,3/raft-kv-3.$(DOMAIN):7101
-            # `[::]` serves IPv4 too. If the kernel is booted without IPv6, write 0.0.0.0 here and below.
+            # `[::]` serves IPv4 too. If the kernel has no IPv6, replace each by 0.0.0.0, in both manifests.
             - --raft-addr=[::]:7101
             - --advertise-raft-addr=raft-kv-$(ID).$(DOMAIN):7101
             - --http-addr=[::]:7001
