@@ -28,7 +28,7 @@ impl StateMachine for Commands {
 
 fn main() -> Result<(), Box<dyn Error>> {
     for seed in 1..=8 {
-        println!("{:?}", raft_sim::run(seed, &raft_sim::Options::default())?);
+        println!("{:?}", raft_sim::run(seed, &raft_sim::Options::default()).map_err(|it| it.to_string())?);
         let nodes = Simulation::new(|_| Ok(Commands(Vec::new())), |rng| vec![rng.u8(..)], |it| it.0.clone());
         println!("{:?}", nodes.bad_machines(seed > 4).simulate(seed)?);
     }
