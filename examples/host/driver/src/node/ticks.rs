@@ -103,15 +103,11 @@ mod tests {
         let again = |program: &std::ffi::OsStr, arguments: &[&str]| {
             let mut command = std::process::Command::new("unshare");
             command.args(["--user", "--map-root-user", "--time", "--boottime", SLEPT, "--fork"]);
-            command
-                .arg(program)
-                .args(arguments)
-                .env("HAS_SLEPT", "")
-                .status()
-                .is_ok_and(|status| status.success())
+            command.arg(program).args(arguments).env("HAS_SLEPT", "").output()
         };
-        if again("true".as_ref(), &[]) {
-            assert!(again(std::env::current_exe().unwrap().as_os_str(), &["--exact", name]));
+        if again("true".as_ref(), &[]).is_ok_and(|output| output.status.success()) {
+            let output = again(std::env::current_exe().unwrap().as_os_str(), &["--exact", name]).unwrap();
+            assert!(output.status.success(), "{output:?}");
         } else {
             eprintln!("SKIPPED: this needs the program unshare and time namespaces");
         }
