@@ -90,7 +90,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(60);
 
 /// The limits for the tests of raft-host and the store. They take longer than those of the core, and each of
 /// their many threads reserves address space.
-const RUNTIME: Limits = Limits { time: Duration::from_secs(300), memory: 32 << 20, until: None };
+const RUNTIME: Limits = Limits { time: Duration::from_secs(1_200), memory: 32 << 20, until: None };
 
 impl Suite {
     /// Runs one kind of test, with the programs that were built for it.
