@@ -356,7 +356,7 @@ async fn run_parts(
         supervisor: options.supervisor,
         news: broadcast::Sender::new(64),
     };
-    let routes = Routes::new(http::router(Arc::new(api)), move || credentials.borrow().tls.clone());
+    let routes = Routes::new(http::router(&Arc::new(api)), move || credentials.borrow().tls.clone());
     let mut http = spawn(connections::serve(http_listener, routes, pool, stopped()));
     let live =
         Live { options: options.clone(), node: node.clone(), credentials: sender, level, log: log.clone() };

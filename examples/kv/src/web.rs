@@ -2,6 +2,7 @@
 
 pub(crate) mod chunks;
 pub(crate) mod failure;
+pub(crate) mod handler;
 #[cfg(feature = "tools")]
 pub(crate) mod lab;
 pub(crate) mod orders;

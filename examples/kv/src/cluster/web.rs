@@ -10,7 +10,6 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{any, get};
 use http_body_util::Full;
@@ -25,6 +24,7 @@ use crate::Exit;
 use crate::task::spawn;
 use crate::web::connections::{self, Pool};
 use crate::web::failure::{Failure, json as json_response};
+use crate::web::handler::{bind, guard};
 use crate::web::orders;
 use crate::web::origin::Hosts;
 use crate::web::page;
@@ -38,7 +38,6 @@ const MAX_BODY: usize = raft_kv::command::MAX_VALUE + (64 << 10);
 struct Web {
     supervisor: Arc<Supervisor>,
     client: HttpClient,
-    hosts: Hosts,
     stopping: latest::Receiver<bool>,
 }
 
@@ -57,15 +56,14 @@ pub(super) fn start(
     let connector = Connector::new(None).map_err(Exit::Failed)?;
     let client = connector.client();
     let hosts = Hosts::new(&addr.to_string(), &[]);
-    let web = Web { supervisor, client, hosts, stopping: stopping.clone() };
+    let web = Web { supervisor, client, stopping: stopping.clone() };
     let router = Router::new()
-        .route("/watch", get(frames))
-        .route("/faults", get(list).post(inject))
-        .route("/node/{id}/{*path}", any(to_node))
-        .fallback(to_any)
-        .layer(from_fn_with_state(web.clone(), check_origin))
-        .merge(page::router(if cfg!(feature = "tools") { "live lab" } else { "live" }))
-        .with_state(web);
+        .route("/watch", get(bind(&web, frames)))
+        .route("/faults", get(bind(&web, list)).post(bind(&web, inject)))
+        .route("/node/{id}/{*path}", any(bind(&web, to_node)))
+        .fallback(bind(&web, to_any));
+    let router = guard(router, move |request| hosts.check(request.uri().path(), request.headers()))
+        .merge(page::router(if cfg!(feature = "tools") { "live lab" } else { "live" }));
     #[cfg(feature = "tools")]
     let router = router.merge(crate::web::lab::router());
     let mut stop = stopping;
@@ -73,12 +71,6 @@ pub(super) fn start(
     let pool = Pool::new(Logger::root(Discard, o!()));
     spawn(connections::serve(listener, Routes::new(router, || None), pool, until));
     Ok(())
-}
-
-/// Refuses requests that web pages of other origins make.
-async fn check_origin(State(web): State<Web>, request: Request, next: Next) -> Result<Response, Failure> {
-    web.hosts.check(request.uri().path(), request.headers())?;
-    Ok(next.run(request).await)
 }
 
 async fn frames(State(web): State<Web>) -> Response {

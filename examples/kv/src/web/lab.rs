@@ -14,9 +14,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::get;
 use raft_lab::Lab;
@@ -25,6 +24,7 @@ use tokio::net::TcpListener;
 
 use super::connections::{self, Pool};
 use super::failure::{Failure, json as json_response};
+use super::handler::{bind, guard};
 use super::origin::Hosts;
 use super::routes::Routes;
 use super::{page, text};
@@ -39,19 +39,14 @@ const PORT: u16 = 7070;
 
 /// Returns the lab's routes.
 pub(crate) fn router() -> Router {
-    Router::new()
-        .route("/lab/frames", get(frames))
-        .route("/lab/node", get(node))
-        .route("/lab/options", get(async || json_response(StatusCode::OK, &Lab::options())))
-        .route("/lab/tours", get(async || json_response(StatusCode::OK, &Lab::tours())))
-        .layer(from_fn(check_origin))
-        .with_state(Shared::default())
-}
-
-/// Refuses requests that web pages of other origins make.
-async fn check_origin(request: Request, next: Next) -> Result<Response, Failure> {
-    Hosts::new("localhost", &[]).check(request.uri().path(), request.headers())?;
-    Ok(next.run(request).await)
+    let lab = Shared::default();
+    let routes = Router::new()
+        .route("/lab/frames", get(bind(&lab, frames)))
+        .route("/lab/node", get(bind(&lab, node)))
+        .route("/lab/options", get(bind(&lab, async || json_response(StatusCode::OK, &Lab::options()))))
+        .route("/lab/tours", get(bind(&lab, async || json_response(StatusCode::OK, &Lab::tours()))));
+    let hosts = Hosts::new("localhost", &[]);
+    guard(routes, move |request| hosts.check(request.uri().path(), request.headers()))
 }
 
 async fn frames(State(lab): State<Shared>, uri: Uri) -> Result<Response, Failure> {
@@ -111,6 +106,7 @@ async fn serve(options: &LabOptions) -> Result<(), Exit> {
 #[cfg(test)]
 mod tests {
     use axum::body::{Body, to_bytes};
+    use axum::http::Request;
     use hyper::service::Service;
     use hyper_util::service::TowerToHyperService;
 

@@ -25,7 +25,7 @@ const HEADERS: [(HeaderName, &str); 4] = [
 ];
 
 /// Returns the page's routes. See [`page::index`] for `sources`.
-pub(crate) fn router<S: Clone + Send + Sync + 'static>(sources: &str) -> Router<S> {
+pub(crate) fn router(sources: &str) -> Router {
     Router::new().route("/", get((HEADERS, Html(page::index(sources))))).route("/page/{file}", get(file))
 }
 

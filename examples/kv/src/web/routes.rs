@@ -39,6 +39,8 @@ impl Routes {
         router: Router,
         tls: impl Fn() -> Option<TlsAcceptor> + Send + Sync + 'static,
     ) -> Arc<Routes> {
+        // Without this, axum builds the layers of a route again for each request.
+        let router = router.with_state(());
         Arc::new(Routes { router: TowerToHyperService::new(router), tls: Box::new(tls) })
     }
 }
