@@ -10,6 +10,8 @@ pub type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::
 pub type Batch = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// An ordered key-value database. Everything that is readable when you open it must be durable.
+///
+/// Opening must also detect damage. `raft_core::guide::fuzzing` has recipes for RocksDB, LMDB and redb.
 pub trait Database {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;

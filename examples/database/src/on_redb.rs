@@ -27,9 +27,14 @@ pub trait Directory {
 }
 
 /// Opens or creates the database in an existing directory. Fails on an IO error or an invalid file.
+///
+/// Reads the whole database to detect damage. After a crash, redb takes damage in the last transaction for a
+/// torn write, and rolls that transaction back. `raft_core::guide::fuzzing` shows how to detect that too.
 pub fn open(directory: &(impl Directory + ?Sized)) -> Result<redb::Database> {
     let database = if directory.contains(FILE)? {
-        redb::Builder::new().create_with_backend(directory.open_uncached(FILE)?)?
+        // By default, redb verifies its checksums only after a crash.
+        let file = directory.open_uncached(FILE)?;
+        redb::Builder::new().set_check_integrity_on_open(true).create_with_backend(file)?
     } else {
         // redb refuses a file whose creation was interrupted, so the file gets its name last.
         let file = directory.open_uncached(NEW_FILE)?;

@@ -3,6 +3,7 @@
 use std::{cell::RefCell, fs, path::Path};
 
 use raft_core::{ConfState, Config, Message, NodeId, Storage};
+use raft_example_database::database::{Batch, Database};
 use raft_example_database::server::{Network, Reply, Server};
 use raft_example_database::{machine, on_redb};
 
@@ -59,5 +60,19 @@ fn an_interrupted_creation_is_repeated_but_a_damaged_database_is_refused() {
     client.expect(&mut client.start(directory.path()), &machine::command(7, 1), 1);
 
     fs::write(directory.path().join("raft.redb"), [0; 4096]).unwrap();
+    assert!(on_redb::open(directory.path()).is_err());
+}
+
+#[test]
+fn a_flipped_bit_is_refused_after_a_clean_shutdown() {
+    let (directory, value) = (tempfile::tempdir().unwrap(), b"a synced value");
+    let batch = Batch::from([(b"key".to_vec(), Some(value.to_vec()))]);
+    on_redb::open(directory.path()).unwrap().write(batch, true).unwrap();
+
+    let path = directory.path().join("raft.redb");
+    let mut content = fs::read(&path).unwrap();
+    let offset = content.windows(value.len()).position(|bytes| bytes == value).unwrap();
+    content[offset] ^= 1;
+    fs::write(path, content).unwrap();
     assert!(on_redb::open(directory.path()).is_err());
 }
