@@ -13,13 +13,16 @@ use crate::recorder::{DiskFault, SharedRecorder};
 /// The length that stands for the value of a deleted key.
 const DELETED: u32 = u32::MAX;
 
-/// An ordered key-value store, which stands in for RocksDB, LMDB or sled behind a trait of your own. Open it
+/// An ordered key-value store, which stands in for RocksDB or LMDB behind a trait of your own. Open it
 /// with [`Io::database`](crate::Io::database). Clones refer to the same store.
 ///
 /// A crash keeps the synced batches, and the later ones up to any one. Two stores lose their batches
 /// independently, so use one store with key prefixes for the tables of one database.
 ///
 /// A killed process leaves its unsynced batches readable, so [flush](Store::flush) a store after you open it.
+///
+/// The kit never damages a store. `raft_core::guide::fuzzing` lists the checks that a real database needs to
+/// detect damage. Don't use sled, because a power cut can lose batches that it has flushed.
 #[derive(Clone, Debug)]
 pub struct Store {
     recorder: SharedRecorder,

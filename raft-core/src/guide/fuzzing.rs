@@ -5,6 +5,7 @@
 //! [duty]: super::duties
 //! [from raft-rs]: super::from_raft_rs
 //! [a durable loop]: super::durable_loop
+//! [a lost disk]: super::membership#a-lost-disk
 //! [measurements]: crate::guide#files-in-the-repository
 //!
 #![doc = include_str!("../../guide/fuzzing.md")]
