@@ -53,10 +53,18 @@ const RETRY: Duration = Duration::from_millis(20);
 pub struct Host<M: Machine> {
     pub(super) node: Arc<Common<M>>,
     pub(super) group: Arc<SharedGroup<M>>,
-    /// Whether a follower sends requests to its leader.
-    pub(super) forwards: bool,
+    pub(super) forwarding: Forwarding,
     /// Stops the node when its last clone is dropped.
     pub(super) stop_guard: Option<Arc<oneshot::Sender<()>>>,
+}
+
+/// The requests that a follower sends to its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Forwarding {
+    All,
+    /// The default of the deprecated starts.
+    WritesWithId,
+    Off,
 }
 
 /// The parts of a node that all its groups use.
@@ -80,7 +88,7 @@ impl<M: Machine> Clone for Host<M> {
         Host {
             node: self.node.clone(),
             group: self.group.clone(),
-            forwards: self.forwards,
+            forwarding: self.forwarding,
             stop_guard: self.stop_guard.clone(),
         }
     }

@@ -24,6 +24,7 @@ mod on_disk;
 mod once;
 #[cfg(unix)]
 mod open_files;
+mod options;
 mod peers;
 mod reads;
 mod repair;

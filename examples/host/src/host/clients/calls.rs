@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use crate::host::handle::Host;
+use crate::host::handle::{Forwarding, Host};
 use crate::host::remote::{self, Operation};
 use crate::host::request::Call;
 
@@ -94,7 +94,7 @@ impl<M: Machine> Host<M> {
         deadline: Instant,
         here: impl Fn() -> F,
     ) -> Result<T, AdminError> {
-        if !self.forwards {
+        if self.forwarding != Forwarding::All {
             return here().await;
         }
         self.reach_leader(&operation, deadline, here, |reply| remote::from_json(&reply)).await

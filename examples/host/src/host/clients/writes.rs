@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::WriteOptions;
-use crate::host::handle::Host;
+use crate::host::handle::{Forwarding, Host};
 use crate::host::input::Input;
 use crate::host::request::Request;
 
@@ -82,8 +82,9 @@ impl<M: Machine> Host<M> {
     }
 
     /// Like [`write`](Host::write), but a command with the same `id` takes effect only once, and later calls
-    /// return the same output. It works on any node, and retries by itself if the outcome is unknown. A
-    /// client whose node has failed can repeat its write on another one.
+    /// return the same output. It retries by itself if the outcome is unknown. A client whose node has failed
+    /// can repeat its write on another one. A handle [without forwarding](Host::without_forwarding) stops
+    /// retrying once another node leads.
     ///
     /// The state machine needs an [`OUTPUT_CODEC`](crate::StateMachine::OUTPUT_CODEC). If you add one to a
     /// running service, raise [`COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION) too, and call this
@@ -169,15 +170,20 @@ impl<M: Machine> Host<M> {
     }
 
     /// Makes the writes and membership changes of this handle and its clones succeed only while this node
-    /// leads. A follower then returns an error that names the leader.
+    /// leads, whatever their options. A follower then returns an error that names the leader. Only
+    /// [`administer`](Host::administer) and [`call_leader`](Host::call_leader) still reach another node.
     #[must_use]
     pub fn without_forwarding(self) -> Host<M> {
-        Host { forwards: false, ..self }
+        Host { forwarding: Forwarding::Off, ..self }
     }
 
     fn retries(&self, options: &WriteOptions) -> WriteRetries {
         let mut retries = WriteRetries::default();
-        retries.forwards = self.forwards || options.id.is_some();
+        retries.forwards = match self.forwarding {
+            Forwarding::All => true,
+            Forwarding::WritesWithId => options.id.is_some(),
+            Forwarding::Off => false,
+        };
         retries.clients = self.node.settings.remembered_clients;
         (retries.id, retries.since) = (options.id, options.since);
         (retries.idempotent, retries.fail_fast) = (options.idempotent, options.fail_fast);

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::host::clients::call_options::WriteOptions;
 use crate::host::clients::events::Event;
 use crate::host::clients::writes::Written;
-use crate::host::handle::Host;
+use crate::host::handle::{Forwarding, Host};
 use crate::host::operations::catch_up::CatchUp;
 use crate::host::operations::joining::voter;
 
@@ -22,7 +22,7 @@ impl<M: Machine> Host<M> {
     #[deprecated(note = "a node from `Settings::start` forwards")]
     #[must_use]
     pub fn with_forwarding(self) -> Host<M> {
-        Host { forwards: true, ..self }
+        Host { forwarding: Forwarding::All, ..self }
     }
 
     #[deprecated(note = "every node does this")]

@@ -12,7 +12,7 @@ use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 
-use crate::host::handle::{Common, Host};
+use crate::host::handle::{Common, Forwarding, Host};
 use crate::host::input::Input;
 use crate::host::metrics::Measured;
 use crate::host::operations::serve;
@@ -168,7 +168,11 @@ impl<M: Machine> Host<M> {
         thread("node").spawn(run).map_err(StartError::Thread)?;
         Ok(Host {
             group: node.first.clone(),
-            forwards: node.settings.protections.forwarding,
+            forwarding: if node.settings.protections.forwarding {
+                Forwarding::All
+            } else {
+                Forwarding::WritesWithId
+            },
             node,
             stop_guard,
         })

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::admin::{MemberChange, Request, Response};
 use crate::host::clients::call_options::Consistency;
-use crate::host::handle::Host;
+use crate::host::handle::{Forwarding, Host};
 
 /// The longest pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ impl<M: Machine> Host<M> {
         let log = self.node.settings.log.clone();
         let report = Box::new(move |now: &str| info!(log, "administration continues"; "progress" => now));
         Administration {
-            host: Host { forwards: true, ..self.clone() },
+            host: Host { forwarding: Forwarding::All, ..self.clone() },
             request,
             deadline: None,
             report,

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::catch_up::{CatchUp, Furthest};
-use crate::host::handle::Host;
+use crate::host::handle::{Forwarding, Host};
 use crate::host::remote::{self, Leave, Operation};
 
 /// The maximum number of groups that a node changes in one round.
@@ -82,7 +82,7 @@ impl<M: Machine> Host<M> {
         if !self.has_other_groups().await {
             return Ok(());
         }
-        if !self.forwards && !self.leads() {
+        if self.forwarding != Forwarding::All && !self.leads() {
             return Err(AdminError::NotLeader);
         }
         let (mut done, mut stalls_at) = (BTreeSet::new(), self.deadline());

@@ -9,7 +9,7 @@ use raft_proto::NodeId;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
-use crate::host::handle::{Common, Host};
+use crate::host::handle::{Common, Forwarding, Host};
 use crate::host::remote::{self, Operation, to_json};
 use crate::host::request::Request;
 use crate::host::shared_group::SharedGroup;
@@ -24,7 +24,7 @@ pub(crate) async fn calls<M: Machine>(
 ) {
     let slots = Arc::new(Semaphore::new(AT_ONCE));
     while let Some((group, ReceivedCall { from, id, request, .. })) = calls.recv().await {
-        let host = Host { node: node.clone(), group, forwards: false, stop_guard: None };
+        let host = Host { node: node.clone(), group, forwarding: Forwarding::Off, stop_guard: None };
         let slot = slots.clone().acquire_owned().await;
         node.transport.spawn(async move {
             let reply = remote::encode_reply(carry_out(&host, from, request).await);

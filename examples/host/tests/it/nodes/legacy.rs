@@ -201,3 +201,16 @@ async fn a_group_that_is_opened_with_different_voters_gets_those_of_its_leader()
     has_count(&third, 1).await;
     assert_eq!(status(&third).await.conf_state.voters, [1, 2, 3]);
 }
+
+#[tokio::test]
+async fn a_released_start_forwards_a_write_with_an_id_unless_the_handle_forbids_it() {
+    let (site, mut nodes) = (Site::empty(1..=2), Vec::new());
+    for number in [1, 2] {
+        nodes.push(builder(options(&site, number)).start(InMemory::default()).await.unwrap());
+    }
+    elect(&nodes).await;
+    let once = raft_host::RequestId { client: 1, serial: 1 };
+    assert_eq!(nodes[1].write_once(once, "+1").await, Ok(1));
+    let refused = nodes[1].clone().without_forwarding().write_once(once, "+1").await;
+    assert_eq!(refused, Err(WriteError::NotProposed(ProposeError::NotLeader { leader: id(1) })));
+}
