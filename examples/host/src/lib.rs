@@ -127,6 +127,7 @@ pub mod admin;
 #[cfg(feature = "certificates")]
 pub mod certificates;
 mod connect;
+mod deadline;
 pub mod files;
 mod host;
 pub mod logging;

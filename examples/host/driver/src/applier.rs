@@ -31,12 +31,11 @@ use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
-use failure::APPLYING;
 pub(crate) use failure::describe_panic;
+use failure::{APPLYING, Failure, guard_check};
 pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
 use pairing::Start;
-use shared::Failure;
 pub use shared::Shared;
 pub use stored::StoredSnapshot;
 
@@ -200,7 +199,8 @@ impl<M: Machine> Applier<M> {
         let machine = self.machine.read();
         let refusal = |(position, command)| {
             let opened = Envelope::open(command).filter(|_| M::OUTPUTS.is_some());
-            let reason = (self.check_command)(&machine, opened.as_ref().map_or(command, |it| &it.1)).err()?;
+            let command = opened.as_ref().map_or(command, |it| &it.1);
+            let reason = guard_check(|| (self.check_command)(&machine, command)).err()?;
             Some((position, reason.chars().take(MAX_REASON).collect()))
         };
         (0..).zip(commands).filter_map(refusal).collect()

@@ -17,6 +17,7 @@ use super::request::Request;
 use super::settings::Settings;
 use super::shared_group::{Published, SharedGroup};
 use super::threads::pool::Pool;
+use crate::deadline::after;
 use crate::transport::{PeerLink, Transport};
 
 /// The longest pause before a request is retried, unless the leader changes earlier.
@@ -104,7 +105,7 @@ impl<M: Machine> fmt::Debug for Host<M> {
 impl<M: Machine> Host<M> {
     /// Returns the time at which a request that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.node.settings.timeout
+        after(Instant::now(), self.node.settings.timeout)
     }
 
     pub(super) fn request(&self, request: Request<M>) -> Input<M> {

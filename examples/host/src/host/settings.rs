@@ -69,6 +69,7 @@ pub struct Settings {
     /// 10,000. A [`DurableMachine`](crate::DurableMachine) only syncs its files then.
     pub snapshot_every: u64,
     /// The time after which [`Host::write`](crate::Host::write) and the other requests give up. Default 10 s.
+    /// `Duration::MAX` sets no limit.
     pub timeout: Duration,
     /// Whether to assert that the data directory has lost nothing, so that a new cluster can start without
     /// all of its voters. If one did lose something, acknowledged writes can be lost. Default false.

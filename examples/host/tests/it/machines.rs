@@ -70,6 +70,7 @@ pub(crate) trait Kind: Machine<Output = u64> {
 
 /// Accepts `+1`, with any text after a space. Version 2 brought the spelling `+01`.
 fn check(command: &Bytes, version: u32) -> Result<(), String> {
+    assert!(command != "panic", "a bug in check");
     let is_known = command == "+1" || command.starts_with(b"+1 ") || (command == "+01" && version >= 2);
     if is_known { Ok(()) } else { Err("it isn't +1".to_owned()) }
 }

@@ -1,13 +1,20 @@
 //! Explains a batch that has ended in an error or a panic.
 
 use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_proto::Index;
 
-use super::shared::Failure;
 use crate::fatal::Fatal;
 
 pub(super) const APPLYING: &str = "apply commands";
+
+/// A batch that may be applied in part.
+pub(super) struct Failure {
+    pub(super) index: Index,
+    pub(super) error: Fatal,
+    pub(super) is_panic: bool,
+}
 
 impl Failure {
     /// Describes an error in one of the entries from `first` to `last`.
@@ -27,9 +34,19 @@ impl Failure {
     }
 }
 
+/// Runs the state machine's `check` on a client's command. Returns a panic as the reason for refusing the
+/// command, because `check` changes nothing.
+pub(super) fn guard_check<T>(check: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(check))
+        .unwrap_or_else(|panic| Err(format!("`check` panicked: {}", message_of(&*panic))))
+}
+
 /// Describes the payload of a panic.
 pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
+    format!("the node panicked: {}", message_of(panic))
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> &str {
     let why = panic.downcast_ref::<String>().map(String::as_str);
-    let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown");
-    format!("the node panicked: {why}")
+    why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown")
 }

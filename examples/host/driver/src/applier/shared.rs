@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 
 use bytes::Bytes;
 use raft_core::ReadError;
-use raft_proto::Index;
 
+use super::failure::{Failure, guard_check};
 use crate::disk::internal::FIRST_VERSION;
 use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
@@ -28,13 +28,6 @@ struct Facts {
     is_held: AtomicBool,
     cluster: OnceLock<Uid>,
     failure: OnceLock<Failure>,
-}
-
-/// A batch that may be applied in part.
-pub(super) struct Failure {
-    pub(super) index: Index,
-    pub(super) error: Fatal,
-    pub(super) is_panic: bool,
 }
 
 impl<M> Clone for Shared<M> {
@@ -164,10 +157,10 @@ impl<M: Machine> Shared<M> {
     /// is applied, so call this on the client's thread.
     ///
     /// # Errors
-    /// Returns [`WriteError::Refused`] if the state machine's `check` refuses the command.
+    /// Returns [`WriteError::Refused`] if the state machine's `check` refuses the command, or panics.
     pub fn check(&self, command: &Bytes) -> Result<(), WriteError> {
         refuse_envelope::<M>(command)?;
-        M::check_command(&self.read(), command).map_err(WriteError::Refused)
+        guard_check(|| M::check_command(&self.read(), command)).map_err(WriteError::Refused)
     }
 
     /// Like [`check`](Shared::check), but returns `None` instead of waiting for the state machine.
@@ -176,7 +169,9 @@ impl<M: Machine> Shared<M> {
         if let Err(error) = refuse_envelope::<M>(command) {
             return Some(Err(error));
         }
-        Some(M::try_check_command(&machine, command)?.map_err(WriteError::Refused))
+        guard_check(|| M::try_check_command(&machine, command).transpose())
+            .map_err(WriteError::Refused)
+            .transpose()
     }
 }
 

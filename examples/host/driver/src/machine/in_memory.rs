@@ -99,6 +99,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     ///
     /// A command isn't proposed if this refuses it on the caller's node or on the leader. If a leader with a
     /// later version has proposed it, this node stops before it applies the command, until it is upgraded.
+    /// A panic counts as a refusal, unless the program is built with `panic = "abort"`.
     ///
     /// Refuse all commands that you don't know, so that a node which isn't updated never skips one. See
     /// [`COMMAND_VERSION`](StateMachine::COMMAND_VERSION) for the way to add a kind of command.

@@ -43,7 +43,8 @@ pub struct NodeSettings {
     /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
     /// 10,000.
     pub snapshot_every: u64,
-    /// The time after which a [`Request`](super::Request) gives up. Default 10 s.
+    /// The time after which a [`Request`](super::Request) gives up. Default 10 s. `Duration::MAX` sets no
+    /// limit.
     pub timeout: Duration,
     /// Receives the log lines: see [`logging`]. Default: warnings and errors on standard error.
     pub log: Logger,

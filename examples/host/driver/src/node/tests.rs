@@ -366,3 +366,12 @@ fn wrong_settings_are_refused_with_advice() {
     assert_eq!(error(world.settings(2, 1)), "node 2 has no address: add it to the members");
     assert!(error(NodeSettings { tick: Duration::ZERO, ..world.settings(2, 2) }).contains("tick"));
 }
+
+#[test]
+fn a_panic_in_the_leaders_check_refuses_a_forwarded_write() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    world.nodes[&leader].group(FIRST).unwrap().applier.lock().unwrap().check_command = |_, _| panic!("a bug");
+    assert!(matches!(world.write(follower, "a"), Err(WriteError::Refused(why)) if why.contains("a bug")));
+    assert_eq!(world.write(leader, "b"), Ok(1));
+}

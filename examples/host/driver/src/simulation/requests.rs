@@ -133,7 +133,10 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         let Some(machine) = self.cluster.replica(at).map(|it| &it.machine) else { return Ok(None) };
         let version = machine.command_version().min(self.cluster.node(at.id).commands);
         let mut commands = std::iter::repeat_with(|| (subject.command)(&mut rng)).take(REFUSALS);
-        let accepted = commands.find(|it| machine.check(it).is_ok() && subject.version_of(it) <= version);
+        // The first call reports a panic, which a node would turn into a refusal.
+        let is_valid =
+            |it: &Bytes| M::check_command(&machine.read(), it).is_ok() && machine.check(it).is_ok();
+        let accepted = commands.find(|it| is_valid(it) && subject.version_of(it) <= version);
         accepted.map(Some).ok_or_else(|| format!("`check` refuses {REFUSALS} commands in a row on {at}"))
     }
 

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::WriteOptions;
+use crate::deadline::after;
 use crate::host::handle::{Forwarding, Host};
 use crate::host::input::Input;
 use crate::host::request::Request;
@@ -124,7 +125,7 @@ impl<M: Machine> Host<M> {
         options: WriteOptions,
     ) -> Result<Written<M::Output>, WriteError> {
         let (command, start, timing) = (command.into(), Instant::now(), &self.node.settings);
-        let deadline = options.deadline.unwrap_or_else(|| start + timing.timeout);
+        let deadline = options.deadline.unwrap_or_else(|| after(start, timing.timeout));
         let number = options.number.unwrap_or_else(|| self.next_write());
         let mut retries = self.retries(&options);
         let mut resend_after = timing.tick.saturating_mul(timing.election_ticks.saturating_mul(REPEAT));
@@ -135,7 +136,8 @@ impl<M: Machine> Host<M> {
                 Ok(entry) => {
                     // A forwarded write can get lost with its connection.
                     let resends = retries.is_deduplicated() && !options.single_attempt;
-                    let until = if resends { deadline.min(Instant::now() + resend_after) } else { deadline };
+                    let until =
+                        if resends { deadline.min(after(Instant::now(), resend_after)) } else { deadline };
                     let is_leaderless = before.leader.is_none() && !options.single_attempt;
                     let (command, forwards) = (command.clone(), retries.forwards);
                     let attempt = Attempt { number, command, entry, forwards, is_leaderless };

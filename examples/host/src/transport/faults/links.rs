@@ -146,7 +146,7 @@ impl Links {
             (None, _) => return Some(packet),
             // A packet that doesn't fit is lost, as in a congested network.
             (Some(LinkFault::Delay(time)), Some(line)) => {
-                drop(line.queue.try_send((Instant::now() + *time, to, packet)))
+                drop(line.queue.try_send((crate::deadline::after(Instant::now(), *time), to, packet)))
             }
             (Some(_), _) => {}
         }

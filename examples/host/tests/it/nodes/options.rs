@@ -130,3 +130,14 @@ async fn a_deposed_leader_without_forwarding_never_overwrites_its_successor() {
     nodes.iter().for_each(|node| node.set_link_faults(Default::default()));
     assert_eq!(writes.join_all().await.into_iter().find_map(Result::ok), None);
 }
+
+#[tokio::test]
+async fn the_longest_timeout_sets_no_limit() {
+    let site = Site::new(2).await.with(|it| it.timeout = Duration::MAX);
+    let nodes = site.run::<InMemory>().await;
+    assert_eq!(soon(nodes[1].write_once(RequestId { client: 1, serial: 1 }, "+1")).await, Ok(1));
+    assert_eq!(soon(nodes[1].read(Linearizable, InMemory::count)).await, Ok(1));
+    let _third = site.start::<InMemory>(3).await;
+    soon(nodes[1].add_voter(id(3), site.addr(3))).await.unwrap();
+    soon(nodes[1].administer("remove 3".parse().unwrap()).into_future()).await.unwrap();
+}

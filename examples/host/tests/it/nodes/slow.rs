@@ -118,3 +118,22 @@ async fn slow_groups_do_not_stop_another_one() {
     assert_eq!(writes.join_all().await, vec![Ok(1); 40]);
     stop(nodes).await;
 }
+
+async fn panic_in_check<M: Kind>() {
+    let (site, nodes) = cluster::<M>(1).await;
+    let refusal = Err(WriteError::Refused("`check` panicked: a bug in check".to_owned()));
+    assert_eq!(nodes[0].write("panic").await, refusal);
+    let gate = &site.places[0].applying;
+    gate.set_closed(true);
+    let while_busy = async {
+        until("the command", async || gate.waiting() == 1).await;
+        tokio::join!(biased; nodes[0].write("panic"), async { gate.set_closed(false) }).0
+    };
+    assert_eq!(tokio::join!(nodes[0].write("+1"), while_busy), (Ok(1), refusal));
+    assert_eq!(nodes[0].write("+1").await, Ok(2));
+}
+
+#[tokio::test]
+async fn a_panic_in_check_is_a_refusal_on_an_idle_node_and_on_a_busy_one() {
+    tokio::join!(panic_in_check::<InMemory>(), panic_in_check::<Durable>());
+}
