@@ -50,7 +50,7 @@ pub enum Action {
 pub(super) struct Jobs {
     ready: VecDeque<Job>,
     /// The number of jobs that the caller has.
-    outstanding: usize,
+    pub(super) outstanding: usize,
     is_writing: bool,
     /// The groups whose mailbox is claimed, and that have no job yet.
     to_apply: Vec<GroupId>,
@@ -103,7 +103,12 @@ impl<M: Machine> Node<M> {
                 return self.end();
             }
             if let Some(mut job) = self.jobs.ready.pop_front() {
-                (job.process, self.jobs.outstanding) = (self.own.process, self.jobs.outstanding + 1);
+                job.process = self.own.process;
+                // The directory's lock guards the machine's files, too.
+                if M::IS_ON_DISK {
+                    job.lock = self.directory().map(|directory| directory.snapshots.clone());
+                }
+                self.jobs.outstanding += 1;
                 return Ok(Some(Action::Run(job)));
             }
             self.jobs.is_idle = has_worked && self.next_turn() > self.now && !self.calls.has_news();

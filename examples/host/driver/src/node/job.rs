@@ -22,6 +22,8 @@ pub struct Job {
     /// The process of the node that waits for the result.
     pub(super) process: Uid,
     work: Work,
+    /// Keeps the data directory locked until `work` has run or is dropped.
+    pub(super) lock: Option<SnapshotStore>,
 }
 
 type Work = Box<dyn FnOnce(&mut dyn Pace) -> Outcome + Send>;
@@ -111,8 +113,9 @@ impl Job {
 
     #[doc(hidden)]
     pub fn run_paced(self, pace: &mut dyn Pace) -> Done {
-        let Job { group, process, work, .. } = self;
+        let Job { group, process, work, lock, .. } = self;
         let outcome = caught(|| Ok(work(pace))).unwrap_or_else(|why| Outcome::Failed(Fatal::other(why)));
+        drop(lock);
         Done { process, group, outcome }
     }
 
@@ -121,7 +124,7 @@ impl Job {
         group: GroupId,
         work: impl FnOnce(&mut dyn Pace) -> Outcome + Send + 'static,
     ) -> Job {
-        Job { kind, group, process: Uid(0), work: Box::new(work) }
+        Job { kind, group, process: Uid(0), work: Box::new(work), lock: None }
     }
 
     pub(super) fn snapshot(group: GroupId, job: SnapshotJob, store: SnapshotStore) -> Job {

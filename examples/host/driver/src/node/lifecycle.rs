@@ -200,7 +200,9 @@ impl<M: Machine> Node<M> {
             State::Running(storage) => {
                 // The next start finds out what is wrong with the files.
                 let _ = storage.queue.close();
-                storage.directory.reader.unlock_directory();
+                if self.jobs.outstanding == 0 {
+                    storage.directory.reader.unlock_directory();
+                }
                 let mut start = Start::new(self.settings);
                 start.has_failed = self.failure.is_some();
                 Ok(start)

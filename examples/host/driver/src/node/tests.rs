@@ -1,5 +1,7 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
+mod late_jobs;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, Sender, channel};
