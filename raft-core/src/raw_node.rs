@@ -349,6 +349,7 @@ impl<S: Storage> RawNode<S> {
             }
         }
         self.raft_mut().on_persisted(number);
+        self.ready_state.awaits_acknowledgement = false;
         Ok(())
     }
 
@@ -360,6 +361,13 @@ impl<S: Storage> RawNode<S> {
     /// [`AckError::ConfChangeNotApplied`] if a membership change up to `index` wasn't passed to
     /// [`apply_conf_change`](RawNode::apply_conf_change).
     pub fn on_applied(&mut self, index: Index) -> Result<(), AckError> {
+        self.acknowledge_applied(index)?;
+        self.ready_state.awaits_acknowledgement = false;
+        self.ready_state.reports_applied = true;
+        Ok(())
+    }
+
+    fn acknowledge_applied(&mut self, index: Index) -> Result<(), AckError> {
         let result = self.raft.on_applied(index);
         self.update_ready_flag();
         result
@@ -424,7 +432,7 @@ impl<S: Storage> RawNode<S> {
         last.map_or(Ok(()), |last| self.raft.common.log.check_applied(last.index))?;
         self.on_persisted(ready.number)?;
         match last {
-            Some(last) => self.on_applied(last.index),
+            Some(last) => self.acknowledge_applied(last.index),
             None => {
                 self.update_ready_flag();
                 Ok(())
@@ -530,7 +538,7 @@ impl<S: Storage> RawNode<S> {
 
     /// Answers further questions about this node, for example why it doesn't lead.
     pub fn inspect(&self) -> Inspect<'_, S> {
-        Inspect { raft: &self.raft }
+        Inspect { raft: &self.raft, ready_state: &self.ready_state }
     }
 
     /// Returns the storage from which this node reads.

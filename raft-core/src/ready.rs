@@ -188,12 +188,25 @@ pub(crate) struct ReadyState {
     pub(crate) may_be_due: bool,
     /// Whether acknowledgements compare new terms and votes with the storage.
     pub(crate) verifies_votes: bool,
+    /// See [`Inspect::awaits_acknowledgement`](crate::Inspect::awaits_acknowledgement).
+    pub(crate) awaits_acknowledgement: bool,
+    /// Whether the caller has ever called `on_applied` itself.
+    pub(crate) reports_applied: bool,
 }
 
 /// Omits the number, because no decision depends on it.
 impl Hash for ReadyState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ReadyState { number: _, hard_state, leader, role, may_be_due: _, verifies_votes: _ } = self;
+        let ReadyState {
+            number: _,
+            hard_state,
+            leader,
+            role,
+            may_be_due: _,
+            verifies_votes: _,
+            awaits_acknowledgement: _,
+            reports_applied: _,
+        } = self;
         (hard_state, leader, role).hash(state);
     }
 }
@@ -204,7 +217,16 @@ impl ReadyState {
     pub(crate) fn at_start<S: Storage>(raft: &Raft<S>) -> ReadyState {
         let SoftState { leader, role } = raft.soft_state();
         let hard_state = raft.common.hard_state();
-        ReadyState { number: 0, hard_state, leader, role, may_be_due: true, verifies_votes: false }
+        ReadyState {
+            number: 0,
+            hard_state,
+            leader,
+            role,
+            may_be_due: true,
+            verifies_votes: false,
+            awaits_acknowledgement: false,
+            reports_applied: false,
+        }
     }
 
     fn soft_state(&self) -> SoftState {
@@ -284,6 +306,9 @@ impl ReadyState {
             if !events.has_buffers() {
                 outbox.events = None;
             }
+        }
+        if !ready.committed_entries.is_empty() {
+            self.awaits_acknowledgement |= !self.reports_applied || ready.needs_acknowledgement();
         }
         if ready.needs_acknowledgement() {
             common.on_write_handed_out(self.number, ready.snapshot.is_some());

@@ -294,6 +294,7 @@ fn any_getter<S: Disk>(dice: &mut Dice, near: Near) -> Call<S> {
                 node.inspect().last_index(),
                 node.inspect().last_position(),
                 node.inspect().delivered_index(),
+                node.inspect().awaits_acknowledgement(),
                 node.inspect().hard_state(),
                 node.inspect().conf_state(),
                 node.inspect().progress(),

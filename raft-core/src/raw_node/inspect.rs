@@ -6,6 +6,7 @@ use raft_proto::{ConfState, HardState, Index, LogPosition, NodeId, Term};
 
 use crate::config::Config;
 use crate::raft::Raft;
+use crate::ready::ReadyState;
 use crate::status::{self, BasicStatus, PeerStatus, WhyNotCommitted, WhyNotLeader, WhyPaused, WhyReadWaits};
 use crate::storage::Storage;
 
@@ -29,6 +30,7 @@ use crate::storage::Storage;
 #[derive(Debug)]
 pub struct Inspect<'a, S> {
     pub(super) raft: &'a Raft<S>,
+    pub(super) ready_state: &'a ReadyState,
 }
 
 impl<'a, S: Storage> Inspect<'a, S> {
@@ -51,6 +53,16 @@ impl<'a, S: Storage> Inspect<'a, S> {
     /// [applied index](crate::RawNode::applied_index) until you acknowledge those entries.
     pub fn delivered_index(&self) -> Index {
         self.raft.common.log.delivered()
+    }
+
+    /// Returns whether a `Ready` has delivered entries, and neither `advance`, `on_persisted` nor
+    /// `on_applied` was called since. Your state may then be ahead of the
+    /// [applied index](crate::RawNode::applied_index), so don't take a snapshot at that index.
+    ///
+    /// Once you have called `on_applied`, a `Ready` counts only if it
+    /// [needs an acknowledgement](crate::Ready::needs_acknowledgement).
+    pub fn awaits_acknowledgement(&self) -> bool {
+        self.ready_state.awaits_acknowledgement
     }
 
     /// Returns the term of the log entry at `index`, durable or not. `None` if the entry is compacted, after

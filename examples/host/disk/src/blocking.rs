@@ -54,7 +54,8 @@ impl DiskStorage {
     /// Opens a data directory and recovers from any crash, or creates the directory.
     ///
     /// **Set [`Options::bootstrap`] only when the operator creates the cluster**, because a lost disk looks
-    /// like a new one. A directory that has members or entries ignores it.
+    /// like a new one, and so does a node that waits to be added. A directory that has members or entries
+    /// ignores it.
     ///
     /// # Errors
     /// Returns the errors of [`Disk::open`].
@@ -113,18 +114,19 @@ impl DiskStorage {
 
     /// Stores `state` as the snapshot at the node's applied index, with the members, and compacts the log.
     ///
-    /// Call it **directly after `advance`**, when the log has grown or `snapshot_needed` is set. The log
-    /// retains [`Options::keep_entries`], and up to a million entries that an active follower still needs.
-    /// Does nothing if no entry is applied yet.
+    /// Call it when the log has grown or `snapshot_needed` is set. **`state` must include exactly the entries
+    /// that you have acknowledged** with `advance` or `on_applied`. The log retains
+    /// [`Options::keep_entries`], and up to a million entries that an active follower still needs. Does
+    /// nothing if no entry is applied yet, or while a later snapshot from the leader is being installed.
     ///
     /// # Errors
     /// Returns a [`DiskError`] if the disk fails or is full. Stop the node then.
     ///
-    /// Returns [`DiskError::CompactBeforeAdvance`], and changes nothing, if the node has delivered entries
-    /// that aren't acknowledged.
+    /// Returns [`DiskError::CompactBeforeAdvance`], and changes nothing, while a `Ready` with committed
+    /// entries [awaits its acknowledgement](raft_core::Inspect::awaits_acknowledgement).
     pub fn compact(node: &mut RawNode<DiskStorage>, state: &[u8]) -> Result<(), DiskError> {
         let (index, inspect) = (node.applied_index(), node.inspect());
-        if inspect.delivered_index() > index {
+        if inspect.awaits_acknowledgement() {
             return Err(DiskError::CompactBeforeAdvance {
                 applied: index,
                 delivered: inspect.delivered_index(),

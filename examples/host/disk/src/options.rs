@@ -7,6 +7,9 @@ use raft_proto::ConfState;
 pub struct Options {
     /// The initial members of a new cluster, or none for a node that joins a running one. It takes effect
     /// until the directory has members or entries, also at a later start.
+    ///
+    /// **Leave it empty at every start of a joining node**, not only at the first. If the node restarts with
+    /// members here before a leader has added it, it begins a cluster of its own, whose writes are lost.
     pub bootstrap: ConfState,
     /// The number of entries to keep in the log before this node's own snapshot, so that a slightly lagging
     /// follower needs no snapshot. Default 1,000.

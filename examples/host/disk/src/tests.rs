@@ -1,6 +1,7 @@
 //! Tests the data directory. [`model`] makes random histories, [`harm`] damages files, and [`recorded`] is a
 //! disk that fails and loses power.
 
+mod blocking;
 mod crash;
 mod damage;
 mod faults;
