@@ -3,10 +3,11 @@
 use std::io;
 
 use raft_core::Storage;
-use raft_proto::{Body, Heartbeat, Index, Message, NodeId};
+use raft_proto::{Body, Heartbeat, Index, Message, NodeId, Snapshot};
 use slog::warn;
 
 use super::{Comparison, DigestJob, Driver};
+use crate::disk::internal::Timeline;
 use crate::machine::Machine;
 use crate::parts::divergence::voters::{self, Mismatch, Objection};
 use crate::parts::divergence::{leader_timeline, timeline};
@@ -53,10 +54,44 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 let held =
                     self.divergence.on_timeline(from, term.into(), commit.into(), &other, own, &self.raft);
                 held.into_iter().for_each(|message| self.step(message));
+                if self.raft.leader() == Some(from) && self.raft.term().get() == term {
+                    self.adopt_late_snapshot(from, &other);
+                }
             }
             Step::Digest(index, digest) => {
                 self.on_digest(from, index.into(), digest.filter(|_| self.is_comparable(from)))
             }
+        }
+    }
+
+    /// Handles a snapshot whose sender no longer leads, with the timeline from its file if that is known.
+    pub(crate) fn on_late_snapshot(&mut self, snapshot: Snapshot, timeline: Timeline) {
+        self.late_snapshot.keep(snapshot, timeline);
+        self.compare_late_snapshot();
+    }
+
+    /// Asks the leader for its timeline if a late snapshot waits. Adopts one that can't be compared.
+    pub(super) fn compare_late_snapshot(&mut self) {
+        let Some(leader) = self.raft.leader().filter(|_| self.late_snapshot.is_waiting()) else { return };
+        if self.divergence.is_enabled() && self.peers.protocol(leader) > 0 {
+            self.outbox.push((leader, Step::TimelineWanted.into()));
+        } else {
+            self.adopt_late_snapshot(leader, &Timeline::default());
+        }
+    }
+
+    fn adopt_late_snapshot(&mut self, leader: NodeId, timeline: &Timeline) {
+        match self.late_snapshot.take(timeline) {
+            // A leader has those entries.
+            Some(Ok(snapshot)) if !self.raft.leads() => {
+                let body = Body::InstallSnapshot(raft_core::InstallSnapshot { snapshot }.into());
+                self.step(Message { from: leader, to: self.raft.id(), term: self.raft.term(), body });
+            }
+            Some(Err(index)) => {
+                let reason = format!("it has another history than the leader's log at index {index}");
+                warn!(self.log, "refused a snapshot"; "reason" => reason);
+            }
+            Some(Ok(_)) | None => {}
         }
     }
 

@@ -7,11 +7,13 @@ use slog::{debug, error, info, warn};
 use super::{AdminError, DiskWrite, Driver, Fatal, Relay, StoredSnapshot, Work};
 use crate::applier::Task;
 use crate::disk::WriteBatch;
+use crate::disk::internal::Timeline;
 use crate::machine::Machine;
 use crate::parts::divergence::is_from_leader;
 use crate::parts::forwarding::screening::Forwarded;
 use crate::parts::health::bootstrap::log_why_not_begun;
 use crate::parts::raft_ext::RaftExt;
+use crate::parts::snapshots::late::late_snapshot;
 
 /// The most by which a message may raise the term. Each election raises it by one, so even a node that missed
 /// a thousand elections per second for a month accepts the current term. A term near the largest number would
@@ -48,11 +50,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.complete_address_book();
         self.maintain_list();
         self.notice_disuse();
-        if self.raft.leader().is_some()
-            && let Some(snapshot) = self.late_snapshot.take()
-        {
-            self.step(snapshot);
-        }
+        self.compare_late_snapshot();
         self.transfers.take_delayed().into_iter().for_each(|transfer| self.transfer(transfer));
     }
 
@@ -79,10 +77,12 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             return;
         }
         self.awaits_bootstrap = false;
-        let adopted = self.late_snapshot.adopt(message, self.raft.term(), self.raft.leader());
-        let Some(message) = adopted.filter(|it| !self.delivery.exceeds_backlog(it, &self.raft)) else {
+        if let Some(snapshot) = late_snapshot(&message, self.raft.term()) {
+            return self.on_late_snapshot(snapshot.clone(), Timeline::default());
+        }
+        if self.delivery.exceeds_backlog(&message, &self.raft) {
             return;
-        };
+        }
         let Some(message) = self.admit(message) else { return };
         self.trace.receiving(&message);
         // This answers a heartbeat from before the leader fell asleep.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_proto::{Body, NodeId, Snapshot};
+use raft_proto::{Body, Message, NodeId, Snapshot};
 use slog::{debug, warn};
 
 use super::directory::with_mark;
@@ -14,13 +14,14 @@ use super::job::{Done, Outcome};
 use super::log_queue::{LogTask, Written};
 use super::{Node, State};
 use crate::disk::GroupId;
-use crate::driver::Relay;
+use crate::driver::{Relay, StoredSnapshot};
 use crate::fatal::Fatal;
 use crate::handshake::hello::Dispute;
 use crate::handshake::{Claims, Identity};
 use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::neighbours::Versions;
+use crate::parts::snapshots::late::late_snapshot;
 use crate::protocol::packet::Packet;
 
 /// The time after which a snapshot that didn't fit counts as unneeded, because no leader has sent it again.
@@ -116,12 +117,7 @@ impl<M: Machine> Node<M> {
         self.ticks.on_message();
         match packet {
             Packet::Alive => self.groups.tell(self.neighbours.alive(from)),
-            Packet::Message(id, message) => {
-                if matches!(message.body, Body::InstallSnapshot(_)) && self.too_large == Some(id) {
-                    self.problems.resolve(ProblemKind::DiskFull);
-                }
-                self.groups.with(id, |group| group.driver.step(message));
-            }
+            Packet::Message(id, message) => self.on_message(id, message),
             Packet::Sleep(id, sleep) => self.groups.with(id, |group| group.driver.sleep(from, sleep)),
             Packet::Relay(group, Relay::Inquiry { id }) => {
                 // Numbers, strings and lists can always be encoded.
@@ -129,6 +125,20 @@ impl<M: Machine> Node<M> {
                 self.groups.with(group, |group| group.driver.reply(from, id, reply.into()));
             }
             Packet::Relay(id, relay) => self.groups.with(id, |group| group.driver.on_relay(from, relay)),
+        }
+    }
+
+    fn on_message(&mut self, id: GroupId, message: Message) {
+        if matches!(message.body, Body::InstallSnapshot(_)) && self.too_large == Some(id) {
+            self.problems.resolve(ProblemKind::DiskFull);
+        }
+        let Some((group, storage)) = self.groups.touch(id).zip(self.state.storage()) else { return };
+        let Some(snapshot) = late_snapshot(&message, group.driver.raft().term()) else {
+            return group.driver.step(message);
+        };
+        // Without its file, the snapshot is as good as lost, and the leader sends its own.
+        if let Ok(file) = StoredSnapshot::open(&storage.directory.snapshots.group(id), snapshot) {
+            group.driver.on_late_snapshot(snapshot.clone(), file.book.timeline);
         }
     }
 

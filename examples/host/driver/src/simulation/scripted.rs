@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::MutexGuard;
 
 use bytes::Bytes;
-use raft_proto::{Entry, Index, Message};
+use raft_proto::{Body, Entry, Index, Message};
 use raft_sim::choices::Choices;
 use tempfile::TempDir;
 
@@ -20,12 +20,14 @@ use super::settings::{QUICK, Settings, Setup};
 use super::slots::Slot;
 use super::subject::Subject;
 use super::{cluster, damage, liveness, script};
-use crate::disk::LogReader;
 use crate::disk::internal::simulated::Guard;
+use crate::disk::{GroupId, LogReader};
 use crate::driver::{Applied, Applier, Driver, Offering, WriteError, oneshot};
 use crate::fixtures::{id, scratch};
 use crate::machine::{StateMachine, WriteSnapshot};
 use crate::node::Input;
+use crate::node::event::PeerEvent;
+use crate::protocol::packet::Packet;
 
 /// The ticks in a second, as in a host.
 pub(crate) const SECOND: u64 = 10;
@@ -238,6 +240,28 @@ impl Cluster {
     pub(crate) fn deliver_first_withheld(&mut self) {
         let envelope = self.requests.cluster.network.withheld.remove(0);
         self.requests.cluster.receive(envelope).unwrap();
+    }
+
+    /// Copies a leader's latest snapshot. Returns a function that ends its transfer, even after restarts.
+    pub(crate) fn begin_transfer(&mut self, from: u64, to: u64) -> impl FnOnce(&mut Cluster) + use<> {
+        let (term, snapshot) = (self.driver(from).view().term, self.log(from).latest_snapshot().unwrap());
+        let files = self.node(from).files.data().read_dir().unwrap().flatten();
+        let files = files.filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
+        let files = Vec::from_iter(files.map(|file| (file.file_name(), std::fs::read(file.path()).unwrap())));
+        move |cluster| {
+            let receiver = cluster.node(to);
+            for (name, content) in files {
+                std::fs::write(receiver.files.data().join(name), content).unwrap();
+            }
+            let message = Message {
+                from: id(from),
+                to: id(to),
+                term,
+                body: Body::InstallSnapshot(raft_core::InstallSnapshot { snapshot }.into()),
+            };
+            let arrival = PeerEvent::Packet(id(from), Packet::Message(GroupId::FIRST, message));
+            receiver.process.as_mut().unwrap().node.on_peer(arrival);
+        }
     }
 
     pub(crate) fn set_sync_time(&mut self, node: u64, ticks: RangeInclusive<u64>) {

@@ -84,6 +84,30 @@ fn no_snapshot_overwrites_the_last_copy_of_acknowledged_writes() {
 }
 
 #[test]
+fn a_late_snapshot_of_another_history_is_dropped() {
+    // With many new writes, both histories have the snapshot's term at its index.
+    for new in [3, 200] {
+        let (mut cluster, _) = copied(DETECTING);
+        cluster.restart_with(&[], 3, 2);
+        (0..4).for_each(|_| cluster.write_many(3, 30));
+        let end_transfer = cluster.begin_transfer(3, 2);
+        cluster.withhold(|it| matches!(it.body, Body::InstallSnapshot(_)) && it.to == id(2));
+
+        // Nodes 1 and 3 use the term again without node 2, and then begin another.
+        cluster.restart_with(&[1, 3], 1, 2);
+        cluster.write_many(1, new);
+        cluster.restart_with(&[], 1, 2);
+        cluster.revive(2);
+        cluster.run(2 * SECOND);
+        assert_eq!(cluster.driver(2).view().leader, Some(id(1)));
+        let before = cluster.last_index(2);
+        end_transfer(&mut cluster);
+        cluster.run(2 * SECOND);
+        assert_eq!((cluster.last_index(2), cluster.diverged()), (before, vec![]));
+    }
+}
+
+#[test]
 fn a_node_with_a_later_term_of_another_history_deposes_no_leader() {
     let (mut cluster, _) = copied(DETECTING);
     for _ in 0..3 {

@@ -4,7 +4,12 @@ use super::*;
 
 #[test]
 fn a_snapshot_of_a_replaced_leader_is_installed() {
-    let (mut cluster, [old, next, behind]) = led(three(CURRENT));
+    install_late_snapshot(CURRENT);
+    install_late_snapshot(Program { detects_divergence: true, ..CURRENT });
+}
+
+fn install_late_snapshot(program: Program) {
+    let (mut cluster, [old, next, behind]) = led(three(program));
     cluster.isolate(behind);
     (0..20).for_each(|_| cluster.write_many(old, 3));
     cluster.withhold(|message| matches!(message.body, Body::InstallSnapshot(_)));

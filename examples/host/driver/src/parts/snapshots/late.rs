@@ -7,37 +7,48 @@
 //! This is safe because a snapshot holds only committed entries, and the log of every later leader contains
 //! them (leader completeness, Raft §5.4). The current leader could therefore have sent the same snapshot, and
 //! the acknowledgement that it gets is true of its own log.
+//!
+//! That argument fails after disks were restored from copies. So a node that detects divergence first
+//! compares the snapshot's timeline with that of the current leader, and drops a snapshot of another history.
 
-use raft_proto::{Body, Message, NodeId, Term};
+use raft_proto::{Body, Index, Message, Snapshot, Term};
 
+use crate::disk::internal::Timeline;
 use crate::parts::part::{Moment, Part};
 
-/// A snapshot from a leader that was replaced, until the next leader is known.
+/// Returns the snapshot in a message, if it was sent before this term.
+pub(crate) fn late_snapshot(message: &Message, term: Term) -> Option<&Snapshot> {
+    match &message.body {
+        Body::InstallSnapshot(install) if message.term < term => Some(&install.snapshot),
+        _ => None,
+    }
+}
+
+/// A snapshot from a leader that was replaced, until the next leader and its timeline are known.
 #[derive(Debug, Default)]
-pub(crate) struct LateSnapshot(Option<Box<Message>>);
+pub(crate) struct LateSnapshot(Option<Box<(Snapshot, Timeline)>>);
 
 impl LateSnapshot {
-    /// Returns the message to pass to the core of a node with this term and leader. A leader drops a late
-    /// snapshot, because it has those entries.
-    pub(crate) fn adopt(&mut self, message: Message, term: Term, leader: Option<NodeId>) -> Option<Message> {
-        if !matches!(message.body, Body::InstallSnapshot(_)) || message.term >= term {
-            return Some(message);
-        }
-        let Some(from) = leader else {
-            self.0 = Some(Box::new(message));
-            return None;
-        };
-        (from != message.to).then_some(Message { from, term, ..message })
+    /// Keeps a snapshot with its timeline, which may be empty.
+    pub(crate) fn keep(&mut self, snapshot: Snapshot, mut timeline: Timeline) {
+        timeline.resume_at(snapshot.position());
+        self.0 = Some(Box::new((snapshot, timeline)));
     }
 
-    /// Returns the snapshot that waits for a leader.
-    pub(crate) fn take(&mut self) -> Option<Message> {
-        self.0.take().map(|message| *message)
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns the snapshot that waits, or else the first index at which it contradicts the leader's log.
+    pub(crate) fn take(&mut self, leader: &Timeline) -> Option<Result<Snapshot, Index>> {
+        let (snapshot, timeline) = *self.0.take()?;
+        let last = snapshot.metadata.index;
+        Some(timeline.conflict(leader, last, last).map_or(Ok(snapshot), Err))
     }
 }
 
 impl Part for LateSnapshot {
     fn needs_ticks(&self, _: &Moment) -> bool {
-        self.0.is_some()
+        self.is_waiting()
     }
 }
