@@ -67,6 +67,7 @@ impl<M: Machine> Node<M> {
         if passed > 0 {
             // After a pause, the keepalives still wait in a queue. So this counts only one tick.
             self.groups.tell(self.neighbours.tick(patience));
+            self.groups.listen();
         }
     }
 

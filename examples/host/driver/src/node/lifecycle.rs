@@ -162,6 +162,7 @@ impl<M: Machine> Node<M> {
         let mut node = Node::new(settings, own, State::Running(Box::new(storage)), now);
         node.insert(first)?;
         node.publish(GroupId::FIRST);
+        node.groups.listen();
         Ok(node)
     }
 

@@ -25,6 +25,11 @@ impl<M: Machine> Node<M> {
         let mut groups = self.groups.all.values().map(|group| group.driver.health());
         let mut health = groups.next().unwrap_or_else(|| NodeHealth::new(self.own.id, None));
         groups.for_each(|other| health.merge(other));
+        if let Some(group) = self.groups.possibly_lost() {
+            let detail =
+                format!("node {} lacks data and is waiting to learn whether it is a member", self.own.id);
+            health.add(Problem { group: Some(group.0), ..Problem::new(ProblemKind::CatchingUp, detail) });
+        }
         // To the drivers, a peer that refuses this node is silent.
         if let Some((fault, (peer, reason))) =
             health.problems.iter_mut().find(|it| it.is_fault).zip(self.network.sessions.refusal())

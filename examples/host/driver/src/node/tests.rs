@@ -377,3 +377,43 @@ fn a_panic_in_the_leaders_check_refuses_a_forwarded_write() {
     assert!(matches!(world.write(follower, "a"), Err(WriteError::Refused(why)) if why.contains("a bug")));
     assert_eq!(world.write(leader, "b"), Ok(1));
 }
+
+#[test]
+fn a_wiped_node_catches_up_until_it_has_the_data_of_its_further_groups() {
+    use crate::protocol::packet::Packet;
+    use network::datagram::Content;
+
+    let (mut world, group, foreign) = (World::new(3), GroupId(7), GroupId(8));
+    let add = |node: &mut Node<Text>| {
+        node.add_group(group, [1, 2, 3].map(id), Text::default()).unwrap();
+        node.add_group(foreign, [id(1)], Text::default()).unwrap();
+    };
+    world.nodes.values_mut().for_each(add);
+    assert_eq!(world.ask(1, |done| Request::write("a", done).in_group(group)), Ok(1));
+    world.run(5);
+    world.wipe(3);
+    world.run(5);
+    world.start(3, 3);
+    add(world.nodes.get_mut(&3).unwrap());
+    // Nothing of the group arrives at first, then only reports, and then all but the snapshot.
+    for (phase, seconds) in [1, 5, 5].into_iter().enumerate() {
+        world.loses = Box::new(move |it| {
+            it.to == id(3)
+                && match &it.content {
+                    Content::Packet(Packet::Relay(of, _)) => *of == group && phase < 1,
+                    Content::Packet(Packet::Message(of, _)) => *of == group && phase < 2,
+                    Content::Chunk(chunk) => chunk.group == group,
+                    _ => false,
+                }
+        });
+        let end = world.now + Duration::from_secs(seconds);
+        while world.now < end {
+            world.step();
+            assert!(world.nodes[&3].health().has(ProblemKind::CatchingUp), "phase {phase}");
+        }
+    }
+    assert_eq!(world.nodes[&3].health().why_not_serving().unwrap().group, Some(group.0));
+    world.loses = Box::new(|_| false);
+    world.settle();
+    assert_eq!(world.nodes[&3].machine(group).unwrap().read().0, b"a");
+}

@@ -48,6 +48,13 @@ impl<S: Storage> Diagnosis<'_, S> {
         let mut health = NodeHealth::new(id, None);
         health.version = Some(env!("CARGO_PKG_VERSION").to_owned());
         if !is_first && (!self.is_member() || self.has_missed_removal()) {
+            if self.is_awaited() {
+                let detail = format!("node {id} lacks data and is waiting for a snapshot");
+                health.add(Problem {
+                    group: Some(self.group.0),
+                    ..Problem::new(ProblemKind::CatchingUp, detail)
+                });
+            }
             return health;
         }
         for problem in self.problems() {
@@ -88,6 +95,18 @@ impl<S: Storage> Diagnosis<'_, S> {
 
     fn is_member(&self) -> bool {
         self.roster.contains(self.raft.id())
+    }
+
+    /// Returns whether this node is empty, and other nodes treat it as a member. Only a member gets
+    /// heartbeats, and reports that don't say otherwise.
+    fn is_awaited(&self) -> bool {
+        let removed = (self.raft.id(), ProblemKind::NotMember);
+        let has_reported = |id| {
+            self.peers.report(id).is_some_and(|it| !it.commit.is_zero() && !it.verdicts.contains(&removed))
+                && self.peers.reported_at(id).is_some_and(|at| self.now - at <= self.raft.timeouts(2))
+        };
+        self.roster.members().next().is_none()
+            && (self.raft.active_leader().is_some() || self.peers.connected().any(has_reported))
     }
 
     /// Returns whether a peer with a later configuration says that this node is no member. A node that is

@@ -88,7 +88,8 @@ impl<M: Machine> Host<M> {
     ///
     /// It asks the voters whether they are [healthy](crate::health) in this group and have applied those
     /// writes, and needs one more of them than a majority. A group with one or two voters can't lose a node,
-    /// so it needs all of them. [`cluster_health`](Host::cluster_health) covers all groups.
+    /// so it needs all of them. In the first group, neither they nor this node may be catching up in any
+    /// other. [`cluster_health`](Host::cluster_health) covers all problems of all groups.
     ///
     /// # Errors
     /// Returns the reason if the node has ended.
@@ -111,15 +112,23 @@ impl<M: Machine> Host<M> {
         let members = self.group.published.borrow().members.clone();
         let mut missing = members.voters.clone();
         let spared = missing.len().saturating_sub(missing.len() / 2 + 2);
+        let has_other_groups = self.has_other_groups().await;
+        if has_other_groups && !self.has_all_data(self.node.directory.id).await {
+            sleep(self.node.settings.tick).await;
+            return Some(false);
+        }
         for round in 1..=POLLS {
             let mut polls = JoinSet::new();
             for voter in missing.clone() {
                 let (host, until) = (self.clone(), Instant::now() + POLL * round);
                 let poll = move |driver: &mut GroupDriver<M>, answer| driver.poll(voter, commit, answer);
-                polls.spawn(async move { host.admin(until, poll).await.map(|_| voter) });
+                polls.spawn(async move {
+                    host.admin(until, poll).await.ok()?;
+                    (!has_other_groups || host.has_all_data(voter).await).then_some(voter)
+                });
             }
             while let Some(polled) = polls.join_next().await {
-                missing.retain(|voter| !matches!(polled, Ok(Ok(fit)) if fit == *voter));
+                missing.retain(|voter| !matches!(polled, Ok(Some(fit)) if fit == *voter));
                 if missing.len() <= spared {
                     return Some(members.voters_outgoing.is_empty());
                 }

@@ -87,6 +87,20 @@ impl<M: Machine> Host<M> {
         ClusterHealth::of(&nodes)
     }
 
+    /// Returns whether a node responds, and doesn't catch up in any group. A new group has no data to lack.
+    pub(crate) async fn has_all_data(&self, id: NodeId) -> bool {
+        let health = if id == self.node.directory.id {
+            Some(self.health().await).filter(|own| !own.has(ProblemKind::Unreachable))
+        } else {
+            timeout(self.node.settings.timeout, self.health_of(id)).await.ok().flatten()
+        };
+        health.is_some_and(|health| {
+            let group_with = |kind| health.problem(kind).map(|problem| problem.group);
+            !health.has(ProblemKind::CatchingUp)
+                || group_with(ProblemKind::CatchingUp) == group_with(ProblemKind::Bootstrapping)
+        })
+    }
+
     async fn health_of(&self, id: NodeId) -> Option<NodeHealth> {
         let known = self.ask_first(move |driver, answer| {
             let _ = answer.send((driver.protocol_of(id), driver.raft().commit_index()));

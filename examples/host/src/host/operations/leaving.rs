@@ -38,7 +38,7 @@ pub(crate) enum Outcome {
 
 impl<M: Machine> Host<M> {
     /// Returns whether this is the first group, and the node knows of others.
-    async fn has_other_groups(&self) -> bool {
+    pub(crate) async fn has_other_groups(&self) -> bool {
         self.group.id == GroupId::FIRST
             && (self.query(|driver| driver.groups().iter().next().is_some()).await == Some(true)
                 || self.running_groups().await.len() > 1)

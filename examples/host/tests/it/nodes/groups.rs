@@ -146,3 +146,32 @@ async fn a_replacement_covers_all_groups_and_outlasts_the_timeout() {
     assert!(moved.read_stale(Durable::count) >= 50);
     count_to(&moved, 51).await;
 }
+
+#[tokio::test]
+async fn no_node_is_ready_while_a_wiped_one_lacks_a_further_group() {
+    let site = Site::new(3).await.with(electing);
+    let (mut nodes, places) = (site.start_voters::<Durable>().await, <[Place; 3]>::default());
+    let mut groups = Vec::new();
+    for (node, place) in nodes.iter().zip(&places) {
+        groups.push(node.group(GroupId(7), [1, 2, 3].map(id), Durable::at(place)).await.unwrap());
+    }
+    count_to(&groups[0], 1).await;
+    for host in [&nodes[0], &groups[0]] {
+        soon(host.ready()).await.unwrap();
+    }
+    stop(nodes.pop()).await;
+    places.iter().for_each(|place| place.sending.set_closed(true));
+    fs::remove_dir_all(site.data_dir(3)).unwrap();
+    nodes.push(soon(site.settings(3).start(Durable::source(&Place::default()))).await.unwrap());
+    let wiped = open(&nodes[2..], 7, &[1, 2, 3]).await;
+    until("the first group", async || nodes[2].health().await.fault().is_some_and(|it| it.group == Some(7)))
+        .await;
+    tokio::select! {
+        _ = nodes[0].ready() => panic!("a peer is ready"),
+        _ = nodes[2].ready() => panic!("the wiped node is ready"),
+        () = count_to(&nodes[2], 100) => {}
+    }
+    places.iter().for_each(|place| place.sending.set_closed(false));
+    soon(nodes[0].ready()).await.unwrap();
+    assert!(status(&wiped[0]).await.commit > 0);
+}
