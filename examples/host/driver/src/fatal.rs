@@ -69,6 +69,12 @@ pub enum Fatal {
         /// The error, with its advice.
         reason: String,
     },
+    /// This node was bootstrapped as the only voter, but a member in its settings has a cluster or is
+    /// beginning one. The node has taken no write, and must not start again with this directory.
+    ClusterExists {
+        /// The member.
+        member: NodeId,
+    },
 }
 
 impl Fatal {
@@ -80,6 +86,7 @@ impl Fatal {
             Fatal::Diverged { .. }
                 | Fatal::DigestMismatch { .. }
                 | Fatal::SecondCluster { .. }
+                | Fatal::ClusterExists { .. }
                 | Fatal::OtherVoters
         )
     }
@@ -113,6 +120,13 @@ impl fmt::Display for Fatal {
                  as after a lost disk; {KEEP_FILES}. If the other cluster is obsolete, stop its nodes and delete \
                  the file DIVERGED instead",
                 claimed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            ),
+            Fatal::ClusterExists { member } => write!(
+                f,
+                "this node was bootstrapped alone, but node {member} has a cluster already or is beginning one. This \
+                 node has taken no write: delete its data directory, start it without a bootstrap, and add it if it \
+                 isn't a member. If the other cluster is obsolete, stop its nodes and delete the file DIVERGED \
+                 instead"
             ),
             Fatal::Ack(error) => error.fmt(f),
             Fatal::Other { reason } => f.write_str(reason),

@@ -1,6 +1,7 @@
 //! Decides whether a node that connects belongs to this cluster, and is who it says.
 
 mod claims;
+mod first_start;
 pub mod hello;
 mod identity;
 mod known;
@@ -8,6 +9,8 @@ mod outage;
 mod refusal;
 
 pub use claims::Claims;
+pub use first_start::Finding;
+pub(crate) use first_start::FirstStart;
 pub use identity::Identity;
 pub use known::Known;
 pub use outage::Outage;
@@ -29,6 +32,9 @@ impl Identity {
         if let (Some(own), Some(theirs)) = (known.cluster, other.cluster_uid)
             && own != theirs
         {
+            if known.is_undecided {
+                return Err(Refusal::Undecided(self.id));
+            }
             return Err(Refusal::OtherData { own: (self.id, own), other: (other.id, theirs) });
         }
         if known.is_founding() && !known.has_founder(other.id) && other.your_directory != Some(self.directory)

@@ -5,6 +5,7 @@ mod lifecycle;
 
 mod actions;
 
+mod disputes;
 mod inputs;
 pub(crate) mod network;
 pub(crate) mod status;
@@ -45,7 +46,7 @@ use std::time::Duration;
 
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::handshake::{Claims, Identity, Known};
+use crate::handshake::{Claims, FirstStart, Identity, Known};
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;
 
@@ -81,6 +82,7 @@ pub struct Node<M: Machine> {
     // The other nodes.
     own: Identity,
     known: Known,
+    first_start: FirstStart,
     claims: Claims,
     neighbours: Neighbours,
     /// The group whose snapshot last failed to fit on the disk.

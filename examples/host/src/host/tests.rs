@@ -103,7 +103,10 @@ impl Leader {
         settings.protections.detect_divergence = false;
         let mut disk = settings.open_disk().unwrap();
         disk.writer.bootstrap(settings.for_node().initial_voters().unwrap()).unwrap();
-        let node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+        let mut node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+        for peer in [2, 3] {
+            node.on_peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty));
+        }
         let Parts { event_loop, writer, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             Parts::new(settings, node, listener).unwrap()

@@ -144,6 +144,10 @@ pub(super) async fn dial(
         stream.write_all(&buffer).await?;
         let welcome = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let welcome = hello::decode::<Welcome>(welcome)?;
+        if let Some(finding) = welcome.finding(peer.id) {
+            // Only a first start needs this, and its queue is empty.
+            let _ = transport.events.try_send(PeerEvent::Responded(peer.id, finding));
+        }
         let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id);
         if identity.as_ref().is_err_and(|refusal| refusal.retires(transport.own.id)) {
             let _ = transport.events.try_send(PeerEvent::Dispute(Dispute::Retired));

@@ -11,6 +11,7 @@ use raft_proto::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::first_start::Finding;
 use super::identity::Identity;
 use super::known::Known;
 use super::refusal::{Refusal, VERSION};
@@ -94,7 +95,7 @@ impl Hello {
 
     /// Returns what the refusal of this hello says about the data of the node `own`.
     pub fn dispute(&self, refusal: &Refusal, own: NodeId) -> Option<Dispute> {
-        let is_claim = matches!(refusal, Refusal::OtherData { .. }) && self.to == own;
+        let is_claim = matches!(refusal, Refusal::OtherData { .. } | Refusal::Undecided(_)) && self.to == own;
         is_claim.then(|| Dispute::Claimed(Box::new(self.from.clone())))
     }
 
@@ -113,6 +114,14 @@ impl Hello {
 }
 
 impl Welcome {
+    /// Returns what the response reveals about the data of the intended node.
+    pub fn finding(&self, dialled: NodeId) -> Option<Finding> {
+        match self {
+            Welcome::Accepted(peer) => (peer.id == dialled).then(|| Finding::of_accepting(peer)),
+            Welcome::Refused(reason) => Finding::of_refusing(dialled, reason),
+        }
+    }
+
     /// Checks that the response comes from the intended node.
     ///
     /// # Errors

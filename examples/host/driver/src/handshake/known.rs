@@ -28,6 +28,8 @@ pub struct Known {
     voters: BTreeSet<NodeId>,
     /// The nodes from which the first entries can have come. Empty while there are no entries.
     founders: BTreeSet<NodeId>,
+    /// Whether this node is a lone voter that still greets its members.
+    pub(crate) is_undecided: bool,
 }
 
 impl Known {

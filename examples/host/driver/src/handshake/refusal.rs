@@ -11,6 +11,10 @@ pub const VERSION: u16 = 2;
 /// The oldest release that can run in a cluster with this one.
 const OLDEST_PEER: &str = "59cd4ac8";
 
+/// The words after a node's id by which a refused node recognises, in every version, that it has a cluster.
+pub(super) const OTHER_DATA: &str = "has data of the cluster";
+pub(super) const OWN_HISTORY: &str = "has data of a new cluster";
+
 /// The reason for refusing a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -30,6 +34,10 @@ pub enum Refusal {
     OtherData { own: (NodeId, Uid), other: (NodeId, Uid) },
     /// One node has entries of a cluster without an identity, and nothing shows that it is the other's.
     OwnHistory { founder: NodeId, other: NodeId },
+    /// This lone voter hasn't decided yet whether it begins its cluster.
+    Undecided(NodeId),
+    /// This node waits for its repair.
+    InRepair(NodeId),
     /// These nodes of a new cluster have different initial voters.
     OtherVoters(NodeId, NodeId),
     /// The other node has a data directory that was replaced.
@@ -76,15 +84,17 @@ impl fmt::Display for Refusal {
             }
             Refusal::OtherData { own: (id, own), other: (other_id, other) } => write!(
                 f,
-                "the nodes belong to different clusters: node {id} has data of the cluster {own}, and node {other_id} \
+                "the nodes belong to different clusters: node {id} {OTHER_DATA} {own}, and node {other_id} \
                  of the cluster {other}; to let one join the other's cluster, start it with a new data directory"
             ),
             Refusal::OwnHistory { founder, other } => write!(
                 f,
-                "the nodes belong to different clusters, as far as they know: node {founder} has data of a new cluster \
+                "the nodes belong to different clusters, as far as they know: node {founder} {OWN_HISTORY} \
                  that node {other} hasn't founded; if this lasts, start the node that must join the other's cluster \
                  with a new data directory"
             ),
+            Refusal::Undecided(id) => write!(f, "node {id} is about to begin a cluster of its own"),
+            Refusal::InRepair(id) => write!(f, "node {id} can't use its files, and waits for its repair"),
             Refusal::OtherVoters(own, other) => write!(
                 f,
                 "nodes {own} and {other} were bootstrapped with different members; delete the data directory of \

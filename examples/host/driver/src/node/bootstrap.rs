@@ -8,7 +8,7 @@ use super::error::StartError;
 use super::settings::NodeSettings;
 use crate::disk::internal::new_uid;
 use crate::disk::{Disk, LogReader};
-use crate::handshake::Identity;
+use crate::handshake::{FirstStart, Identity};
 
 impl NodeSettings {
     /// Prepares the data directory for a new cluster whose voters are the `members`. Call this **once on each
@@ -100,22 +100,27 @@ fn unstarted_voters(log: &LogReader) -> Option<Vec<NodeId>> {
     (log.last_index().is_zero() && !voters.is_empty()).then_some(voters)
 }
 
-/// Lets only one of the listed members begin a cluster by itself, whether empty or from existing data.
-pub(super) fn check_first_start(settings: &NodeSettings, disk: &Disk) -> Result<(), StartError> {
+/// Returns the greeting that a node needs if it could begin an empty cluster without the listed members.
+pub(super) fn greeting(settings: &NodeSettings, log: &LogReader) -> FirstStart {
+    let lone_voter = match unstarted_voters(log).as_deref() {
+        Some([only]) if only.get() == settings.id => Some(*only),
+        Some(_) if settings.hosted.vouch => None,
+        _ => return FirstStart::default(),
+    };
+    FirstStart::new(lone_voter, settings.peers().into_keys().collect(), settings.tick)
+}
+
+/// Lets only one of the listed members begin a cluster from existing data. A greeting can't decide that,
+/// because the members may still run the cluster that this one replaces.
+pub(super) fn check_restored_start(settings: &NodeSettings, disk: &Disk) -> Result<(), StartError> {
     let (marks, dir) = (disk.snapshots.marks(), settings.data_dir.display());
-    let is_alone = unstarted_voters(&disk.reader).is_some_and(|voters| voters.len() == 1);
-    match (settings.members.range(..settings.id).next(), marks.is_unstarted()) {
-        (Some((lowest, _)), _) if is_alone => Err(StartError::Options(format!(
-            "{dir} was bootstrapped with this node alone, so it would begin a cluster without node {lowest}. It has no \
-             data yet: delete it, and bootstrap each node with all members, or join. To begin alone, list only this \
-             node at its first start"
-        ))),
-        (Some((lowest, _)), true) => Err(StartError::Options(format!(
+    match settings.members.range(..settings.id).next() {
+        _ if !marks.is_unstarted() => Ok(()),
+        Some((lowest, _)) => Err(StartError::Options(format!(
             "{dir} begins a cluster of its own, so only one node may restore, recover or import. If node {lowest} or \
              another has done that, move this directory aside and join. Otherwise list only this node at its \
              first start"
         ))),
-        (None, true) => marks.started().map_err(StartError::Disk),
-        (_, false) => Ok(()),
+        None => marks.started().map_err(StartError::Disk),
     }
 }

@@ -6,8 +6,8 @@ use raft_proto::NodeId;
 
 use crate::disk::snapshot::SnapshotError;
 use crate::disk::{GroupId, Uid};
-use crate::handshake::Identity;
 use crate::handshake::hello::Dispute;
+use crate::handshake::{Finding, Identity};
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
 
@@ -21,6 +21,8 @@ pub enum PeerEvent {
     /// A relay has certainly not left this node.
     Unsent(GroupId, NodeId, Relay),
     Dispute(Dispute),
+    /// This peer has accepted or refused a handshake.
+    Responded(NodeId, Finding),
     /// The connection to this peer failed.
     Unreachable(NodeId),
     /// A node has connected.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use raft_proto::{Body, Message, NodeId, Snapshot};
 use slog::{debug, warn};
 
-use super::directory::with_mark;
 use super::effect::Effect;
 use super::event::PeerEvent;
 use super::group::Group;
@@ -15,9 +14,6 @@ use super::log_queue::{LogTask, Written};
 use super::{Node, State};
 use crate::disk::GroupId;
 use crate::driver::{Relay, StoredSnapshot};
-use crate::fatal::Fatal;
-use crate::handshake::hello::Dispute;
-use crate::handshake::{Claims, Identity};
 use crate::health::ProblemKind;
 use crate::machine::Machine;
 use crate::neighbours::Versions;
@@ -26,8 +22,6 @@ use crate::protocol::packet::Packet;
 
 /// The time after which a snapshot that didn't fit counts as unneeded, because no leader has sent it again.
 const RETRIED_WITHIN: Duration = Duration::from_secs(60);
-
-const RETIRED: &str = "the node has used another data directory since, as after a start without its volume";
 
 #[doc(hidden)]
 impl<M: Machine> Node<M> {
@@ -68,6 +62,7 @@ impl<M: Machine> Node<M> {
             // After a pause, the keepalives still wait in a queue. So this counts only one tick.
             self.groups.tell(self.neighbours.tick(patience));
             self.groups.listen();
+            self.tick_greeting();
         }
     }
 
@@ -109,8 +104,8 @@ impl<M: Machine> Node<M> {
                 );
                 self.too_large = Some(group);
             }
-            PeerEvent::Dispute(Dispute::Claimed(other)) => self.on_claim(&other),
-            PeerEvent::Dispute(Dispute::Retired) => self.on_retired(),
+            PeerEvent::Dispute(dispute) => self.on_dispute(dispute),
+            PeerEvent::Responded(peer, finding) => self.on_response(peer, finding),
         }
     }
 
@@ -130,6 +125,9 @@ impl<M: Machine> Node<M> {
     }
 
     fn on_message(&mut self, id: GroupId, message: Message) {
+        if id == GroupId::FIRST && self.first_start.forbids(&message.body) {
+            return;
+        }
         if matches!(message.body, Body::InstallSnapshot(_)) && self.too_large == Some(id) {
             self.problems.resolve(ProblemKind::DiskFull);
         }
@@ -140,36 +138,6 @@ impl<M: Machine> Node<M> {
         // Without its file, the snapshot is as good as lost, and the leader sends its own.
         if let Ok(file) = StoredSnapshot::open(&storage.directory.snapshots.group(id), snapshot) {
             group.driver.on_late_snapshot(snapshot.clone(), file.book.timeline);
-        }
-    }
-
-    /// Handles a member of another cluster that wants to connect: see [`Claims`].
-    fn on_claim(&mut self, other: &Identity) {
-        let Some((directory, first)) = self.directory().zip(self.groups.first()) else { return };
-        // While the node replays its log, its voters are those of the past.
-        let has_data = first.summary.complete_at.is_some_and(|index| first.applied() >= index);
-        if !has_data || !directory.reader.is_bootstrapped() || directory.snapshots.marks().is_established() {
-            return;
-        }
-        let voters = first.summary.members.voters.len();
-        if let Some(claimed_by) = self.claims.on_refused(other, self.now - self.started, voters) {
-            self.fail(Fatal::SecondCluster { claimed_by });
-        } else if voters == 1 && other.your_directory.is_some() {
-            let detail = format!(
-                "node {} of another cluster claims this node as its member. If this node was bootstrapped again after \
-                 a lost disk, start it with an empty directory. Otherwise stop the other node",
-                other.id
-            );
-            self.problems.raise_until(ProblemKind::Claimed, detail, self.now.saturating_add(Claims::WINDOW));
-        }
-    }
-
-    fn on_retired(&mut self) {
-        if let Some(directory) =
-            self.directory().filter(|_| self.settings.repairs() && self.failure.is_none())
-        {
-            let marked = directory.snapshots.marks().retire(RETIRED);
-            self.failure = Some(with_mark(Fatal::Damaged { reason: RETIRED.to_owned() }, marked));
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_proto::NodeId;
 use slog::info;
 
-use super::bootstrap::check_first_start;
+use super::bootstrap::{check_restored_start, greeting};
 use super::calls::Calls;
 use super::directory::Directory;
 use super::effect::Effect;
@@ -147,7 +147,8 @@ impl<M: Machine> Node<M> {
     pub fn run(start: &Start, disk: Disk, machine: M, now: Duration) -> Result<Node<M>, StartError> {
         let settings = start.settings.clone();
         let own = settings.identity(disk.uid(), M::KNOWN_COMMANDS)?;
-        check_first_start(&settings, &disk)?;
+        check_restored_start(&settings, &disk)?;
+        let first_start = greeting(&settings, &disk.reader);
         let Disk { reader, writer, snapshots } = disk;
         let manifest = snapshots.marks().manifest();
         let is_repaired = manifest.is_repaired();
@@ -160,6 +161,8 @@ impl<M: Machine> Node<M> {
         }
         let storage = Storage::new(directory, writer, manifest, now);
         let mut node = Node::new(settings, own, State::Running(Box::new(storage)), now);
+        node.known.is_undecided = first_start.is_undecided();
+        node.first_start = first_start;
         node.insert(first)?;
         node.publish(GroupId::FIRST);
         node.groups.listen();
@@ -183,6 +186,7 @@ impl<M: Machine> Node<M> {
             waiting: 0,
             effects: VecDeque::new(),
             known: Default::default(),
+            first_start: Default::default(),
             claims: Claims::new(is_first_start),
             neighbours: Default::default(),
             too_large: None,

@@ -16,7 +16,7 @@ use super::{Node, NodeSettings};
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{Relay, SnapshotJob};
 use crate::handshake::hello::{Dispute, Hello, Purpose};
-use crate::handshake::{Identity, Outage, Refusal};
+use crate::handshake::{Finding, Identity, Outage, Refusal};
 use crate::machine::Machine;
 use crate::protocol::packet::Packet;
 
@@ -87,7 +87,7 @@ impl<M: Machine> Node<M> {
             (Content::Greeting(greeting), _) if is_for_me || greeting.answers.is_none() => {
                 self.on_greeting(*greeting, to)
             }
-            (Content::Refusal(reason), _) if is_for_me => self.on_refusal(from, Refusal::ByPeer(reason)),
+            (Content::Refusal(reason), _) if is_for_me => self.on_refusal(from, reason),
             _ if !is_admitted => {}
             (Content::Packet(packet), Some(_)) | (Content::Packet(packet @ Packet::Alive), None) => {
                 self.on_peer(PeerEvent::Packet(from, packet));
@@ -111,6 +111,9 @@ impl<M: Machine> Node<M> {
     fn on_greeting(&mut self, greeting: Greeting, to: NodeId) {
         let hello = Hello { purpose: Purpose::Control, from: greeting.identity.clone(), to };
         let peer = &hello.from;
+        if greeting.answers.is_some() {
+            self.on_peer(PeerEvent::Responded(peer.id, Finding::of_accepting(peer)));
+        }
         let own = match self.admit(&hello) {
             Ok(own) => own,
             Err(None) => return,
@@ -153,7 +156,11 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
+    fn on_refusal(&mut self, from: NodeId, reason: String) {
+        if let Some(finding) = Finding::of_refusing(from, &reason) {
+            self.on_peer(PeerEvent::Responded(from, finding));
+        }
+        let refusal = Refusal::ByPeer(reason);
         if !self.neighbours.is_present(from) {
             self.network.sessions.on_refused(from, &refusal.to_string());
         }

@@ -1,5 +1,6 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
+mod first_start;
 mod late_jobs;
 
 use std::collections::BTreeMap;
@@ -49,27 +50,40 @@ impl StateMachine for Text {
 
 struct World {
     nodes: BTreeMap<u64, Node<Text>>,
+    /// The nodes that have stopped by themselves. A test must take out those that it expects.
+    failed: BTreeMap<u64, Fatal>,
     now: Duration,
-    /// Everything that was sent, and how much of it has arrived.
-    sent: Vec<Bytes>,
+    /// Everything that was sent with the number of its address, and how much of it has arrived.
+    sent: Vec<(u64, Bytes)>,
     arrived: usize,
     loses: Box<dyn FnMut(&Datagram) -> bool>,
     log: (Sender<String>, Receiver<String>),
     dir: TempDir,
 }
 
+impl Drop for World {
+    fn drop(&mut self) {
+        assert!(std::thread::panicking() || self.failed.is_empty(), "{:?}", self.failed);
+    }
+}
+
 impl World {
-    fn new(voters: u64) -> World {
-        let (nodes, now, sent) = Default::default();
-        let mut world = World {
+    fn empty() -> World {
+        let (nodes, failed, now, sent) = Default::default();
+        World {
             nodes,
+            failed,
             now,
             sent,
             arrived: 0,
             loses: Box::new(|_| false),
             log: channel(),
             dir: scratch(),
-        };
+        }
+    }
+
+    fn new(voters: u64) -> World {
+        let mut world = World::empty();
         for node in 1..=voters {
             world.settings(node, voters).bootstrap().unwrap();
             world.start(node, voters);
@@ -90,8 +104,11 @@ impl World {
     }
 
     fn start(&mut self, node: u64, members: u64) {
-        self.nodes
-            .insert(node, Node::start(self.settings(node, members), Text::default(), self.now).unwrap());
+        self.start_with(node, self.settings(node, members));
+    }
+
+    fn start_with(&mut self, addr: u64, settings: NodeSettings) {
+        self.nodes.insert(addr, Node::start(settings, Text::default(), self.now).unwrap());
     }
 
     fn wipe(&mut self, node: u64) {
@@ -103,27 +120,32 @@ impl World {
         let has_arrivals = self.arrived < self.sent.len();
         let deadline = self.nodes.values().map(Node::next_deadline).min().unwrap();
         self.now = if has_arrivals { self.now + Duration::from_millis(1) } else { self.now.max(deadline) };
-        for bytes in &self.sent[std::mem::replace(&mut self.arrived, self.sent.len())..] {
+        for (addr, bytes) in &self.sent[std::mem::replace(&mut self.arrived, self.sent.len())..] {
             let datagram = Datagram::decode(bytes.clone()).unwrap();
-            if let Some(node) = self.nodes.get_mut(&datagram.to().get()).filter(|_| !(self.loses)(&datagram))
-            {
+            if let Some(node) = self.nodes.get_mut(addr).filter(|_| !(self.loses)(&datagram)) {
                 node.handle(self.now, Input::Datagram(datagram));
             }
         }
-        for (number, mut node) in std::mem::take(&mut self.nodes) {
-            while let Some(action) = node.poll(self.now).unwrap() {
-                match action {
-                    Action::Send(addr, datagram) => {
-                        assert_eq!(*addr, format!("node:{}", datagram.to()));
-                        self.sent.push(datagram.encode());
-                    }
-                    Action::Run(job) => node.handle(self.now, Input::Done(job.run())),
-                    Action::Restart => node = node.restart(Text::default(), self.now).unwrap(),
-                }
+        for (addr, node) in std::mem::take(&mut self.nodes) {
+            match self.poll(node) {
+                Ok(node) => drop(self.nodes.insert(addr, node)),
+                Err(failure) => drop(self.failed.insert(addr, failure)),
             }
-            assert!(node.next_deadline() > self.now, "the loop would spin");
-            self.nodes.insert(number, node);
         }
+    }
+
+    fn poll(&mut self, mut node: Node<Text>) -> Result<Node<Text>, Fatal> {
+        while let Some(action) = node.poll(self.now)? {
+            match action {
+                Action::Send(addr, datagram) => {
+                    self.sent.push((addr.strip_prefix("node:").unwrap().parse().unwrap(), datagram.encode()));
+                }
+                Action::Run(job) => node.handle(self.now, Input::Done(job.run())),
+                Action::Restart => node = node.restart(Text::default(), self.now).unwrap(),
+            }
+        }
+        assert!(node.next_deadline() > self.now, "the loop would spin");
+        Ok(node)
     }
 
     fn run(&mut self, seconds: u64) {
@@ -340,7 +362,9 @@ fn the_late_greetings_of_a_dead_process_begin_no_session() {
     world.settle();
     world.nodes.remove(&3);
     world.run(3);
-    world.sent.extend(late.into_iter().filter(|it| Datagram::decode(it.clone()).unwrap().from() == id(3)));
+    world
+        .sent
+        .extend(late.into_iter().filter(|(_, it)| Datagram::decode(it.clone()).unwrap().from() == id(3)));
     (0..3).for_each(|_| world.step());
     assert!(world.nodes.values().all(|node| node.connected(id(3)).is_none()));
 }
@@ -351,7 +375,7 @@ fn damaged_datagrams_are_refused_or_encode_to_the_same() {
     world.wipe(3);
     world.start(3, 3);
     world.settle();
-    for intact in world.sent.iter().cycle().take(20_000) {
+    for (_, intact) in world.sent.iter().cycle().take(20_000) {
         let mut bytes = intact.to_vec();
         bytes[rng.usize(..intact.len())] = rng.u8(..);
         bytes.truncate(rng.usize(..4 * intact.len()));

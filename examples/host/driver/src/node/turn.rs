@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use raft_proto::Body;
+use raft_proto::{Body, ConfState};
 
 use super::effect::Effect;
 use super::groups::{Groups, mark};
@@ -72,7 +72,16 @@ impl<M: Machine> Node<M> {
         effects.extend(group.driver.received_calls().into_iter().map(|call| Effect::Call(id, call)));
         effects.extend(group.driver.relays().into_iter().map(|(to, relay)| Effect::Relay(id, to, relay)));
         for step in 1.. {
-            let Some(work) = group.driver.work()? else { break };
+            if self.first_start.is_greeting() {
+                break;
+            }
+            let Some(mut work) = group.driver.work()? else { break };
+            if id == GroupId::FIRST {
+                let after_write = work.write.as_mut().map(|write| &mut write.messages);
+                for messages in after_write.into_iter().chain([&mut work.messages]) {
+                    messages.retain(|message| !self.first_start.forbids(&message.body));
+                }
+            }
             let mut messages = work.messages;
             for message in
                 messages.extract_if(.., |it| M::IS_ON_DISK && matches!(it.body, Body::InstallSnapshot(_)))
@@ -131,7 +140,10 @@ impl<M: Machine> Node<M> {
             if is_first {
                 formats = Some(Formats::of(book)).filter(|new| *new != Formats::of(self.known.book()));
                 knows_more = self.known.set_members(&self.own, members, book);
-                self.effects.push_back(Effect::Connect(Box::new((members.clone(), book.clone()))));
+                // Without members, the node connects to those in its settings.
+                let members =
+                    if self.first_start.is_undecided() { ConfState::default() } else { members.clone() };
+                self.effects.push_back(Effect::Connect(Box::new((members, book.clone()))));
             }
         }
         if let Some(founders) = group.driver.founders().filter(|_| is_first) {

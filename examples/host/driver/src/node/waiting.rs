@@ -11,8 +11,8 @@ use super::settings::NodeSettings;
 use crate::disk::internal::new_uid;
 use crate::disk::{Disk, GroupId, Marks, Unusable};
 use crate::driver::Relay;
-use crate::handshake::Identity;
 use crate::handshake::hello::{Hello, Purpose};
+use crate::handshake::{Identity, Refusal};
 use crate::protocol::packet::Packet;
 use crate::repair::{Manifest, Repair, Wait};
 
@@ -138,7 +138,7 @@ impl Waiting {
         if (*purpose, *to, &from.cluster) != (Purpose::Control, self.own.id, &self.own.cluster)
             || !self.repair.admits(from.cluster_uid, from.your_directory)
         {
-            return Err(format!("node {} can't use its files, and waits for its repair", self.own.id));
+            return Err(Refusal::InRepair(self.own.id).to_string());
         }
         // With another directory, the leader would retire the one that is still in place.
         Ok(Identity { directory: from.your_directory.unwrap_or(self.own.directory), ..self.own.clone() })

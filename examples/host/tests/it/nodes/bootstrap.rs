@@ -81,8 +81,11 @@ async fn nodes_that_were_each_bootstrapped_alone_are_told_how_to_correct_that() 
         alone.bootstrap().await.unwrap();
         assert!(refusal(&site, number).await.contains(&format!("with the voters [{number}]")));
     }
-    let refused = site.try_start::<InMemory>(2).await.err().unwrap().to_string();
-    assert!(refused.contains("bootstrapped with this node alone"), "{refused}");
+    let nodes = site.start_voters::<InMemory>().await;
+    let refused = soon(nodes[1].ended()).await.unwrap_err();
+    assert!(refused.contains("bootstrapped alone, but node 1"), "{refused}");
+    count_to(&nodes[0], 1).await;
+    nodes[0].stop().await.unwrap();
     for number in [1, 2] {
         fs::remove_dir_all(site.data_dir(number)).unwrap();
         site.settings(number).bootstrap().await.unwrap();
@@ -91,6 +94,19 @@ async fn nodes_that_were_each_bootstrapped_alone_are_told_how_to_correct_that() 
         soon(node.ready()).await.unwrap();
         assert_eq!(status(node).await.conf_state.voters, [1, 2]);
     }
+}
+
+#[tokio::test]
+async fn any_listed_member_may_begin_alone_and_add_the_others() {
+    let site = Site::empty(1..=3).with(electing);
+    let mut alone = site.settings(3);
+    alone.members.clear();
+    alone.bootstrap().await.unwrap();
+    let nodes = site.start_voters::<InMemory>().await;
+    for number in [1, 2] {
+        until("the voter", async || nodes[2].add_voter(id(number), site.addr(number)).await.is_ok()).await;
+    }
+    count_to(&nodes[0], 1).await;
 }
 
 /// Adds a node that was bootstrapped with only itself and node 1.

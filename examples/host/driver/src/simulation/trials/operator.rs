@@ -57,7 +57,10 @@ pub(super) fn second_cluster<M: Machine<Output: Debug>, V: Comparable>(
     cluster.crash(id)?;
     damage::wipe(cluster, id)?;
     cluster.allow_divergence();
-    cluster.node_mut(id).members = vec![id];
+    let lists_members = cluster.rng.bool();
+    if !lists_members {
+        cluster.node_mut(id).members = vec![id];
+    }
     cluster.bootstrap(id, &[id])?;
     cluster.start(id)?;
     requests.wait(5 * SECOND)?;
@@ -67,6 +70,11 @@ pub(super) fn second_cluster<M: Machine<Output: Debug>, V: Comparable>(
     }
     if !cluster.node(id).is_quarantined {
         return Err(format!("node {id} keeps running a second cluster"));
+    }
+    if lists_members && !cluster.node(id).histories[0].entries.is_empty() {
+        return Err(format!(
+            "node {id} has begun a second cluster, although it lists the members of the first"
+        ));
     }
     cluster.report.add(Mark::SecondClusterFound);
     Ok(())

@@ -1,0 +1,105 @@
+//! A node could begin a cluster without the members in its settings.
+
+use super::*;
+
+impl World {
+    /// Bootstraps a node as the only voter, and starts it with this many members.
+    fn start_alone(&mut self, node: u64, members: u64) {
+        let mut alone = self.settings(node, node);
+        alone.members.retain(|id, _| *id == node);
+        alone.bootstrap().unwrap();
+        self.start(node, members);
+    }
+
+    fn start_vouching(&mut self, node: u64, pre_vote: bool) {
+        let mut settings = self.settings(node, 3);
+        settings.hosted.vouch = true;
+        settings.hosted.pre_vote = pre_vote;
+        settings.bootstrap().unwrap();
+        self.start_with(node, settings);
+    }
+}
+
+#[test]
+fn a_lone_voter_begins_if_its_members_are_empty_or_absent() {
+    for empty in [&[][..], &[1], &[1, 2]] {
+        let mut world = World::empty();
+        empty.iter().for_each(|node| world.start(*node, 3));
+        world.start_alone(3, 3);
+        assert_eq!(world.write(3, "a"), Ok(1));
+        assert!(world.now < Duration::from_millis(2_200), "{:?}", world.now);
+    }
+}
+
+#[test]
+fn a_lone_voter_takes_no_write_beside_a_member_with_a_cluster() {
+    // Node 4 was never a member, so no other node greets it.
+    for (node, peers) in [(1, "running"), (3, "running"), (4, "running"), (4, "restarted"), (4, "damaged")] {
+        let mut world = World::new(3);
+        if node < 4 {
+            world.wipe(node);
+        }
+        if peers != "running" {
+            world.nodes.clear();
+            if peers == "damaged" {
+                std::fs::remove_file(world.dir.path().join("2/log-1")).unwrap();
+            }
+            world.start(2, 3);
+        }
+        world.start_alone(node, 4);
+        assert!(matches!(world.write(node, "a"), Err(WriteError::NotProposed(_))), "{node}, {peers}");
+        assert!(world.failed.remove(&node).unwrap().is_divergence());
+        assert!(Node::start(world.settings(node, 4), Text::default(), world.now).is_err());
+    }
+}
+
+#[test]
+fn of_several_lone_voters_one_begins() {
+    for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1]] {
+        for pause in [0, 300, 1_000, 1_900, 2_000, 2_100] {
+            let mut world = World::empty();
+            for node in order {
+                world.start_alone(node, 3);
+                let next = world.now + Duration::from_millis(pause);
+                world.until(|it| (it.now >= next).then_some(()));
+            }
+            world.run(5);
+            assert_eq!(std::mem::take(&mut world.failed).len(), 2, "{order:?}, {pause} ms");
+            assert_eq!(world.write(*world.nodes.keys().next().unwrap(), "a"), Ok(1));
+        }
+    }
+}
+
+#[test]
+fn a_lone_voter_yields_to_a_higher_one_that_does_not_list_it() {
+    let mut world = World::empty();
+    world.start_alone(1, 2);
+    world.run(1);
+    world.start_alone(2, 3);
+    world.nodes.remove(&2);
+    let mut settings = world.settings(2, 3);
+    settings.members.remove(&1);
+    world.start_with(2, settings);
+    world.run(5);
+    assert_eq!(world.failed.remove(&1), Some(Fatal::ClusterExists { member: id(2) }));
+}
+
+#[test]
+fn empty_nodes_that_vouch_elect_the_member_with_the_data() {
+    for round in 0..8 {
+        let mut world = World::new(3);
+        assert_eq!(world.write(3, "a"), Ok(1));
+        [1, 2].into_iter().for_each(|node| world.wipe(node));
+        world.run(3);
+        [1, 2].into_iter().for_each(|node| world.start_vouching(node, round % 2 == 0));
+        world.settle();
+        assert_eq!(world.read(1), Ok(1));
+    }
+}
+
+#[test]
+fn empty_nodes_that_vouch_begin_without_an_absent_member() {
+    let mut world = World::empty();
+    [1, 2].into_iter().for_each(|node| world.start_vouching(node, true));
+    assert_eq!(world.write(1, "a"), Ok(1));
+}
