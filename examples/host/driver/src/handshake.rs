@@ -1,6 +1,7 @@
 //! Decides whether a node that connects belongs to this cluster, and is who it says.
 
 mod claims;
+mod duplicates;
 mod first_start;
 pub mod hello;
 mod identity;
@@ -9,11 +10,12 @@ mod outage;
 mod refusal;
 
 pub use claims::Claims;
+pub(crate) use duplicates::Duplicates;
 pub use first_start::Finding;
 pub(crate) use first_start::FirstStart;
 pub use identity::Identity;
 pub use known::Known;
-pub use outage::Outage;
+pub use outage::{Outage, Refusals};
 pub use refusal::{Refusal, VERSION};
 
 /// The maximum number of nodes that are connected without being members.
@@ -45,6 +47,9 @@ impl Identity {
         // replaced.
         if known.book.is_retired(other.directory) {
             return Err(Refusal::OtherDirectory(other.id));
+        }
+        if known.clones.contains(&other.process) {
+            return Err(Refusal::Cloned(other.id));
         }
         Ok(())
     }

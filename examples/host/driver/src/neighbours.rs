@@ -102,6 +102,11 @@ impl Neighbours {
         Some(self.known.get(&id)?.directory)
     }
 
+    /// Returns the process with which a node has last connected.
+    pub(crate) fn process(&self, id: NodeId) -> Option<Uid> {
+        Some(self.known.get(&id)?.process)
+    }
+
     pub(crate) fn is_present(&self, id: NodeId) -> bool {
         self.known.get(&id).is_some_and(|neighbour| neighbour.present)
     }

@@ -46,7 +46,7 @@ use std::time::Duration;
 
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
-use crate::handshake::{Claims, FirstStart, Identity, Known};
+use crate::handshake::{Claims, Duplicates, FirstStart, Identity, Known};
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;
 
@@ -84,6 +84,7 @@ pub struct Node<M: Machine> {
     known: Known,
     first_start: FirstStart,
     claims: Claims,
+    duplicates: Duplicates,
     neighbours: Neighbours,
     /// The group whose snapshot last failed to fit on the disk.
     too_large: Option<GroupId>,

@@ -80,7 +80,12 @@ async fn serve(
         Ok(accepted) => accepted,
         Err(error) => {
             let mut refusals = transport.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-            return refusals.on_refusing(&addr.to_string(), &error.to_string(), &transport.log);
+            return refusals.on_refusing(
+                &addr.to_string(),
+                &error.to_string(),
+                transport.started.elapsed(),
+                &transport.log,
+            );
         }
     };
     let log = transport.log.new(o!("peer" => hello.from.id.get()));

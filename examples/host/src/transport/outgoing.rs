@@ -149,8 +149,10 @@ pub(super) async fn dial(
             let _ = transport.events.try_send(PeerEvent::Responded(peer.id, finding));
         }
         let identity = welcome.check(&transport.own, &transport.cluster.borrow(), peer.id);
-        if identity.as_ref().is_err_and(|refusal| refusal.retires(transport.own.id)) {
-            let _ = transport.events.try_send(PeerEvent::Dispute(Dispute::Retired));
+        if let Err(refusal) = &identity
+            && let Some(dispute) = Dispute::of_refused(refusal, transport.own.id)
+        {
+            let _ = transport.events.try_send(PeerEvent::Dispute(dispute));
         }
         let identity = identity?;
         // A clone can respond at an earlier address of the peer, so try the next one.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raft_driver::GroupId;
 use raft_driver::disk::SnapshotStore;
 use raft_driver::internal::PeerEvent;
-use raft_driver::internal::handshake::{Identity, Known, Outage};
+use raft_driver::internal::handshake::{Identity, Known, Refusals};
 use raft_proto::NodeId;
 use slog::Logger;
 use tokio::runtime::Handle;
@@ -35,7 +35,7 @@ pub(crate) struct Transport {
     pub(super) peers: RwLock<Peers>,
     pub(super) events: mpsc::Sender<PeerEvent>,
     /// The reasons for which this node has refused connections.
-    pub(super) refusals: Mutex<Outage>,
+    pub(super) refusals: Mutex<Refusals>,
     pub(super) started: Instant,
     pub(super) store: SnapshotStore,
     pub(super) inbox: Inbox,

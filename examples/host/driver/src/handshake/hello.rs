@@ -47,13 +47,28 @@ pub enum Welcome {
     Refused(String),
 }
 
-/// A refused handshake that calls this node's own data into question. It recurs with each attempt to connect.
+/// A refused handshake that calls a node's data into question. It recurs with each attempt to connect.
 #[derive(Clone, Debug)]
 pub enum Dispute {
     /// This member of another cluster wants to connect to this node.
     Claimed(Box<Identity>),
     /// The cluster has replaced this node's data directory.
     Retired,
+    /// This process wants to connect, while another with its id is connected.
+    Duplicate(Box<Identity>),
+    /// A peer has found that this node runs beside another process with the same data directory.
+    Cloned,
+}
+
+impl Dispute {
+    /// Returns what a peer's refusal says about the data of the node `own`.
+    pub fn of_refused(refusal: &Refusal, own: NodeId) -> Option<Dispute> {
+        let Refusal::ByPeer(reason) = refusal else { return None };
+        if reason.starts_with(&Refusal::OtherDirectory(own).to_string()) {
+            return Some(Dispute::Retired);
+        }
+        reason.starts_with(&Refusal::Cloned(own).to_string()).then_some(Dispute::Cloned)
+    }
 }
 
 /// Appends a hello or a welcome.
@@ -93,10 +108,16 @@ impl Hello {
         }
     }
 
-    /// Returns what the refusal of this hello says about the data of the node `own`.
+    /// Returns what the node `own` learns from refusing this hello.
     pub fn dispute(&self, refusal: &Refusal, own: NodeId) -> Option<Dispute> {
-        let is_claim = matches!(refusal, Refusal::OtherData { .. } | Refusal::Undecided(_)) && self.to == own;
-        is_claim.then(|| Dispute::Claimed(Box::new(self.from.clone())))
+        let from = Box::new(self.from.clone());
+        match refusal {
+            Refusal::OtherData { .. } | Refusal::Undecided(_) if self.to == own => {
+                Some(Dispute::Claimed(from))
+            }
+            Refusal::RunsTwice(_) | Refusal::Cloned(_) => Some(Dispute::Duplicate(from)),
+            _ => None,
+        }
     }
 
     fn check(&self, own: &Identity, known: &Known) -> Result<(), Refusal> {

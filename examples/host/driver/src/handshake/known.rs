@@ -30,6 +30,8 @@ pub struct Known {
     founders: BTreeSet<NodeId>,
     /// Whether this node is a lone voter that still greets its members.
     pub(crate) is_undecided: bool,
+    /// The processes that have a clone of a member's data directory.
+    pub(crate) clones: BTreeSet<Uid>,
 }
 
 impl Known {

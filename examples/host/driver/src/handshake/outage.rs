@@ -45,13 +45,25 @@ impl Outage {
             warn!(log, "a peer is reachable again"; "peer" => peer.get());
         }
     }
+}
+
+/// The reasons for which this node has recently refused others, each with its last time.
+#[derive(Debug, Default)]
+pub struct Refusals(Vec<(String, Duration)>);
+
+impl Refusals {
+    /// The pause after which a reason counts as new.
+    const MEMORY: Duration = Duration::from_secs(60);
 
     /// Logs that this node refuses another. A repeated reason is no warning.
-    pub fn on_refusing(&mut self, addr: &str, reason: &str, log: &Logger) {
-        if self.is_new(reason) {
-            warn!(log, "refused a connection"; "addr" => addr, "reason" => reason);
-        } else {
+    pub fn on_refusing(&mut self, addr: &str, reason: &str, now: Duration, log: &Logger) {
+        let earlier = self.0.extract_if(.., |(known, _)| known == reason).next();
+        if earlier.is_some_and(|(_, at)| now.saturating_sub(at) < Refusals::MEMORY) {
             info!(log, "refused a connection"; "addr" => addr, "reason" => reason);
+        } else {
+            warn!(log, "refused a connection"; "addr" => addr, "reason" => reason);
         }
+        self.0.truncate(MAX_REASONS - 1);
+        self.0.insert(0, (reason.to_owned(), now));
     }
 }

@@ -44,6 +44,8 @@ pub enum Refusal {
     OtherDirectory(NodeId),
     /// Another process with this id is connected, or has connected since.
     RunsTwice(NodeId),
+    /// The other node has run beside another process with its id and its data directory.
+    Cloned(NodeId),
     /// The connection reached another node than intended.
     WrongNode { wanted: NodeId, found: NodeId },
     /// The other node has the same id.
@@ -54,14 +56,6 @@ pub enum Refusal {
     TooManyGuests,
     /// The other side refused the connection for this reason.
     ByPeer(String),
-}
-
-impl Refusal {
-    /// Returns whether a peer has refused the node `own` because the cluster has replaced its data directory.
-    pub fn retires(&self, own: NodeId) -> bool {
-        let words = Refusal::OtherDirectory(own).to_string();
-        matches!(self, Refusal::ByPeer(reason) if reason.starts_with(&words))
-    }
 }
 
 impl fmt::Display for Refusal {
@@ -106,6 +100,7 @@ impl fmt::Display for Refusal {
                 write!(f, "node {id} runs an earlier version than the cluster uses: upgrade it")
             }
             Refusal::RunsTwice(id) => write!(f, "node {id} runs twice: stop one of the processes"),
+            Refusal::Cloned(id) => write!(f, "node {id} runs twice, with copies of one data directory"),
             Refusal::WrongNode { wanted, found } => {
                 write!(f, "expected node {wanted}, found node {found}")
             }

@@ -74,6 +74,8 @@ kinds! {
     Claimed = "claimed",
     /// A warning: the data directory has taken two thirds of the space that its volume has for it.
     DiskNearlyFull = "disk_nearly_full",
+    /// A warning: a second process has the id of another member, and takes its place if that one stops.
+    Duplicate = "duplicate",
     /// A kind that only a later version knows.
     #[serde(other)]
     Unknown = "unknown",

@@ -1,10 +1,15 @@
-//! Acts on the handshakes that call this node's data or its cluster into question.
+//! Acts on the handshakes that call a node's data or its cluster into question.
 
-use raft_proto::NodeId;
+use std::time::Duration;
+
+use raft_proto::{Index, NodeId};
+use slog::warn;
 
 use super::Node;
 use super::directory::with_mark;
 use super::effect::Effect;
+use crate::disk::GroupId;
+use crate::driver::Relay;
 use crate::fatal::Fatal;
 use crate::handshake::hello::Dispute;
 use crate::handshake::{Claims, Finding, Identity};
@@ -12,6 +17,14 @@ use crate::health::ProblemKind;
 use crate::machine::Machine;
 
 const RETIRED: &str = "the node has used another data directory since, as after a start without its volume";
+const CLONED: &str = "the node has run beside another process with its id and a copy of its data directory, so \
+    its data no longer counts: stop one of the two. If that is the other one, this node needs to catch up as after a \
+    lost disk";
+
+/// The ticks and the least time for which a refused process is remembered. One that waits for its repair
+/// connects only once in each round.
+const DUPLICATE_TICKS: u32 = 150;
+const DUPLICATE_TIME: Duration = Duration::from_secs(15);
 
 impl<M: Machine> Node<M> {
     pub(super) fn tick_greeting(&mut self) {
@@ -49,7 +62,9 @@ impl<M: Machine> Node<M> {
     pub(super) fn on_dispute(&mut self, dispute: Dispute) {
         match dispute {
             Dispute::Claimed(other) => self.on_claim(&other),
-            Dispute::Retired => self.on_retired(),
+            Dispute::Retired => self.retire(RETIRED),
+            Dispute::Duplicate(other) => self.on_duplicate(&other),
+            Dispute::Cloned => self.on_cloned(),
         }
     }
 
@@ -76,12 +91,61 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    fn on_retired(&mut self) {
+    /// Probes the process that is connected, after another with its id was refused.
+    fn on_duplicate(&mut self, other: &Identity) {
+        if !self.neighbours.is_present(other.id) || self.neighbours.process(other.id) == Some(other.process) {
+            return;
+        }
+        let Some(directory) = self.neighbours.directory(other.id) else { return };
+        let time = self.settings.tick.saturating_mul(DUPLICATE_TICKS).max(DUPLICATE_TIME);
+        if let Some(id) = self.duplicates.on_refused(other, directory, self.now.saturating_add(time)) {
+            // Every release replies to a poll.
+            self.effects.push_back(Effect::Relay(
+                GroupId::FIRST,
+                other.id,
+                Relay::Poll { id, commit: Index::ZERO },
+            ));
+        }
+    }
+
+    /// Handles a reply, which may be that to a probe.
+    pub(super) fn on_reply(&mut self, from: NodeId, number: u64) {
+        if let Some(addr) = self.duplicates.on_reply(from, number) {
+            warn!(self.settings.log, "a peer runs twice"; "peer" => from.get(), "refused" => addr);
+        }
+        self.review_duplicates();
+    }
+
+    /// Forgets the duplicates that have gone, and tells the handshake which clones to refuse.
+    pub(super) fn review_duplicates(&mut self) {
+        self.duplicates.expire(self.now);
+        let clones = self.duplicates.clones().collect();
+        if self.known.clones != clones {
+            self.known.clones = clones;
+            self.effects.push_back(Effect::Admit(Box::new(self.known.clone())));
+        }
+    }
+
+    fn on_cloned(&mut self) {
+        // If the peers have admitted different processes, the leader's choice stands.
+        if self.failure.is_some() || self.view(GroupId::FIRST).is_some_and(|view| view.leader.is_some()) {
+            return;
+        }
+        if self.settings.repairs() {
+            self.retire(CLONED);
+        } else if let Some(directory) = self.directory() {
+            self.failure =
+                Some(with_mark(Fatal::other(CLONED), directory.snapshots.quarantine().impose(CLONED)));
+        }
+    }
+
+    /// Ends a node that repairs itself, so that it never uses its present files again.
+    fn retire(&mut self, reason: &str) {
         if let Some(directory) =
             self.directory().filter(|_| self.settings.repairs() && self.failure.is_none())
         {
-            let marked = directory.snapshots.marks().retire(RETIRED);
-            self.failure = Some(with_mark(Fatal::Damaged { reason: RETIRED.to_owned() }, marked));
+            let marked = directory.snapshots.marks().retire(reason);
+            self.failure = Some(with_mark(Fatal::Damaged { reason: reason.to_owned() }, marked));
         }
     }
 }

@@ -63,6 +63,7 @@ impl<M: Machine> Node<M> {
             self.groups.tell(self.neighbours.tick(patience));
             self.groups.listen();
             self.tick_greeting();
+            self.review_duplicates();
         }
     }
 
@@ -78,6 +79,9 @@ impl<M: Machine> Node<M> {
             PeerEvent::Connected { id, directory, process, commands, protocol } => {
                 if self.neighbours.directory(id).is_some_and(|before| before != directory) {
                     warn!(self.settings.log, "a peer has a new data directory"; "peer" => id.get());
+                }
+                if self.neighbours.process(id) != Some(process) {
+                    self.duplicates.on_replaced(id, process);
                 }
                 let versions =
                     Versions { commands, protocol: if self.own.protocol == 0 { 0 } else { protocol } };
@@ -119,6 +123,10 @@ impl<M: Machine> Node<M> {
                 // Numbers, strings and lists can always be encoded.
                 let reply = serde_json::to_vec(&self.health()).unwrap_or_default();
                 self.groups.with(group, |group| group.driver.reply(from, id, reply.into()));
+            }
+            Packet::Relay(GroupId::FIRST, reply @ Relay::Reply { id, .. }) => {
+                self.on_reply(from, id);
+                self.groups.with(GroupId::FIRST, |first| first.driver.on_relay(from, reply));
             }
             Packet::Relay(id, relay) => self.groups.with(id, |group| group.driver.on_relay(from, relay)),
         }

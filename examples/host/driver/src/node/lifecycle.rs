@@ -188,6 +188,7 @@ impl<M: Machine> Node<M> {
             known: Default::default(),
             first_start: Default::default(),
             claims: Claims::new(is_first_start),
+            duplicates: Default::default(),
             neighbours: Default::default(),
             too_large: None,
             network: Network::new(&settings, &own),

@@ -16,7 +16,7 @@ use super::{Node, NodeSettings};
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{Relay, SnapshotJob};
 use crate::handshake::hello::{Dispute, Hello, Purpose};
-use crate::handshake::{Finding, Identity, Outage, Refusal};
+use crate::handshake::{Finding, Identity, Outage, Refusal, Refusals};
 use crate::machine::Machine;
 use crate::protocol::packet::Packet;
 
@@ -25,7 +25,7 @@ pub(super) struct Network {
     pub(super) transfers: Transfers,
     /// The last tick that both have seen.
     tick: Option<u64>,
-    refusals: Outage,
+    refusals: Refusals,
 }
 
 impl Network {
@@ -35,7 +35,7 @@ impl Network {
             sessions: Sessions::new(own, settings.peers(), timeout, log.clone()),
             transfers: Transfers::new(own.process.0, settings.tuning.first_chunk, timeout, log.clone()),
             tick: None,
-            refusals: Outage::default(),
+            refusals: Refusals::default(),
         }
     }
 
@@ -118,7 +118,7 @@ impl<M: Machine> Node<M> {
             Ok(own) => own,
             Err(None) => return,
             Err(Some(reason)) => {
-                self.network.refusals.on_refusing(&peer.addr, &reason, &self.settings.log);
+                self.network.refusals.on_refusing(&peer.addr, &reason, self.now, &self.settings.log);
                 return self.network.sessions.refuse(peer, reason);
             }
         };
@@ -145,7 +145,10 @@ impl<M: Machine> Node<M> {
         let is_young = u128::from(peer.uptime_ms) < 3 * self.settings.election_timeout().as_millis();
         match hello.admit(&self.own, &self.known, runs_twice) {
             // After a restart, the earlier process counts as connected until its keepalives are missed.
-            Err(Refusal::RunsTwice(_)) if is_young => Err(None),
+            Err(Refusal::RunsTwice(_)) if is_young => {
+                self.on_peer(PeerEvent::Dispute(Dispute::Duplicate(Box::new(peer.clone()))));
+                Err(None)
+            }
             Err(refusal) if self.settings.tuning.checks_peers => {
                 if let Some(dispute) = hello.dispute(&refusal, self.own.id) {
                     self.on_peer(PeerEvent::Dispute(dispute));
@@ -164,8 +167,8 @@ impl<M: Machine> Node<M> {
         if !self.neighbours.is_present(from) {
             self.network.sessions.on_refused(from, &refusal.to_string());
         }
-        if refusal.retires(self.own.id) {
-            self.on_peer(PeerEvent::Dispute(Dispute::Retired));
+        if let Some(dispute) = Dispute::of_refused(&refusal, self.own.id) {
+            self.on_peer(PeerEvent::Dispute(dispute));
         }
     }
 

@@ -37,6 +37,9 @@ impl<M: Machine> Node<M> {
             fault.detail += &format!("; node {peer}: {reason}");
         }
         self.problems.at(self.now).for_each(|problem| health.add(problem));
+        if let Some(detail) = self.duplicates.describe() {
+            health.add(Problem::new(ProblemKind::Duplicate, detail));
+        }
         if let Some(waiting) = self.waiting() {
             health.add(Problem::new(ProblemKind::CatchingUp, waiting.describe()));
         }

@@ -1,5 +1,6 @@
 //! Drives nodes only through their public interface, as a user's loop does. The simulation covers the faults.
 
+mod duplicates;
 mod first_start;
 mod late_jobs;
 

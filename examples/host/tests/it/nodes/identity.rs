@@ -13,11 +13,11 @@ async fn a_node_that_runs_twice_is_refused() {
     }
     let original = site.start::<InMemory>(3).await;
     count_to(&original, 1).await;
+    soon(original.ready()).await.unwrap();
     let copy = site.start_twin(3).await;
-    tokio::select! {
-        () = refused(&original, 1, "runs twice") => {}
-        () = refused(&copy, 1, "runs twice") => {}
-    }
+    assert!(soon(copy.ended()).await.unwrap_err().contains("no longer counts") && copy.needs_repair());
+    until("the warning", async || format!("{:?}", nodes[0].cluster_health().await).contains(site.addr(4)))
+        .await;
     nodes[0].write("+1").await.unwrap();
 }
 
