@@ -34,7 +34,7 @@ impl Ready {
     /// |---|---|---|
     /// | hard state | the term is new, or the node begins to catch up | the old one or the new one |
     /// | snapshot | one has arrived | the old snapshot with the old log, or the new one with an empty log |
-    /// | entries | each membership change begins a step, after one that syncs the commit index | the old log, or the truncated log with any prefix of the entries |
+    /// | entries | each membership change begins a step, after one that syncs the commit index; so does the first uncommitted entry if the write commits a change | the old log, or the truncated log with any prefix of the entries |
     /// | hard state | it has changed | the old one or the new one |
     ///
     /// Nearly every write has only the last two steps, and needs one sync. A crash may lose a step without
@@ -61,22 +61,28 @@ impl Ready {
             steps.push(Ready { snapshot: self.snapshot.clone(), must_sync: true, ..Ready::default() });
         }
         let mut run = Vec::new();
+        let mut must_sync_commit = self.commits_change;
         for batch in self.entries.batches() {
             let mut start = 0;
-            // A log may hold a change only if the one before it is known to be committed.
-            for (at, change) in batch.iter().enumerate().filter(|(_, entry)| entry.payload.is_conf_change()) {
-                run.push(batch.slice(start..at));
-                steps.extend(entries_step(&mut run));
-                stored.commit = target.commit.min(change.index.prev());
-                steps.push(state_step(stored, true));
-                start = at;
+            for (at, entry) in batch.iter().enumerate() {
+                // A log may hold a change only if the one before it is known to be committed. Uncommitted
+                // entries wait for the commit index of a change too: a restarted node may acknowledge them,
+                // which the leader takes as proof that this index is stored.
+                if entry.payload.is_conf_change() || (must_sync_commit && entry.index > target.commit) {
+                    run.push(batch.slice(start..at));
+                    steps.extend(entries_step(&mut run));
+                    stored.commit = target.commit.min(entry.index.prev());
+                    steps.push(state_step(stored, true));
+                    must_sync_commit &= stored.commit < target.commit;
+                    start = at;
+                }
             }
             run.push(batch.slice(start..));
         }
         steps.extend(entries_step(&mut run));
-        if target != stored || self.commits_change {
+        if target != stored || must_sync_commit {
             let is_promise = HardState { commit: stored.commit, ..target } != stored;
-            steps.push(state_step(target, is_promise || stored.commit.is_zero() || self.commits_change));
+            steps.push(state_step(target, is_promise || stored.commit.is_zero() || must_sync_commit));
         }
         steps
     }

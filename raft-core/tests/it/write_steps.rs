@@ -1,8 +1,8 @@
 //! `Ready::steps`: a node may crash between any two steps of a write.
 
 use raft_core::{
-    Body, ConfChangeV2, Config, Entries, Entry, MemoryStorage, Payload, RawNode, ReadIndexReply, Ready,
-    Standing, Storage,
+    AppendEntriesReply, Body, ConfChangeV2, Config, Entries, Entry, MemoryStorage, Payload, RawNode,
+    ReadIndexReply, Ready, Standing, Storage,
 };
 
 use crate::cluster::disk_with;
@@ -105,6 +105,46 @@ fn a_change_is_written_after_the_commit_index_of_the_one_before() {
     let shape = |step: &Ready| (step.hard_state.map(|state| state.commit.get()), step.entries.len());
     let expected = [(Some(1), 0), (None, 2), (Some(3), 0), (None, 1), (Some(4), 0)];
     assert_eq!(steps.iter().map(shape).collect::<Vec<_>>(), expected);
+}
+
+/// A node that requests a covering snapshot acknowledges its log without an append, which would repeat the
+/// commit index.
+#[test]
+fn a_restarted_node_acknowledges_a_later_entry_only_with_the_commit_index_of_a_change() {
+    let log = Entries::from(vec![add_voter(1, 2, 4), entry(1, 3), entry(1, 4)]);
+    let acceptance = Body::AppendEntriesReply(AppendEntriesReply::Accepted { index: index(4) });
+    for (stored, is_withheld) in (0..3).flat_map(|stored| [(stored, false), (stored, true)]) {
+        let mut node = follower(&[1], 1);
+        if is_withheld {
+            node.request_snapshot().unwrap();
+        }
+        node.step(message(2, 1, 1, append(at(1, 1), log.slice(..stored), 1))).unwrap();
+        finish_all(&mut node);
+        node.step(message(2, 1, 1, append(at(1, 1), log.clone(), 2))).unwrap();
+
+        let (mut disk, mut commits) = (node.storage().clone(), Vec::new());
+        for step in node.ready().steps().iter().filter(|step| step.must_sync) {
+            disk.persist(step).unwrap();
+            let mut restarted = start(disk.clone());
+            restarted.request_covering_snapshot().unwrap();
+            restarted.step(message(2, 1, 1, heartbeat(1))).unwrap();
+            if finish_all(&mut restarted).iter().any(|message| message.body == acceptance) {
+                commits.push(disk.hard_state().commit.get());
+            }
+        }
+        assert_eq!(commits, [2], "stored: {stored}, withheld: {is_withheld}");
+    }
+}
+
+#[test]
+fn the_commit_index_of_a_change_is_synced_once_between_committed_and_uncommitted_entries() {
+    let mut node = follower(&[1], 1);
+    node.step(message(2, 1, 1, append(at(1, 1), Entries::from(vec![add_voter(1, 2, 4)]), 1))).unwrap();
+    finish_all(&mut node);
+    node.step(message(2, 1, 1, append(at(1, 2), entries(3, &[1, 1, 1]), 3))).unwrap();
+    let shape = |step: &Ready| (step.hard_state.map(|state| state.commit.get()), step.entries.len());
+    let shapes: Vec<_> = node.ready().steps().iter().map(shape).collect();
+    assert_eq!(shapes, [(None, 1), (Some(3), 0), (None, 2)]);
 }
 
 #[test]

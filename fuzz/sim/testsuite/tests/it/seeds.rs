@@ -126,7 +126,7 @@ fn a_failure_is_reduced_to_a_short_schedule() {
 /// refuses before a transfer, and a founder that crashes before it rewrites its entries.
 #[test]
 fn rare_runs_violate_no_invariant() {
-    for seed in [1_100_522_114, 1_100_538_213, 1_300_078_075] {
+    for seed in [1_100_522_114, 1_100_538_213, 1_300_078_075, 3_200_002_673] {
         run(seed, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
