@@ -104,6 +104,8 @@ pub struct Repair {
     contacted: Option<u64>,
     /// The groups that have confirmed their majority in this round.
     confirmed: BTreeSet<GroupId>,
+    /// The groups and leaders that were asked since the last tick. Each request brings another heartbeat.
+    asked: BTreeSet<(GroupId, NodeId)>,
     /// Whether the manifest is lost, so that the node may be a member of any group in the list.
     is_manifest_lost: bool,
     /// The lists of the peers, merged.
@@ -137,6 +139,7 @@ impl Repair {
             expects_list: false,
             contacted: None,
             confirmed,
+            asked: BTreeSet::new(),
         }
     }
 
@@ -158,6 +161,7 @@ impl Repair {
     /// sleeping groups.
     pub fn tick(&mut self) -> bool {
         self.ticks = self.ticks.saturating_add(1);
+        self.asked.clear();
         let is_new_round = self.ticks.is_multiple_of(ROUND_TICKS);
         if is_new_round {
             self.confirmed.clear();
@@ -189,7 +193,8 @@ impl Repair {
             // The manifest was outdated.
             self.confirmed.remove(&group);
         }
-        (leads && !self.confirmed.contains(&group)).then(|| self.request(message.from))
+        let asks = leads && !self.confirmed.contains(&group) && self.asked.insert((group, message.from));
+        asks.then(|| self.request(message.from))
     }
 
     /// Returns the requests to send to a peer when it connects, in case it leads a group that has removed

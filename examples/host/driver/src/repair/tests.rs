@@ -142,3 +142,14 @@ fn a_node_that_nobody_contacts_names_the_way_back_after_a_removal() {
     let why = after(DISCOVERY_TICKS, &mut waiting(&[&[1, 2, 3]])).unwrap_err().to_string();
     assert!(why.contains("have removed this node") && why.contains("move its directory away"), "{why}");
 }
+
+#[test]
+fn the_heartbeat_that_a_request_causes_brings_no_further_request() {
+    let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
+    let heartbeat = Message { from, to, term: Term::new(1), body: Body::Heartbeat(Default::default()) };
+    let mut repair = Repair::new(to, None, Manifest::default(), 0, 1);
+    for _ in 0..2 {
+        assert_eq!((0..5).filter_map(|_| repair.step(GroupId::FIRST, &heartbeat)).count(), 1);
+        repair.tick();
+    }
+}
