@@ -128,15 +128,15 @@ impl<S: Storage> Raft<S> {
         let common = &mut self.common;
         common.log.retry_reads();
         let campaign = match &mut self.role {
-            Role::Follower(follower) => follower.tick(common),
-            Role::Candidate(candidate) => candidate.tick(common),
+            Role::Follower(follower) => follower.tick(common).then_some(0),
+            Role::Candidate(candidate) => candidate.tick(common).then_some(candidate.timeouts),
             Role::Leader(leader) => {
                 let next = leader.tick(common);
                 self.become_next(next);
                 return;
             }
         };
-        if campaign {
+        if let Some(earlier_timeouts) = campaign {
             info!(self.common.trace, "election timeout", "ticks" => self.common.clock.election_elapsed(),
                 "term" => self.common.term());
             let term = self.common.term();
@@ -161,7 +161,7 @@ impl<S: Storage> Raft<S> {
                     Role::Leader(_) => {}
                 }
             } else if let Role::Candidate(candidate) = &mut self.role {
-                candidate.timed_out = true;
+                candidate.timeouts = earlier_timeouts.saturating_add(1);
                 if self.common.rules().orders_successors {
                     self.common.clock.restart(&mut self.common.rng);
                 }

@@ -69,7 +69,8 @@ invariants! {
         "all nodes commit and apply the same entry at each index, with a result that the state machine allows";
 
     // The paper's rules for elections and replication
-    /// See §5.2 of the paper.
+    /// See §5.2 of the paper. A leader or pre-candidate that steps down without a successor needn't wait
+    /// for another timeout, unless it has lost its quorum before its first commit.
     CampaignRules, "Campaign Rules":
         "a node campaigns after an election timeout, in the next term, and leads only after a campaign";
     /// See §5.3 of the paper.
@@ -135,6 +136,7 @@ invariants! {
     LeaderElected, "Leader Elected": "a leader is elected within a few election timeouts";
     Convergence, "Convergence":
         "under a leader all nodes catch up, and proposals, reads, membership changes and transfers succeed";
+    /// A follower may support its own leader, if the request shows that it was sent after the election.
     LeaderStability, "Leader Stability":
         "campaigns of other nodes don't disrupt a leader that a quorum follows";
     CheckQuorum, "Check Quorum": "a leader steps down within two election timeouts if no quorum answers";

@@ -12,6 +12,7 @@ use super::message_kind::MessageKind;
 use super::outbox;
 use super::roll_call::RollCall;
 use super::self_acks::SelfReply;
+use super::succession::EAGER_CAMPAIGNS;
 use crate::quorum::VoteResult;
 use crate::report::Standing;
 use crate::storage::Storage;
@@ -36,8 +37,8 @@ pub(crate) struct Candidate {
     ballot: Ballot,
     /// The first reply of each node.
     votes: Vec<(NodeId, Vote)>,
-    /// Whether it campaigns because of an election timeout, not at the caller's request.
-    pub(crate) timed_out: bool,
+    /// The number of election timeouts in a row that have led to this campaign. Zero at the caller's request.
+    pub(crate) timeouts: u8,
     /// `None` unless the votes are enough, but have to be confirmed.
     roll_call: Option<Box<RollCall>>,
     /// `None` during the first election timeout.
@@ -85,7 +86,7 @@ impl Candidate {
             }
         }
         common.membership = membership;
-        Candidate { ballot, votes: Vec::new(), timed_out: false, roll_call: None, extra_time: None }
+        Candidate { ballot, votes: Vec::new(), timeouts: 0, roll_call: None, extra_time: None }
     }
 
     pub(crate) fn ballot(&self) -> Ballot {
@@ -131,6 +132,13 @@ impl Candidate {
         {
             roll_call.repeat(common);
         }
+        let interval = common.config.heartbeat_ticks;
+        if !times_out
+            && self.asks_again(common)
+            && common.clock.election_elapsed().checked_rem(interval) == Some(0)
+        {
+            request_pre_votes(common, |id| self.vote_of(id).is_none());
+        }
         times_out && common.check_electable().is_ok() && !self.extend(common)
     }
 
@@ -158,13 +166,22 @@ impl Candidate {
         true
     }
 
-    /// Repeats the pre-vote requests that have got no reply.
-    pub(crate) fn ask_again<S: Storage>(&self, common: &mut Common<S>) {
-        request_pre_votes(common, |id| self.vote_of(id).is_none());
+    /// Returns whether this node repeats the pre-vote requests that have got no reply. They may be lost, or
+    /// have reached a voter that still had a leader.
+    fn asks_again<S: Storage>(&self, common: &Common<S>) -> bool {
+        self.ballot == Ballot::PreVote
+            && (1..=EAGER_CAMPAIGNS).contains(&self.timeouts)
+            && common.rules().orders_successors
     }
 
     /// Returns the first tick at which something may be due.
     pub(crate) fn next_due<S: Storage>(&self, common: &Common<S>) -> u64 {
+        if self.asks_again(common) {
+            let interval = common.config.heartbeat_ticks;
+            let passed = common.clock.election_elapsed().checked_rem(interval).unwrap_or(0);
+            let next = common.clock.now().saturating_add(interval.saturating_sub(passed).into());
+            return next.min(common.clock.election_at());
+        }
         common.clock.election_at().min(self.roll_call.as_ref().map_or(u64::MAX, |call| call.repeat_at()))
     }
 
@@ -173,7 +190,7 @@ impl Candidate {
     pub(crate) fn is_late(&self, now: Term, message: &Message) -> bool {
         let votes = matches!(message.body, Body::RequestVoteReply(_));
         let leads = MessageKind::of(&message.body).from_leader;
-        let gave_up = self.ballot == Ballot::PreVote && self.timed_out;
+        let gave_up = self.ballot == Ballot::PreVote && self.timeouts > 0;
         (votes && message.term < now) || (leads && message.term == now && gave_up)
     }
 

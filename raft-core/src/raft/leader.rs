@@ -252,10 +252,14 @@ impl Leader {
             let silent = |id: &NodeId| *id != me && self.progress.get(*id).is_some_and(is_silent);
             let silent: Vec<NodeId> = common.membership.voters().voters().filter(silent).collect();
             info!(common.trace, "quorum lost", "term" => common.term(), "silent" => Ids(&silent));
-            if !self.has_committed_in_term(common) {
+            // A leader that has committed nothing may be unable to, so it leaves the others their turn.
+            let has_worked = self.has_committed_in_term(common);
+            if !has_worked {
                 common.back_off();
             }
-            return Next::Follow { term: common.term(), leader: None, timer: Timer::Restart };
+            let timer =
+                if has_worked && common.rules().orders_successors { Timer::End } else { Timer::Restart };
+            return Next::Follow { term: common.term(), leader: None, timer };
         }
         if period_over {
             if let Some(evidence) = self.check_progress(common) {

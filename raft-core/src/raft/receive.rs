@@ -21,7 +21,7 @@ use super::vote;
 use super::{Raft, Role};
 use crate::error::StepError;
 use crate::log::{AppendError, AppendPlan};
-use crate::report::{SoftState, Standing};
+use crate::report::{RoleKind, SoftState, Standing};
 use crate::storage::Storage;
 use crate::trace::{debug, trace};
 
@@ -189,7 +189,7 @@ impl<S: Storage> Raft<S> {
                 self.common.back_off();
             }
         }
-        let next = match term_gate::judge(&self.view(message.from), message) {
+        let next = match term_gate::judge(&self.view(message), message) {
             Verdict::Deliver => Next::Stay,
             Verdict::Follow { term, leader, timer } => Next::Follow { term, leader, timer },
             Verdict::Answer(body) => {
@@ -347,15 +347,14 @@ impl<S: Storage> Raft<S> {
         let Raft { common, role } = self;
         let verdict =
             election::on_request(common, role.leader(common.id()), Ballot::PreVote, from, term, request);
-        let is_granted = verdict == vote::Verdict::Grant;
+        if verdict != vote::Verdict::Grant {
+            return;
+        }
         match role {
-            Role::Follower(_) if is_granted && succession::meets(common, from) => {}
+            Role::Follower(_) if succession::meets(common, from) => {}
             Role::Candidate(candidate)
                 if candidate.ballot() == Ballot::PreVote && succession::meets(common, from) =>
             {
-                if !is_granted {
-                    return candidate.ask_again(common);
-                }
                 let own = Rank::of(common.id(), common.term().next(), election::own_request(common));
                 if Rank::of(from, term, request) < own {
                     return;
@@ -369,11 +368,13 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    fn view(&self, from: NodeId) -> View {
+    fn view(&self, message: &Message) -> View {
         let SoftState { leader, role } = self.soft_state();
         let common = &self.common;
         let silent = matches!(&self.role, Role::Follower(follower) if follower.leader_is_silent);
-        let leader_is_active = leader.is_some() && !silent && common.clock.within_election_ticks();
+        let has_resigned = leader == Some(message.from) && succession::has_resigned(common, &message.body);
+        let leader_is_active =
+            leader.is_some() && !silent && !has_resigned && common.clock.within_election_ticks();
         // A node that can't campaign has no other way to tell a stale leader or candidate about its term.
         let cannot_campaign = common.check_electable().is_err();
         View {
@@ -381,7 +382,9 @@ impl<S: Storage> Raft<S> {
             role,
             in_lease: common.config.check_quorum && (leader_is_active || common.is_bound()),
             answers_lower_terms: common.config.check_quorum || common.config.pre_vote || cannot_campaign,
-            reaches_sender: !cannot_campaign && common.membership.is_voter(from),
+            reaches_sender: !cannot_campaign && common.membership.is_voter(message.from),
+            asks_again: common.rules().orders_successors
+                && matches!(role, RoleKind::Leader | RoleKind::PreCandidate),
         }
     }
 }

@@ -3,25 +3,27 @@
 //!
 //! The paper avoids split votes by spreading the timeouts widely (§5.2), so a failover waits for the luck of
 //! the draw. A pre-vote commits no node to anything, so rivals can use it to find out which goes first. The
-//! followers of a leader therefore draw short timeouts, and a node acts on the pre-vote request of a rival:
-//!
-//! | its verdict | a follower | a pre-candidate |
-//! |---|---|---|
-//! | granted | stands back for a few ticks | stands back too, if the rival has the higher [`Rank`] |
-//! | refused | | asks again, because voters that still had a leader have ignored its own request |
-//!
-//! A rival that has won its pre-vote goes first in any case, so a follower that refuses its vote stands back
-//! too.
+//! followers of a leader therefore draw short timeouts. A follower that grants a rival its pre-vote stands
+//! back for a few ticks, and so does a pre-candidate if the rival has the higher [`Rank`]. A rival that has
+//! won its pre-vote goes first in any case, so a follower that refuses its vote stands back too.
 //!
 //! No voter has a turn of its own, so a dead or outdated one delays no other, and the draw spreads the
 //! leaders of many groups. A node acts once for each rival and term, because the rival may be unable to
 //! receive votes. If a campaign fails, the next timeout is the paper's.
+//!
+//! After a short outage, no node waits for another timeout. A leader that steps down without a successor asks
+//! for pre-votes at once, and its followers don't ignore it. A pre-candidate repeats unanswered requests in
+//! each heartbeat interval, for [`EAGER_CAMPAIGNS`].
 
-use raft_proto::{LogPosition, NodeId, RequestVote, Term};
+use raft_proto::{Body, LogPosition, NodeId, RequestVote, Term};
 
 use super::common::Common;
 use super::rng::Rng;
 use crate::storage::Storage;
+
+/// The number of campaigns in a row in which a pre-candidate repeats its requests. In a longer outage, the
+/// traffic of many groups matters more than one timeout.
+pub(crate) const EAGER_CAMPAIGNS: u8 = 8;
 
 /// A pre-candidate's place in the order of succession. The fields are compared from top to bottom, and the
 /// higher rank goes first.
@@ -54,6 +56,13 @@ pub(crate) fn on_leader_found<S: Storage>(common: &mut Common<S>) {
         let count = fifth(common).saturating_mul(2);
         common.clock.draw(&mut common.rng, count);
     }
+}
+
+/// Returns whether a message of this node's leader shows that it has stepped down. A delayed request from
+/// before its election can't name an entry of its term.
+pub(crate) fn has_resigned<S: Storage>(common: &Common<S>, body: &Body) -> bool {
+    let (Body::PreVote(request) | Body::RequestVote(request)) = body else { return false };
+    common.rules().orders_successors && request.last.term == common.term()
 }
 
 /// Returns whether this node acts on the request of a rival.

@@ -10,7 +10,7 @@
 //!   pre-vote grant  │ dropped               │ dropped             │ delivered if it is for the next term ⁵
 //!   pre-vote refusal│ delivered ⁶           │ delivered           │ step down ⁷
 //!   vote            │ dropped               │ delivered           │ step down ⁷
-//!   other replies   │ dropped               │ delivered           │ step down
+//!   other replies   │ dropped               │ delivered           │ step down ⁸
 //!   Propose, ReadIndex: no term, delivered
 //! ```
 //!
@@ -20,7 +20,7 @@
 //! 3. Refused if this node can't campaign, or if the sender isn't a voter in its configuration. The sender
 //!    may need this vote, and no campaign of this node would ever tell it the term.
 //! 4. Dropped while a leader is active, to keep disruptive nodes from deposing it (thesis §4.2.3). Only with
-//!    check-quorum, and not if the leader itself requested the campaign.
+//!    check-quorum, and not if the leader itself campaigns or has requested the campaign.
 //! 5. A grant repeats the term that the pre-candidate asked for, which is the one after its own. A grant of
 //!    any other term is a late reply to an earlier request.
 //! 6. Only to a node that campaigns. A voter refuses in its own term, which may be lower. The refusal doesn't
@@ -28,6 +28,8 @@
 //! 7. A candidate or pre-candidate campaigns again with the next tick. The voter refused only because of the
 //!    term, and may be campaigning itself, in a configuration without this node. With equal timeouts, it
 //!    would always be a term ahead.
+//! 8. A leader or pre-candidate that gets the reply of note 1 may [ask for pre-votes](super::succession) with
+//!    the next tick. A pre-candidate's timeout also stays over if it refuses a vote.
 
 #[cfg(test)]
 mod tests;
@@ -56,6 +58,8 @@ pub(crate) struct View {
     /// Whether the node can campaign, and the sender is a voter in its configuration. If so, the node's own
     /// campaigns tell the sender the term.
     pub(crate) reaches_sender: bool,
+    /// Whether the node asks for pre-votes at once if it steps down without a successor.
+    pub(crate) asks_again: bool,
 }
 
 /// The decision about a message.
@@ -157,7 +161,11 @@ fn judge_higher(view: &View, message: &Message, leads: Option<NodeId>) -> Verdic
             Verdict::Drop(Dropped::InLease)
         }
         Body::PreVote(_) => Verdict::Deliver,
+        Body::AppendEntriesReply(_) if view.asks_again => step_down(Timer::End),
         Body::RequestVote(_) if view.role == RoleKind::Follower => step_down(Timer::Keep),
+        Body::RequestVote(_) if view.asks_again && view.role == RoleKind::PreCandidate => {
+            step_down(Timer::End)
+        }
         Body::RequestVoteReply(_) if view.role == RoleKind::Candidate => step_down(Timer::End),
         Body::PreVoteReply(_) if view.role == RoleKind::PreCandidate => step_down(Timer::End),
         Body::RequestVote(_)

@@ -47,7 +47,7 @@ fn an_isolated_pre_candidate_retries_within_two_timeouts() {
     for _ in 0..50 {
         let waited = (1..).find(|_| {
             cluster.tick(1);
-            cluster.take_all().iter().any(is_pre_vote)
+            cluster.take_all().iter().any(is_pre_vote) && cluster.status(1).election_elapsed == 0
         });
         assert!((10..20).contains(&waited.unwrap()));
         assert_eq!(cluster.term(1), 0, "no node replied");

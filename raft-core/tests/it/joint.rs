@@ -101,7 +101,7 @@ fn a_quorum_check_needs_a_majority_of_each_half() {
     cluster.isolate(1);
     cluster.isolate(2);
     cluster.rounds(11);
-    assert_eq!(cluster.role(3), RoleKind::Follower, "the outgoing half is inactive");
+    assert_eq!(cluster.role(3), RoleKind::PreCandidate, "the outgoing half is inactive");
 }
 
 #[test]

@@ -18,6 +18,7 @@
 
 mod cluster;
 mod helpers;
+mod hiccups;
 mod node;
 mod oracle;
 mod random_schedule;

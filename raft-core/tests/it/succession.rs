@@ -60,7 +60,7 @@ fn the_only_voter_that_can_win_asks_again_if_its_first_request_came_too_early() 
     cluster.settle();
     cluster.crash(1);
     cluster.ticks(3, 13);
-    cluster.settle();
+    cluster.round();
     assert_eq!(cluster.leader(), Some(2));
 }
 

@@ -2,7 +2,8 @@
 //! `AppliedBeforeCampaign`, `VotersCampaign`, `PreVotePurity`, `CheckQuorum`).
 
 use raft_core::{
-    Body, HardState, Index, LogPosition, Message, NodeId, RequestVote, RoleKind, Standing, Status, Term,
+    Body, Config, HardState, Index, LogPosition, Message, NodeId, RequestVote, RoleKind, Standing, Status,
+    Term,
 };
 
 use super::history::History;
@@ -193,7 +194,10 @@ impl Elections {
         };
         let (config, campaigner, hard) =
             (raw.inspect().config(), &self.campaigners[cx.at], raw.inspect().hard_state());
-        let led_at = campaigner.led_at.filter(|_| raw.leader().is_some());
+        // Only after its election can the leader ask with an entry of its own term.
+        let has_resigned =
+            orders_successors(config) && raw.leader() == Some(message.from) && request.last.term == hard.term;
+        let led_at = campaigner.led_at.filter(|_| raw.leader().is_some() && !has_resigned);
         let hears = led_at.is_some_and(|at| campaigner.ticks - at < u64::from(config.election_ticks));
         let leads = raw.role() == RoleKind::Leader;
         let guarded =
@@ -344,8 +348,22 @@ impl Elections {
                     && before.role == Some(RoleKind::Candidate)
                     && Members::of(raw.membership())
                         .is_quorum(self.campaigners[cx.at].grants.with(cx.node().id));
-                if higher && is_refused || has_won {
-                    // It only missed the term, or can't lead yet, so it needn't wait for another timeout.
+                let has_worked =
+                    self.leadership(before.hard.term).is_some_and(|it| raw.commit_index() >= it.start);
+                let has_no_successor = match (before.role, cause) {
+                    (Some(RoleKind::Leader), Cause::Tick) => has_worked,
+                    (Some(RoleKind::Leader | RoleKind::PreCandidate), Cause::Message(Kind::AppendReply)) => {
+                        true
+                    }
+                    (Some(RoleKind::PreCandidate), Cause::Message(Kind::Vote)) => now.hard.vote.is_none(),
+                    _ => false,
+                };
+                if higher && is_refused
+                    || has_won
+                    || has_no_successor && orders_successors(raw.inspect().config())
+                {
+                    // It only missed the term, can't lead yet, or knows no node that could. So it needn't
+                    // wait for another timeout.
                     let campaigner = &mut self.campaigners[cx.at];
                     let least = u64::from(raw.inspect().config().election_ticks);
                     campaigner.quiet_since = campaigner.ticks.wrapping_sub(least);
@@ -534,6 +552,11 @@ impl Elections {
 pub(super) fn is_roll_call(body: &Body) -> bool {
     let Body::Heartbeat(heartbeat) = body else { return false };
     heartbeat.context.len() > 16 && heartbeat.context.starts_with(&[0xff; 8])
+}
+
+/// Returns whether a node with these settings follows the order of succession.
+fn orders_successors(config: &Config) -> bool {
+    config.pre_vote && config.check_quorum && config.check_quorum_each_tick
 }
 
 /// Returns the position of a node among all.
