@@ -194,6 +194,7 @@ impl Follower {
         plan: SnapshotPlan,
     ) {
         self.on_leader_contact(common, from);
+        self.early.take_if(|_| matches!(plan, SnapshotPlan::Restore(..)));
         snapshot::install(common, from, snapshot, plan);
     }
 
@@ -288,8 +289,10 @@ impl Follower {
 
     /// Leaves the campaign to a rival for a few ticks.
     pub(crate) fn stand_back<S: Storage>(&mut self, common: &mut Common<S>, rival: NodeId) {
-        debug!(common.trace, "standing back", "for" => rival);
-        self.stands_back_until = self.stands_back_until.max(succession::end_of_turn(common));
+        if common.may_defer() {
+            debug!(common.trace, "standing back", "for" => rival);
+            self.stands_back_until = self.stands_back_until.max(succession::end_of_turn(common));
+        }
     }
 
     /// Returns the tick at which this node campaigns.

@@ -185,3 +185,14 @@ fn a_follower_with_a_longer_log_leaves_a_candidate_time_to_win_without_it() {
     cluster.ticks(2, 3);
     assert_eq!(cluster.role(2), RoleKind::PreCandidate);
 }
+
+#[test]
+fn a_candidate_that_keeps_failing_holds_a_follower_back_for_five_timeouts_at_most() {
+    let mut cluster = elected(3, 0, |_| {});
+    let campaigns = (2..70).any(|term| {
+        cluster.deliver(message(3, 2, term, request_vote(at(0, 0))));
+        cluster.tick(2);
+        term > 20 && cluster.role(2) == RoleKind::PreCandidate
+    });
+    assert!(campaigns);
+}

@@ -102,15 +102,20 @@ impl<S: Storage> Common<S> {
         !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.rules().backs_off
     }
 
-    /// Restarts the election timer for another node's campaign (§5.2), but not forever: a candidate with a
+    /// Returns whether another node's campaign defers this node's own. It doesn't forever: a candidate with a
     /// short timeout may be unable to win.
-    pub(crate) fn defer_campaign(&mut self) {
+    pub(crate) fn may_defer(&mut self) -> bool {
         let now = self.clock.now();
         let limit = u64::from(self.clock.election_ticks()).saturating_mul(MAX_DEFERRAL);
         if self.election.defers_until == 0 {
             self.election.defers_until = now.saturating_add(limit);
         }
-        if now < self.election.defers_until {
+        now < self.election.defers_until
+    }
+
+    /// Restarts the election timer for another node's campaign (§5.2).
+    pub(crate) fn defer_campaign(&mut self) {
+        if self.may_defer() {
             self.clock.restart_election();
         } else if !self.rules().backs_off {
             // As in etcd, the node gets its turn by drawing a shorter timeout than the candidate.
