@@ -60,6 +60,8 @@ ReadIndexReply = Kind("ReadIndexReply", id=Number, context=dict(is_founder=Flag)
 # The same two types, for the reads of a follower. Their contexts tell them apart.
 SharedRead = Kind("ReadIndex", id=Number, context=dict(has_term=Flag, term=Number), lease=Flag)
 SharedReply = Kind("ReadIndexReply", id=Number, context=dict(has_term=Flag, term=Number), index=Number)
+# The answer to such a request that the leader had to confirm first.
+ConfirmedReply = Kind("ReadIndexReply", id=Number, context=dict(has_term=Flag, term=Number), index=Number)
 
 
 def header(source: Expr, its_term: Expr, campaign: Expr = None, entry: Expr = root) -> Expr:

@@ -3,7 +3,7 @@
 import rule
 from logic import Changes, Clauses, Expr, State, declare, every
 from messages import Accepted, AcceptedProvisionally, AppendEntries, Call, Commit, Confirmation, Granted
-from messages import Heartbeat, HeartbeatReply, InstallSnapshot, M, Message, Provisional, ReadIndex
+from messages import ConfirmedReply, Heartbeat, HeartbeatReply, InstallSnapshot, M, Message, Provisional, ReadIndex
 from messages import ReadIndexReply, Refused, RequestVote, SharedRead, SharedReply, about, sender, sent_in, subject, to
 from rule import committed_by, forgot, never
 from world import C, Campaign, E, Entry, Flag, N, Node, Number, V, base, config, index, is_change, is_recent
@@ -227,6 +227,12 @@ def invariant(s: State) -> Clauses:
             sent_in(M) == term(origin),
             HeartbeatReply.context_round(M) <= s.round(origin),
         ),
+        "read index": each(
+            Or(SharedReply(M), ConfirmedReply(M)),
+            of_leader,
+            read_index(M) == index(entry),
+            committed_by(s, entry, sent_in(M)),
+        ),
         "ReadIndex": each(
             ReadIndex(M),
             if_current(sender(M), ReadIndex.id(M), Implies(ReadIndex.context_is_founder(M), s.founding(sender(M)))),
@@ -241,6 +247,11 @@ def invariant(s: State) -> Clauses:
             if_current(to(M), ReadIndexReply.id(M), Or(s.founding(to(M)), is_fence)),
         ),
     }
+
+
+def read_index(message: Expr) -> Expr:
+    """Returns the index in the answer to a follower's reads."""
+    return If(SharedReply(message), SharedReply.index(message), ConfirmedReply.index(message))
 
 
 def accepted_index(message: Expr) -> Expr:

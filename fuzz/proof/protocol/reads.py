@@ -4,15 +4,16 @@ from collections.abc import Callable
 
 import ahead
 from logic import Condition, Expr, State, Step, every, put
-from messages import Heartbeat, HeartbeatReply, SharedRead, SharedReply
-from messages import about, header, m, out, sender, sent_in, to
-from rule import overlap
-from world import C, N, base, c, d, decides, index
+from messages import ConfirmedReply, Heartbeat, HeartbeatReply, ReadIndexReply, SharedRead, SharedReply
+from messages import about, header, m, out, sender, sent_in, subject, to
+from nodes import read_index
+from rule import committed_by, overlap
+from world import C, N, base, c, d, decides, e, index
 from world import is_change, member, n, prefix, q, quorum
 from world import t, term, term_of
 from z3 import And, If, Implies, Not, Or
 
-from protocol.common import leads, receives, replied, reply, runs_ahead, send, step
+from protocol.common import later, leads, receives, replied, reply, runs_ahead, send, step
 
 
 @step
@@ -145,7 +146,7 @@ def answer_reads_at_once(s: State) -> Step:
             s.sent(m),
             SharedRead(m),
             every([N], member(N, q), Or(N == n, N == sender(m))),
-            header(n, s.now(n)),
+            header(n, s.now(n), c, s.reached(c)),
             to(out) == sender(m),
             SharedReply(out),
             SharedReply.id(out) == SharedRead.id(m),
@@ -167,4 +168,43 @@ def answer_reads_at_once(s: State) -> Step:
             prefix(base(c), s.reached(c)),
             prefix(s.reached(witness), s.reached(c)),
         ],
+    )
+
+
+@step
+def answer_reads_later(s: State) -> Step:
+    """A quorum or a lease has confirmed a follower's read. Its index e was the leader's commit index at some time."""
+    return Step(
+        [
+            leads(s),
+            prefix(e, s.reached(c)),
+            header(n, s.now(n), c, e),
+            ConfirmedReply(out),
+            ConfirmedReply.index(out) == index(e),
+        ],
+        [],
+        send(s),
+    )
+
+
+@step
+def commit_by_read(s: State) -> Step:
+    """A follower receives an answer, and e is its entry at that index."""
+    is_read = Or(SharedReply(m), ConfirmedReply(m))
+    claims = [e == subject(m), committed_by(s, e, s.now(n))]
+    return Step(
+        [
+            receives(s),
+            Or(is_read, ReadIndexReply(m)),
+            sent_in(m) == s.now(n),
+            prefix(e, s.log(n)),
+            index(e) == If(is_read, read_index(m), ReadIndexReply.index(m)),
+        ],
+        [
+            Condition("follower::on_read_reply", "fence_commits_as_read", is_read),
+            Condition("follower::on_read_reply", "read_commits_any_entry", term_of(e) == s.now(n)),
+        ],
+        dict(commit=put(s.commit, n, later(s.commit(n), e))),
+        claims=claims,
+        early=claims,
     )

@@ -275,7 +275,17 @@ impl Follower {
         if !self.catch_up.on_reply(common, from, reply)
             && let Some(reads) = &mut self.reads
         {
+            let waiting = reads.len();
             reads.on_reply(common, reply);
+            // A read index is committed, unlike the fence of a node that catches up. An entry of the leader's
+            // term is the leader's own.
+            if reads.len() < waiting
+                && reply.index > common.log.committed()
+                && common.rules().shares_reads
+                && common.log.term(reply.index).is_ok_and(|term| term == common.term())
+            {
+                common.log.commit_to(reply.index);
+            }
         }
     }
 

@@ -107,3 +107,31 @@ fn a_request_waits_for_the_first_commit_of_the_term() {
     cluster.settle();
     assert_eq!(cluster.slot(3).reads[0].index, index(2));
 }
+
+#[test]
+fn an_answer_brings_the_commit_index_that_its_reads_need() {
+    let mut cluster = Cluster::elected(3, |config| config.skip_commit_broadcast = true);
+    cluster.propose_and_settle(1, "x");
+    cluster.read(2, "r", ReadMode::Quorum).unwrap();
+    cluster.settle();
+    assert_eq!((cluster.commit(2), cluster.commit(3)), (2, 1));
+}
+
+#[test]
+fn an_answer_commits_no_entry_of_another_leader() {
+    let mut cluster = crate::setups::follower(&[1, 1], 1, 1);
+    cluster.deliver(message(2, 1, 2, heartbeat(0)));
+    let Body::ReadIndex(read) = request(&mut cluster, 1).body else { unreachable!() };
+    cluster.deliver(message(2, 1, 2, read_reply(read.id, "", 2)));
+    assert_eq!((cluster.slot(1).reads.len(), cluster.commit(1)), (1, 1));
+}
+
+/// It may be a late answer to a request to catch up, whose fence needn't be committed.
+#[test]
+fn an_answer_that_serves_no_read_commits_nothing() {
+    let mut cluster = crate::setups::follower(&[1, 1], 1, 1);
+    cluster.deliver(message(2, 1, 1, heartbeat(0)));
+    let Body::ReadIndex(read) = request(&mut cluster, 1).body else { unreachable!() };
+    cluster.deliver(message(2, 1, 1, read_reply(read.id ^ 1, "", 2)));
+    assert_eq!(cluster.commit(1), 1);
+}

@@ -69,9 +69,13 @@ impl Proof {
                 self.on_catch_up_reply(message, reply)?;
             }
             Body::ReadIndex(request) if message.from == id => self.on_read_request(id, request)?,
+            Body::ReadIndexReply(reply) => {
+                let entry = self.terms.in_log_of(message.term, reply.index);
+                let is_committed = entry.is_some_and(|it| self.terms.is_covered(it, message.term));
+                require!("read index", Linearizability, is_committed, "{message} names no committed entry");
+            }
             // No clause needs these.
             Body::ReadIndex(_)
-            | Body::ReadIndexReply(_)
             | Body::Propose(_)
             | Body::PreVote(_)
             | Body::PreVoteReply(_)

@@ -121,6 +121,10 @@ const MESSAGES: &[Case] = &[
         f.elect(2, 2, 3).and(f.send_in(0, 3, 1, Body::ReadIndex(request)))
     }),
     ("ReadIndex", |f| f.ask(true)),
+    ("read index", |f| {
+        let reply = raft_core::ReadIndexReply { id: 7, context: words(&[!7, 1]), index: Index::new(3) };
+        f.append(1).and(f.send(1, 2, Body::ReadIndexReply(reply)))
+    }),
     ("seed", |f| f.ask(false).and(f.ask(false))),
     ("fence", |f| f.ask(false).and(f.answer(1))),
     ("ReadIndexReply", |f| f.ask(false).and(f.append(1)).and(f.answer(3))),

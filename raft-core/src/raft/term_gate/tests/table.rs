@@ -133,7 +133,14 @@ fn every_verdict_matches_the_table() {
             [(false, false), (false, true), (true, false), (true, true)]
                 .map(|(in_lease, answers)| (*role, in_lease, answers))
         }) {
-            let view = View { reaches_sender: true, term: Term::new(5), role, in_lease, answers_lower_terms };
+            let view = View {
+                asks_again: false,
+                reaches_sender: true,
+                term: Term::new(5),
+                role,
+                in_lease,
+                answers_lower_terms,
+            };
             for term in [0, 1, 4, 5, 6, 9, u64::MAX] {
                 let message = message(Term::new(term), body(name));
                 let expected = verdict(cell(&columns, &view, term), message.term);
@@ -178,7 +185,14 @@ fn a_candidate_outside_the_configuration_is_told_the_term() {
     // sender may need this vote.
     for answers_lower_terms in [false, true] {
         let (role, in_lease) = (RoleKind::Candidate, false);
-        let view = View { term: Term::new(5), role, in_lease, answers_lower_terms, reaches_sender: false };
+        let view = View {
+            asks_again: false,
+            term: Term::new(5),
+            role,
+            in_lease,
+            answers_lower_terms,
+            reaches_sender: false,
+        };
         let request = |term| message(Term::new(term), body("RequestVote"));
         let refusal = Verdict::Answer(Body::RequestVoteReply(VoteReply::REFUSED));
         assert_eq!(judge(&view, &request(4)), refusal);
