@@ -18,7 +18,9 @@
 
 mod flow;
 mod inflights;
+mod loss;
 mod recovery;
+mod scoreboard;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -30,7 +32,7 @@ use raft_proto::Index;
 use crate::report::SnapshotStatus;
 
 pub(crate) use inflights::Inflights;
-pub(crate) use recovery::Gap;
+pub(crate) use scoreboard::Gap;
 pub(crate) use table::ProgressTable;
 
 use recovery::Recovery;
@@ -500,6 +502,8 @@ impl Progress {
                 if count > 0 {
                     self.next_index = last.next();
                     inflights.add(last, bytes);
+                } else {
+                    inflights.add_empty();
                 }
                 self.paused = self.is_full();
             }

@@ -70,6 +70,10 @@ impl<T> Queue<T> {
         at.checked_sub(1).map_or(self.front.as_ref(), |at| self.rest.as_ref()?.get(at))
     }
 
+    pub(crate) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
+        at.checked_sub(1).map_or(self.front.as_mut(), |at| self.rest.as_mut()?.get_mut(at))
+    }
+
     /// Returns the number of items that pass a test which only the oldest ones do.
     pub(crate) fn partition_point(&self, test: impl Fn(&T) -> bool) -> usize {
         let rest = self.rest.as_ref().map_or(0, |rest| rest.partition_point(&test));

@@ -234,8 +234,8 @@ impl<S: Storage> RawNode<S> {
     ///
     /// The leader then stops pipelining and probes until the peer responds. If that would repeat more than a
     /// quarter of [`Config::max_message_bytes`] in several appends, it halves its window for the peer
-    /// instead, because the queue may only be full. Has no effect if this node doesn't lead, or if `peer` is
-    /// unknown.
+    /// instead while the peer answers heartbeats, because the queue may only be full. Has no effect if this
+    /// node doesn't lead, or if `peer` is unknown.
     pub fn report_unreachable(&mut self, peer: NodeId) {
         self.raft_mut().report_unreachable(peer);
     }

@@ -34,7 +34,7 @@ pub(crate) struct Rules {
     /// A snapshot replaces entries that the leader can't read.
     pub(crate) replaces_unreadable: bool,
     /// A follower holds early appends, and a leader repeats only lost ones, in few and full messages.
-    pub(crate) repairs_losses: bool,
+    pub(crate) retransmits: bool,
     /// A leader leaves out the repetitions that etcd sends.
     pub(crate) saves_messages: bool,
     /// The reads of a follower share their requests.
@@ -57,7 +57,7 @@ impl Rules {
             backs_off: judges_progress,
             watches_transfers: judges_progress,
             replaces_unreadable: !imitates,
-            repairs_losses: config.batch_messages,
+            retransmits: config.batch_messages,
             shares_reads: config.batch_messages && !imitates,
             saves_messages: config.batch_messages && !imitates,
             skips_commit_replies: switches.skip_commit_replies,

@@ -24,6 +24,7 @@
 //! [commit group]: super::glossary#commit-group
 //! [fences]: super::glossary#fence
 //! [lost disks]: super::membership#a-lost-disk
+//! [many groups]: super::many_groups
 //! [roll calls]: super::glossary#roll-call
 //!
 #![doc = include_str!("../../guide/network.md")]

@@ -5,47 +5,58 @@ use core::ops::Range;
 
 use raft_proto::Index;
 
-use super::recovery::{Gap, Pipeline, Recovery};
+use super::recovery::{Pipeline, Recovery};
+use super::scoreboard::Gap;
 use super::{Progress, ProgressState};
+use crate::config::Config;
 
 /// The number of appends in flight below which none waits for more entries.
 const MIN_PACED: usize = 16;
 
+/// The size for which an append may hold up the replies of a connection for another tick.
+const SLOW_BYTES_PER_TICK: u64 = 64 << 10;
+
 impl Progress {
     fn recover(&mut self, max_message_bytes: u64) -> Option<(&mut Recovery, Pipeline<'_>)> {
-        let ProgressState::Replicate(appends) = &self.state else { return None };
+        let ProgressState::Replicate(appends) = &mut self.state else { return None };
         let (matched, sent) = (self.match_index, self.next_index.prev());
-        let pipeline =
-            Pipeline { matched, sent, appends, is_small: appends.bytes() <= max_message_bytes / 4 };
+        let pipeline = Pipeline { matched, sent, appends, max_message_bytes };
         (!self.is_presumed).then(|| (&mut **self.recovery.get_or_insert_default(), pipeline))
     }
 
     /// Handles a gap in the pipeline. Returns false if the leader must probe instead.
     pub(crate) fn on_gap(&mut self, gap: Gap, max_message_bytes: u64, now: u64) -> bool {
         self.recover(max_message_bytes)
-            .is_some_and(|(recovery, pipeline)| recovery.on_gap(gap, pipeline, now))
+            .is_some_and(|(recovery, mut pipeline)| recovery.on_gap(gap, &mut pipeline, now))
     }
 
-    /// Returns the next entries to repeat, and counts them as sent.
+    /// Returns the next entries to retransmit, and counts them as sent.
     #[inline]
-    pub(crate) fn next_repair(&mut self, now: u64) -> Option<Range<Index>> {
-        self.recovery.as_mut()?.next_repair(self.next_index.prev(), now)
+    pub(crate) fn next_retransmission(&mut self, max_message_bytes: u64, now: u64) -> Option<Range<Index>> {
+        self.recovery.as_mut()?.next_retransmission(self.next_index.prev(), max_message_bytes, now)
     }
 
     /// Handles a message that the transport has dropped, because its connection broke or its queue is full.
     /// Starting over is right for the first, but would fill a queue with copies. So that happens only if it
-    /// costs a single message.
-    pub(crate) fn on_dropped(&mut self, max_message_bytes: u64) {
-        match self.recover(max_message_bytes) {
-            Some((recovery, pipeline)) if !pipeline.is_small && pipeline.appends.count() > 1 => {
-                recovery.on_full_queue(pipeline);
+    /// costs a single message, or if the peer has missed a heartbeat.
+    pub(crate) fn on_dropped(&mut self, config: &Config, now: u64) {
+        let silence = now.saturating_sub(self.last_active);
+        let is_connected = |it: &Pipeline| {
+            let oldest = it.appends.after(it.matched).map_or(0, |(_, bytes)| bytes / SLOW_BYTES_PER_TICK);
+            silence <= oldest.saturating_add(config.heartbeat_ticks.into())
+        };
+        match self.recover(config.max_message_bytes) {
+            Some((recovery, pipeline))
+                if !pipeline.is_small() && pipeline.appends.count() > 1 && is_connected(&pipeline) =>
+            {
+                recovery.on_full_queue(&pipeline, now);
                 self.paused = self.is_full();
             }
             Some(_) | None => {
                 if matches!(self.state, ProgressState::Replicate(_)) {
                     self.become_probe();
                 }
-                self.is_probe_lost = self.is_probe();
+                (self.is_probe_lost, self.recovery) = (self.is_probe(), None);
             }
         }
     }

@@ -478,5 +478,5 @@ fn a_window_is_full_by_messages_or_by_bytes() {
     inflights.free_up_to(at(1));
     assert_eq!((inflights.count(), inflights.bytes()), (1, 500));
     inflights.add(at(3), u64::MAX);
-    assert_eq!(inflights.bytes(), u64::MAX, "no overflow");
+    assert_eq!(inflights.bytes(), 500 + u64::from(u32::MAX), "no overflow");
 }

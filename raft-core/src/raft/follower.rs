@@ -128,7 +128,7 @@ impl Follower {
     #[cold]
     fn hold<S: Storage>(&mut self, common: &Common<S>, append: &AppendEntries, hint: LogPosition) -> bool {
         let agrees = hint == common.log.last() && (self.has_appended || hint.term == common.term());
-        common.rules().repairs_losses
+        common.rules().retransmits
             && agrees
             && append.prev.index > hint.index
             && self.early.get_or_insert_default().hold(append, &common.config)

@@ -218,8 +218,8 @@ impl<S: Storage> Raft<S> {
                 if append.prev == log.last() {
                     return Ok(Prepared::Append(append, AppendPlan::Append { known: 0 }));
                 }
-                if append.prev.index < log.committed() && self.common.rules().repairs_losses {
-                    // A repair may overlap entries that were only late.
+                if append.prev.index < log.committed() && self.common.rules().retransmits {
+                    // A retransmission may overlap entries that were only late.
                     early::skip_to(append, log.committed());
                 }
                 match log.plan_append(append.prev, &append.entries) {

@@ -54,7 +54,7 @@ fn only_lost_appends_are_repeated_and_all_in_one_round_trip() {
 }
 
 #[test]
-fn one_small_repair_also_covers_a_loss_that_no_reply_has_shown() {
+fn one_small_retransmission_also_covers_a_loss_that_no_reply_has_shown() {
     let mut cluster = Cluster::elected(2, |_| {});
     send_without(&mut cluster, 10, &[0, 9]);
     (0..4).for_each(|_| hop(&mut cluster));
@@ -63,7 +63,7 @@ fn one_small_repair_also_covers_a_loss_that_no_reply_has_shown() {
 }
 
 #[test]
-fn a_lost_repair_is_repeated_after_the_next_append_or_a_few_ticks() {
+fn a_lost_retransmission_is_repeated_after_the_next_append_or_a_few_ticks() {
     let events: [fn(&mut Cluster); 2] = [|it| it.propose_and_settle(1, "x"), |it| it.rounds(2)];
     for event in events {
         let mut cluster = with_small_messages(|_| {});
@@ -86,6 +86,8 @@ fn a_link_that_has_reordered_appends_may_do_so_again_but_not_lose_one() {
         assert_eq!(entries_sent(&cluster), sent);
     }
     send_without(&mut cluster, 2, &[0]);
+    hop(&mut cluster);
+    hop(&mut cluster);
     cluster.rounds(2);
     assert_all_committed(&cluster);
 }
@@ -128,14 +130,14 @@ fn a_follower_holds_no_more_than_its_own_window() {
 }
 
 #[test]
-fn a_repair_counts_although_its_first_entries_are_committed() {
+fn a_retransmission_counts_although_its_first_entries_are_committed() {
     let mut cluster = crate::setups::follower(&[1, 1], 2, 1);
     cluster.deliver(message(2, 1, 1, append(at(1, 1), entries(2, &[1, 1]), 2)));
     assert_eq!(cluster.take_all(), [message(1, 2, 1, accepted(3))]);
 }
 
 #[test]
-fn losses_are_repaired_at_once_beside_a_node_with_the_flow_control_of_etcd() {
+fn losses_are_made_up_for_at_once_beside_a_node_with_the_flow_control_of_etcd() {
     for other in [1, 2] {
         let mut cluster = with_small_messages(|config| config.batch_messages = config.id != id(other));
         send_without(&mut cluster, 20, &[3, 9]);
@@ -213,7 +215,7 @@ fn a_follower_that_lacks_many_small_batches_gets_them_in_one_append() {
 }
 
 #[test]
-fn a_repair_leaves_out_what_the_follower_has_acknowledged_since() {
+fn a_retransmission_leaves_out_what_the_follower_has_acknowledged_since() {
     let mut cluster = Cluster::elected(2, |config| config.max_message_bytes = 100);
     cluster.node_mut(1).propose_batch(["twenty bytes of data"; 2].map(Into::into)).unwrap();
     cluster.pump(1);
@@ -228,7 +230,7 @@ fn a_repair_leaves_out_what_the_follower_has_acknowledged_since() {
 }
 
 #[test]
-fn a_leader_probes_if_its_repairs_keep_failing() {
+fn a_leader_probes_if_its_retransmissions_keep_failing() {
     let mut cluster = with_small_messages(|_| {});
     send_without(&mut cluster, 2, &[0]);
     hop(&mut cluster);
@@ -281,16 +283,35 @@ fn a_follower_catches_up_soon_after_any_losses_of_appends_and_replies() {
 }
 
 #[test]
-fn a_follower_that_holds_no_append_is_probed_after_a_few_repairs() {
+fn a_follower_that_holds_no_append_is_probed() {
     let mut cluster = with_small_messages(|_| {});
     cluster.node_mut(2).reconfigure(|config| config.batch_messages = false).unwrap();
-    let is_probed = [(); 5].map(|()| {
-        send_without(&mut cluster, 2, &[0]);
-        (0..2).for_each(|_| hop(&mut cluster));
-        let state = cluster.node_mut(1).inspect().peer(id(2)).unwrap().state;
-        cluster.rounds(10);
-        assert_all_committed(&cluster);
-        state == PeerState::Probe
-    });
-    assert!(matches!(is_probed, [false, .., true]), "{is_probed:?}");
+    send_without(&mut cluster, 2, &[0]);
+    (0..2).for_each(|_| hop(&mut cluster));
+    assert_eq!(cluster.peer(1, 2).state, PeerState::Probe);
+    cluster.settle();
+    assert_all_committed(&cluster);
+}
+
+#[test]
+fn a_report_means_a_full_queue_until_the_peer_misses_a_heartbeat() {
+    let mut cluster = with_small_messages(|_| {});
+    appends(&mut cluster, 10);
+    for state in [PeerState::Replicate, PeerState::Probe] {
+        cluster.tick(1);
+        cluster.node_mut(1).report_unreachable(id(2));
+        assert_eq!(cluster.peer(1, 2).state, state);
+    }
+}
+
+#[test]
+fn a_snapshot_frees_the_appends_that_a_follower_holds() {
+    let data = raft_core::bytes::Bytes::from(vec![7; 100]);
+    let early = raft_core::Entry { payload: raft_core::Payload::Normal(data.clone()), ..entry(1, 3) };
+    let mut cluster = crate::setups::follower(&[1], 1, 1);
+    let node = cluster.node_mut(1);
+    node.step(message(2, 1, 1, append(at(1, 2), vec![early].into(), 1))).unwrap();
+    assert!(!data.is_unique());
+    node.step(message(2, 1, 1, install(snapshot(at(1, 5), conf_state(&[1, 2, 3], &[]))))).unwrap();
+    assert!(data.is_unique());
 }

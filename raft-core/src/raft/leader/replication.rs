@@ -53,7 +53,7 @@ pub(super) fn next_entries<S: Storage>(
     common: &mut Common<S>,
     first: Index,
 ) -> Result<Entries, StorageError> {
-    if common.rules().repairs_losses {
+    if common.rules().retransmits {
         common.log.joined(first..common.log.last().index.next(), common.config.max_message_bytes)
     } else {
         common.log.batch_from(first, common.config.max_message_bytes)
@@ -95,7 +95,7 @@ fn send_next<S: Storage>(
     sends_commit: bool,
     cache: &mut ReadCache,
 ) {
-    if peer.waits_for_more(common.log.last().index) && common.rules().repairs_losses {
+    if peer.waits_for_more(common.log.last().index) && common.rules().retransmits {
         return;
     }
     if sends_commit && peer.lacks_commit(common.log.committed()) {
@@ -148,8 +148,8 @@ pub(super) fn send_log<S: Storage>(
 
 /// Repeats the appends that are lost. If their entries can't be read, a probe deals with that.
 #[cfg_attr(not(target_os = "none"), inline(always))]
-fn send_repairs<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
-    while let Some(range) = peer.next_repair(common.clock.now()) {
+fn retransmit<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
+    while let Some(range) = peer.next_retransmission(common.config.max_message_bytes, common.clock.now()) {
         if send_range(common, to, range).is_err() {
             peer.become_probe();
             send_append(common, to, peer, Empty::Allowed, &mut ReadCache::default());
@@ -277,7 +277,7 @@ impl Leader {
             ProgressState::Probe => peer.become_replicate(),
             ProgressState::Replicate(_) => {
                 peer.free_up_to(index);
-                send_repairs(common, from, peer);
+                retransmit(common, from, peer);
             }
             ProgressState::Snapshot { .. } if is_past_snapshot => {
                 info!(common.trace, "peer is past its snapshot", "peer" => from, "match" => index);
@@ -334,8 +334,8 @@ impl Leader {
         peer.mark_active(now);
         let is_gap = agree == hint && !hint.index.is_zero() && hint.index < rejected;
         let gap = Gap { end_of_log: hint.index, prev: rejected, is_held: hint.term.is_zero() };
-        if is_gap && common.rules().repairs_losses && peer.on_gap(gap, common.config.max_message_bytes, now) {
-            send_repairs(common, from, peer);
+        if is_gap && common.rules().retransmits && peer.on_gap(gap, common.config.max_message_bytes, now) {
+            retransmit(common, from, peer);
             return Ok(());
         }
         if peer.on_reject(rejected, agree.index) {
@@ -504,8 +504,8 @@ impl Leader {
         if is_pipelined {
             debug!(common.trace, "peer is unreachable", "peer" => peer, "match" => progress.match_index());
         }
-        if common.rules().repairs_losses {
-            progress.on_dropped(common.config.max_message_bytes);
+        if common.rules().retransmits {
+            progress.on_dropped(&common.config, common.clock.now());
             self.has_lost_probes = true;
         } else if is_pipelined {
             progress.become_probe();

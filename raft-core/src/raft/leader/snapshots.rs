@@ -169,8 +169,7 @@ impl Leader {
         let has_failed_again = status == SnapshotStatus::Failed && progress.snapshot_failures > 0;
         on_snapshot_ended(common, peer, progress, status);
         let rules = common.rules();
-        if (rules.repairs_losses && has_failed_again) || (rules.saves_messages && is_requested && is_repeated)
-        {
+        if (rules.retransmits && has_failed_again) || (rules.saves_messages && is_requested && is_repeated) {
             progress.hold_snapshot_requests(common.clock.now(), status);
         }
         match status {

@@ -1,0 +1,127 @@
+//! Judges which missing appends are lost. What is merely slow isn't.
+//!
+//! The rules are QUIC's (RFC 9002 §6), for messages of very different sizes. On streams that share a link, a
+//! small message passes a large one, so only a later append that is no smaller counts as *overtaking* one.
+//! On a link that keeps the order, the sizes of several add up.
+//!
+//! - **An overtaken append is lost.** If the link has reordered messages lately, it must be overtaken by
+//!   enough others, or for two ticks.
+//! - **If no missing append arrives for a timeout, the largest is overdue.** Its retransmission overtakes
+//!   those that are lost. The timeout grows with its size, and doubles each time.
+
+use raft_proto::Index;
+
+use super::scoreboard::{Append, Scoreboard, State};
+
+/// The difference in size that lets no message pass another: about a packet.
+const PACKET_BYTES: u64 = 1 << 10;
+
+/// The size up to which streams send a message in one piece: a frame of HTTP/2, or a record of TLS.
+const FRAME_BYTES: u64 = 16 << 10;
+
+/// The size for which the first timeout grows by a tick.
+const BYTES_PER_TICK: u64 = 256 << 10;
+
+/// The number of timeouts in a row after which retransmissions are futile.
+const MAX_TIMEOUTS: u32 = 5;
+
+/// The number of ticks for which a reordering is remembered.
+const MEMORY: u64 = 20;
+
+/// The knowledge about a link by which losses are judged.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct LossDetector {
+    /// The most entries by which an append has been passed lately without being lost.
+    reordering: u64,
+    reordered_at: u64,
+    /// The tick since which no missing append has arrived or been retransmitted.
+    waits_since: Option<u64>,
+    timeouts: u32,
+}
+
+impl LossDetector {
+    pub(super) fn keeps_order(&self) -> bool {
+        self.reordering == 0
+    }
+
+    pub(super) fn is_futile(&self) -> bool {
+        self.timeouts >= MAX_TIMEOUTS
+    }
+
+    pub(super) fn on_reordered(&mut self, distance: u64, now: u64) {
+        (self.reordering, self.reordered_at) = (self.reordering.max(distance), now);
+    }
+
+    pub(super) fn forget_old_reordering(&mut self, now: u64) {
+        if now > self.reordered_at.saturating_add(MEMORY) {
+            self.reordering = 0;
+        }
+    }
+
+    pub(super) fn on_progress(&mut self) {
+        (self.waits_since, self.timeouts) = (None, 0);
+    }
+
+    /// Starts the timeout unless it runs. Returns the ticks since its start.
+    pub(super) fn wait(&mut self, now: u64) -> u64 {
+        now.saturating_sub(*self.waits_since.get_or_insert(now))
+    }
+
+    pub(super) fn on_retransmitted(&mut self, now: u64) {
+        self.waits_since = Some(now);
+    }
+
+    /// Marks the appends that are lost, now that another has arrived. Returns their number and the last.
+    /// The log has been sent up to `sent`.
+    pub(super) fn find_lost(
+        &self,
+        board: &mut Scoreboard,
+        arrived: &Append,
+        sent: Index,
+        now: u64,
+    ) -> Option<(usize, Append)> {
+        // An eighth of those in flight is about QUIC's eighth of a round trip.
+        let tolerance = sent.since(board.delivered()).div_ceil(8).max(self.reordering.saturating_mul(2));
+        let mut lost = None;
+        for it in board.missing.iter_mut().filter(|it| it.is_in_flight()) {
+            if it.precedes(arrived) {
+                it.passed_by =
+                    arrived.bytes.saturating_add(if self.keeps_order() { it.passed_by } else { 0 });
+            }
+            let overtakes = it.precedes(arrived) && it.bytes <= it.passed_by.saturating_add(PACKET_BYTES);
+            let by_order = overtakes && (self.keeps_order() || arrived.prev.since(it.sent) >= tolerance);
+            let by_time = matches!(it.state, State::Overtaken(since) if now > since.saturating_add(1));
+            if by_order || by_time {
+                it.state = State::Lost;
+                lost = Some((lost.map_or(1, |(count, _): (usize, _)| count.saturating_add(1)), *it));
+            } else if overtakes && it.state == State::InFlight {
+                it.state = State::Overtaken(now);
+            }
+        }
+        lost
+    }
+
+    /// Marks the largest append as overdue if its timeout has passed. Returns whether it has.
+    pub(super) fn find_overdue(&mut self, board: &mut Scoreboard, arrived: &Append, now: u64) -> bool {
+        let waited = self.wait(now);
+        let in_flight = board.missing.iter_mut().filter(|it| it.is_in_flight());
+        let largest = in_flight.max_by_key(|it| (it.bytes / PACKET_BYTES, it.number));
+        let Some(largest) = largest.filter(|it| it.sent <= arrived.prev) else { return false };
+        let timeout = (largest.bytes / BYTES_PER_TICK).saturating_add(1).wrapping_shl(self.timeouts);
+        if waited > timeout {
+            self.timeouts = self.timeouts.saturating_add(1);
+        } else if !(self.keeps_order() && largest.bytes <= FRAME_BYTES && largest.precedes(arrived)) {
+            return false;
+        }
+        largest.state = State::Overdue;
+        true
+    }
+}
+
+/// Returns whether a missing append that has arrived was only late. A retransmission arrives whole, and after
+/// most appends that had left before it.
+pub(super) fn was_late(append: &Append, board: &Scoreboard) -> bool {
+    append.number == 0
+        || (append.prev.next()..append.last).contains(&board.delivered())
+        || board.seen().since(append.prev) <= append.sent.since(append.prev) / 2
+}

@@ -1,0 +1,173 @@
+//! Properties of the recovery, with a link and a peer that holds early appends.
+
+#![allow(clippy::arithmetic_side_effects, reason = "an overflow fails the test")]
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use raft_proto::Index;
+
+use super::{Gap, Inflights, Pipeline, Recovery};
+
+const MIB: u64 = 1 << 20;
+
+#[derive(Default)]
+struct Link {
+    recovery: Recovery,
+    appends: Inflights,
+    max_message_bytes: u64,
+    now: u64,
+    sent: u64,
+    /// The index before each append, and its last.
+    wire: VecDeque<(u64, u64)>,
+    held: Vec<(u64, u64)>,
+    log: u64,
+    retransmitted: Vec<u64>,
+    gave_up: bool,
+}
+
+impl Link {
+    /// Sends an append with one entry for each size.
+    fn with(sizes: impl IntoIterator<Item = u64>) -> Link {
+        let mut link = Link::default();
+        sizes.into_iter().for_each(|bytes| link.send(bytes));
+        link
+    }
+
+    fn send(&mut self, bytes: u64) {
+        self.sent += 1;
+        self.appends.add(Index::new(self.sent), bytes);
+        self.wire.push_back((self.sent - 1, self.sent));
+    }
+
+    /// Lets an empty append pass everything.
+    fn tick(&mut self) {
+        self.now += 1;
+        self.appends.add_empty();
+        self.receive((self.sent, self.sent));
+    }
+
+    fn pipeline(&mut self) -> (&mut Recovery, Pipeline<'_>) {
+        let (matched, sent, max_message_bytes) =
+            (Index::new(self.log), Index::new(self.sent), self.max_message_bytes);
+        (&mut self.recovery, Pipeline { matched, sent, appends: &mut self.appends, max_message_bytes })
+    }
+
+    fn receive(&mut self, (prev, last): (u64, u64)) {
+        self.held.push((prev, last));
+        if prev > self.log {
+            let gap = Gap { end_of_log: Index::new(self.log), prev: Index::new(prev), is_held: last > prev };
+            let (now, (recovery, mut pipeline)) = (self.now, self.pipeline());
+            self.gave_up |= !recovery.on_gap(gap, &mut pipeline, now);
+        } else if last > self.log {
+            while let Some(next) = self.held.iter().find(|it| (it.0..it.1).contains(&self.log)) {
+                self.log = next.1;
+            }
+            self.recovery.on_match(Index::new(self.log));
+            self.appends.free_up_to(Index::new(self.log));
+        }
+        while let Some(range) =
+            self.recovery.next_retransmission(Index::new(self.sent), self.max_message_bytes, self.now)
+        {
+            let range = range.start.get()..range.end.get();
+            assert!(self.log < range.start && range.start < range.end && range.end <= self.sent + 1);
+            self.wire.push_back((range.start - 1, range.end - 1));
+            self.retransmitted.extend(range);
+        }
+    }
+
+    /// Delivers everything in order, until the peer has the log or the leader would probe.
+    fn finish(&mut self) {
+        while self.log < self.sent && !self.gave_up {
+            assert!(self.now < 1_000, "the pipeline is stuck");
+            match self.wire.pop_front() {
+                Some(append) => self.receive(append),
+                None => self.tick(),
+            }
+        }
+    }
+}
+
+fn size() -> impl Strategy<Value = u64> {
+    (0..=20).prop_map(|bits| 1_u64 << bits)
+}
+
+proptest! {
+    #[test]
+    fn an_ordered_link_gets_exactly_the_lost_appends_again(all in vec((size(), any::<bool>()), 1..30)) {
+        let mut link = Link::with(all.iter().map(|it| it.0));
+        let lost: Vec<u64> = (1..).zip(all).filter(|(_, it)| it.1).map(|(index, _)| index).collect();
+        link.wire.retain(|it| !lost.contains(&it.1));
+        link.finish();
+        link.retransmitted.sort_unstable();
+        prop_assert_eq!((link.retransmitted, link.gave_up), (lost, false));
+    }
+
+    #[test]
+    fn large_appends_that_keep_arriving_are_never_retransmitted(pauses in vec(0..=5, 1..30)) {
+        let mut link = Link::with(pauses.iter().map(|_| MIB));
+        for ticks in pauses {
+            (0..ticks).for_each(|_| link.tick());
+            let next = link.wire.pop_front().unwrap();
+            link.receive(next);
+        }
+        prop_assert!(link.retransmitted.is_empty() && !link.gave_up);
+    }
+
+    #[test]
+    fn a_jam_costs_one_append_each_time_that_its_length_doubles(count in 1..64, ticks in 1..150_u32) {
+        let mut link = Link::with((0..count).map(|_| MIB));
+        (0..ticks).for_each(|_| link.tick());
+        link.finish();
+        prop_assert!(link.retransmitted.len() <= (ticks / 5 + 1).ilog2() as usize && !link.gave_up);
+    }
+
+    #[test]
+    fn no_losses_copies_or_order_leave_the_pipeline_stuck(
+        events in vec((0..7, size(), any::<usize>()), 0..80),
+        max_message_bytes in size(),
+    ) {
+        let mut link = Link { max_message_bytes, ..Link::default() };
+        for (event, bytes, at) in events {
+            let at = at % link.wire.len().max(1);
+            match (event, link.wire.get(at).copied()) {
+                (0, _) => link.tick(),
+                (1, _) => _ = link.wire.remove(at),
+                (2, Some(append)) => link.receive(append),
+                (3, _) => {
+                    let (now, (recovery, pipeline)) = (link.now, link.pipeline());
+                    recovery.on_full_queue(&pipeline, now);
+                }
+                _ => link.send(bytes),
+            }
+        }
+        link.finish();
+    }
+}
+
+#[test]
+fn the_window_halves_once_in_a_round_trip() {
+    let mut link = Link::with([MIB; 64]);
+    for _ in 0..5 {
+        let (recovery, mut pipeline) = link.pipeline();
+        pipeline.matched = Index::new(1);
+        recovery.on_full_queue(&pipeline, 0);
+        link.send(MIB);
+    }
+    assert_eq!(link.recovery.window(), 32);
+}
+
+#[test]
+fn a_reordering_is_forgotten_after_a_while() {
+    for (ticks, retransmissions) in [(10, 0), (30, 1)] {
+        let mut link = Link::with([MIB]);
+        link.tick();
+        link.finish();
+        link.now += ticks;
+        (0..2).for_each(|_| link.send(100));
+        link.receive(link.wire[1]);
+        assert_eq!(link.retransmitted.len(), retransmissions);
+    }
+}
