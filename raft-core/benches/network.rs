@@ -12,6 +12,9 @@ mod baseline;
 mod simulated;
 
 fn main() -> std::process::ExitCode {
+    if simulated::worlds::run::<simulated::Ours>() {
+        return std::process::ExitCode::SUCCESS;
+    }
     let figure = |case: simulated::Case| {
         let (time, limit) = (case.run)();
         baseline::Figure { name: case.name, unit: "limit", value: time / limit }

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::cluster::Cluster;
-use super::model::{BYTE, CENTRE, MILLISECOND, Model, REGIONS, SECOND, TICK, ZONES};
+use super::model::{BYTE, CENTRE, MILLISECOND, Model, REGIONS, SECOND, Streams, TICK, ZONES};
 use super::replica::Replica;
 
 /// A time and its limit, in milliseconds.
@@ -40,12 +40,19 @@ pub(crate) fn chosen<R: Replica>() -> impl Iterator<Item = Case> {
         case("failover, regions, median", || failover::<R>(REGIONS, 50)),
         case("failover, regions, p99", || failover::<R>(REGIONS, 99)),
         case("failover, regions, seven voters, p99", || failover::<R>(Model { voters: 7, ..REGIONS }, 99)),
+        case("all messages held for 1.1 s, regions, median", || delay::<R>(REGIONS)),
         case("transfer, regions, median", || transfer::<R>(REGIONS)),
         case("first election, regions, p99", || first_election::<R>(REGIONS)),
         case("catch-up of 30 MB, regions", || catch_up::<R>(REGIONS, 30)),
         case("catch-up of 30 MB, zones, reordered", || catch_up::<R>(Model { reorders: true, ..ZONES }, 30)),
         case("catch-up of 400 MB, zones, 64 KiB, queue of 64", || {
             catch_up::<R>(Model { queue: 64, ..LARGE }, 400)
+        }),
+        case("catch-up of 100 MB, zones, a second stream for small messages", || {
+            catch_up::<R>(Model { streams: Streams::Two, ..LARGE }, 100)
+        }),
+        case("catch-up of 100 MB, zones, a stream for each message", || {
+            catch_up::<R>(Model { streams: Streams::PerMessage, ..LARGE }, 100)
         }),
         case("full link, centre", || saturation::<R>(CENTRE)),
         case("full link, regions", || saturation::<R>(REGIONS)),
@@ -116,6 +123,13 @@ fn reconnection<R: Replica>(model: Model) -> Times {
         cluster.isolated = None;
     });
     times(time, model.time_of(2, 1))
+}
+
+/// The network holds everything back for a little over an election timeout, as TCP does after half a second
+/// of loss.
+fn delay<R: Replica>(model: Model) -> Times {
+    let length = 1_100 * MILLISECOND;
+    times(after::<R>(model, 50, |it| it.held_until = it.now + length), length + model.time_of(2, 1))
 }
 
 /// Ten ticks take at least nine intervals. A pre-vote, a vote and an append follow.

@@ -53,6 +53,10 @@ pub(super) struct Cluster<R: Replica> {
     pub(super) now: u64,
     /// The node whose connections are broken.
     pub(super) isolated: Option<usize>,
+    /// The node whose messages are lost without a report, in both directions.
+    pub(super) dark: Option<usize>,
+    /// The time until which the network holds all messages back.
+    pub(super) held_until: u64,
     /// The start and the latency of each finished write.
     pub(super) writes: Vec<(u64, u64)>,
     /// The latency of each finished read.
@@ -76,7 +80,7 @@ impl<R: Replica> Cluster<R> {
     pub(super) fn new(model: Model, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let machine = |number| Machine {
-            replica: R::start(number, model.voters, rng.u64(..)),
+            replica: R::start(number, model.voters, model.max_message_bytes, rng.u64(..)),
             inputs: Vec::new(),
             turn: 0,
             is_due: false,
@@ -90,8 +94,21 @@ impl<R: Replica> Cluster<R> {
         };
         let machines = (0..model.voters).map(machine).collect();
         let (now, isolated, writes, reads, events, created, waiting, log) = Default::default();
-        let mut cluster =
-            Cluster { model, now, isolated, writes, reads, machines, events, created, rng, waiting, log };
+        let mut cluster = Cluster {
+            model,
+            now,
+            isolated,
+            dark: None,
+            held_until: 0,
+            writes,
+            reads,
+            machines,
+            events,
+            created,
+            rng,
+            waiting,
+            log,
+        };
         for node in 0..model.voters {
             let first = cluster.rng.u64(..TICK);
             cluster.plan(first, node, Event::Tick);
@@ -125,6 +142,11 @@ impl<R: Replica> Cluster<R> {
         self.machines[node].applied
     }
 
+    /// Returns the number of committed entries.
+    pub(super) fn committed(&self) -> usize {
+        self.log.len()
+    }
+
     /// Stops the leader for good.
     pub(super) fn crash_leader(&mut self) {
         let leader = self.leader().unwrap();
@@ -142,7 +164,12 @@ impl<R: Replica> Cluster<R> {
     pub(super) fn write(&mut self) {
         let mut command = vec![0; self.model.command_bytes as usize];
         command[..8].copy_from_slice(&self.now.to_le_bytes());
-        self.waiting.push(command.into());
+        self.load(command.into());
+    }
+
+    /// Proposes a command as it is.
+    pub(super) fn load(&mut self, command: Bytes) {
+        self.waiting.push(command);
         self.leader().into_iter().for_each(|leader| self.wake(leader));
     }
 
@@ -300,13 +327,13 @@ impl<R: Replica> Cluster<R> {
     fn send(&mut self, node: usize, packets: Vec<Packet<R::Message>>) {
         for packet in packets {
             let to = packet.to;
-            if self.is_cut(node, to) || !self.machines[node].uplink.push(packet, self.model.queue) {
+            if self.is_cut(node, to) || !self.machines[node].uplink.push(packet, &self.model) {
                 self.machines[node].replica.report_unreachable(to);
             }
         }
         let machine = &mut self.machines[node];
         if !machine.is_sending
-            && let Some((time, packet)) = machine.uplink.send()
+            && let Some((time, packet)) = machine.uplink.send(&self.model)
         {
             machine.is_sending = true;
             self.plan(self.now + time, node, Event::Sent(packet));
@@ -316,11 +343,13 @@ impl<R: Replica> Cluster<R> {
     /// Delays or loses a packet that has left its machine.
     fn carry(&mut self, from: usize, packet: Packet<R::Message>) {
         let Model { round_trip, jitter, reorders, lost_percent, .. } = self.model;
-        let drawn = self.now + (round_trip - jitter) / 2 + self.rng.u64(..=jitter);
+        let drawn = self.now.max(self.held_until) + (round_trip - jitter) / 2 + self.rng.u64(..=jitter);
         let last = &mut self.machines[from].arrivals[packet.to];
         *last = if reorders { drawn } else { drawn.max(*last) };
         let arrival = *last;
-        if self.rng.u64(..100) >= lost_percent {
+        if self.rng.u64(..100) >= lost_percent
+            && self.dark.is_none_or(|node| node != from && node != packet.to)
+        {
             self.plan(arrival, packet.to, Event::Arrived(from, packet.message));
         }
     }

@@ -7,6 +7,7 @@ mod model;
 mod ours;
 pub(crate) mod replica;
 mod uplink;
+pub(crate) mod worlds;
 
 pub(crate) use cases::{Case, chosen};
 pub(crate) use ours::Ours;

@@ -9,7 +9,17 @@ pub(super) const SYNC: u64 = MILLISECOND;
 /// The time to send a byte at 1 Gbit/s.
 pub(super) const BYTE: u64 = 8;
 
-#[derive(Clone, Copy)]
+/// How the messages for one peer share their link.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Streams {
+    One,
+    /// Messages of up to 1 KiB have a stream and a queue of their own.
+    Two,
+    /// Up to 100 messages take turns, as with HTTP/2 or QUIC.
+    PerMessage,
+}
+
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Model {
     pub(super) voters: usize,
     pub(super) round_trip: u64,
@@ -23,6 +33,10 @@ pub(super) struct Model {
     /// Whether the loop waits for each sync.
     pub(super) blocks: bool,
     pub(super) command_bytes: u64,
+    pub(super) max_message_bytes: u64,
+    /// The time to send a byte.
+    pub(super) byte: u64,
+    pub(super) streams: Streams,
 }
 
 pub(super) const CENTRE: Model = Model {
@@ -34,6 +48,9 @@ pub(super) const CENTRE: Model = Model {
     queue: 4_096,
     blocks: false,
     command_bytes: 100,
+    max_message_bytes: 1 << 20,
+    byte: BYTE,
+    streams: Streams::One,
 };
 pub(super) const ZONES: Model = Model { round_trip: 2 * MILLISECOND, jitter: 200 * MICROSECOND, ..CENTRE };
 pub(super) const REGIONS: Model = Model { round_trip: 70 * MILLISECOND, jitter: MILLISECOND, ..CENTRE };

@@ -24,8 +24,8 @@ fn packet(message: Message) -> Packet<Message> {
 impl Replica for Ours {
     type Message = Message;
 
-    fn start(number: usize, voters: usize, seed: u64) -> Self {
-        let config = Config { async_writes: true, ..Config::new(id(number), seed) };
+    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self {
+        let config = Config { async_writes: true, max_message_bytes, ..Config::new(id(number), seed) };
         Ours(RawNode::builder(config).start(MemoryStorage::new_cluster((0..voters).map(id))).unwrap())
     }
 

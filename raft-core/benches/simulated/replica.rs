@@ -31,7 +31,7 @@ pub(crate) struct Write<M> {
 pub(crate) trait Replica {
     type Message;
 
-    fn start(number: usize, voters: usize, seed: u64) -> Self;
+    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self;
     /// Starts again from the storage.
     fn restart(&mut self, seed: u64);
     fn tick(&mut self);

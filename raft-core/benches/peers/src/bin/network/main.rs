@@ -1,10 +1,14 @@
-//! Prints the results of this core and of the `raft` crate on the simulated network.
+//! Prints the results of this core and of the `raft` crate on the simulated network. With the arguments
+//! `worlds FIRST COUNT SECONDS`, prints those of the `raft` crate in random worlds.
 
 #[path = "../../../../simulated/mod.rs"]
 mod simulated;
 mod theirs;
 
 fn main() {
+    if simulated::worlds::run::<theirs::Theirs>() {
+        return;
+    }
     println!("| case | limit, ms | raft-core | raft-rs |\n|---|--:|--:|--:|");
     for (ours, theirs) in simulated::chosen::<simulated::Ours>().zip(simulated::chosen::<theirs::Theirs>()) {
         let [(own, limit), (other, _)] = [&ours, &theirs].map(|case: &simulated::Case| (case.run)());

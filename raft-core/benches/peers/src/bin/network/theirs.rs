@@ -3,30 +3,74 @@
 use bytes::Bytes;
 use fastrand::Rng;
 use protobuf::Message as _;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
-use raft::{Config, RawNode, StateRole};
+use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 
 use crate::simulated::replica::{Packet, Replica, Work, Write};
 
+/// `MemStorage` copies a whole range before it applies the size limit, which makes a backlog slow to
+/// simulate. This returns the same entries.
+struct Paged(MemStorage);
+
+impl Storage for Paged {
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        limit: impl Into<Option<u64>>,
+        _: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        let (limit, mut count) = (limit.into(), 4);
+        loop {
+            let entries =
+                self.0.entries(low, high.min(low + count), limit, GetEntriesContext::empty(false))?;
+            if (entries.len() as u64) < count {
+                return Ok(entries);
+            }
+            count *= 8;
+        }
+    }
+
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        self.0.initial_state()
+    }
+
+    fn term(&self, index: u64) -> raft::Result<u64> {
+        self.0.term(index)
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        self.0.first_index()
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        self.0.last_index()
+    }
+
+    fn snapshot(&self, index: u64, to: u64) -> raft::Result<Snapshot> {
+        self.0.snapshot(index, to)
+    }
+}
+
 pub(crate) struct Theirs {
-    node: RawNode<MemStorage>,
+    node: RawNode<Paged>,
     seed: u64,
 }
 
-fn open(id: u64, applied: u64, storage: MemStorage, seed: u64) -> Theirs {
+fn open(id: u64, applied: u64, storage: MemStorage, max_size_per_msg: u64, seed: u64) -> Theirs {
     let config = Config {
         applied,
         election_tick: 10,
         heartbeat_tick: 1,
         pre_vote: true,
         check_quorum: true,
-        max_size_per_msg: 1 << 20,
+        max_size_per_msg,
         max_inflight_msgs: 256,
         ..Config::new(id)
     };
     Theirs {
-        node: RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
+        node: RawNode::new(&config, Paged(storage), &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
         seed,
     }
 }
@@ -38,12 +82,24 @@ fn packet(message: Message) -> Packet<Message> {
 impl Replica for Theirs {
     type Message = Message;
 
-    fn start(number: usize, voters: usize, seed: u64) -> Self {
-        open(number as u64 + 1, 0, MemStorage::new_with_conf_state((1..=voters as u64, [])), seed)
+    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self {
+        open(
+            number as u64 + 1,
+            0,
+            MemStorage::new_with_conf_state((1..=voters as u64, [])),
+            max_message_bytes,
+            seed,
+        )
     }
 
     fn restart(&mut self, seed: u64) {
-        *self = open(self.node.raft.id, self.node.raft.raft_log.applied, self.node.store().clone(), seed);
+        *self = open(
+            self.node.raft.id,
+            self.node.raft.raft_log.applied,
+            self.node.store().0.clone(),
+            self.node.raft.max_msg_size,
+            seed,
+        );
     }
 
     fn tick(&mut self) {
@@ -80,9 +136,9 @@ impl Replica for Theirs {
 
     fn work(&mut self) -> Option<Work<Message>> {
         let mut ready = self.node.has_ready().then(|| self.node.ready())?;
-        self.node.store().wl().append(ready.entries()).unwrap();
+        self.node.store().0.wl().append(ready.entries()).unwrap();
         if let Some(state) = ready.hs() {
-            self.node.store().wl().set_hardstate(state.clone());
+            self.node.store().0.wl().set_hardstate(state.clone());
         }
         let [packets, held] = [ready.take_messages(), ready.take_persisted_messages()]
             .map(|all| all.into_iter().map(packet).collect());
