@@ -541,3 +541,35 @@ fn a_new_voter_confirms_reads_before_its_snapshot_arrives_if_the_leader_vouches_
     cluster.settle();
     assert_eq!((cluster.last(2), cluster.slot(1).reads.len()), (0, 1));
 }
+
+fn adds_voter(cluster: &mut Cluster, leader: u64, new: u64) -> bool {
+    let proposal = cluster.change(leader, change(&[(ConfChangeKind::AddVoter, new)])).unwrap();
+    cluster.rounds(15);
+    matches!(proposal, ConfChangeProposal::Appended { .. })
+}
+
+#[test]
+fn voters_are_added_in_a_row_only_while_those_with_standing_stay_a_majority() {
+    let mut pair = Cluster::with_spares(&[1, 2], &[3, 4], |_| {});
+    pair.elect(1);
+    pair.wipe(3, MemoryStorage::joining());
+    pair.lose_if(is_snapshot);
+    assert_eq!([3, 4].map(|new| adds_voter(&mut pair, 1, new)), [true, false]);
+
+    let mut three = Cluster::elected(3, |_| {});
+    three.lose_if(|message| message.to > id(3));
+    assert_eq!([4, 5, 6].map(|new| adds_voter(&mut three, 1, new)), [true, true, false]);
+}
+
+#[test]
+fn a_voter_is_added_in_place_of_a_dead_one_that_the_leader_has_never_seen() {
+    let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4], |_| {});
+    cluster.elect(1);
+    cluster.crash(1);
+    let leader = cluster.elect_among(&[2, 3]);
+    assert!(adds_voter(&mut cluster, leader, 4));
+
+    let mut pair = Cluster::elected(2, |_| {});
+    pair.lose_if(|message| message.to > id(2));
+    assert_eq!([3, 4].map(|new| adds_voter(&mut pair, 1, new)), [true, true]);
+}

@@ -37,9 +37,18 @@ impl Driver {
         let mut needed = Set::EMPTY;
         if self.plan.is_guarded && self.plan.has(Fault::Partition) && self.rng.u32(0..8) == 0 {
             self.break_all_links(world, election)?;
+        } else if self.plan.changes && self.rng.u32(0..4) == 0 && world.is_whole() {
+            self.check_growth(world, leader, election)?;
         } else if self.plan.changes && self.rng.u32(0..4) > 0 {
             for _ in 0..self.rng.u32(1..=2) {
-                needed = needed.or(self.add_empty_voter(world, leader, election)?);
+                let Some(at) = self.add_empty_voter(world, leader, election)? else { break };
+                needed = needed.with(world.nodes[at].id);
+                if self.plan.has(Fault::Damage) && self.rng.bool() {
+                    let any = [at, at, self.rng.index(0..world.nodes.len())][self.rng.index(0..3)];
+                    self.perform(world, Action::Damage(any))?;
+                } else if self.plan.has(Fault::Outage) && self.rng.u32(0..3) > 0 {
+                    self.restart_all(world)?;
+                }
             }
         } else {
             needed = self.leave_behind(world, leader, election)?;
@@ -69,22 +78,32 @@ impl Driver {
         world: &mut World<P>,
         leader: usize,
         election: u64,
-    ) -> Check<Set> {
+    ) -> Check<Option<usize>> {
         let members = world.oracle.newest_members();
         let new = world.nodes_that(|node| node.disks == 0 && node.disk.last().is_zero() && !node.corrupt);
-        let Some(id) = new.iter().find(|id| !members.contains(*id)) else { return Ok(Set::EMPTY) };
+        let Some(id) = new.iter().find(|id| !members.contains(*id)) else { return Ok(None) };
         let (at, change) = (id.get() as usize - 1, Change::of(ConfChangeKind::AddVoter, id));
         self.perform(world, Action::Change { at: leader, change, old_format: false })?;
         self.run_until(world, world.now + election / 2)?;
         self.perform(world, Action::Propose { at: leader, count: 1, bytes: 1 })?;
         self.start(world, at)?;
-        if self.plan.has(Fault::Damage) && self.rng.bool() {
-            let any = [at, at, self.rng.index(0..world.nodes.len())][self.rng.index(0..3)];
-            self.perform(world, Action::Damage(any))?;
-        } else if self.plan.has(Fault::Outage) && self.rng.u32(0..3) > 0 {
-            self.restart_all(world)?;
+        Ok(Some(at))
+    }
+
+    /// Adds voters in a row, and restarts all nodes. No voter fails, so the guide makes no exception.
+    fn check_growth<P: Parts>(&mut self, world: &mut World<P>, leader: usize, election: u64) -> Check {
+        let terms = world.oracle.terms_led();
+        for _ in 0..world.oracle.newest_members().voters.len() {
+            self.add_empty_voter(world, leader, election)?;
+            // Until it responds, it looks like a failed voter.
+            self.run_until(world, world.now + election / 2)?;
         }
-        Ok(Set::EMPTY.with(id))
+        if world.oracle.terms_led() > terms {
+            // To another leader, a new voter may have looked like a failed one.
+            return Ok(());
+        }
+        self.restart_all(world)?;
+        self.race_plain_raft(world, election, world.nodes_that(|node| node.raw.is_some()), |_| false)
     }
 
     /// Stops some followers while the others compact their logs. Returns them.
@@ -151,16 +170,34 @@ impl Driver {
             needed.iter().for_each(|id| self.stick(world, id.get() as usize - 1, self.transfer));
             self.transfers_until = self.transfers_until.max(world.now + self.transfer);
         }
+        self.race_plain_raft(world, election, left, World::is_exception)?;
+        running.iter().try_for_each(|id| self.start(world, id.get() as usize - 1))
+    }
+
+    /// Checks that a write succeeds about as soon as in plain Raft, unless the state `is_excused`.
+    fn race_plain_raft<P: Parts>(
+        &mut self,
+        world: &mut World<P>,
+        election: u64,
+        running: Set,
+        is_excused: fn(&World<P>) -> bool,
+    ) -> Check {
         // Slow writes split votes, in any Raft.
         let usual = std::mem::replace(&mut self.plan.write, (1_000, 10_000));
-        self.race_plain_raft(world, election, left)?;
+        self.wait_for_write(world, election, running, is_excused)?;
         self.plan.write = usual;
-        running.iter().try_for_each(|id| self.start(world, id.get() as usize - 1))
+        Ok(())
     }
 
     /// Waits for a write. The time in which a leader brings nodes up to date doesn't count, unless its term
     /// ends without a commit. Plain Raft runs only once the slack is used up.
-    fn race_plain_raft<P: Parts>(&mut self, world: &mut World<P>, election: u64, running: Set) -> Check {
+    fn wait_for_write<P: Parts>(
+        &mut self,
+        world: &mut World<P>,
+        election: u64,
+        running: Set,
+        is_excused: fn(&World<P>) -> bool,
+    ) -> Check {
         let mut plain = Some(Plain::of(&world.nodes));
         let mut proposed = vec![LogPosition::ZERO; world.nodes.len()];
         let (begun, step) = (world.now, election / 4);
@@ -186,7 +223,7 @@ impl Driver {
             if world.now - begun < (allowed + working).min(longest) {
                 continue;
             }
-            if !world.is_majority(running) || world.is_exception() {
+            if !world.is_majority(running) || is_excused(world) {
                 return Ok(());
             }
             match plain.take().map(|plain| plain.recovery(self.transfer, PATIENCE * election)) {

@@ -65,6 +65,13 @@ impl<P: Parts> World<P> {
         self.has_begun(others) && self.is_majority(others)
     }
 
+    /// Returns whether all voters run with full standing, and none of them is leaving.
+    pub(super) fn is_whole(&self) -> bool {
+        let (voters, full) = (self.oracle.newest_members().voters, self.reliable());
+        voters.iter().all(|id| full.contains(id))
+            && self.in_force().iter().all(|it| !it.is_joint() && it.voters == voters)
+    }
+
     fn has_begun(&self, nodes: Set) -> bool {
         let first = self.in_force()[0];
         let begun = self.nodes_that(|node| node.vouched || !node.disk.last().is_zero());

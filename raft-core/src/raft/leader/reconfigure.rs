@@ -77,7 +77,15 @@ fn check_caught_up<S: Storage>(
     }
     let can_commit = voters.is_quorum(|id| leader.is_active(common, id) && progress.is_full(id));
     let stays = |id| next.contains(id) && progress.is_full(id);
-    let can_elect = next.is_quorum(stays) || voters.is_quorum(stays);
+    // A restart forgets the previous voters, unless the configuration tells them. So they only stand in for
+    // voters that are down, and not for a row of new ones.
+    let lags = |id: &NodeId| progress.get(*id).is_some_and(|peer| peer.promises() == Promises::Provisional);
+    let is_down =
+        |id| progress.get(id).is_some_and(|it| it.last_active() == 0 || !leader.is_active(common, id));
+    let replaces_dead = voters.voters().filter(lags).count() <= 1
+        && next.is_quorum(|id| stays(id) || voters.contains(id) && is_down(id));
+    let previous_help = next.is_joint() || next.is_pair() || replaces_dead;
+    let can_elect = next.is_quorum(stays) || previous_help && voters.is_quorum(stays);
     if can_commit && can_elect { Ok(()) } else { Err(ConfChangeRefusal::VotersCatchingUp) }
 }
 
