@@ -36,8 +36,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             let batch = std::mem::replace(&mut writes, rest);
             match self.raft.other_leader().filter(|_| forward) {
                 Some(leader) => {
-                    let (term, commit) = (self.raft.term(), self.raft.commit_index());
-                    self.forwarding.forward(leader, term, commit, batch, &mut self.outbox);
+                    let (term, last) = (self.raft.term(), self.raft.inspect().last_position());
+                    let after = if last.term == term { last.index } else { self.raft.commit_index() };
+                    self.forwarding.forward(leader, term, after, batch, &mut self.outbox);
                 }
                 None => self.propose(batch),
             }

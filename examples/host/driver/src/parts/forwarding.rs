@@ -51,7 +51,7 @@ pub struct ReceivedCall {
 struct Unanswered<T> {
     leader: NodeId,
     term: Term,
-    /// An index that was committed before they were sent.
+    /// An index that the leader's log had reached before they were sent.
     after: Index,
     writes: Vec<Write<T>>,
 }
@@ -124,16 +124,16 @@ impl<T> Forwarding<T> {
         self.calls.insert(id, (to, answer));
     }
 
-    /// Sends writes to the leader of `term`. `commit` is this node's commit index.
+    /// Sends writes to the leader of `term`, whose log is known to have reached `after`.
     pub(crate) fn forward(
         &mut self,
         leader: NodeId,
         term: Term,
-        commit: Index,
+        after: Index,
         writes: Vec<Write<T>>,
         out: &mut Outbox,
     ) {
-        let batch = Unanswered { leader, term, after: commit, writes };
+        let batch = Unanswered { leader, term, after, writes };
         if self.unanswered_bytes > UNANSWERED_BYTES {
             return batch.fail(&WriteError::Overloaded);
         }

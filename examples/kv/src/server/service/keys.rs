@@ -3,7 +3,6 @@
 //! A small read runs under the state machine's lock. Any other runs on a pinned state, so that writes go on.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use raft_etcd::messages::{
     EnableRequest, LeaseGrantRequest, RangeRequest, RangeResponse, Request, TxnRequest, TxnResponse, Write,
@@ -26,8 +25,6 @@ pub(super) const UNDER_LOCK: u64 = 1024;
 const MIN_LIMIT: usize = 3 << 19;
 /// The number of leases at which no further one is granted.
 const MAX_LEASES: usize = 1_000_000;
-/// The time without a leader after which a write ends, because etcd's clients prefer an early error.
-const LEADERLESS_WRITE: Duration = Duration::from_millis(700);
 
 type Stored<T> = Result<T, raft_etcd::Error>;
 
@@ -161,11 +158,7 @@ impl Service {
         // The size is known only when the write can no longer be refused.
         let most = (MAX_RESPONSE * weight).min(self.settings.max_response_memory);
         let reserved = if is_large { Some(self.reserve(most, deadline).await?) } else { None };
-        let mut options = WriteOptions::new().deadline(deadline);
-        // A caller that allows more than the usual time needs to know the outcome.
-        if deadline <= self.deadline() {
-            options = options.leaderless_timeout(LEADERLESS_WRITE);
-        }
+        let options = WriteOptions::new().deadline(deadline);
         let Answer::Etcd(written) = self.commit(command, options).await?.output else {
             return Err(Error::mismatch());
         };

@@ -107,3 +107,17 @@ fn remove_a_follower() -> Option<()> {
 fn a_removed_node_ends_its_streams_and_refuses_new_ones() {
     wait_for("a node learns of its removal", remove_a_follower);
 }
+
+#[test]
+fn a_write_in_flight_waits_for_the_next_leader() {
+    let mut servers = Servers::start(3, &["--request-timeout-ms", "60000"]);
+    let [leader, first, second] = servers.roles();
+    let client = servers.clients[leader].clone();
+    let mut watch = client.with("hasleader", "true").watch(&watch_from("other", 0));
+    [first, second].into_iter().for_each(|at| servers.cluster.nodes[at].kill());
+    let put = std::thread::spawn(move || client.try_put("k", "v").map(drop));
+    // The stream ends after two seconds without a leader.
+    assert!(is_no_leader(&watch.next().unwrap_err()));
+    servers.cluster.nodes[first].start();
+    put.join().unwrap().unwrap();
+}

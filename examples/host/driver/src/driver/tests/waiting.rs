@@ -77,3 +77,16 @@ fn a_batch_ends_with_the_write_that_fills_it() {
     });
     assert_eq!(batches.collect::<Vec<_>>(), [2, 1]);
 }
+
+#[test]
+fn an_equal_command_that_a_follower_had_already_leaves_no_doubt_about_its_write() {
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
+    let before = cluster.driver(leader).raft.inspect().last_index();
+    cluster.write(leader);
+    assert!(cluster.within(SECOND, |it| it.driver(follower).raft.inspect().last_index() > before));
+    cluster.withhold(move |message| message.from == id(leader));
+    let mut write = cluster.write(follower);
+    cluster.driver(follower).relays();
+    cluster.run(5 * SECOND);
+    assert!(matches!(write.try_recv(), Ok(Err(WriteError::Superseded { .. }))));
+}
