@@ -1,17 +1,19 @@
-//! The network: a gRPC service whose request embeds the core's message.
+//! The network: a gRPC service with one stream of the core's messages to each peer.
 //!
 //! It doesn't authenticate peers. Add TLS with client certificates before you leave the loopback interface.
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use raft_core::Message;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use generated::Envelope;
 use generated::peer_client::PeerClient;
@@ -20,6 +22,9 @@ use generated::peer_server::{Peer, PeerServer};
 /// The maximum size of a message. tonic's default of 4 MiB would refuse a larger entry or snapshot each time
 /// that the leader sends it.
 const MAX_MESSAGE: usize = 64 << 20;
+
+/// The time after which a silent connection is pinged, and then given up.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The code of `proto/peer.proto`. The function `service` in `raft-proto/generate` generates it.
 #[allow(unreachable_pub)]
@@ -35,15 +40,23 @@ struct Inbox {
 
 #[tonic::async_trait]
 impl Peer for Inbox {
-    async fn deliver(&self, request: Request<Envelope>) -> Result<Response<()>, Status> {
-        let Envelope { cluster, message } = request.into_inner();
+    async fn deliver(&self, request: Request<Streaming<Envelope>>) -> Result<Response<()>, Status> {
+        let mut stream = request.into_inner();
+        while let Some(envelope) = stream.message().await? {
+            self.receive(envelope).await?;
+        }
+        Ok(Response::new(()))
+    }
+}
+
+impl Inbox {
+    async fn receive(&self, Envelope { cluster, message }: Envelope) -> Result<(), Status> {
         if cluster != self.cluster {
             return Err(Status::failed_precondition("this node belongs to another cluster"));
         }
         let message = Message::try_from(message.unwrap_or_default())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.messages.send(message).await.map_err(|_| Status::unavailable("the node has stopped"))?;
-        Ok(Response::new(()))
+        self.messages.send(message).await.map_err(|_| Status::unavailable("the node has stopped"))
     }
 }
 
@@ -69,20 +82,57 @@ pub(crate) fn connect(
     let (outbox, messages) = mpsc::channel(1024);
     tasks.spawn(async move {
         // Connects when the first message is sent, and reconnects after a failure.
-        let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
+        let channel = Endpoint::from_shared(format!("http://{address}"))?
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .connect_lazy();
         send(cluster, PeerClient::new(channel), messages).await;
         Ok(())
     });
     outbox
 }
 
-/// Sends messages one by one, so that they arrive in order. Drops a message that can't be sent, because Raft
-/// repeats what matters.
+/// Streams the messages. If the stream fails, the next message opens another one. Those in flight are lost,
+/// and Raft repeats what matters.
 async fn send(cluster: u64, mut client: PeerClient<Channel>, mut messages: Receiver<Message>) {
-    while let Some(message) = messages.recv().await {
-        if let Err(status) = client.deliver(Envelope { cluster, message: Some((&message).into()) }).await {
-            eprintln!("can't send a message to node {}: {}", message.to, status.message());
+    while let Some(first) = messages.recv().await {
+        let (peer, (stream, envelopes)) = (first.to, mpsc::channel(16));
+        let messages = &mut messages;
+        let feed = async move {
+            let mut next = Some(first);
+            while let Some(message) = next
+                && stream.send(Envelope { cluster, message: Some((&message).into()) }).await.is_ok()
+            {
+                next = messages.recv().await;
+            }
+            Ok(())
+        };
+        if let Err(status) = tokio::try_join!(client.deliver(ReceiverStream::new(envelopes)), feed) {
+            eprintln!("can't send messages to node {peer}: {}", status.message());
         }
+    }
+}
+
+/// The peer's responses never arrive, as on a link with an endless round trip.
+#[tokio::test]
+async fn no_message_waits_for_the_one_before() {
+    use raft_core::{Body, NodeId, Term};
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut server = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (relay, mut tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), JoinSet::new());
+    let (inbox, mut messages) = mpsc::channel(1);
+    tasks.spawn(serve(7, listener, inbox));
+    let outbox = connect(7, relay.local_addr().unwrap(), &mut tasks);
+    tasks.spawn(async move {
+        tokio::io::copy(&mut relay.accept().await?.0, &mut server).await?;
+        Ok(())
+    });
+    let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
+    for term in (1..=20).map(Term::new) {
+        outbox.send(Message { from, to, term, body: Body::TimeoutNow }).await.unwrap();
+        let arrived = tokio::time::timeout(Duration::from_secs(60), messages.recv()).await.unwrap();
+        assert_eq!(arrived.unwrap().term, term);
     }
 }
 
@@ -101,7 +151,7 @@ async fn a_large_entry_arrives() {
         AppendEntries { prev: LogPosition::default(), entries: vec![entry].into(), commit: Index::ZERO };
     let message = Message { from, to, term: Term::new(1), body: Body::AppendEntries(append) };
     connect(7, address, &mut tasks).send(message.clone()).await.unwrap();
-    let arrived = tokio::time::timeout(std::time::Duration::from_secs(60), messages.recv()).await.unwrap();
+    let arrived = tokio::time::timeout(Duration::from_secs(60), messages.recv()).await.unwrap();
     assert_eq!(arrived, Some(message));
 }
 
@@ -109,7 +159,6 @@ async fn a_large_entry_arrives() {
 async fn an_envelope_of_another_cluster_or_without_a_message_is_refused() {
     let inbox = Inbox { cluster: 7, messages: mpsc::channel(1).0 };
     for (cluster, code) in [(8, tonic::Code::FailedPrecondition), (7, tonic::Code::InvalidArgument)] {
-        let request = Request::new(Envelope { cluster, message: None });
-        assert_eq!(inbox.deliver(request).await.unwrap_err().code(), code);
+        assert_eq!(inbox.receive(Envelope { cluster, message: None }).await.unwrap_err().code(), code);
     }
 }
