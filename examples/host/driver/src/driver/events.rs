@@ -205,6 +205,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if let Some(snapshot) = &ready.snapshot {
             self.snapshots.on_received(snapshot);
         }
+        self.lost_appends.withhold_pre_votes(&mut ready.messages);
         self.trace.sending(&ready.messages);
         let batch = WriteBatch {
             group: self.group,

@@ -3,7 +3,8 @@
 //! Such a leader can't transfer leadership, because no follower has its log. The core gives way after up to
 //! five election timeouts, most of which it needs to rule out slow disks. With a leader policy, the reports
 //! rule them out at once. So the leader counts only new acknowledgements as contact, and steps down at its
-//! quorum check unless one arrives. Ignoring messages is always safe.
+//! quorum check unless one arrives. It then lets the others campaign first. Dropping messages is always
+//! safe.
 
 use std::ops::Range;
 
@@ -27,6 +28,8 @@ pub(crate) struct LostAppends {
     /// The number of ticks for which entries have waited and that sum hasn't changed.
     waited: u64,
     is_suspected: bool,
+    /// The number of ticks for which a node that has stepped down this way asks for no pre-votes.
+    yields_for: u64,
 }
 
 impl LostAppends {
@@ -42,7 +45,9 @@ impl LostAppends {
         let waits =
             raft.leads() && commit < raft.inspect().last_index() && raft.inspect().has_committed_in_term();
         if !waits {
-            *self = LostAppends::default();
+            let left = if self.is_suspected { 2 * period } else { self.yields_for.saturating_sub(1) };
+            let yields_for = if raft.leader().is_none() { left } else { 0 };
+            *self = LostAppends { yields_for, ..LostAppends::default() };
             return;
         }
         let mut peers = raft.inspect().progress();
@@ -55,7 +60,14 @@ impl LostAppends {
                 idle.retain(|it| it.matched <= commit && it.report.is_some_and(could_store));
                 raft.membership().voters().is_quorum(|id| idle.iter().any(|it| it.id == id))
             };
-        *self = LostAppends { matched, waited, is_suspected };
+        *self = LostAppends { matched, waited, is_suspected, yields_for: 0 };
+    }
+
+    /// Drops the requests with which the core would have such a leader elected again at once.
+    pub(crate) fn withhold_pre_votes(&self, messages: &mut Vec<Message>) {
+        if self.is_suspected || self.yields_for > 0 {
+            messages.retain(|message| !matches!(message.body, Body::PreVote(_)));
+        }
     }
 
     /// Returns whether a message would only keep a leader whose entries get lost.
@@ -78,7 +90,7 @@ fn could_store(report: &Report) -> bool {
 }
 
 impl Part for LostAppends {
-    /// It times only uncommitted entries, which keep the group awake.
+    /// It times only uncommitted entries and elections, which keep the group awake.
     fn needs_ticks(&self, _: &Moment) -> bool {
         false
     }
