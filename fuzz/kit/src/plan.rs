@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Raise this whenever a released plan would give another run. A test of raft-mistakes notices that.
-const VERSION: &str = "v1";
+const VERSION: &str = "v2";
 
 /// The number of nodes: three initial voters, and two that can join.
 pub(crate) const NODES: usize = 5;
@@ -104,9 +104,9 @@ pub(crate) enum Step {
 ///
 /// # Versions
 ///
-/// The kit prints a version after the seed, as in `seed 7 v1`. With the same loop, such a plan always gives
+/// The kit prints a version after the seed, as in `seed 7 v2`. With the same loop, such a plan always gives
 /// the same faults at the same moments. A later release that can't repeat them refuses to parse it. A plan
-/// without a version runs in every release, but its timing may change.
+/// without a version runs in every release, but its timing may change. One of `v1` counts as such.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Plan {
     pub(crate) has_version: bool,
@@ -163,7 +163,7 @@ impl FromStr for Plan {
         let mut parts = text.split(',').map(str::trim);
         let first: Vec<&str> = parts.next().unwrap_or_default().split_whitespace().collect();
         let seed = match first[..] {
-            ["seed", seed] | ["seed", seed, VERSION] => seed.parse().ok(),
+            ["seed", seed] | ["seed", seed, "v1" | VERSION] => seed.parse().ok(),
             ["seed", _, version] if version.starts_with('v') => {
                 return Err(format!(
                     "this release runs plans of {VERSION}, and can't repeat the faults of {version}. Undo your \
@@ -177,7 +177,7 @@ impl FromStr for Plan {
                 .ok_or(format!("{part:?} isn't a step of `raft_kit::Plan`, with nodes from 1 to 5"))
         };
         Ok(Plan {
-            has_version: first.len() > 2,
+            has_version: first.get(2) == Some(&VERSION),
             seed: seed.ok_or("a plan must begin like `seed 7,` or `seed 7 v1,`")?,
             steps: parts.map(step).collect::<Result<_, _>>()?,
         })
