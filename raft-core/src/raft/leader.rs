@@ -40,6 +40,8 @@ pub(crate) struct Leader {
     pub(crate) progress: ProgressTable,
     /// The index of the empty entry that starts this term. All entries from here on are of this term.
     term_start: Index,
+    /// The tick of the election.
+    elected_at: u64,
     /// Payload bytes that were appended in this term and aren't applied on this node yet.
     uncommitted: u64,
     reads: Reads,
@@ -118,6 +120,7 @@ impl Leader {
         let mut leader = Leader {
             progress,
             term_start: last.next(),
+            elected_at: common.clock.now(),
             uncommitted: 0,
             reads: Reads::default(),
             catch_ups: None,
@@ -252,11 +255,13 @@ impl Leader {
             let silent = |id: &NodeId| *id != me && self.progress.get(*id).is_some_and(is_silent);
             let silent: Vec<NodeId> = common.membership.voters().voters().filter(silent).collect();
             info!(common.trace, "quorum lost", "term" => common.term(), "silent" => Ids(&silent));
-            // A leader that has committed nothing may be unable to, so it leaves the others their turn.
-            let has_worked = self.has_committed_in_term(common);
-            if !has_worked {
+            if !self.has_committed_in_term(common) {
                 common.back_off();
             }
+            // A leader that had a quorum for less than a timeout may be the cause, so the others get a turn.
+            let led = since.saturating_sub(self.elected_at);
+            let has_worked =
+                self.has_committed_in_term(common) && led >= common.clock.election_ticks().into();
             let timer =
                 if has_worked && common.rules().orders_successors { Timer::End } else { Timer::Restart };
             return Next::Follow { term: common.term(), leader: None, timer };

@@ -102,3 +102,11 @@ fn a_lease_binds_the_followers_also_against_their_own_leader() {
     cluster.deliver(message(1, 2, 2, request_vote(at(1, 1))));
     assert_eq!(cluster.term(2), 1);
 }
+
+#[test]
+fn a_leader_that_receives_no_heartbeat_replies_does_not_keep_coming_back() {
+    let mut cluster = after_lost_replies(|_| {});
+    cluster.lose_if(|message| message.to == id(1) && is_heartbeat_reply(message));
+    cluster.rounds(100);
+    assert!(matches!(cluster.leader(), Some(2 | 3)));
+}

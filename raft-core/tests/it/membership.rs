@@ -405,7 +405,7 @@ fn a_new_member_counts_as_active_for_an_election_timeout() {
     cluster.round();
     assert_eq!(cluster.role(1), RoleKind::Leader, "the quorum check runs one tick after node 2 was added");
     cluster.rounds(10);
-    assert_eq!(cluster.role(1), RoleKind::PreCandidate);
+    assert_eq!(cluster.role(1), RoleKind::Follower);
 }
 
 #[test]
@@ -458,7 +458,7 @@ fn learners_receive_entries_but_do_not_count() {
     cluster.ticks(1, 10);
     cluster.settle();
     cluster.ticks(1, 10);
-    assert_eq!(cluster.role(1), RoleKind::PreCandidate, "learners don't count for the quorum check");
+    assert_eq!(cluster.role(1), RoleKind::Follower, "learners don't count for the quorum check");
 }
 
 #[test]

@@ -26,6 +26,8 @@ struct Leadership {
     at: usize,
     /// The index of the first entry that it appended itself.
     start: Index,
+    /// The time of the election, in its own ticks.
+    since: u64,
     /// The first entry of each term in the part of the log that wasn't committed yet, in ascending order.
     inherited: Vec<LogPosition>,
 }
@@ -348,8 +350,11 @@ impl Elections {
                     && before.role == Some(RoleKind::Candidate)
                     && Members::of(raw.membership())
                         .is_quorum(self.campaigners[cx.at].grants.with(cx.node().id));
-                let has_worked =
-                    self.leadership(before.hard.term).is_some_and(|it| raw.commit_index() >= it.start);
+                let has_worked = self.leadership(before.hard.term).is_some_and(|it| {
+                    let led = self.campaigners[cx.at].ticks.saturating_sub(it.since);
+                    raw.commit_index() >= it.start
+                        && led >= 2 * u64::from(raw.inspect().config().election_ticks)
+                });
                 let has_no_successor = match (before.role, cause) {
                     (Some(RoleKind::Leader), Cause::Tick) => has_worked,
                     (Some(RoleKind::Leader | RoleKind::PreCandidate), Cause::Message(Kind::AppendReply)) => {
@@ -500,7 +505,12 @@ impl Elections {
                 inherited.push(LogPosition::new(record.term, index));
             }
         }
-        let leadership = Leadership { at: cx.at, start: log.last_index().next(), inherited };
+        let leadership = Leadership {
+            at: cx.at,
+            start: log.last_index().next(),
+            since: self.campaigners[cx.at].ticks,
+            inherited,
+        };
         let slot = usize::try_from(term.get()).unwrap_or(usize::MAX);
         if slot >= self.leaderships.len() {
             self.leaderships.resize(slot + 1, None);
