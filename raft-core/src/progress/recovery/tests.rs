@@ -171,3 +171,15 @@ fn a_reordering_is_forgotten_after_a_while() {
         assert_eq!(link.retransmitted.len(), retransmissions);
     }
 }
+
+#[test]
+fn only_the_rest_of_a_partly_acknowledged_append_is_retransmitted() {
+    // The append has the entries 1 and 2.
+    let mut link = Link { sent: 1, ..Link::default() };
+    link.send(MIB);
+    link.wire.clear();
+    link.tick();
+    link.receive((0, 1));
+    link.finish();
+    assert!(link.retransmitted == [2] && !link.gave_up);
+}
