@@ -183,3 +183,12 @@ fn only_the_rest_of_a_partly_acknowledged_append_is_retransmitted() {
     link.finish();
     assert!(link.retransmitted == [2] && !link.gave_up);
 }
+
+#[test]
+fn an_append_whose_acknowledgement_is_lost_is_not_retransmitted() {
+    let mut link = Link::with([MIB; 3]);
+    let [first, second, third] = [1, 2, 3].map(Index::new);
+    let (recovery, mut pipeline) = link.pipeline();
+    assert!(recovery.on_gap(Gap { end_of_log: first, prev: second, is_held: true }, &mut pipeline, 0));
+    assert_eq!(recovery.next_retransmission(third, 0, 0), Some(second..third));
+}
