@@ -121,7 +121,7 @@ impl Recovery {
     }
 
     fn on_reordered(&mut self, distance: u64) {
-        // What looked like a burst of losses may have been none.
+        // Late appends may have been mistaken for a burst of losses.
         self.window.take_if(|_| self.detector.keeps_order());
         self.detector.on_reordered(distance.max(1), self.last_gap);
     }
