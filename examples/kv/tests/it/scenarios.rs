@@ -59,9 +59,10 @@ fn election_1_one_alone_cannot_win() {
         "election-1",
         &[
             "becomes candidate of term 1",
-            "vote from node 1 granted: has 1, needs 2 (term 1)",
-            "becomes candidate of term 2",
-            "becomes candidate of term 3",
+            // A vote counts once it is on disk. With a slow disk, its term may be over by then.
+            "vote from node 1 granted: has 1, needs 2 (term ",
+            "becomes candidate of term ",
+            "becomes candidate of term ",
             "OK       : its term grows with each attempt: [1, 2, 3",
             "-> HTTP 503: \"the write was not applied: no leader is known; this node is a candidate",
             "becomes pre-candidate and stays in term",
