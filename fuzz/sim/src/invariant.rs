@@ -70,7 +70,8 @@ invariants! {
 
     // The paper's rules for elections and replication
     /// See §5.2 of the paper. A leader or pre-candidate that steps down without a successor needn't wait
-    /// for another timeout, unless it has lost its quorum before its first commit or within two timeouts.
+    /// for another timeout, unless it gives way, or has lost its quorum before its first commit or within two
+    /// timeouts.
     CampaignRules, "Campaign Rules":
         "a node campaigns after an election timeout, in the next term, and leads only after a campaign";
     /// See §5.3 of the paper.

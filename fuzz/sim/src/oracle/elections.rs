@@ -46,6 +46,8 @@ struct Campaigner {
     led_at: Option<u64>,
     /// When each node last answered it.
     answered: Vec<u64>,
+    /// When it last took each node's reply to a heartbeat, as the leader of its present members.
+    heard: Vec<(NodeId, u64)>,
     /// The nodes that voted for it.
     grants: Set,
     pre_grants: Set,
@@ -142,6 +144,7 @@ impl Elections {
     pub(super) fn on_configured(&mut self, at: usize) {
         let campaigner = &mut self.campaigners[at];
         campaigner.answered.fill(campaigner.ticks);
+        campaigner.heard.clear();
     }
 
     /// Restarts the current period of check-quorum, as a leader does when a transfer begins.
@@ -281,7 +284,7 @@ impl Elections {
         Ok(())
     }
 
-    /// Restarts the election timer after a message from the leader.
+    /// Restarts the election timer after a message from the leader, and notes a leader's followers.
     pub(super) fn on_stepped<P: Parts>(
         &mut self,
         cx: &Context<P>,
@@ -296,6 +299,21 @@ impl Elections {
             campaigner.deferred_since = campaigner.ticks;
             campaigner.led_at = Some(campaigner.ticks);
         }
+        let leads = raw.role() == RoleKind::Leader && raw.term() == summary.term;
+        if leads && taken && summary.kind == Kind::HeartbeatReply {
+            let Campaigner { heard, ticks, .. } = &mut self.campaigners[cx.at];
+            heard.retain(|(id, _)| *id != summary.from);
+            heard.push((summary.from, *ticks));
+        }
+    }
+
+    /// Returns whether a quorum has answered a leader's heartbeats within an election timeout.
+    fn has_quorum<P: Parts>(&self, cx: &Context<P>, raw: &Raw<P>) -> bool {
+        let Campaigner { heard, ticks, .. } = &self.campaigners[cx.at];
+        let timeout = u64::from(raw.inspect().config().election_ticks);
+        let recent = heard.iter().filter(|(_, at)| ticks - at < timeout);
+        let alive = recent.fold(Set::EMPTY.with(cx.node().id), |set, (id, _)| set.with(*id));
+        Members::of(raw.membership()).is_quorum(alive)
     }
 
     /// Checks a change of role or term.
@@ -356,7 +374,8 @@ impl Elections {
                         && led >= 2 * u64::from(raw.inspect().config().election_ticks)
                 });
                 let has_no_successor = match (before.role, cause) {
-                    (Some(RoleKind::Leader), Cause::Tick) => has_worked,
+                    // With a quorum, it gives way to the others.
+                    (Some(RoleKind::Leader), Cause::Tick) => has_worked && !self.has_quorum(cx, raw),
                     (Some(RoleKind::Leader | RoleKind::PreCandidate), Cause::Message(Kind::AppendReply)) => {
                         true
                     }
