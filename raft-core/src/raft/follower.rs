@@ -33,8 +33,8 @@ pub(crate) struct Follower {
     /// Reads that were forwarded to the leader. `None` until there is one.
     reads: Option<Box<ForwardedReads>>,
     catch_up: CatchUp,
-    /// Whether this leader has appended to the log, so that all of it agrees with the leader's.
-    has_appended: bool,
+    /// Whether an append of this leader has shown that the whole log agrees with the leader's.
+    log_agrees: bool,
     /// `None` unless an append is early.
     early: Option<Box<EarlyAppends>>,
     /// A frozen log grows all the same until this index is committed.
@@ -95,8 +95,8 @@ impl Follower {
                     let prev = prev.map_or(append.prev, Entry::position);
                     let all = core::mem::take(&mut append.entries);
                     common.log.append(prev, if known == 0 { all } else { all.slice(known..) });
-                    self.has_appended = true;
                 }
+                self.log_agrees |= last == common.log.last().index;
                 if common.membership.is_empty() {
                     common.request_first_configuration(from);
                 }
@@ -127,7 +127,7 @@ impl Follower {
     /// Holds a rejected append if it is merely early. Returns whether it does.
     #[cold]
     fn hold<S: Storage>(&mut self, common: &Common<S>, append: &AppendEntries, hint: LogPosition) -> bool {
-        let agrees = hint == common.log.last() && (self.has_appended || hint.term == common.term());
+        let agrees = hint == common.log.last() && (self.log_agrees || hint.term == common.term());
         common.rules().retransmits
             && agrees
             && append.prev.index > hint.index

@@ -115,6 +115,17 @@ fn an_early_append_does_not_follow_the_entries_of_another_leader() {
 }
 
 #[test]
+fn a_probe_that_matches_the_whole_log_lets_a_follower_hold_appends() {
+    for (probed, last) in [(1, 3), (2, 4)] {
+        let mut cluster = crate::setups::follower(&[1, 1], 1, 1);
+        cluster.deliver(message(3, 1, 2, append(at(1, probed), entries(probed + 1, &[]), 1)));
+        cluster.deliver(message(3, 1, 2, append(at(2, 3), entries(4, &[2]), 1)));
+        cluster.deliver(message(3, 1, 2, append(at(1, 2), entries(3, &[2]), 1)));
+        assert_eq!(cluster.last(1), last);
+    }
+}
+
+#[test]
 fn a_follower_holds_no_more_than_its_own_window() {
     let limits: [fn(&mut Config); 2] = [|it| it.max_inflight_messages = 1, |it| it.max_inflight_bytes = 1];
     for limit in limits {
