@@ -109,14 +109,22 @@ struct Waiting {
     tasks: VecDeque<LogTask>,
     /// Whether it is time to repeat a stalled task, or else for maintenance.
     is_due: bool,
+    /// The number of tasks that have gone before the maintenance that is due.
+    postponed: u8,
     is_stalled: bool,
 }
 
+/// The number of tasks that go before maintenance. It is always due if jobs wait long for their thread.
+const MAX_POSTPONED: u8 = 8;
+
 impl Waiting {
     fn next(&mut self) -> Option<LogTask<Joined>> {
-        if std::mem::take(&mut self.is_due) {
+        if self.is_due && (self.tasks.is_empty() || self.postponed == MAX_POSTPONED) {
+            self.is_due = false;
+            self.postponed = 0;
             return Some(LogTask::Maintain);
         }
+        self.postponed += u8::from(self.is_due);
         Some(match self.tasks.pop_front()? {
             LogTask::Write(mut write) => {
                 let mut joined = Joined::default();
@@ -143,7 +151,7 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 impl LogQueue {
     pub(super) fn new(files: LogWriter, snapshots: SnapshotStore, log: Logger) -> LogQueue {
         let writer = Writer { files, snapshots, current: None, is_full: false, lacks_reserve: true, log };
-        let waiting = Waiting { tasks: VecDeque::new(), is_due: false, is_stalled: false };
+        let waiting = Waiting { tasks: VecDeque::new(), is_due: false, postponed: 0, is_stalled: false };
         LogQueue { waiting: Mutex::new(waiting), writer: Mutex::new(Some(writer)) }
     }
 
