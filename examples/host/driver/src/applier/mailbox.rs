@@ -101,6 +101,8 @@ struct Contents<T> {
     /// thread switch.
     awaited: Option<Index>,
     is_closed: bool,
+    /// Whether the last task was a check. Further ones then wait their turn, or they could starve a batch.
+    is_checking: bool,
     /// See [`Activity`].
     begun: u64,
     is_offering: bool,
@@ -114,6 +116,7 @@ impl<T> Mailbox<T> {
             is_claimed: false,
             awaited: None,
             is_closed: false,
+            is_checking: false,
             begun: 0,
             is_offering: false,
         };
@@ -130,10 +133,11 @@ impl<T> Mailbox<T> {
         if contents.is_closed {
             return;
         }
+        let may_overtake = !contents.is_checking;
         match (contents.tasks.back_mut(), task) {
             (Some(Task::Apply(waiting)), Task::Apply(commands)) => waiting.extend(commands),
             // A check doesn't depend on the state, so it needn't wait for that batch or end it.
-            (Some(last @ Task::Apply(_)), check @ Task::Check(_)) => {
+            (Some(last @ Task::Apply(_)), check @ Task::Check(_)) if may_overtake => {
                 let batch = std::mem::replace(last, check);
                 contents.tasks.push_back(batch);
             }
@@ -185,6 +189,7 @@ impl<T> Mailbox<T> {
         let mut contents = self.contents();
         let task = contents.tasks.pop_front()?;
         contents.begun += 1;
+        contents.is_checking = matches!(task, Task::Check(_));
         contents.is_offering = matches!(task, Task::Offer(..));
         Some(task)
     }
@@ -242,5 +247,21 @@ impl<T> Mailbox<T> {
         let is_applied = awaited.take_if(|index| reports.applied >= *index).is_some();
         let has_job = reports.offer.is_some() || reports.snapshot.is_some() || reports.digest.is_some();
         is_applied || has_job || !reports.checked.is_empty() || reports.failure.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_of_checks_does_not_starve_a_batch() {
+        let mailbox = Mailbox::<()>::new();
+        mailbox.push(Task::Apply(Vec::new()));
+        let applies = [(); 3].map(|()| {
+            mailbox.push(Task::Check(Vec::new()));
+            matches!(mailbox.pop(), Some(Task::Apply(_)))
+        });
+        assert_eq!(applies, [false, true, false]);
     }
 }
