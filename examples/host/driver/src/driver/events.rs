@@ -54,6 +54,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.transfers.take_delayed().into_iter().for_each(|transfer| self.transfer(transfer));
     }
 
+    /// Counts the ticks that have passed. They are several if the process was suspended.
+    pub(crate) fn tick_times(&mut self, passed: u32) {
+        let count = passed.min(self.max_missed_ticks());
+        self.digests.on_suspended(count.saturating_sub(1).into());
+        (0..count).for_each(|_| self.tick());
+    }
+
     /// Returns how many ticks to count at once after the process was suspended.
     ///
     /// A leader counts them all, so that its lease expires in time. So does a candidate: its campaign must

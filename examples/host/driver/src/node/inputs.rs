@@ -51,7 +51,7 @@ impl<M: Machine> Node<M> {
                     if let Some(sleep) = group.driver.fall_asleep() {
                         self.effects.push_back(Effect::Broadcast(Packet::Sleep(*id, sleep)));
                     } else {
-                        (0..passed.min(group.driver.max_missed_ticks())).for_each(|_| group.driver.tick());
+                        group.driver.tick_times(passed);
                     }
                     mark(group, due);
                 }

@@ -125,6 +125,13 @@ impl Digests {
         self.running = self.running.map(|(index, _)| (index, Some(now)));
     }
 
+    /// Notes ticks for which the whole process was suspended. They say nothing about the cost of a digest.
+    pub(crate) fn on_suspended(&mut self, ticks: u64) {
+        if let Some((_, Some(start))) = &mut self.running {
+            *start = start.saturating_add(ticks);
+        }
+    }
+
     /// Ends the digest in progress, and returns its index.
     pub(crate) fn end(&mut self, now: u64) -> Option<Index> {
         let (index, start) = self.running.take()?;
@@ -201,6 +208,14 @@ mod tests {
         assert!(matches!(part.on_wanted(id(1), index, false), Some(Step::Digest(5, None))));
         assert!(part.on_wanted(id(1), index, true).is_none() && part.begin(index));
         assert!(part.on_wanted(id(1), index, false).is_none());
+    }
+
+    #[test]
+    fn a_suspension_does_not_lengthen_the_rest_after_a_digest() {
+        let mut part = Digests { running: Some((Index::new(5), Some(0))), ..Digests::default() };
+        part.on_suspended(29);
+        part.end(30);
+        assert_eq!(part.rested, 30);
     }
 
     #[test]

@@ -50,6 +50,8 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let current =
             self.replica(at).filter(|replica| replica.driver.raft().inspect().has_applied_in_term());
         let members = self.settings.ids().filter(|id| current.is_some_and(|it| it.has_member(*id)));
+        // A delayed write may commit after a rollback that the upgrade had ruled out.
+        let members = members.filter(|id| !self.node(*id).is_rolled_back);
         let Some((known, id)) = members.map(|id| (self.node(id).commands, id)).min() else { return Ok(()) };
         if known < version {
             return Err(format!("{at} commits a command of version {version}, which node {id} doesn't know"));
