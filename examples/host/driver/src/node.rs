@@ -29,6 +29,7 @@ pub(crate) mod job;
 pub(crate) mod log_queue;
 mod notices;
 mod problems;
+mod replies;
 mod request;
 pub(crate) mod settings;
 mod source;
@@ -86,6 +87,7 @@ pub struct Node<M: Machine> {
     claims: Claims,
     duplicates: Duplicates,
     neighbours: Neighbours,
+    replies: replies::Replies,
     /// The group whose snapshot last failed to fit on the disk.
     too_large: Option<GroupId>,
 

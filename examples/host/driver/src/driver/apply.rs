@@ -82,6 +82,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             {
                 break;
             }
+            if self.forwarding.holds_back(next, self.raft.timeouts(1), &self.peers) {
+                break;
+            }
             let previous = self.delivery.handed();
             let Some(entry) = self.delivery.pop() else { break };
             let position = entry.position();

@@ -44,6 +44,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).
     pub fn on_restarted(&mut self, id: NodeId) {
         self.succession.on_restarted(id);
+        self.forwarding.on_restarted(id);
     }
 
     /// Handles that a node has no connection to this one any more.

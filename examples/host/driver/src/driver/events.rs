@@ -32,6 +32,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if let Some(leader) = self.clock.leader_to_wake(&self.raft, &self.peers) {
             self.forwarding.wake(leader, &mut self.outbox);
         }
+        self.forwarding.tick(self.raft.timeouts(1), &self.peers, &mut self.outbox);
         self.propose_checked();
         self.screening.tick(&self.raft, &self.peers).into_iter().for_each(|it| self.propose_forwarded(it));
         self.replace_leader();

@@ -38,11 +38,16 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 Some(leader) => {
                     let (term, last) = (self.raft.term(), self.raft.inspect().last_position());
                     let after = if last.term == term { last.index } else { self.raft.commit_index() };
-                    self.forwarding.forward(leader, term, after, batch, &mut self.outbox);
+                    self.forwarding.forward(leader, term, after, batch, &self.peers, &mut self.outbox);
                 }
                 None => self.propose(batch),
             }
         }
+    }
+
+    /// Repeats lost requests to the peers whose protocol allows that. Only a `Node` recognises the copies.
+    pub(crate) fn repeat_requests(&mut self) {
+        self.forwarding.repeat_requests();
     }
 
     fn propose(&mut self, batch: Vec<Write<M::Output>>) {

@@ -65,6 +65,12 @@ impl Envelope {
         bytes.into()
     }
 
+    /// Returns whether a group would recognise or refuse a second copy of the command.
+    pub(crate) fn is_deduplicated(self) -> bool {
+        // Without a stamp, serial 1 of a forgotten client would count as new.
+        self.stamp.is_some() || self.id.serial > 1
+    }
+
     /// Splits a command of the log, if it has an id.
     pub(crate) fn open(command: &Bytes) -> Option<(Envelope, Bytes)> {
         let (kind, mut rest) = command.strip_prefix(MAGIC)?.split_first()?;

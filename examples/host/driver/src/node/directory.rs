@@ -66,6 +66,7 @@ impl Directory {
             driver.set_leader_policy(self.settings.leader_policy, self.settings.tick);
         }
         driver.replace_lost_leaders();
+        driver.repeat_requests();
         voters.sort_unstable();
         voters.dedup();
         Ok(Group::new(id, driver, applier, awaits_bootstrap.then(|| (voters, self.consent()))))

@@ -11,6 +11,7 @@ use super::group::Group;
 use super::groups::{Groups, mark};
 use super::job::{Done, Outcome};
 use super::log_queue::{LogTask, Written};
+use super::replies::{REMEMBERED_TIMEOUTS, Seen};
 use super::{Node, State};
 use crate::disk::GroupId;
 use crate::driver::{Relay, StoredSnapshot};
@@ -64,6 +65,9 @@ impl<M: Machine> Node<M> {
             self.groups.listen();
             self.tick_greeting();
             self.review_duplicates();
+            if self.neighbours.now().is_multiple_of(REMEMBERED_TIMEOUTS * patience) {
+                self.replies.expire(|id| self.groups.all.contains_key(&id));
+            }
         }
     }
 
@@ -83,8 +87,7 @@ impl<M: Machine> Node<M> {
                 if self.neighbours.process(id) != Some(process) {
                     self.duplicates.on_replaced(id, process);
                 }
-                let versions =
-                    Versions { commands, protocol: if self.own.protocol == 0 { 0 } else { protocol } };
+                let versions = Versions { commands, protocol: protocol.min(self.own.protocol) };
                 groups.tell(self.neighbours.on_connected(id, directory, process, versions));
             }
             PeerEvent::Disconnected(peer) => groups.tell(self.neighbours.on_disconnected(peer)),
@@ -128,7 +131,16 @@ impl<M: Machine> Node<M> {
                 self.on_reply(from, id);
                 self.groups.with(GroupId::FIRST, |first| first.driver.on_relay(from, reply));
             }
-            Packet::Relay(id, relay) => self.groups.with(id, |group| group.driver.on_relay(from, relay)),
+            Packet::Relay(id, relay) => self.on_relay(id, from, relay),
+        }
+    }
+
+    fn on_relay(&mut self, id: GroupId, from: NodeId, relay: Relay) {
+        let Some(group) = self.groups.touch(id) else { return };
+        match relay.repeatable().map(|number| self.replies.on_request(id, from, number)) {
+            None | Some(Seen::Never) => group.driver.on_relay(from, relay),
+            Some(Seen::Before(Some(reply))) => self.effects.push_back(Effect::Relay(id, from, reply)),
+            Some(Seen::Before(None)) => {}
         }
     }
 

@@ -190,6 +190,7 @@ impl<M: Machine> Node<M> {
             claims: Claims::new(is_first_start),
             duplicates: Default::default(),
             neighbours: Default::default(),
+            replies: Default::default(),
             too_large: None,
             network: Network::new(&settings, &own),
             calls: Calls::new(),

@@ -19,9 +19,6 @@ use crate::machine::{Machine, RequestId};
 use crate::oneshot::{self, Receiver, Sender};
 use crate::request::write::{Applied, MAX_COMMAND, WriteError};
 
-/// The election timeouts after which a write with an id is sent again, because it may have been lost.
-const RESEND_TIMEOUTS: u32 = 2;
-
 const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
 const UNFINISHED: WriteError =
     WriteError::Unknown("the write was not applied on this node in time; it may be committed nevertheless");
@@ -213,7 +210,6 @@ struct Writing<T> {
     command: Bytes,
     retries: WriteRetries,
     pending: Pending<Result<Applied<T>, WriteError>>,
-    resend_at: Duration,
     last: Result<T, WriteError>,
     done: Option<Callback<T, WriteError>>,
 }
@@ -222,8 +218,7 @@ impl<T> Writing<T> {
     fn new(id: Option<RequestId>, command: Bytes, done: Callback<T, WriteError>) -> Writing<T> {
         let mut retries = WriteRetries::default();
         (retries.id, retries.forwards) = (id, true);
-        let (pending, resend_at) = (Pending(None), Duration::MAX);
-        Writing { command, retries, pending, resend_at, last: Err(NO_LEADER), done: Some(done) }
+        Writing { command, retries, pending: Pending(None), last: Err(NO_LEADER), done: Some(done) }
     }
 
     fn on_ended(&mut self, result: Option<Result<Applied<T>, WriteError>>) -> Next {
@@ -245,8 +240,6 @@ impl<T> Writing<T> {
             return Ok(Next::AwaitMachine);
         }
         group.driver.view().leader.ok_or(NO_LEADER)?;
-        self.resend_at =
-            attempt.now.saturating_add(attempt.settings.election_timeout().saturating_mul(RESEND_TIMEOUTS));
         group.write(Write { number: attempt.number, command, answer: self.pending.begin(attempt) }, true);
         Ok(Next::Wait)
     }
@@ -257,9 +250,7 @@ impl<M: Machine> Call<M> for Writing<M::Output> {
         if self.pending.0.is_none() {
             return self.begin(group, attempt).unwrap_or_else(|error| self.on_ended(Some(Err(error))));
         }
-        let resends = self.retries.is_deduplicated() && attempt.now >= self.resend_at;
-        let ended = if resends { self.pending.abandon() } else { self.pending.poll(attempt) };
-        ended.map_or(Next::Wait, |result| self.on_ended(result))
+        self.pending.poll(attempt).map_or(Next::Wait, |result| self.on_ended(result))
     }
 
     fn refuse(&mut self, why: Refusal) {

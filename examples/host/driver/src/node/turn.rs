@@ -70,7 +70,10 @@ impl<M: Machine> Node<M> {
         group.is_due = false;
         group.pass_on();
         effects.extend(group.driver.received_calls().into_iter().map(|call| Effect::Call(id, call)));
-        effects.extend(group.driver.relays().into_iter().map(|(to, relay)| Effect::Relay(id, to, relay)));
+        for (to, relay) in group.driver.relays() {
+            self.replies.on_sent(id, to, &relay);
+            effects.push_back(Effect::Relay(id, to, relay));
+        }
         for step in 1.. {
             if self.first_start.is_greeting() {
                 break;

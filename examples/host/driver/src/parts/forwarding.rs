@@ -10,18 +10,27 @@
 //! From `Appended` on, the write waits like one on the leader. If that reply never comes, the commands can
 //! still only be in entries of term T. So their fate is sealed when an entry of a later term is committed: a
 //! command that isn't in the log before that entry will never be applied.
+//!
+//! A `Node` remembers its replies, so its followers repeat a batch that is lost or whose reply is: one that a
+//! later batch has overtaken, or the last. Meanwhile they don't apply an entry that may be the batch's,
+//! because its output would find no caller.
 
+mod backoff;
 pub(crate) mod screening;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{ProposeError, Storage};
-use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
+use raft_proto::{Entry, Index, LogPosition, NodeId, Payload, Term};
 
+use self::backoff::Backoff;
+use crate::machine::Envelope;
 use crate::oneshot;
 use crate::parts::part::{Moment, Part};
+use crate::parts::peers::Peers;
 use crate::protocol::relay::{Outbox, Refusal, Relay};
+use crate::protocol::report::TOLERANT;
 use crate::request::admin::AdminError;
 use crate::request::write::{Write, WriteError};
 
@@ -29,6 +38,9 @@ use crate::request::write::{Write, WriteError};
 const UNANSWERED_BYTES: usize = 64 << 20;
 /// The maximum number of bytes of the log in which to look for commands without a reply.
 const SEARCHED_BYTES: u64 = 16 << 20;
+
+/// The election timeouts after which a reply is no longer expected.
+const REPLY_TIMEOUTS: u64 = 2;
 
 const NO_REPLY: &str = "the write was forwarded to the leader, whose reply was lost";
 
@@ -54,9 +66,39 @@ struct Unanswered<T> {
     /// An index that the leader's log had reached before they were sent.
     after: Index,
     writes: Vec<Write<T>>,
+    /// Whether the leader's present process would recognise a copy.
+    is_repeatable: bool,
+    backoff: Backoff,
+}
+
+/// A request that isn't a command, and waits for its reply.
+struct Call {
+    to: NodeId,
+    relay: Relay,
+    answer: CallAnswer,
+    backoff: Backoff,
 }
 
 impl<T> Unanswered<T> {
+    fn relay(&self, id: u64) -> Relay {
+        let commands = self.writes.iter().map(|write| write.command.clone()).collect();
+        Relay::Propose { id, term: self.term, commands }
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.writes.iter().all(|write| write.answer.is_closed())
+    }
+
+    /// Ends the attempts of the writes with ids, whose callers can safely make another.
+    fn fail_deduplicated(&mut self) {
+        for write in self.writes.iter_mut().filter(|write| !write.answer.is_closed()) {
+            if Envelope::open(&write.command).is_some_and(|(envelope, _)| envelope.is_deduplicated()) {
+                let answer = std::mem::replace(&mut write.answer, oneshot::channel().0);
+                let _ = answer.send(Err(WriteError::Unknown(NO_REPLY)));
+            }
+        }
+    }
+
     fn bytes(&self) -> usize {
         self.writes.iter().map(|write| write.command.len()).sum()
     }
@@ -72,7 +114,12 @@ pub(crate) struct Forwarding<T> {
     last_id: u64,
     unanswered: BTreeMap<u64, Unanswered<T>>,
     unanswered_bytes: usize,
-    calls: BTreeMap<u64, (NodeId, CallAnswer)>,
+    /// Whether all drivers of the group belong to a `Node`.
+    repeats: bool,
+    /// The first batch that was answered since the last tick, and the last of all.
+    first_answered: Option<u64>,
+    last_answered: u64,
+    calls: BTreeMap<u64, Call>,
     received: Vec<ReceivedCall>,
     /// On the leader: the last index for which each follower's clients wait.
     awaited: BTreeMap<NodeId, Index>,
@@ -85,10 +132,17 @@ impl<T> Forwarding<T> {
             last_id: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1,
             unanswered: BTreeMap::new(),
             unanswered_bytes: 0,
+            repeats: false,
+            first_answered: None,
+            last_answered: 0,
             calls: BTreeMap::new(),
             received: Vec::new(),
             awaited: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn repeat_requests(&mut self) {
+        self.repeats = true;
     }
 
     /// Returns the number of writes and calls that wait for the leader.
@@ -103,12 +157,11 @@ impl<T> Forwarding<T> {
 
     /// Wakes the group on another node, with a request whose reply is ignored.
     pub(crate) fn wake(&mut self, peer: NodeId, out: &mut Outbox) {
-        self.send(peer, |id| Relay::Poll { id, commit: Index::ZERO }, out);
+        out.push((peer, Relay::Poll { id: self.next_id(), commit: Index::ZERO }));
     }
 
-    fn send(&mut self, to: NodeId, relay: impl FnOnce(u64) -> Relay, out: &mut Outbox) -> u64 {
+    fn next_id(&mut self) -> u64 {
         self.last_id += 1;
-        out.push((to, relay(self.last_id)));
         self.last_id
     }
 
@@ -120,8 +173,10 @@ impl<T> Forwarding<T> {
         answer: CallAnswer,
         out: &mut Outbox,
     ) {
-        let id = self.send(to, relay, out);
-        self.calls.insert(id, (to, answer));
+        let id = self.next_id();
+        let relay = relay(id);
+        out.push((to, relay.clone()));
+        self.calls.insert(id, Call { to, relay, answer, backoff: Backoff::new(0) });
     }
 
     /// Sends writes to the leader of `term`, whose log is known to have reached `after`.
@@ -131,16 +186,58 @@ impl<T> Forwarding<T> {
         term: Term,
         after: Index,
         writes: Vec<Write<T>>,
+        peers: &Peers,
         out: &mut Outbox,
     ) {
-        let batch = Unanswered { leader, term, after, writes };
+        let is_repeatable = self.repeats && peers.protocol(leader) >= TOLERANT;
+        let bytes = writes.iter().map(|write| write.command.len()).sum();
+        let batch = Unanswered { leader, term, after, writes, is_repeatable, backoff: Backoff::new(bytes) };
         if self.unanswered_bytes > UNANSWERED_BYTES {
             return batch.fail(&WriteError::Overloaded);
         }
-        let commands = batch.writes.iter().map(|write| write.command.clone()).collect();
-        let id = self.send(leader, |id| Relay::Propose { id, term, commands }, out);
-        self.unanswered_bytes += batch.bytes();
+        let id = self.next_id();
+        out.push((leader, batch.relay(id)));
+        self.unanswered_bytes += bytes;
         self.unanswered.insert(id, batch);
+    }
+
+    /// Repeats the requests that seem lost. `timeout` is the election timeout in ticks.
+    pub(crate) fn tick(&mut self, timeout: u64, peers: &Peers, out: &mut Outbox) {
+        if !self.repeats {
+            return;
+        }
+        let first_answered = self.first_answered.take();
+        let last = self.unanswered.keys().next_back().copied();
+        for (&id, batch) in &mut self.unanswered {
+            if first_answered.is_some_and(|earlier| earlier < id) {
+                batch.backoff.restart();
+            }
+            let seems_lost = id < self.last_answered || Some(id) == last;
+            let may_repeat = batch.is_repeatable && peers.is_connected(batch.leader) && !batch.is_abandoned();
+            if batch.backoff.tick(seems_lost && may_repeat) {
+                out.push((batch.leader, batch.relay(id)));
+            } else if !batch.is_repeatable && batch.backoff.is_late(REPLY_TIMEOUTS * timeout) {
+                batch.fail_deduplicated();
+            }
+        }
+        for Call { to, relay, answer, backoff } in self.calls.values_mut() {
+            let is_repeatable = relay.repeatable().is_some() && peers.protocol(*to) >= TOLERANT;
+            if backoff.tick(is_repeatable && !answer.is_closed()) {
+                out.push((*to, relay.clone()));
+            }
+        }
+    }
+
+    /// Returns whether a committed entry may begin a batch whose reply is still expected.
+    pub(crate) fn holds_back(&self, entry: &Entry, timeout: u64, peers: &Peers) -> bool {
+        let Payload::Normal(command) = &entry.payload else { return false };
+        self.unanswered.values().take_while(|batch| batch.after < entry.index).any(|batch| {
+            batch.term == entry.term
+                && batch.writes.first().is_some_and(|first| first.command == *command)
+                && batch.is_repeatable
+                && peers.is_connected(batch.leader)
+                && !batch.backoff.is_late(REPLY_TIMEOUTS * timeout)
+        })
     }
 
     /// Handles the leader's reply to a batch, and passes on each write with its position. An entry up to
@@ -154,10 +251,12 @@ impl<T> Forwarding<T> {
         handed: Index,
         mut appended: impl FnMut(LogPosition, Write<T>),
     ) {
-        let Some(batch) = self.take(leader, id) else { return };
-        // Replies come in order, so the earlier ones were lost with their connection.
-        for earlier in self.take_all(|other, it| other < id && it.term == batch.term) {
-            earlier.fail(&WriteError::Unknown(NO_REPLY));
+        let Some(batch) = self.take_answered(leader, id) else { return };
+        if !batch.is_repeatable {
+            // The earlier replies are probably lost, and this node can't ask again.
+            for earlier in self.take_all(|other, it| other < id && it.term == batch.term) {
+                earlier.fail(&WriteError::Unknown(NO_REPLY));
+            }
         }
         let (mut index, mut refused) = (first, refused.into_iter().peekable());
         for (position, write) in (0..).zip(batch.writes) {
@@ -176,7 +275,11 @@ impl<T> Forwarding<T> {
     }
 
     pub(crate) fn on_refused(&mut self, leader: NodeId, id: u64, reason: Refusal) {
-        let Some(batch) = self.take(leader, id) else { return };
+        // After its restart, a node refuses the copy of a batch that it may have appended before.
+        if self.unanswered.get(&id).is_some_and(|it| it.backoff.has_repeated() && !it.is_repeatable) {
+            return;
+        }
+        let Some(batch) = self.take_answered(leader, id) else { return };
         batch.fail(&match reason {
             Refusal::NotLeader => WriteError::NotProposed(ProposeError::NoLeader),
             Refusal::Overloaded => WriteError::Overloaded,
@@ -185,6 +288,10 @@ impl<T> Forwarding<T> {
     }
 
     pub(crate) fn on_unsent(&mut self, to: NodeId, relay: &Relay) {
+        // The first copy may have arrived.
+        if relay.repeatable().and_then(|id| self.backoff(id)).is_some_and(Backoff::has_repeated) {
+            return;
+        }
         match relay {
             Relay::Propose { id, .. } => self.on_refused(to, *id, Refusal::NotLeader),
             Relay::Call { id, .. }
@@ -200,6 +307,18 @@ impl<T> Forwarding<T> {
             | Relay::ListGroups
             | Relay::Report(_) => {}
         }
+    }
+
+    fn backoff(&self, id: u64) -> Option<&Backoff> {
+        let of_batch = self.unanswered.get(&id).map(|batch| &batch.backoff);
+        of_batch.or(self.calls.get(&id).map(|call| &call.backoff))
+    }
+
+    fn take_answered(&mut self, leader: NodeId, id: u64) -> Option<Unanswered<T>> {
+        let batch = self.take(leader, id)?;
+        self.first_answered = Some(self.first_answered.unwrap_or(id).min(id));
+        self.last_answered = self.last_answered.max(id);
+        Some(batch)
     }
 
     /// Removes the batch with this id, if it was sent to `leader`.
@@ -232,15 +351,23 @@ impl<T> Forwarding<T> {
     pub(crate) fn on_lost(&mut self, peer: NodeId) {
         self.awaited.remove(&peer);
         let lost: Vec<u64> =
-            self.calls.iter().filter(|(_, (to, _))| *to == peer).map(|(id, _)| *id).collect();
+            self.calls.iter().filter(|(_, call)| call.to == peer).map(|(id, _)| *id).collect();
         for id in lost {
             self.end_call(peer, id, Err(AdminError::Unknown("the connection to the leader was lost")));
         }
     }
 
+    /// Handles that a node has forgotten its replies.
+    pub(crate) fn on_restarted(&mut self, peer: NodeId) {
+        self.on_lost(peer);
+        for batch in self.unanswered.values_mut().filter(|batch| batch.leader == peer) {
+            batch.is_repeatable = false;
+        }
+    }
+
     pub(crate) fn end_call(&mut self, leader: NodeId, id: u64, result: Result<Bytes, AdminError>) {
-        if self.calls.get(&id).is_some_and(|(to, _)| *to == leader)
-            && let Some((_, answer)) = self.calls.remove(&id)
+        if self.calls.get(&id).is_some_and(|call| call.to == leader)
+            && let Some(Call { answer, .. }) = self.calls.remove(&id)
         {
             let _ = answer.send(result);
         }
@@ -248,8 +375,8 @@ impl<T> Forwarding<T> {
 
     /// Forgets requests whose clients no longer wait.
     pub(crate) fn prune(&mut self) {
-        self.take_all(|_, batch| batch.writes.iter().all(|write| write.answer.is_closed()));
-        self.calls.retain(|_, (_, answer)| !answer.is_closed());
+        self.take_all(|_, batch| batch.is_abandoned());
+        self.calls.retain(|_, call| !call.answer.is_closed());
     }
 
     pub(crate) fn on_call(&mut self, from: NodeId, id: u64, request: Bytes) {
@@ -300,69 +427,4 @@ impl<T> Part for Forwarding<T> {
 }
 
 #[cfg(test)]
-mod tests {
-    use raft_core::MemoryStorage;
-    use raft_proto::Entry;
-
-    use super::*;
-    use crate::fixtures::id;
-    use crate::request::write::Applied;
-
-    const TERM: Term = Term::new(1);
-
-    /// Forwards each byte as a command to node 2, in one batch.
-    fn forward(
-        part: &mut Forwarding<()>,
-        commands: &[u8],
-    ) -> Vec<oneshot::Receiver<Result<Applied<()>, WriteError>>> {
-        let write = |command: &u8| {
-            let (answer, outcome) = oneshot::channel();
-            (Write { number: 0, command: vec![*command].into(), answer }, outcome)
-        };
-        let (writes, outcomes) = commands.iter().map(write).unzip();
-        part.forward(id(2), TERM, Index::ZERO, writes, &mut Outbox::new());
-        outcomes
-    }
-
-    #[test]
-    fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
-        let (mut part, mut placed) = (Forwarding::new(0), Vec::new());
-        let [mut earlier, mut answered, _later] = [b"abc", b"def", b"ghi"].map(|it| forward(&mut part, it));
-        part.on_refused(id(3), 2, Refusal::DiskFull);
-        assert_eq!((part.len(), part.progress()), (9, (0, 3)), "node 3 wasn't asked");
-        let (first, refused) = (Index::new(5), vec![(1, String::new())]);
-        part.on_appended(id(2), 2, first, refused, first, |at, it| placed.push((at.index, it.command[0])));
-        assert!(matches!(earlier[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
-        assert!(matches!(answered[0].try_recv(), Ok(Err(WriteError::Unknown(_)))), "it is applied already");
-        assert!(matches!(answered[1].try_recv(), Ok(Err(WriteError::Refused(_)))));
-        assert_eq!((placed, part.progress(), part.unanswered_bytes), (vec![(first.next(), b'f')], (2, 3), 3));
-    }
-
-    #[test]
-    fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
-        let (mut part, mut log) = (Forwarding::new(0), MemoryStorage::new_cluster([id(1)]));
-        let mut outcomes = forward(&mut part, b"ab");
-        log.append(&vec![Entry::normal(TERM, Index::new(1), Bytes::from("a"))].into()).unwrap();
-        for (term, waiting) in [(1, 2), (2, 0)] {
-            part.outdated(LogPosition::new(Term::new(term), Index::new(2)), &log);
-            assert_eq!(part.len(), waiting);
-        }
-        assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
-        assert!(matches!(outcomes[1].try_recv(), Ok(Err(WriteError::Superseded { .. }))));
-    }
-
-    #[test]
-    fn a_refusal_ends_its_batch_with_the_reason() {
-        let mut part = Forwarding::new(0);
-        let mut outcomes = forward(&mut part, b"a");
-        part.on_refused(id(2), 1, Refusal::DiskFull);
-        assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::DiskFull))));
-    }
-
-    #[test]
-    fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
-        let mut part = Forwarding::<()>::new(0);
-        part.on_proposed(id(2), Index::new(5));
-        assert_eq!([4, 5, 6].map(|commit| part.awaits_commit(id(2), commit.into())), [true, true, false]);
-    }
-}
+mod tests;

@@ -28,8 +28,8 @@ use crate::disk::GroupList;
 
 /// A request to a leader, its reply, or a report. The requesting node chooses the `id`.
 ///
-/// A relay may be lost or late, but **it must not be delivered twice**, because the leader would propose its
-/// commands again.
+/// A relay may be lost or late, but **a `Driver` must not get it twice**, because the leader would propose
+/// its commands again. A [`Node`](crate::Node) removes the copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Relay {
@@ -144,6 +144,27 @@ impl Relay {
                 | Relay::MemberCall { .. }
                 | Relay::Screened { .. }
         ))
+    }
+
+    /// Returns the id of a request that is repeated until its reply arrives. The calls of a service aren't,
+    /// because their replies are too large to remember.
+    pub(crate) fn repeatable(&self) -> Option<u64> {
+        match self {
+            Relay::Call { request, .. } if request.get(4) == Some(&0) => None,
+            Relay::Propose { id, .. } | Relay::Call { id, .. } | Relay::MemberCall { id, .. } => Some(*id),
+            _ => None,
+        }
+    }
+
+    /// Returns the id of the request to which this is the reply.
+    pub(crate) fn answers(&self) -> Option<u64> {
+        match self {
+            Relay::Appended { id, .. }
+            | Relay::Screened { id, .. }
+            | Relay::Refused { id, .. }
+            | Relay::Reply { id, .. } => Some(*id),
+            _ => None,
+        }
     }
 
     /// Appends the encoding to `out`.

@@ -11,8 +11,12 @@ use crate::health::sync_times::SyncTime;
 
 /// The version of the [relays](crate::driver::Relay) that this crate knows. Exchange it when nodes connect,
 /// and pass it to [`Driver::knows_protocol`](crate::driver::Driver::knows_protocol). Version 0 has no
-/// reports.
-pub const PROTOCOL: u32 = 1;
+/// reports. Version 2 has the relays of version 1.
+pub const PROTOCOL: u32 = 2;
+
+/// The protocol from which a [`Node`](crate::Node) recognises a repeated request, serves calls that arrive in
+/// datagrams, and takes several chunks of a snapshot at a time.
+pub(crate) const TOLERANT: u32 = 2;
 
 /// The maximum size of an encoded report, in bytes.
 const MAX_REPORT: usize = 16 << 10;

@@ -70,8 +70,7 @@ impl WriteRetries {
 
     /// Returns whether the group would recognise or refuse a second copy of the prepared command.
     pub fn is_deduplicated(&self) -> bool {
-        // Without a stamp, serial 1 of a forgotten client would count as new.
-        self.id.is_some_and(|id| self.stamp.is_some() || id.serial > 1)
+        self.id.is_some_and(|id| Envelope { id, stamp: self.stamp }.is_deduplicated())
     }
 
     /// Returns whether an earlier attempt may have taken effect, or still may.

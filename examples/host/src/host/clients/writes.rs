@@ -23,9 +23,6 @@ const UNCHECKED_BYTES: usize = 256 << 20;
 /// The approximate memory of such a write without its command, in bytes.
 const OVERHEAD: usize = 512;
 
-/// The number of election timeouts after which [`Host::write_once`] sends a write again.
-const REPEAT: u32 = 2;
-
 /// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
 const WATCH_AFTER: Duration = Duration::from_millis(200);
 
@@ -128,20 +125,15 @@ impl<M: Machine> Host<M> {
         let deadline = options.deadline.unwrap_or_else(|| after(start, timing.timeout));
         let number = options.number.unwrap_or_else(|| self.next_write());
         let mut retries = self.retries(&options);
-        let mut resend_after = timing.tick.saturating_mul(timing.election_ticks.saturating_mul(REPEAT));
         let result = loop {
             let before = self.view();
             let applied = options.id.map_or(Index::ZERO, |_| self.applied_index());
             let tried = match retries.prepare(&self.group.machine, applied, &command) {
                 Ok(entry) => {
-                    // A forwarded write can get lost with its connection.
-                    let resends = retries.is_deduplicated() && !options.single_attempt;
-                    let until =
-                        if resends { deadline.min(after(Instant::now(), resend_after)) } else { deadline };
                     let is_leaderless = before.leader.is_none() && !options.single_attempt;
                     let (command, forwards) = (command.clone(), retries.forwards);
                     let attempt = Attempt { number, command, entry, forwards, is_leaderless };
-                    self.propose(attempt, until, options.leaderless_timeout).await
+                    self.propose(attempt, deadline, options.leaderless_timeout).await
                 }
                 Err(error) => Err(error),
             };
@@ -157,9 +149,6 @@ impl<M: Machine> Host<M> {
                 }
                 Err(error) => error,
             };
-            if let WriteError::Unknown(_) = error {
-                resend_after = resend_after.saturating_mul(2).min(timing.timeout);
-            }
             if options.single_attempt
                 || !retries.may_retry(&error)
                 || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await

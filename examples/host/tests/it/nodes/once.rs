@@ -65,7 +65,6 @@ async fn more_keys_than_the_table_holds_take_effect_once_each() {
     for (client, node) in (1..=20).zip(std::iter::repeat(node.clone())) {
         writes.spawn(async move { node.write_once(RequestId { client, serial: 1 }, "+1").await });
     }
-    // On a busy machine, a call can resend its write, and then can't rule out the first copy.
     let outcomes = writes.join_all().await;
     assert!(outcomes.iter().all(|it| matches!(it, Ok(_) | Err(WriteError::Expired(_)))), "{outcomes:?}");
     assert!(matches!(node.write_with("+1", first).await, Err(WriteError::Expired(_))));

@@ -76,9 +76,11 @@ fn a_leader_of_an_earlier_release_need_not_report() {
 
 #[test]
 fn a_follower_whose_forwarded_writes_are_lost_is_isolated() {
-    let (mut cluster, [_, follower, _]) = led(three(CURRENT));
+    let (mut cluster, [leader, follower, _]) = led(three(CURRENT));
     cluster.write(follower);
+    // The batch is lost, and isn't repeated.
     cluster.driver(follower).relays();
+    cluster.driver(follower).forwarding.on_restarted(id(leader));
     cluster.run(DETECTION);
     assert!(cluster.driver(follower).health().has(ProblemKind::Isolated));
     cluster.abandon_calls(follower);

@@ -86,7 +86,9 @@ fn an_equal_command_that_a_follower_had_already_leaves_no_doubt_about_its_write(
     assert!(cluster.within(SECOND, |it| it.driver(follower).raft.inspect().last_index() > before));
     cluster.withhold(move |message| message.from == id(leader));
     let mut write = cluster.write(follower);
+    // The batch is lost, and isn't repeated.
     cluster.driver(follower).relays();
+    cluster.driver(follower).forwarding.on_restarted(id(leader));
     cluster.run(5 * SECOND);
     assert!(matches!(write.try_recv(), Ok(Err(WriteError::Superseded { .. }))));
 }

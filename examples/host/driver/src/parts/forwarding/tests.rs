@@ -1,0 +1,103 @@
+//! A follower's batches, with replies that the tests choose.
+
+use raft_core::MemoryStorage;
+
+use super::*;
+use crate::fixtures::id;
+use crate::request::write::Applied;
+
+const TERM: Term = Term::new(1);
+
+/// Forwards each byte as a command to node 2, in one batch.
+fn forward(
+    part: &mut Forwarding<()>,
+    commands: &[u8],
+) -> Vec<oneshot::Receiver<Result<Applied<()>, WriteError>>> {
+    let write = |command: &u8| {
+        let (answer, outcome) = oneshot::channel();
+        (Write { number: 0, command: vec![*command].into(), answer }, outcome)
+    };
+    let (writes, outcomes) = commands.iter().map(write).unzip();
+    part.forward(id(2), TERM, Index::ZERO, writes, &peers(), &mut Outbox::new());
+    outcomes
+}
+
+#[test]
+fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
+    let (mut part, mut placed) = (Forwarding::new(0), Vec::new());
+    let [mut earlier, mut answered, _later] = [b"abc", b"def", b"ghi"].map(|it| forward(&mut part, it));
+    part.on_refused(id(3), 2, Refusal::DiskFull);
+    assert_eq!((part.len(), part.progress()), (9, (0, 3)), "node 3 wasn't asked");
+    let (first, refused) = (Index::new(5), vec![(1, String::new())]);
+    part.on_appended(id(2), 2, first, refused, first, |at, it| placed.push((at.index, it.command[0])));
+    assert!(matches!(earlier[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
+    assert!(matches!(answered[0].try_recv(), Ok(Err(WriteError::Unknown(_)))), "it is applied already");
+    assert!(matches!(answered[1].try_recv(), Ok(Err(WriteError::Refused(_)))));
+    assert_eq!((placed, part.progress(), part.unanswered_bytes), (vec![(first.next(), b'f')], (2, 3), 3));
+}
+
+#[test]
+fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
+    let (mut part, mut log) = (Forwarding::new(0), MemoryStorage::new_cluster([id(1)]));
+    let mut outcomes = forward(&mut part, b"ab");
+    log.append(&vec![Entry::normal(TERM, Index::new(1), Bytes::from("a"))].into()).unwrap();
+    for (term, waiting) in [(1, 2), (2, 0)] {
+        part.outdated(LogPosition::new(Term::new(term), Index::new(2)), &log);
+        assert_eq!(part.len(), waiting);
+    }
+    assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::Unknown(_)))));
+    assert!(matches!(outcomes[1].try_recv(), Ok(Err(WriteError::Superseded { .. }))));
+}
+
+#[test]
+fn a_refusal_ends_its_batch_with_the_reason() {
+    let mut part = Forwarding::new(0);
+    let mut outcomes = forward(&mut part, b"a");
+    part.on_refused(id(2), 1, Refusal::DiskFull);
+    assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::DiskFull))));
+}
+
+#[test]
+fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
+    let mut part = Forwarding::<()>::new(0);
+    part.on_proposed(id(2), Index::new(5));
+    assert_eq!([4, 5, 6].map(|commit| part.awaits_commit(id(2), commit.into())), [true, true, false]);
+}
+
+fn peers() -> Peers {
+    let mut peers = Peers::default();
+    peers.set_connected(id(2));
+    peers.set_protocol(id(2), TOLERANT);
+    peers
+}
+
+/// Returns the ids that are repeated within these ticks.
+fn repeated(part: &mut Forwarding<()>, ticks: u64) -> Vec<u64> {
+    let mut out = Outbox::new();
+    (0..ticks).for_each(|_| part.tick(10, &peers(), &mut out));
+    out.iter().filter_map(|(_, relay)| relay.repeatable()).collect()
+}
+
+#[test]
+fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replies_arrive() {
+    let mut part = Forwarding { repeats: true, ..Forwarding::new(0) };
+    let _outcomes = [b"a"; 9].map(|it| forward(&mut part, it));
+    for answered in 1..=6 {
+        part.on_refused(id(2), answered, Refusal::DiskFull);
+        assert!(repeated(&mut part, 1).is_empty());
+    }
+    assert_eq!(repeated(&mut part, 14), [9; 3]);
+    part.on_refused(id(2), 9, Refusal::DiskFull);
+    assert_eq!(repeated(&mut part, 1), [7, 8]);
+}
+
+#[test]
+fn the_fate_of_a_copy_says_nothing_about_the_first_one() {
+    let mut part = Forwarding { repeats: true, ..Forwarding::new(0) };
+    let _outcomes = forward(&mut part, b"a");
+    assert_eq!(repeated(&mut part, 2), [1]);
+    part.on_unsent(id(2), &part.unanswered[&1].relay(1));
+    part.on_restarted(id(2));
+    part.on_refused(id(2), 1, Refusal::NotLeader);
+    assert_eq!((repeated(&mut part, 50), part.len()), (vec![], 1));
+}
