@@ -56,7 +56,7 @@ pub use crate::driver::{AdminError, Changed, Member, Status, View};
 pub use actions::{Action, Input};
 pub use error::StartError;
 pub use job::{Done, Job, JobKind};
-pub use network::datagram::Datagram;
+pub use network::datagram::{Datagram, Lane};
 pub use request::Request;
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};

@@ -1,4 +1,5 @@
-//! Carries datagrams over TCP, without blocking and without a thread. Each has its length in front.
+//! Carries datagrams over TCP, without blocking and without a thread. Each has its length in front, and
+//! each lane to a peer has its own connection, so that heartbeats never wait behind data.
 //!
 //! It neither encrypts nor authenticates, so use it only on a network that you trust.
 
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, BufMut, BytesMut};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
-use raft_driver::node::{Datagram, Input};
+use raft_driver::node::{Datagram, Input, Lane};
 use raft_driver::{Machine, NodeId};
 
 const LISTENER: Token = Token(0);
@@ -21,10 +22,12 @@ struct Connection {
     stream: TcpStream,
     /// The address, if this node has opened the connection to send through it. Otherwise it only receives.
     addr: Option<String>,
+    /// The other node and the lane, as of the last datagram.
     peer: Option<NodeId>,
+    lane: Lane,
     /// The bytes that wait for the socket, or for the rest of their datagram.
     buffer: BytesMut,
-    /// The last time at which anything arrived from the peer.
+    /// The last time at which anything arrived from the peer, on any lane.
     active: Instant,
 }
 
@@ -50,7 +53,8 @@ impl Transport {
 
     /// Sends a datagram to an address of the form `IP:PORT`, or drops it. The node repeats what matters.
     pub(crate) fn send(&mut self, addr: &str, datagram: &Datagram) {
-        let known = self.connections.iter().find(|(_, it)| it.addr.as_deref() == Some(addr)).map(|it| *it.0);
+        let fits = |it: &Connection| it.addr.as_deref() == Some(addr) && it.lane == datagram.lane();
+        let known = self.connections.iter().find(|(_, it)| fits(it)).map(|it| *it.0);
         let dial = || self.add(TcpStream::connect(addr.parse().ok()?).ok()?, Some(addr.to_owned())).ok();
         let Some(token) = known.or_else(dial) else { return };
         let Some(connection) = self.connections.get_mut(&token) else { return };
@@ -60,6 +64,7 @@ impl Transport {
             connection.buffer.put(bytes);
         }
         connection.peer = Some(datagram.to());
+        connection.lane = datagram.lane();
         if connection.flush().is_err() {
             self.connections.remove(&token);
         }
@@ -82,13 +87,14 @@ impl Transport {
             };
             let sender = connection.peer.filter(|_| is_incoming);
             if served.is_err() || event.is_read_closed() {
-                inputs.extend(sender.map(Input::Disconnected));
+                if connection.lane == Lane::Control {
+                    inputs.extend(sender.map(Input::Disconnected));
+                }
                 self.connections.remove(&event.token());
             } else if is_incoming {
                 connection.active = now;
-                let outgoing =
-                    self.connections.values_mut().filter(|it| it.addr.is_some() && it.peer == sender);
-                outgoing.for_each(|it| it.active = now);
+                let lanes = self.connections.values_mut().filter(|it| it.peer.is_some() && it.peer == sender);
+                lanes.for_each(|it| it.active = now);
             }
         }
         self.connections.retain(|_, connection| now - connection.active < PATIENCE);
@@ -105,8 +111,14 @@ impl Transport {
         self.last.0 += 1;
         stream.set_nodelay(true)?;
         self.poll.registry().register(&mut stream, self.last, Interest::READABLE | Interest::WRITABLE)?;
-        let connection =
-            Connection { stream, addr, peer: None, buffer: BytesMut::new(), active: Instant::now() };
+        let connection = Connection {
+            stream,
+            addr,
+            peer: None,
+            lane: Lane::Control,
+            buffer: BytesMut::new(),
+            active: Instant::now(),
+        };
         self.connections.insert(self.last, connection);
         Ok(self.last)
     }
@@ -142,6 +154,7 @@ impl Connection {
                 let datagram = Datagram::decode(bytes.to_vec())?;
                 self.buffer.advance(4 + len);
                 self.peer = Some(datagram.from());
+                self.lane = datagram.lane();
                 inputs.push(Input::Datagram(datagram));
             }
             // A short read has emptied the socket. Other systems report it again only after a failed one.

@@ -13,9 +13,26 @@ use crate::parts::forwarding::screening::Forwarded;
 use crate::parts::raft_ext::RaftExt;
 
 /// The approximate maximum size of a batch of proposals, in bytes.
-const BATCH_BYTES: usize = 8 << 20;
+const BATCH_BYTES: u64 = 8 << 20;
 
 const COVERED: &str = "a snapshot from the leader replaced the log at the write's index";
+
+/// Splits writes into batches whose encoding has at most `limit` bytes, or one command.
+fn batches<T>(writes: Vec<Write<T>>, limit: u64) -> impl Iterator<Item = Vec<Write<T>>> {
+    let mut rest = writes.into_iter();
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let excess = rest.as_slice().iter().position(|write| {
+            bytes += (size_of::<u32>() + write.command.len()) as u64;
+            bytes > limit
+        });
+        let batch: Vec<_> = match excess {
+            Some(count) => rest.by_ref().take(count.max(1)).collect(),
+            None => std::mem::take(&mut rest).collect(),
+        };
+        (!batch.is_empty()).then_some(batch)
+    })
+}
 
 /// # Writes, reads and calls
 impl<M: Machine, S: Storage> Driver<M, S> {
@@ -25,16 +42,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     ///
     /// Large batches are split, so that the limit on uncommitted bytes refuses only the part that exceeds it.
     /// Check every command, because a committed one that fails the check stops all nodes.
-    pub fn submit(&mut self, mut writes: Vec<Write<M::Output>>, forward: bool) {
-        while !writes.is_empty() {
-            let mut bytes = 0;
-            let last = writes.iter().position(|write| {
-                bytes += write.command.len();
-                bytes >= BATCH_BYTES
-            });
-            let rest = writes.split_off(last.map_or(writes.len(), |last| last + 1));
-            let batch = std::mem::replace(&mut writes, rest);
-            match self.raft.other_leader().filter(|_| forward) {
+    pub fn submit(&mut self, writes: Vec<Write<M::Output>>, forward: bool) {
+        let leader = self.raft.other_leader().filter(|_| forward);
+        let limit = leader.map_or(BATCH_BYTES, |_| self.raft.inspect().config().max_message_bytes);
+        for batch in batches(writes, limit.min(BATCH_BYTES)) {
+            match leader {
                 Some(leader) => {
                     let (term, last) = (self.raft.term(), self.raft.inspect().last_position());
                     let after = if last.term == term { last.index } else { self.raft.commit_index() };

@@ -27,8 +27,8 @@ pub enum Input<M: Machine> {
     Request(Request<M>),
     /// A job has ended.
     Done(Done),
-    /// The connection on which this node's datagrams arrive has closed. This input is optional. With it, a
-    /// killed leader is replaced within a few ticks, instead of after an election timeout.
+    /// The connection on which a peer's [control lane](super::Lane) arrives has closed. This is optional.
+    /// With it, a killed leader is replaced within a few ticks, instead of after an election timeout.
     Disconnected(NodeId),
 }
 

@@ -48,11 +48,7 @@ impl<M: Machine> Node<M> {
         machine: impl Into<MachineSource<'a, M>>,
         now: Duration,
     ) -> Result<Node<M>, StartError> {
-        if settings.tick.is_zero() {
-            return Err(StartError::Options(
-                "a tick must be longer than zero: the default is 100 ms".to_owned(),
-            ));
-        }
+        settings.check()?;
         let mut source = machine.into();
         settings.hosted.machine_files = source.files_beside(&settings.data_dir)?;
         let opened = settings.open_disk();

@@ -82,6 +82,10 @@ impl<M: Machine> Node<M> {
     pub(super) fn on_datagram(&mut self, Datagram { from, to, sender, receiver, content }: Datagram) {
         let is_for_me = receiver == self.own.process;
         let is_admitted = is_for_me && self.network.sessions.get(from).is_some_and(|it| it.process == sender);
+        // On a single connection, the keepalives may wait behind seconds of data.
+        if is_admitted && !matches!(content, Content::Greeting(_) | Content::Refusal(_)) {
+            self.groups.tell(self.neighbours.alive(from));
+        }
         let store = self.state.storage().map(|storage| &storage.directory.snapshots);
         match (content, store) {
             (Content::Greeting(greeting), _) if is_for_me || greeting.answers.is_none() => {

@@ -19,6 +19,10 @@ use crate::logging;
 /// transfer is reported, so this only covers a lost report.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(600);
 
+const MAX_DATAGRAM: usize = 1 << 20;
+/// The bytes of a datagram that are kept free for its headers.
+const HEADERS: usize = 1 << 10;
+
 /// The settings of a [`Node`](super::Node), which stay the same at every start, and apply to every group. The
 /// protections need no setting.
 #[derive(Clone, Debug)]
@@ -57,6 +61,10 @@ pub struct NodeSettings {
     /// writes. The first start with this label treats the files as damaged. **Use a new label for each
     /// restore.** Default: none.
     pub restored_copy: Option<String>,
+    /// The length of the longest [`Datagram`](super::Datagram) that your transport carries, in bytes. Only a
+    /// single command that doesn't fit, with 1 KiB for its headers, or a long list of groups makes a longer
+    /// one. From 2 KiB to the default of 1 MiB; a higher value has no effect.
+    pub max_datagram_bytes: usize,
     #[doc(hidden)]
     pub hosted: HostedSettings,
     pub(crate) tuning: Tuning,
@@ -140,6 +148,7 @@ impl NodeSettings {
             leader_policy: LeaderPolicy::new(),
             verify_rate: 4 << 20,
             restored_copy: None,
+            max_datagram_bytes: MAX_DATAGRAM,
             hosted: HostedSettings {
                 advertise: None,
                 service_addr: String::new(),
@@ -189,6 +198,22 @@ impl NodeSettings {
     pub fn peers(&self) -> BTreeMap<NodeId, String> {
         let others = self.members.iter().filter(|(id, _)| **id != self.id);
         others.filter_map(|(id, addr)| Some((NodeId::new(*id)?, addr.clone()))).collect()
+    }
+
+    pub(super) fn check(&self) -> Result<(), StartError> {
+        let refuse = |why: &str| Err(StartError::Options(why.to_owned()));
+        if self.tick.is_zero() {
+            return refuse("a tick must be longer than zero: the default is 100 ms");
+        }
+        if self.max_datagram_bytes < 2 * HEADERS {
+            return refuse("`max_datagram_bytes` must be at least 2048: use a transport for longer messages");
+        }
+        Ok(())
+    }
+
+    /// Returns how many bytes of commands or of a snapshot fit into a datagram.
+    pub(super) fn max_payload(&self) -> usize {
+        self.max_datagram_bytes.min(MAX_DATAGRAM) - HEADERS
     }
 
     /// Returns whether a start replaces damaged files.
@@ -244,6 +269,7 @@ impl NodeSettings {
                 && self.tuning.leases
                 && lease_drift_ticks.saturating_add(1) < self.election_ticks,
             lease_drift_ticks,
+            max_message_bytes: self.max_payload() as u64,
             max_inflight_bytes: 16 << 20,
             max_uncommitted_bytes: self.tuning.max_uncommitted_bytes,
             max_committed_bytes: self.tuning.max_committed_bytes,

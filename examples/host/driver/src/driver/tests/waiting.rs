@@ -65,17 +65,16 @@ fn a_forwarded_write_waits_for_its_check_unless_the_leader_trusts_versions() {
     assert!(screening.skips_check(&request, raft, peers));
 }
 
-/// If the batch ended before it, a single large write would never be proposed.
 #[test]
-fn a_batch_ends_with_the_write_that_fills_it() {
+fn a_forwarded_batch_fits_into_a_message_or_has_one_write() {
     let (mut cluster, [_, follower, _]) = led(three(CURRENT));
     let write = |len| Write { number: 0, command: vec![0; len].into(), answer: oneshot::channel().0 };
-    cluster.driver(follower).submit([4 << 20, 4 << 20, 8].map(write).into(), true);
+    cluster.driver(follower).submit([8, 8, 4 << 20, 8].map(write).into(), true);
     let batches = cluster.driver(follower).relays().into_iter().filter_map(|(_, relay)| match relay {
         Relay::Propose { commands, .. } => Some(commands.len()),
         _ => None,
     });
-    assert_eq!(batches.collect::<Vec<_>>(), [2, 1]);
+    assert_eq!(batches.collect::<Vec<_>>(), [2, 1, 1]);
 }
 
 #[test]

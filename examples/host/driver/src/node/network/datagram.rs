@@ -9,12 +9,13 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use raft_proto::{Message, NodeId, wire};
+use raft_proto::{Body, Message, NodeId, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{GroupId, Uid};
 use crate::handshake::Identity;
 use crate::protocol::packet::{Packet, invalid};
+use crate::protocol::relay::Relay;
 
 const VERSION: u8 = 1;
 
@@ -34,6 +35,19 @@ pub struct Datagram {
     /// The only process that may use it. A first greeting is for any.
     pub(crate) receiver: Uid,
     pub(crate) content: Content,
+}
+
+/// The kind of traffic to which a [`Datagram`] belongs. A transport works best if each lane to a peer keeps
+/// its order, and doesn't wait for the others: give each its own connection or stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Lane {
+    /// Heartbeats, votes and acknowledgements. They are small and urgent, and this lane is never idle.
+    Control,
+    /// Entries, forwarded requests and their replies.
+    Log,
+    /// The chunks of snapshots.
+    Snapshot,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -73,7 +87,8 @@ pub(crate) struct Chunk {
 }
 
 impl Datagram {
-    /// The maximum length of an encoded datagram, in bytes. Only large commands come near it.
+    /// The maximum length of an encoded datagram, in bytes. Only large commands exceed
+    /// [`max_datagram_bytes`](crate::NodeSettings::max_datagram_bytes).
     pub const MAX_LEN: usize = 64 << 20;
 
     /// Returns the id of the sender. If your transport authenticates its peers, compare the two.
@@ -84,6 +99,18 @@ impl Datagram {
     /// Returns the id of the receiver.
     pub fn to(&self) -> NodeId {
         self.to
+    }
+
+    /// Returns the lane on which to send it.
+    pub fn lane(&self) -> Lane {
+        match &self.content {
+            Content::Chunk(_) => Lane::Snapshot,
+            Content::Packet(Packet::Relay(_, Relay::Report(_))) => Lane::Control,
+            Content::Packet(
+                Packet::Relay(..) | Packet::Message(_, Message { body: Body::AppendEntries(_), .. }),
+            ) => Lane::Log,
+            _ => Lane::Control,
+        }
     }
 
     /// Returns the bytes to send. On a stream, put their length in front.
