@@ -202,11 +202,12 @@ impl<M: Machine> Node<M> {
         self.jobs.outstanding -= 1;
         self.jobs.is_writing &= !matches!(done.outcome, Outcome::Written(_));
         let Some(storage) = self.state.storage().filter(|_| self.failure.is_none()) else { return };
+        let store = &storage.directory.snapshots;
         match done.outcome {
-            Outcome::ChunkRead(to, read) => {
-                self.network.transfers.on_read(to, read, &storage.directory.snapshots)
+            Outcome::ChunkRead { to, transfer, part } => {
+                self.network.outgoing.on_read(to, transfer, part, self.now, store)
             }
-            Outcome::ChunkStored(stored) => self.network.transfers.on_stored(done.group, stored),
+            Outcome::ChunkStored(stored) => self.network.incoming.on_stored(done.group, stored, store),
             Outcome::Applied => {
                 self.calls.on_machine_free();
                 let Some(group) = self.groups.all.get(&done.group) else { return };

@@ -196,7 +196,7 @@ impl<M: Machine> Node<M> {
             }
             Outcome::Failed(failure) => self.fail(failure),
             // `handle` takes the results of the jobs that only `poll` creates.
-            Outcome::Applied | Outcome::ChunkRead(..) | Outcome::ChunkStored(_) | Outcome::Dropped => {}
+            Outcome::Applied | Outcome::ChunkRead { .. } | Outcome::ChunkStored(_) | Outcome::Dropped => {}
         }
     }
 

@@ -65,12 +65,23 @@ pub(crate) enum Outcome {
     Verified(Box<Verifier>, bool),
     /// Also has the used and the free bytes of the data directory.
     Manifest(Result<(), DiskError>, SetAside, Option<(u64, u64)>),
-    /// The next chunk of a snapshot for this peer, with the file and its description.
-    ChunkRead(NodeId, Result<Box<(SnapshotReader, Snapshot, Bytes)>, SnapshotError>),
+    ChunkRead {
+        to: NodeId,
+        transfer: u64,
+        part: Result<Box<SnapshotPart>, SnapshotError>,
+    },
     /// The file of a received snapshot, unless it is complete.
     ChunkStored(Result<Option<Box<SnapshotReceiver>>, SnapshotError>),
     Dropped,
     Failed(Fatal),
+}
+
+/// Some bytes of a snapshot, with its file and its description.
+pub(crate) struct SnapshotPart {
+    pub(super) file: SnapshotReader,
+    pub(super) snapshot: Snapshot,
+    pub(super) offset: u64,
+    pub(super) bytes: Bytes,
 }
 
 /// Lets a runtime slow down or cancel the jobs that read a whole state.

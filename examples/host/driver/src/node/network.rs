@@ -9,7 +9,7 @@ use raft_proto::{Body, ConfState, Message, NodeId};
 
 use self::datagram::{Content, Datagram, Greeting};
 use self::sessions::Sessions;
-use self::transfers::{Output, Transfers};
+use self::transfers::{Incoming, Outgoing, Output};
 use super::effect::Effect;
 use super::event::PeerEvent;
 use super::{Node, NodeSettings};
@@ -22,8 +22,9 @@ use crate::protocol::packet::Packet;
 
 pub(super) struct Network {
     pub(super) sessions: Sessions,
-    pub(super) transfers: Transfers,
-    /// The last tick that both have seen.
+    pub(super) outgoing: Outgoing,
+    pub(super) incoming: Incoming,
+    /// The last tick that these have seen.
     tick: Option<u64>,
     refusals: Refusals,
 }
@@ -33,7 +34,8 @@ impl Network {
         let (timeout, log) = (u64::from(settings.election_ticks), &settings.log);
         Network {
             sessions: Sessions::new(own, settings.peers(), timeout, log.clone()),
-            transfers: Transfers::new(own.process.0, settings.tuning.first_chunk, timeout, log.clone()),
+            outgoing: Outgoing::new(own.process.0, settings),
+            incoming: Incoming::new(settings),
             tick: None,
             refusals: Refusals::default(),
         }
@@ -41,6 +43,10 @@ impl Network {
 
     pub(super) fn set_members(&mut self, state: &ConfState, book: &AddressBook) {
         self.sessions.set_members(state, book);
+    }
+
+    fn next_output(&mut self) -> Option<Output> {
+        self.outgoing.outputs.pop_front().or_else(|| self.incoming.outputs.pop_front())
     }
 
     pub(super) fn broadcast(&mut self, packet: Packet) {
@@ -60,7 +66,9 @@ impl<M: Machine> Node<M> {
             self.greet(id);
         }
         if let Some(storage) = self.state.storage() {
-            self.network.transfers.tick(now, &storage.directory.snapshots);
+            let is_connected = |id| self.neighbours.is_present(id);
+            self.network.outgoing.tick(self.now, is_connected, &storage.directory.snapshots);
+            self.network.incoming.tick(self.now);
         }
         true
     }
@@ -103,10 +111,13 @@ impl<M: Machine> Node<M> {
             (Content::Chunk(chunk), Some(store)) => {
                 // After an installation, the leader may not need to send another snapshot.
                 let is_ready = self.groups.all.get(&chunk.group).is_some_and(|it| it.installing.is_none());
-                self.network.transfers.on_chunk(*chunk, is_ready, store);
+                if is_ready && chunk.offset == 0 {
+                    self.network.incoming.begin(&chunk, self.network.sessions.is_tolerant(from));
+                }
+                self.network.incoming.on_chunk(*chunk, self.now, store);
             }
             (Content::Receipt(transfer, stored), Some(store)) => {
-                self.network.transfers.on_receipt(from, transfer, stored, store);
+                self.network.outgoing.on_receipt(from, transfer, stored, self.now, store);
             }
             _ => {}
         }
@@ -193,7 +204,8 @@ impl<M: Machine> Node<M> {
         let to = message.to;
         match (&message.body, self.state.storage()) {
             (Body::InstallSnapshot(_), Some(storage)) => {
-                self.network.transfers.send(group, message, offer, &storage.directory.snapshots);
+                let is_pipelined = self.network.sessions.is_tolerant(to);
+                self.network.outgoing.send(group, message, offer, is_pipelined, &storage.directory.snapshots);
             }
             // The leader would refuse the request of a third node, which asks again.
             (Body::ReadIndex(_), _) if message.from != self.own.id => {}
@@ -221,7 +233,7 @@ impl<M: Machine> Node<M> {
 
     /// Passes on the results of the transfers.
     pub(super) fn drain_transfers(&mut self) {
-        while let Some(output) = self.network.transfers.outputs.pop_front() {
+        while let Some(output) = self.network.next_output() {
             match output {
                 Output::Send(to, content) => _ = self.network.sessions.send(to, content),
                 Output::Run(job) => self.effects.push_back(Effect::Run(job)),

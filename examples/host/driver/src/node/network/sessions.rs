@@ -14,6 +14,7 @@ use super::datagram::{Challenge, Content, Datagram, Greeting};
 use crate::disk::internal::members;
 use crate::disk::{AddressBook, Uid};
 use crate::handshake::{Identity, MAX_GUESTS, Outage};
+use crate::protocol::report::TOLERANT;
 
 /// The ticks between two greetings to the same peer.
 const GREETING_TICKS: u64 = 3;
@@ -78,6 +79,10 @@ impl Sessions {
     /// Returns the admitted process of a peer.
     pub(super) fn get(&self, id: NodeId) -> Option<&Identity> {
         self.peers.get(&id)?.session.as_ref().map(|(identity, _)| identity)
+    }
+
+    pub(super) fn is_tolerant(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(|peer| peer.protocol >= TOLERANT)
     }
 
     /// Notes a tick, and logs the peers that are lost or back. Returns the members to greet.

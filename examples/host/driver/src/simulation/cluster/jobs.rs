@@ -109,7 +109,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             Outcome::Digest(Err(error)) => return Err(format!("{at} can't write a digest: {error}")),
             _ if fault.is_some() => {}
             Outcome::Snapshot(Err(error)) => return Err(format!("{at} can't write a snapshot: {error}")),
-            Outcome::ChunkRead(_, Err(error)) if M::IS_ON_DISK => {
+            Outcome::ChunkRead { part: Err(error), .. } if M::IS_ON_DISK => {
                 return Err(format!("{at} can't write a snapshot: {error}"));
             }
             Outcome::ChunkStored(Err(error)) if !self.node(id).is_harmed => {
