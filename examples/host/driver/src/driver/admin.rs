@@ -14,7 +14,7 @@ use crate::oneshot::Sender;
 use crate::parts::leadership::followers::{Follower, followers};
 use crate::parts::leadership::succession::removed_leader;
 use crate::parts::leadership::{Reason, Situation};
-use crate::parts::membership::add_identities;
+use crate::parts::membership::{add_addresses, add_identities};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 
@@ -44,7 +44,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     /// Proposes an identity for a new cluster, the data directories of members that connected for the first
-    /// time, and a later version of commands once all members know it.
+    /// time, new addresses, and a later version of commands once all members know it.
     pub(super) fn complete_address_book(&mut self) {
         let term = self.raft.term();
         let busy = self.is_change_pending() || self.raft.inspect().transferee().is_some();
@@ -53,6 +53,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let mut missing = AddressBook::default();
         add_identities(&mut missing, self.raft.id(), &self.roster, &self.peers);
+        add_addresses(&mut missing, self.raft.id(), &self.roster, &self.peers);
         self.upgrades.add_formats(&mut missing, &self.roster, &self.peers);
         self.membership.complete_book(&missing, &mut self.raft, self.ticks);
     }

@@ -41,6 +41,16 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.reporting.send_soon();
     }
 
+    /// Handles that a node responds at this address, which a leader records for all members. Returns whether
+    /// that is new.
+    pub(crate) fn knows_address(&mut self, id: NodeId, addr: &str) -> bool {
+        let is_new = self.peers.set_address(id, addr);
+        if is_new {
+            self.membership.review_book();
+        }
+        is_new
+    }
+
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).
     pub fn on_restarted(&mut self, id: NodeId) {
         self.succession.on_restarted(id);

@@ -12,6 +12,7 @@ use self::sessions::Sessions;
 use self::transfers::{Incoming, Outgoing, Output};
 use super::effect::Effect;
 use super::event::PeerEvent;
+use super::groups::mark;
 use super::{Node, NodeSettings};
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{Relay, SnapshotJob};
@@ -69,6 +70,13 @@ impl<M: Machine> Node<M> {
             let is_connected = |id| self.neighbours.is_present(id);
             self.network.outgoing.tick(self.now, is_connected, &storage.directory.snapshots);
             self.network.incoming.tick(self.now);
+        }
+        if let Some(first) = self.groups.all.get_mut(&GroupId::FIRST) {
+            for (id, addr) in self.network.sessions.addresses().chain([(self.own.id, &*self.own.addr)]) {
+                if first.driver.knows_address(id, addr) {
+                    mark(first, &mut self.groups.due);
+                }
+            }
         }
         true
     }

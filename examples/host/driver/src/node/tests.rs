@@ -3,6 +3,7 @@
 mod duplicates;
 mod first_start;
 mod late_jobs;
+mod transports;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -58,6 +59,7 @@ struct World {
     sent: Vec<(u64, Bytes)>,
     arrived: usize,
     loses: Box<dyn FnMut(&Datagram) -> bool>,
+    tune: fn(&mut NodeSettings),
     log: (Sender<String>, Receiver<String>),
     dir: TempDir,
 }
@@ -78,13 +80,19 @@ impl World {
             sent,
             arrived: 0,
             loses: Box::new(|_| false),
+            tune: |_| (),
             log: channel(),
             dir: scratch(),
         }
     }
 
     fn new(voters: u64) -> World {
+        World::tuned(voters, |_| ())
+    }
+
+    fn tuned(voters: u64, tune: fn(&mut NodeSettings)) -> World {
         let mut world = World::empty();
+        world.tune = tune;
         for node in 1..=voters {
             world.settings(node, voters).bootstrap().unwrap();
             world.start(node, voters);
@@ -101,6 +109,7 @@ impl World {
             drop(lines.send(format!("{node}: {line}")))
         });
         settings.tuning.disk = Some(crate::disk::Options { reserve_bytes: 4_096, ..Default::default() });
+        (self.tune)(&mut settings);
         settings
     }
 
@@ -392,6 +401,7 @@ fn wrong_settings_are_refused_with_advice() {
     let error = |settings| Node::start(settings, Text::default(), world.now).unwrap_err().to_string();
     assert_eq!(error(world.settings(2, 1)), "node 2 has no address: add it to the members");
     assert!(error(NodeSettings { tick: Duration::ZERO, ..world.settings(2, 2) }).contains("tick"));
+    assert!(error(NodeSettings { max_datagram_bytes: 1_400, ..world.settings(2, 2) }).contains("2048"));
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub(crate) struct Peers {
     directories: BTreeMap<NodeId, Uid>,
     commands: BTreeMap<NodeId, u32>,
     protocols: BTreeMap<NodeId, u32>,
+    addresses: BTreeMap<NodeId, String>,
     connected: BTreeSet<NodeId>,
     /// The time of the last message from each node.
     last_active: BTreeMap<NodeId, u64>,
@@ -54,6 +55,14 @@ impl Peers {
         self.protocols.insert(id, version) != Some(version)
     }
 
+    pub(crate) fn set_address(&mut self, id: NodeId, addr: &str) -> bool {
+        let is_new = self.address(id) != Some(addr);
+        if is_new {
+            self.addresses.insert(id, addr.to_owned());
+        }
+        is_new
+    }
+
     pub(crate) fn set_refusal(&mut self, id: NodeId, reason: &str) -> bool {
         self.refusals.insert(id, reason.to_owned()).is_none_or(|last| last != reason)
     }
@@ -83,6 +92,10 @@ impl Peers {
 
     pub(crate) fn connected(&self) -> impl Iterator<Item = NodeId> {
         self.connected.iter().copied()
+    }
+
+    pub(crate) fn address(&self, id: NodeId) -> Option<&str> {
+        self.addresses.get(&id).map(String::as_str)
     }
 
     pub(crate) fn directory(&self, id: NodeId) -> Option<Uid> {

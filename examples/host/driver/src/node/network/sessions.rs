@@ -81,6 +81,11 @@ impl Sessions {
         self.peers.get(&id)?.session.as_ref().map(|(identity, _)| identity)
     }
 
+    /// Returns the address at which each admitted process has replied.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.peers.iter().filter_map(|(id, peer)| Some((*id, &*peer.session.as_ref()?.1)))
+    }
+
     pub(super) fn is_tolerant(&self, id: NodeId) -> bool {
         self.get(id).is_some_and(|peer| peer.protocol >= TOLERANT)
     }
