@@ -44,6 +44,11 @@ impl LossDetector {
         self.reordering == 0
     }
 
+    /// Returns whether an append has been passed by more than smaller ones or its neighbour.
+    pub(super) fn reorders_far(&self) -> bool {
+        self.reordering > 1
+    }
+
     pub(super) fn is_futile(&self) -> bool {
         self.timeouts >= MAX_TIMEOUTS
     }

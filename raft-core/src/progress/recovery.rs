@@ -160,7 +160,7 @@ impl Recovery {
         let at =
             missing().position(|it| it.state == State::Overdue || it.state == State::Lost && has_room)?;
         // A late original would pass for the joined append.
-        let joined = if self.detector.keeps_order() { max_message_bytes / 4 } else { 0 };
+        let joined = if self.detector.reorders_far() { 0 } else { max_message_bytes / 4 };
         let append = self.board.retransmit(at, joined, sent)?;
         self.detector.on_retransmitted(now);
         Some(append.prev.next()..append.last.next())

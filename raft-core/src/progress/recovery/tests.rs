@@ -192,3 +192,15 @@ fn an_append_whose_acknowledgement_is_lost_is_not_retransmitted() {
     assert!(recovery.on_gap(Gap { end_of_log: first, prev: second, is_held: true }, &mut pipeline, 0));
     assert_eq!(recovery.next_retransmission(third, 0, 0), Some(second..third));
 }
+
+#[test]
+fn lost_appends_share_a_retransmission_although_small_messages_pass_large_ones() {
+    let mut link = Link { max_message_bytes: MIB, ..Link::with([MIB]) };
+    link.tick();
+    link.finish();
+    (0..100).for_each(|_| link.send(4_000));
+    let last = link.wire.pop_back().unwrap();
+    link.wire.clear();
+    link.receive(last);
+    assert!(link.retransmitted.len() > 80 && link.wire.len() == 2, "{:?}", link.wire);
+}
