@@ -17,7 +17,6 @@ mod operations;
 // The threads, and what they share with the handles.
 mod input;
 mod metrics;
-mod remote;
 mod request;
 mod settings;
 mod shared_group;
@@ -34,6 +33,5 @@ pub use handle::Host;
 pub use legacy::{Book, HostBuilder, Options, Survivor};
 pub use lifecycle::damage::restart_process;
 pub use operations::administration::Administration;
-pub use operations::catch_up::CatchUp;
 pub use request::Call;
 pub use settings::Settings;

@@ -143,12 +143,14 @@ pub use driver::{AdminError, Changed, LeaderPolicy, Member, Status, View};
 #[doc(inline)]
 pub use files::TlsFiles;
 pub use host::{
-    Administration, Call, Calls, CatchUp, Consistency, Event, Events, Host, ReadOptions, Settings,
-    WriteOptions, Written, restart_process,
+    Administration, Call, Calls, Consistency, Event, Events, Host, ReadOptions, Settings, WriteOptions,
+    Written, restart_process,
 };
 #[allow(deprecated)]
 pub use host::{Book, HostBuilder, Options, Survivor};
 pub use raft_core::{ProposeError, ReadError, ReadMode, RoleKind};
+#[doc(inline)]
+pub use raft_driver::internal::CatchUp;
 #[doc(inline)]
 pub use raft_driver::node::{MachineSource, StartError, on_disk};
 #[cfg(feature = "simulation")]

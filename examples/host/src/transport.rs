@@ -81,7 +81,6 @@ mod tls;
 
 #[cfg(feature = "faults")]
 pub use faults::{LinkFault, LinkFaults, Sent, Traffic};
-pub(crate) use greeting::NotGreeted;
 pub(crate) use observer::{Observer, identify};
 pub use peer::PeerLink;
 #[cfg(feature = "faults")]

@@ -66,6 +66,9 @@ pub mod internal {
     pub use crate::disk::internal::directory;
     pub use crate::disk::internal::{members, new_uid};
     pub use crate::disk::platform::{self, needs_open_files};
+    pub use crate::node::admin::catch_up::CatchUp;
+    pub use crate::node::admin::operation::{Operation, from_json};
+    pub use crate::node::admin::{Caller, Task};
     pub use crate::node::bootstrap::Bootstrap;
     pub use crate::node::directory::Directory;
     pub use crate::node::effect::Effect;
@@ -74,6 +77,7 @@ pub mod internal {
     pub use crate::node::group::{Group, GroupDriver, Summary};
     pub use crate::node::job::Pace;
     pub use crate::node::log_queue::{LogQueue, LogTask, Written};
+    pub use crate::node::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
     pub use crate::node::settings::{HostedSettings, Protections};
     pub use crate::node::status::Load;
     pub use crate::node::waiting::{Start, Waiting};

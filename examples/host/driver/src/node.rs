@@ -12,6 +12,8 @@ pub(crate) mod status;
 mod turn;
 
 // Its parts, which don't know the node.
+#[doc(hidden)]
+pub(crate) mod admin;
 pub(crate) mod bootstrap;
 mod calls;
 #[doc(hidden)]
@@ -31,6 +33,8 @@ mod notices;
 mod problems;
 mod replies;
 mod request;
+#[doc(hidden)]
+pub(crate) mod runtime;
 pub(crate) mod settings;
 mod source;
 mod storage;
@@ -57,7 +61,7 @@ pub use actions::{Action, Input};
 pub use error::StartError;
 pub use job::{Done, Job, JobKind};
 pub use network::datagram::{Datagram, Lane};
-pub use request::Request;
+pub use request::{Request, WritePolicy};
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};
 pub use ticks::uptime;
@@ -75,6 +79,7 @@ pub struct Node<M: Machine> {
 
     // The groups.
     groups: groups::Groups<M>,
+    calls: calls::Calls<M>,
     notices: notices::Notices,
     /// The number of requests that wait for a result, in the groups of the last turn.
     waiting: usize,
@@ -91,9 +96,8 @@ pub struct Node<M: Machine> {
     /// The group whose snapshot last failed to fit on the disk.
     too_large: Option<GroupId>,
 
-    // The state of `handle` and `poll`. raft-host has connections, async calls and threads instead.
+    // The state of `poll`. raft-host has connections and threads instead.
     network: network::Network,
-    calls: calls::Calls<M>,
     jobs: actions::Jobs,
 }
 

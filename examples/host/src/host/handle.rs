@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_driver::Machine;
-use raft_driver::driver::{AdminError, View};
+use raft_driver::driver::{AdminError, View, WriteRetries};
 use raft_driver::internal::{Directory, GroupDriver};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
@@ -112,10 +112,6 @@ impl<M: Machine> Host<M> {
         Input::Request(self.group.id, request)
     }
 
-    pub(super) fn leads(&self) -> bool {
-        self.group.published.borrow().view.leader == Some(self.node.directory.id)
-    }
-
     /// Waits until the condition holds, and returns the view then. Returns `None` once the node has ended.
     pub(super) async fn when(&self, mut condition: impl FnMut(&Published) -> bool) -> Option<View> {
         let mut published = self.group.published.subscribe();
@@ -137,13 +133,12 @@ impl<M: Machine> Host<M> {
         self.is_led(deadline).await
     }
 
-    /// Like `may_retry`, for a read or a write. It leaves the last attempt some time, because a timeout would
-    /// turn a refusal into an unknown outcome.
+    /// Like `may_retry`, for a read or a write.
     pub(super) async fn may_resend(&self, before: View, deadline: Instant, fail_fast: bool) -> bool {
         tokio::select! {
             biased;
             _ = self.when(|now| now.excludes(self.node.directory.id)), if fail_fast => false,
-            may = self.may_retry(before, deadline) => may && Instant::now() + RETRY < deadline,
+            may = self.may_retry(before, deadline) => may && WriteRetries::has_time(deadline - Instant::now()),
         }
     }
 

@@ -16,6 +16,9 @@ use super::shared_group::SharedGroup;
 pub(crate) enum Input<M: Machine> {
     /// A request to a group.
     Request(GroupId, Request<M>),
+    Task(Box<raft_driver::node::Request<M>>),
+    /// A request of the node has got its answer from another task.
+    Answered,
     /// Another group of this node.
     Start(Box<Group<M>>, Arc<SharedGroup<M>>, oneshot::Sender<Result<(), StartError>>),
     /// A request for the running groups.

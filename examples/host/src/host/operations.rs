@@ -2,12 +2,9 @@
 
 pub(super) mod administration;
 pub(super) mod backups;
-pub(super) mod catch_up;
 pub(super) mod groups;
 pub(super) mod joining;
-pub(super) mod leaving;
 pub(super) mod operators;
-pub(super) mod serve;
 pub(super) mod upgrades;
 
 pub(super) mod health;
@@ -15,3 +12,4 @@ pub(super) mod monitoring;
 
 #[cfg(feature = "faults")]
 pub(super) mod faults;
+pub(super) mod tasks;

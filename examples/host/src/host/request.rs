@@ -24,6 +24,9 @@ impl<M: Machine> Request<M> {
     }
 }
 
+/// The maximum size of a service's request and of its reply, in bytes.
+pub(super) const MAX_CALL: usize = 1 << 20;
+
 /// A request from [`Host::call_leader`](crate::Host::call_leader). If you drop it, the caller gets
 /// [`AdminError::Unknown`](crate::AdminError::Unknown).
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_driver::internal::Packet;
+use raft_driver::internal::Transfers;
 use raft_driver::internal::handshake::hello::Purpose;
 use raft_driver::internal::handshake::{Identity, Outage};
 use raft_driver::{GroupId, Uid};
@@ -51,16 +52,6 @@ pub(super) struct Counters {
     pub(super) snapshots_failed: AtomicU64,
     /// The number of bytes that the receiver has of the latest snapshot.
     pub(super) snapshot_bytes: AtomicU64,
-}
-
-/// The transfers of a group's snapshots to a peer.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Transfers {
-    /// The number of bytes sent so far, if a transfer is in progress.
-    pub(crate) sending: Option<u64>,
-    /// The number of transfers of any group that have succeeded, and of those that have failed.
-    pub(crate) done: u64,
-    pub(crate) failed: u64,
 }
 
 /// The connections between this node and another one.

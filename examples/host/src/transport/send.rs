@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use raft_driver::driver::{Relay, SnapshotJob};
-use raft_driver::internal::{Packet, PeerEvent};
+use raft_driver::internal::{Packet, PeerEvent, Transfers};
 use raft_driver::{GroupId, WriteSnapshot};
 use raft_proto::{Body, Message, NodeId};
 use slog::o;
 
-use super::peer::{Peer, Transfers};
+use super::peer::Peer;
 use super::state::Transport;
 use super::{snapshots, streamed};
 

@@ -94,12 +94,6 @@ impl Transport {
         }
     }
 
-    /// Waits while this node has entries, but doesn't know the identity of their cluster.
-    pub(crate) async fn founded(&self) {
-        // Can't fail, because the transport has the sender.
-        let _ = self.cluster.subscribe().wait_for(|known| !known.is_founding()).await;
-    }
-
     /// Notes that a group's state machine was restored from a snapshot, and that the messages about it are
     /// sent.
     pub(crate) fn restored(&self, group: GroupId) {

@@ -74,8 +74,8 @@ impl<M: Machine> Node<M> {
             Input::Done(_) => {}
             _ if self.failure.is_some() => {}
             Input::Datagram(datagram) => self.on_datagram(datagram),
-            Input::Request(request) => {
-                self.calls.add(request, self.now.saturating_add(self.settings.timeout))
+            Input::Request(Request { call, scope }) => {
+                self.calls.add(call, scope, self.now.saturating_add(self.settings.timeout));
             }
             Input::Disconnected(peer) => {
                 self.on_peer(PeerEvent::Disconnected(peer));
@@ -111,7 +111,7 @@ impl<M: Machine> Node<M> {
                 self.jobs.outstanding += 1;
                 return Ok(Some(Action::Run(job)));
             }
-            self.jobs.is_idle = has_worked && self.next_turn() > self.now && !self.calls.has_news();
+            self.jobs.is_idle = has_worked && self.next_turn() > self.now;
             if self.jobs.is_idle || self.now - busy_since > self.settings.tick / YIELDS_PER_TICK {
                 self.jobs.busy_since = None;
                 return Ok(None);
@@ -131,14 +131,11 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Serves the requests, takes a turn if one is due, and creates the jobs for the log and the machines.
+    /// Takes a turn if one is due, and creates the jobs for the log and the machines.
     fn step(&mut self) {
-        if self.tick_network() {
-            self.calls.tick(self.now);
-        }
-        self.calls.serve(&mut self.groups, &self.settings, self.now);
+        self.tick_network();
         if self.next_turn() <= self.now {
-            self.turn();
+            self.turn(None);
         }
         self.carry_effects();
         let Jobs { ready, to_apply, is_writing, .. } = &mut self.jobs;
@@ -185,10 +182,9 @@ impl<M: Machine> Node<M> {
                     self.jobs.to_apply.push(id)
                 }
                 Effect::Run(job) => self.jobs.ready.push_back(job),
-                // `step` looks at the log's queue, and the caller asks for the state. Only hosts make calls.
+                // `step` looks at the log's queue, and the caller asks for the state.
                 Effect::Apply(_)
                 | Effect::Write
-                | Effect::Call(..)
                 | Effect::Publish(..)
                 | Effect::Restored(_)
                 | Effect::Deleted(_)

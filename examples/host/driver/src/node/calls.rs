@@ -1,17 +1,21 @@
 //! The requests in progress: looks at each when its attempt has ended, and ends it at its deadline.
 
-use std::collections::BTreeMap;
+pub(super) mod context;
+pub(super) mod reading;
+pub(super) mod writing;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use super::groups::Groups;
-use super::request::{Attempt, Next, Refusal, Request};
-use super::settings::NodeSettings;
+use self::context::{Call, Context, Current, Next, Scope};
 use crate::machine::Machine;
 
 /// The maximum number of requests in progress.
 const MAX_REQUESTS: usize = 1 << 16;
+/// The further room for those of operators.
+const RESERVED: usize = 1 << 13;
 
 /// The numbers of the requests to look at. A job on another thread may add to them.
 #[derive(Clone, Default)]
@@ -31,69 +35,111 @@ impl Wake for Bell {
     }
 }
 
+/// A request in progress. Dropping it reports its last error.
+struct Open<M: Machine> {
+    call: Box<dyn Call<M>>,
+    scope: Scope,
+    deadline: Duration,
+    waker: Waker,
+    alarm: Option<Duration>,
+}
+
 pub(super) struct Calls<M: Machine> {
     last: u64,
-    /// Each request with its deadline. Dropping one reports its last error.
-    open: BTreeMap<u64, (Request<M>, Duration, Waker)>,
+    open: BTreeMap<u64, Open<M>>,
     news: News,
+    alarms: BTreeSet<(Duration, u64)>,
     /// The requests that have found their state machine busy.
     blocked: Vec<u64>,
+    has_ticked: bool,
 }
 
 impl<M: Machine> Calls<M> {
     pub(super) fn new() -> Calls<M> {
-        Calls { last: 0, open: BTreeMap::new(), news: News::default(), blocked: Vec::new() }
+        Calls {
+            last: 0,
+            open: BTreeMap::new(),
+            news: News::default(),
+            alarms: BTreeSet::new(),
+            blocked: Vec::new(),
+            has_ticked: false,
+        }
     }
 
-    pub(super) fn add(&mut self, mut request: Request<M>, deadline: Duration) {
-        if self.open.len() == MAX_REQUESTS {
-            return request.call.refuse(Refusal::Overloaded);
+    /// Takes a request, which ends at `timeout` unless it has a deadline. Returns false if it is refused.
+    pub(super) fn add(&mut self, mut call: Box<dyn Call<M>>, scope: Scope, timeout: Duration) -> bool {
+        if self.open.len() >= MAX_REQUESTS + if call.is_administrative() { RESERVED } else { 0 } {
+            call.refuse();
+            return false;
         }
         self.last += 1;
-        self.open.insert(self.last, (request, deadline, Arc::new(Bell(self.last, self.news.clone())).into()));
+        let waker = Arc::new(Bell(self.last, self.news.clone())).into();
+        let deadline = scope.deadline.unwrap_or(timeout);
+        self.open.insert(self.last, Open { call, scope, deadline, waker, alarm: None });
         self.news.lock().push(self.last);
+        true
     }
 
-    pub(super) fn has_news(&self) -> bool {
-        !self.news.lock().is_empty()
+    /// Returns the time at which a request needs a look, if that may be before the next tick.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        if !self.open.is_empty() && (self.has_ticked || !self.news.lock().is_empty()) {
+            return Some(Duration::ZERO);
+        }
+        self.alarms.first().map(|(time, _)| *time)
     }
 
     pub(super) fn on_machine_free(&mut self) {
         self.news.lock().append(&mut self.blocked);
     }
 
-    /// Ends the requests whose time is up, and lets the others try again.
-    pub(super) fn tick(&mut self, now: Duration) {
-        self.open.retain(|_, (_, deadline, _)| now < *deadline);
-        self.blocked.clear();
-        *self.news.lock() = self.open.keys().copied().collect();
+    /// Lets all requests try again.
+    pub(super) fn tick(&mut self) {
+        self.has_ticked = !self.open.is_empty();
     }
 
     pub(super) fn clear(&mut self) {
         self.open.clear();
+        self.alarms.clear();
     }
 
-    pub(super) fn serve(&mut self, groups: &mut Groups<M>, settings: &NodeSettings, now: Duration) {
-        let mut news = std::mem::take(&mut *self.news.lock());
-        // A node that waits for its repair has no group.
-        if groups.all.is_empty() {
+    /// Returns the requests to look at, in the order of their arrival.
+    fn take_due(&mut self, now: Duration) -> Vec<u64> {
+        let mut due = std::mem::take(&mut *self.news.lock());
+        if std::mem::take(&mut self.has_ticked) {
+            self.blocked.clear();
+            return self.open.keys().copied().collect();
+        }
+        due.extend(self.alarms.range(..=(now, u64::MAX)).map(|(_, number)| number));
+        due.sort_unstable();
+        due.dedup();
+        due
+    }
+
+    pub(super) fn serve(&mut self, mut cx: Context<'_, M>) {
+        if self.open.is_empty() {
             return;
         }
-        news.sort_unstable();
-        for number in news {
-            let Some((request, deadline, waker)) = self.open.get_mut(&number) else { continue };
-            let attempt = Attempt { number, now, deadline: *deadline, settings, waker };
-            let next = match groups.touch(request.group) {
-                Some(group) => request.call.advance(group, &attempt),
-                None => {
-                    request.call.refuse(Refusal::NoGroup(request.group));
-                    Next::End
-                }
+        for number in self.take_due(cx.now) {
+            let Some(open) = self.open.get_mut(&number) else { continue };
+            if let Some(alarm) = open.alarm.take() {
+                self.alarms.remove(&(alarm, number));
+            }
+            cx.current = Current { number, deadline: open.deadline, waker: open.waker.clone(), alarm: None };
+            // A node that waits for its repair has no group.
+            let is_running = !cx.groups.all.is_empty();
+            let next = if is_running && (cx.now < open.deadline || open.call.is_administrative()) {
+                open.call.advance(&mut cx, &open.scope)
+            } else {
+                Next::retry_if(cx.now < open.deadline)
             };
-            match next {
-                Next::End => drop(self.open.remove(&number)),
-                Next::AwaitMachine => self.blocked.push(number),
-                Next::Wait => {}
+            match (next, cx.current.alarm) {
+                (Next::End, _) => drop(self.open.remove(&number)),
+                (Next::AwaitMachine, _) => self.blocked.push(number),
+                (Next::Wait, Some(alarm)) => {
+                    open.alarm = Some(alarm);
+                    self.alarms.insert((alarm, number));
+                }
+                (Next::Wait, None) => {}
             }
         }
     }

@@ -5,7 +5,7 @@ use raft_proto::{ConfState, Message, NodeId};
 use super::group::Summary;
 use super::job::Job;
 use crate::disk::{AddressBook, GroupId};
-use crate::driver::{ReceivedCall, Relay, SnapshotJob};
+use crate::driver::{Relay, SnapshotJob};
 use crate::handshake::Known;
 use crate::protocol::packet::Packet;
 
@@ -25,8 +25,6 @@ pub enum Effect {
     /// Run the tasks in a group's mailbox.
     Apply(GroupId),
     Run(Job),
-    /// Serve the call of a follower.
-    Call(GroupId, ReceivedCall),
     /// Judge the present connections and later handshakes by these facts.
     Admit(Box<Known>),
     /// Stay connected to these members.

@@ -63,6 +63,7 @@ impl<M: Machine> Node<M> {
             // After a pause, the keepalives still wait in a queue. So this counts only one tick.
             self.groups.tell(self.neighbours.tick(patience));
             self.groups.listen();
+            self.calls.tick();
             self.tick_greeting();
             self.review_duplicates();
             if self.neighbours.now().is_multiple_of(REMEMBERED_TIMEOUTS * patience) {

@@ -2,17 +2,20 @@
 //! bytes. raft-host carries the same over its connections instead.
 
 pub(crate) mod datagram;
+mod probes;
 mod sessions;
 mod transfers;
 
 use raft_proto::{Body, ConfState, Message, NodeId};
 
 use self::datagram::{Content, Datagram, Greeting};
+use self::probes::Probes;
 use self::sessions::Sessions;
 use self::transfers::{Incoming, Outgoing, Output};
 use super::effect::Effect;
 use super::event::PeerEvent;
 use super::groups::mark;
+use super::runtime::{Found, Link, Probe, Runtime, Transfers};
 use super::{Node, NodeSettings};
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{Relay, SnapshotJob};
@@ -25,6 +28,7 @@ pub(super) struct Network {
     pub(super) sessions: Sessions,
     pub(super) outgoing: Outgoing,
     pub(super) incoming: Incoming,
+    probes: Probes,
     /// The last tick that these have seen.
     tick: Option<u64>,
     refusals: Refusals,
@@ -37,6 +41,7 @@ impl Network {
             sessions: Sessions::new(own, settings.peers(), timeout, log.clone()),
             outgoing: Outgoing::new(own.process.0, settings),
             incoming: Incoming::new(settings),
+            probes: Probes::default(),
             tick: None,
             refusals: Refusals::default(),
         }
@@ -55,16 +60,37 @@ impl Network {
     }
 }
 
+impl Runtime for Network {
+    fn links(&self) -> Vec<Link> {
+        self.sessions.links()
+    }
+
+    fn transfers(&self, group: GroupId, to: NodeId) -> Transfers {
+        self.outgoing.progress(group, to)
+    }
+
+    fn probe(&mut self, probe: Probe) {
+        self.probes.add(probe);
+    }
+
+    fn ignores_calls(&self, id: NodeId) -> bool {
+        self.sessions.get(id).is_some() && !self.sessions.is_tolerant(id)
+    }
+}
+
 impl<M: Machine> Node<M> {
-    /// Greets absent members and repeats chunks, once in each tick. Returns whether a tick has passed.
-    pub(super) fn tick_network(&mut self) -> bool {
+    /// Greets absent members and repeats chunks, once in each tick.
+    pub(super) fn tick_network(&mut self) {
         let now = self.neighbours.now();
         if self.network.tick.replace(now) == Some(now) {
-            return false;
+            return;
         }
         let is_starting = self.now - self.started < Outage::START_GRACE;
         for id in self.network.sessions.tick(now, |id| self.neighbours.is_present(id), is_starting) {
             self.greet(id);
+        }
+        for (id, addr) in self.network.probes.tick(self.now) {
+            self.network.sessions.greet_at(id, addr, self.introduce(id));
         }
         if let Some(storage) = self.state.storage() {
             let is_connected = |id| self.neighbours.is_present(id);
@@ -78,7 +104,6 @@ impl<M: Machine> Node<M> {
                 }
             }
         }
-        true
     }
 
     pub(crate) fn greet(&mut self, id: NodeId) {
@@ -137,7 +162,13 @@ impl<M: Machine> Node<M> {
         if greeting.answers.is_some() {
             self.on_peer(PeerEvent::Responded(peer.id, Finding::of_accepting(peer)));
         }
-        let own = match self.admit(&hello) {
+        let admitted = self.admit(&hello);
+        self.network.probes.end(|probe| match &admitted {
+            _ if probe.id != peer.id || greeting.answers.as_ref()?.addr != probe.addr => None,
+            Err(reason) if !probe.is_member => reason.clone().map(Found::Refusal),
+            _ => Some(Found::Process(peer.process)),
+        });
+        let own = match admitted {
             Ok(own) => own,
             Err(None) => return,
             Err(Some(reason)) => {
@@ -187,6 +218,11 @@ impl<M: Machine> Node<M> {
             self.on_peer(PeerEvent::Responded(from, finding));
         }
         let refusal = Refusal::ByPeer(reason);
+        self.network.probes.end(|probe| {
+            let other_node = Refusal::WrongNode { wanted: probe.id, found: from };
+            let is_meant = probe.id == from || refusal == Refusal::ByPeer(other_node.to_string());
+            is_meant.then(|| Found::of_refusal(refusal.to_string(), probe.id, &self.own))
+        });
         if !self.neighbours.is_present(from) {
             self.network.sessions.on_refused(from, &refusal.to_string());
         }

@@ -273,7 +273,10 @@ fn a_new_member_gets_a_large_snapshot_despite_losses_and_replaces_the_founder() 
     let member = Member { addr: Some("node:2".to_owned()), ..Member::new(id(2), true) };
     assert_eq!(world.ask(1, |done| Request::set_member(member, done)).unwrap().now.voters, [id(1), id(2)]);
     world.loses = Box::new(|_| false);
-    assert_eq!(world.ask(2, |done| Request::remove(id(1), done)), Err(AdminError::NotLeader));
+    assert_eq!(
+        world.ask(2, |done| Request::remove(id(1), done).without_forwarding()),
+        Err(AdminError::NotLeader)
+    );
     world.ask(1, |done| Request::transfer(None, done)).unwrap();
     world.ask(2, |done| Request::remove(id(1), done)).unwrap();
     world.nodes.remove(&1);

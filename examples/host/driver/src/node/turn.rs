@@ -7,10 +7,15 @@ use std::time::Duration;
 
 use raft_proto::{Body, ConfState};
 
+use super::admin::operation::encode_reply;
+use super::admin::overloaded;
+use super::admin::serving::Serving;
+use super::calls::context::{Context, Current, Scope};
 use super::effect::Effect;
 use super::groups::{Groups, mark};
 use super::job::Job;
 use super::log_queue::LogTask;
+use super::runtime::Runtime;
 use super::{Node, State};
 use crate::disk::GroupId;
 use crate::driver::Formats;
@@ -23,11 +28,24 @@ const STEPS: usize = 4;
 
 #[doc(hidden)]
 impl<M: Machine> Node<M> {
-    /// Does the work that results from all inputs so far.
-    pub fn turn(&mut self) {
-        if self.failure.is_none()
-            && let Err(failure) = self.try_turn()
-        {
+    /// Does the work that results from all inputs so far. Without a `runtime`, the node uses datagrams.
+    pub fn turn(&mut self, runtime: Option<&mut dyn Runtime>) {
+        if self.failure.is_some() {
+            return;
+        }
+        self.calls.serve(Context {
+            groups: &mut self.groups,
+            runtime: match runtime {
+                Some(runtime) => runtime,
+                None => &mut self.network,
+            },
+            own: &self.own,
+            known: &self.known,
+            settings: &self.settings,
+            now: self.now,
+            current: Current::default(),
+        });
+        if let Err(failure) = self.try_turn() {
             self.fail(failure);
         }
     }
@@ -41,7 +59,7 @@ impl<M: Machine> Node<M> {
         let storage =
             if let State::Running(storage) = &self.state { storage.deadline() } else { Duration::MAX };
         let groups = if self.groups.due.is_empty() { self.ticks.next() } else { Duration::ZERO };
-        groups.min(storage).min(self.notices.deadline().unwrap_or(Duration::MAX))
+        self.notices.deadline().into_iter().chain(self.calls.deadline()).fold(groups.min(storage), Ord::min)
     }
 
     fn try_turn(&mut self) -> Result<(), Fatal> {
@@ -69,7 +87,13 @@ impl<M: Machine> Node<M> {
         let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
         group.is_due = false;
         group.pass_on();
-        effects.extend(group.driver.received_calls().into_iter().map(|call| Effect::Call(id, call)));
+        for call in group.driver.received_calls() {
+            let (from, number) = (call.from, call.id);
+            let scope = Scope { group: id, deadline: None, forwards: false };
+            if !self.calls.add(Box::new(Serving::new(call)), scope, Duration::MAX) {
+                group.driver.reply(from, number, encode_reply(Err(overloaded())));
+            }
+        }
         for (to, relay) in group.driver.relays() {
             self.replies.on_sent(id, to, &relay);
             effects.push_back(Effect::Relay(id, to, relay));

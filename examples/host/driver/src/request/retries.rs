@@ -1,10 +1,12 @@
 //! Decides which reads and writes are tried again, and what their caller learns in the end.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use raft_core::{ProposeError, ReadError};
 use raft_proto::Index;
 
-use super::write::WriteError;
+use super::write::{MAX_COMMAND, WriteError};
 use crate::applier::Shared;
 use crate::machine::{CLIENTS, Envelope, FORGOTTEN, Machine, RequestId, Stamp};
 
@@ -25,6 +27,8 @@ pub struct WriteRetries {
     pub idempotent: bool,
     /// Whether [`WriteError::Overloaded`] ends the write.
     pub fail_fast: bool,
+    /// Whether the first attempt is the only one.
+    pub single_attempt: bool,
     /// The id with which the command takes effect at most once.
     pub id: Option<RequestId>,
     /// An index that was committed before any caller first sent this id. By default, only the attempts of
@@ -50,6 +54,9 @@ impl WriteRetries {
     ) -> Result<Bytes, WriteError> {
         if let Some(failure) = machine.failure() {
             return Err(WriteError::MachineFailed(failure.to_string()));
+        }
+        if command.len() > MAX_COMMAND {
+            return Err(WriteError::TooLarge { bytes: command.len(), limit: MAX_COMMAND });
         }
         let Some(id) = self.id else { return Ok(command.clone()) };
         let refuse = |why: &str| Err(WriteError::Refused(why.to_owned()));
@@ -81,6 +88,7 @@ impl WriteRetries {
     /// Notes a failed attempt. Returns whether another one is safe, and may succeed.
     pub fn may_retry(&mut self, error: &WriteError) -> bool {
         match error {
+            _ if self.single_attempt => false,
             WriteError::NotProposed(
                 ProposeError::NoLeader
                 | ProposeError::Campaigning
@@ -99,6 +107,12 @@ impl WriteRetries {
             WriteError::Expired(FORGOTTEN) => !self.is_in_doubt() && self.since.is_none(),
             _ => false,
         }
+    }
+
+    /// Returns whether this time is enough for another attempt. A timeout would turn a refusal into an unknown
+    /// outcome.
+    pub fn has_time(left: Duration) -> bool {
+        left > Duration::from_millis(20)
     }
 
     /// Returns the caller's error, given that of the last attempt. A refusal says nothing about an earlier

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft_core::ProposeError;
 use raft_driver::driver::{Write, WriteRetries};
 use raft_driver::internal::Answer;
-use raft_driver::{Applied, MAX_COMMAND, Machine, RequestId, WriteError};
+use raft_driver::{Applied, Machine, RequestId, WriteError};
 use raft_proto::{Index, NodeId, Term};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -64,7 +64,8 @@ impl Attempt {
 /// # Writing
 impl<M: Machine> Host<M> {
     /// Replicates a command, and returns the state machine's answer once a majority has stored it and it is
-    /// applied here. A command has at most [`MAX_COMMAND`] bytes, and must pass the state machine's `check`.
+    /// applied here. A command has at most [`MAX_COMMAND`](crate::MAX_COMMAND) bytes, and must pass the state
+    /// machine's `check`.
     ///
     /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
     /// the leader's state machine. A write that has certainly had no effect is retried until
@@ -149,8 +150,7 @@ impl<M: Machine> Host<M> {
                 }
                 Err(error) => error,
             };
-            if options.single_attempt
-                || !retries.may_retry(&error)
+            if !retries.may_retry(&error)
                 || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
             {
                 break Err(retries.give_up(error));
@@ -176,8 +176,11 @@ impl<M: Machine> Host<M> {
             Forwarding::Off => false,
         };
         retries.clients = self.node.settings.remembered_clients;
-        (retries.id, retries.since) = (options.id, options.since);
-        (retries.idempotent, retries.fail_fast) = (options.idempotent, options.fail_fast);
+        retries.id = options.id;
+        retries.since = options.since;
+        retries.idempotent = options.idempotent;
+        retries.fail_fast = options.fail_fast;
+        retries.single_attempt = options.single_attempt;
         retries
     }
 
@@ -198,9 +201,6 @@ impl<M: Machine> Host<M> {
         deadline: Instant,
         leaderless_timeout: Option<Duration>,
     ) -> Result<Applied<M::Output>, WriteError> {
-        if attempt.command.len() > MAX_COMMAND {
-            return Err(WriteError::TooLarge { bytes: attempt.command.len(), limit: MAX_COMMAND });
-        }
         let (answer, mut answered) = oneshot::channel();
         // A write doesn't overtake those that wait for their check.
         let is_first = self.group.unchecked.load(Ordering::Acquire) == 0;

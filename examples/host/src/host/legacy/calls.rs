@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{ReadError, ReadMode};
 use raft_driver::driver::{AdminError, Changed, Member, Status, View};
+use raft_driver::internal::{CatchUp, Operation};
 use raft_driver::{Applied, Machine, WriteError, WriteSnapshot};
 use raft_proto::NodeId;
 use tokio::time::{Instant, timeout};
@@ -14,7 +15,6 @@ use crate::host::clients::call_options::WriteOptions;
 use crate::host::clients::events::Event;
 use crate::host::clients::writes::Written;
 use crate::host::handle::{Forwarding, Host};
-use crate::host::operations::catch_up::CatchUp;
 use crate::host::operations::joining::voter;
 
 #[doc(hidden)]
@@ -62,10 +62,7 @@ impl<M: Machine> Host<M> {
 
     #[deprecated(note = "use `set_member_with`, or `administer` if you need a deadline")]
     pub async fn set_member(&self, member: Member, deadline: Instant) -> Result<Changed, AdminError> {
-        if self.node.settings.protections.manage_groups {
-            self.replace_in_groups(&member, Some(deadline), |_| ()).await?;
-        }
-        self.set_own_member(member, deadline).await
+        self.operate(Operation::SetMember(member), deadline).await
     }
 
     #[deprecated(note = "use `events`; reads and writes wait for a leader by themselves")]

@@ -15,12 +15,12 @@ use tokio::task::spawn_blocking;
 use crate::host::handle::{Common, Forwarding, Host};
 use crate::host::input::Input;
 use crate::host::metrics::Measured;
-use crate::host::operations::serve;
 use crate::host::settings::Settings;
 use crate::host::shared_group::SharedGroup;
 use crate::host::threads::disk_thread::{DiskThread, DiskWriter};
-use crate::host::threads::event_loop::{EventLoop, Publisher};
+use crate::host::threads::event_loop::EventLoop;
 use crate::host::threads::pool::Pool;
+use crate::host::threads::publisher::Publisher;
 use crate::host::threads::raft_threads::{self, Queues};
 use crate::host::threads::workers::Workers;
 use crate::transport::{self, Transport};
@@ -66,7 +66,7 @@ impl<M: Machine> Parts<M> {
             members: settings.for_node().peers(),
         };
         let ((events, peers), (inbox, inputs)) = (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
-        let ((calling, calls), (end, ended)) = (mpsc::channel(QUEUE), watch::channel(None));
+        let (end, ended) = watch::channel(None);
         let (log, measured, first) =
             (settings.log.clone(), Measured::new(), Arc::new(SharedGroup::new(first)));
         let transport =
@@ -84,7 +84,6 @@ impl<M: Machine> Parts<M> {
             writes: Default::default(),
             stranger: Default::default(),
         });
-        transport.spawn(serve::calls(common.clone(), calls));
         let mut event_loop = EventLoop {
             groups: [(GroupId::FIRST, Publisher::new(first))].into(),
             node,
@@ -94,7 +93,7 @@ impl<M: Machine> Parts<M> {
             pool,
             has_writes: false,
             to_apply: Vec::new(),
-            calls: calling,
+            common: common.clone(),
             measured: measured.clone(),
             log,
         };

@@ -10,11 +10,13 @@ use prometheus_client::encoding::prometheus_text;
 use raft_core::ReadMode;
 use raft_driver::backup::{Progress, Summary};
 use raft_driver::driver::{AdminError, Member, Members};
-use raft_driver::{AddressBook, GroupId, Machine};
-use raft_proto::{ConfChangeV2, NodeId};
+use raft_driver::internal::{Operation, Task, from_json};
+use raft_driver::{GroupId, Machine};
+use raft_proto::NodeId;
 use slog::info;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::operators::removal;
 use crate::admin::{MemberChange, Request, Response};
 use crate::host::clients::call_options::Consistency;
 use crate::host::handle::{Forwarding, Host};
@@ -202,13 +204,8 @@ impl<M: Machine> Administration<M> {
         let (host, report) = (&self.host, &mut self.report);
         let happened = describe(&member, &confirmed_members(host, deadline).await?);
         let (id, votes) = (member.id, member.votes);
-        let changed = match self.deadline {
-            Some(deadline) => {
-                host.replace_in_groups(&member, Some(deadline), |_| ()).await?;
-                host.set_own_member(member, deadline).await?
-            }
-            None => host.set_member_with(member, |now| report(&now.to_string())).await?,
-        };
+        let task = Task { covers_groups: true, ..host.task(Operation::SetMember(member)) };
+        let changed = from_json(&host.carry_out(task, self.deadline, |now| report(&now.to_string())).await?)?;
         let deadline = self.deadline.unwrap_or_else(|| host.deadline());
         let health = if votes { timeout_at(deadline, host.cluster_health()).await.ok() } else { None };
         let warning = health.and_then(|health| health.warning_for_new_voter(id, None));
@@ -222,16 +219,12 @@ async fn remove<M: Machine>(
     force: bool,
     limit: Option<Instant>,
 ) -> Result<MemberChange, AdminError> {
-    let deadline = || limit.unwrap_or_else(|| host.deadline());
-    let now = confirmed_members(host, deadline()).await?;
+    let now = confirmed_members(host, limit.unwrap_or_else(|| host.deadline())).await?;
     if ![now.voters, now.learners, now.voters_outgoing].concat().contains(&id.get()) {
         return Err(AdminError::Refused(format!("node {id} is not a member")));
     }
-    if !force {
-        host.leave_groups(id, None, limit, |_| ()).await?;
-    }
-    let changed =
-        host.change_own(ConfChangeV2::remove(id).changes, AddressBook::default(), force, deadline()).await?;
+    let task = Task { covers_groups: true, ..host.task(removal(id, force)) };
+    let changed = from_json(&host.carry_out(task, limit, |_| ()).await?)?;
     Ok(MemberChange { happened: format!("node {id} is removed"), changed, warning: None })
 }
 

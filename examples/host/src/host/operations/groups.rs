@@ -1,6 +1,7 @@
 //! Lists and deletes the groups of a cluster.
 
 use raft_driver::driver::AdminError;
+use raft_driver::internal::Operation;
 use raft_driver::{GroupId, GroupList, Machine};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -38,7 +39,14 @@ impl<M: Machine> Host<M> {
     /// Returns [`AdminError::Refused`] for the first group, and while a member runs version 0.1.0. After
     /// [`AdminError::Unknown`], repeat the request.
     pub async fn delete_group(&self, id: GroupId) -> Result<(), AdminError> {
-        self.first().admin(self.deadline(), move |driver, answer| driver.delete_group(id, answer)).await
+        self.first().operate(Operation::DeleteGroup(id), self.deadline()).await
+    }
+
+    /// Returns whether this is the first group, and the node knows of others.
+    pub(crate) async fn has_other_groups(&self) -> bool {
+        self.group.id == GroupId::FIRST
+            && (self.query(|driver| driver.groups().iter().next().is_some()).await == Some(true)
+                || self.running_groups().await.len() > 1)
     }
 
     /// Returns a handle to the first group.

@@ -1,20 +1,12 @@
 //! Adds or replaces a voter, and waits for it as long as it makes progress.
 
-use std::pin::pin;
-use std::time::Duration;
-
 use raft_driver::Machine;
 use raft_driver::driver::{AdminError, Changed, Member};
+use raft_driver::internal::{CatchUp, Operation, Task, from_json};
 use raft_proto::NodeId;
 use slog::info;
-use tokio::time::timeout;
 
-use super::catch_up::{CatchUp, Furthest};
 use crate::host::handle::Host;
-use crate::host::remote::Operation;
-
-/// The longest time between two reports.
-const REPORT: Duration = Duration::from_secs(1);
 
 pub(crate) fn voter(id: NodeId, addr: String) -> Member {
     let mut member = Member::new(id, true);
@@ -61,38 +53,9 @@ impl<M: Machine> Host<M> {
     pub async fn set_member_with(
         &self,
         member: Member,
-        mut report: impl FnMut(&CatchUp),
+        report: impl FnMut(&CatchUp),
     ) -> Result<Changed, AdminError> {
-        self.replace_in_groups(&member, None, &mut report).await?;
-        let id = member.id;
-        let pause = REPORT.min(self.node.settings.timeout / 4);
-        let mut furthest = Furthest::default();
-        loop {
-            let mut attempt = pin!(self.set_own_member(member.clone(), self.deadline()));
-            let mut has_moved = false;
-            let outcome = loop {
-                let outcome = timeout(pause, &mut attempt).await.ok();
-                if matches!(
-                    outcome,
-                    None | Some(Err(AdminError::StillLearner { .. } | AdminError::Unknown(_)))
-                ) {
-                    let asked =
-                        self.operate(Operation::CatchUp(id), self.deadline(), || self.catch_up_here(id));
-                    if let Ok(Some(now)) = asked.await {
-                        has_moved |= furthest.is_progress(&now);
-                        report(&now);
-                    }
-                }
-                if let Some(outcome) = outcome {
-                    break outcome;
-                }
-            };
-            // The steps of the request follow from the configuration, so it continues where it has stopped.
-            if !(has_moved
-                && matches!(outcome, Err(AdminError::StillLearner { .. } | AdminError::Unknown(_))))
-            {
-                return outcome;
-            }
-        }
+        let task = Task { covers_groups: true, ..self.task(Operation::SetMember(member)) };
+        from_json(&self.carry_out(task, None, report).await?)
     }
 }

@@ -2,11 +2,10 @@
 
 use raft_driver::Machine;
 use raft_driver::driver::AdminError;
-use raft_driver::internal::GroupDriver;
+use raft_driver::internal::Operation;
 use tokio::time::Instant;
 
 use crate::host::handle::Host;
-use crate::host::remote::Operation;
 
 /// # Upgrading
 impl<M: Machine> Host<M> {
@@ -18,7 +17,7 @@ impl<M: Machine> Host<M> {
     /// Returns [`AdminError::Refused`] if a member has never connected to the leader, or runs version
     /// 0.1.0. For an upgrade from there, use [`manual_upgrades`](crate::Settings::manual_upgrades).
     pub async fn hold_upgrade(&self, deadline: Instant) -> Result<(), AdminError> {
-        self.operate(Operation::Upgrade { hold: true }, deadline, || self.upgrade_here(true, deadline)).await
+        self.operate(Operation::Upgrade { hold: true }, deadline).await
     }
 
     /// Ends a hold, and enables the commands that the members know. Earlier programs refuse to run from then
@@ -27,25 +26,12 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns [`AdminError::Refused`] unless all members have announced the same version.
     pub async fn confirm_upgrade(&self, deadline: Instant) -> Result<(), AdminError> {
-        self.operate(Operation::Upgrade { hold: false }, deadline, || self.upgrade_here(false, deadline))
-            .await
+        self.operate(Operation::Upgrade { hold: false }, deadline).await
     }
 
     /// Returns whether new commands need [`confirm_upgrade`](Host::confirm_upgrade), as far as this node has
     /// applied the log. Call this on the first group.
     pub(crate) fn holds_upgrade(&self) -> bool {
         self.node.settings.manual_upgrades || self.group.machine.is_upgrade_held()
-    }
-
-    pub(crate) async fn upgrade_here(&self, hold: bool, deadline: Instant) -> Result<(), AdminError> {
-        let request = if hold { GroupDriver::<M>::hold_upgrade } else { GroupDriver::confirm_upgrade };
-        loop {
-            let before = self.view();
-            let result = self.admin(deadline, request).await.map(drop);
-            // Another change may be in progress.
-            if !matches!(result, Err(AdminError::NotDone(_))) || !self.may_retry(before, deadline).await {
-                return result;
-            }
-        }
     }
 }

@@ -5,21 +5,21 @@
 //! messages that don't fit into a socket stay in the peer's queue.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use raft_core::RoleKind;
-use raft_driver::driver::{ReceivedCall, View};
-use raft_driver::internal::{Effect, PeerEvent, Summary};
+use raft_driver::internal::{Effect, PeerEvent};
+use raft_driver::node::{self, uptime};
 use raft_driver::{GroupId, Machine, Node};
-use raft_proto::{NodeId, Term};
 use slog::Logger;
 use tokio::sync::mpsc;
 
 use super::pool::Pool;
+use super::publisher::Publisher;
+use super::runtime::HostRuntime;
 use super::workers::Workers;
+use crate::host::handle::Common;
 use crate::host::input::Input;
 use crate::host::metrics::Measured;
-use crate::host::remote;
 use crate::host::request::Request;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Transport;
@@ -36,8 +36,7 @@ pub(crate) struct EventLoop<M: Machine> {
     pub(crate) has_writes: bool,
     /// The groups with new tasks for the pool.
     pub(crate) to_apply: Vec<Arc<SharedGroup<M>>>,
-    /// Receives the calls of followers.
-    pub(crate) calls: mpsc::Sender<(Arc<SharedGroup<M>>, ReceivedCall)>,
+    pub(crate) common: Arc<Common<M>>,
     pub(crate) measured: Measured,
     pub(crate) log: Logger,
 }
@@ -59,6 +58,8 @@ impl<M: Machine> EventLoop<M> {
                     (Some(group), Request::With(request)) => request(group.current()),
                     (None, _) => {}
                 },
+                Input::Task(request) => node.handle(uptime(), node::Input::Request(*request)),
+                Input::Answered => {}
                 Input::Start(group, shared, answer) => {
                     let inserted = node.insert(group);
                     let _ = answer
@@ -79,7 +80,7 @@ impl<M: Machine> EventLoop<M> {
                 Input::Stop => stop = true,
             }
         }
-        node.turn();
+        node.turn(Some(&mut HostRuntime { common: &self.common, groups: &self.groups }));
         if stop {
             node.release_writes();
         }
@@ -107,15 +108,6 @@ impl<M: Machine> EventLoop<M> {
                 Effect::Write => self.has_writes = true,
                 Effect::Apply(id) => self.to_apply.extend(groups.get(&id).map(|it| it.shared.clone())),
                 Effect::Run(job) => self.workers.push(job),
-                Effect::Call(id, call @ ReceivedCall { from, id: number, .. }) => {
-                    if groups
-                        .get(&id)
-                        .is_some_and(|it| self.calls.try_send((it.shared.clone(), call)).is_err())
-                        && let Some(group) = node.touch(id)
-                    {
-                        group.driver.reply(from, number, remote::overloaded());
-                    }
-                }
                 Effect::Admit(known) => transport.set_known(*known),
                 Effect::Connect(members) => transport.set_members(&members.0, &members.1),
                 Effect::Publish(id, summary) => {
@@ -133,48 +125,5 @@ impl<M: Machine> EventLoop<M> {
         self.workers.dispatch();
         let load = node.load();
         self.measured.groups(load.groups, load.awake);
-    }
-}
-
-/// Tells the handles of a group what has changed, and when the group has ended.
-pub(crate) struct Publisher<M: Machine> {
-    shared: Arc<SharedGroup<M>>,
-    /// The last known leader, and its term.
-    led_by: Option<(NodeId, Term)>,
-}
-
-impl<M: Machine> Publisher<M> {
-    pub(crate) fn new(shared: Arc<SharedGroup<M>>) -> Publisher<M> {
-        Publisher { shared, led_by: None }
-    }
-
-    fn publish(
-        &mut self,
-        Summary { view, members, is_established, complete_at }: Summary,
-        measured: &Measured,
-    ) {
-        let led_by = view.leader.map(|leader| (leader, view.term));
-        // A node whose campaign fails knows no leader meanwhile.
-        if led_by.is_some() && std::mem::replace(&mut self.led_by, led_by) != led_by {
-            measured.leader_changed();
-        }
-        self.shared.published.send_modify(|now| {
-            now.set_view(view);
-            (now.members, now.is_established, now.complete_at) = (members, is_established, complete_at);
-        });
-    }
-}
-
-impl<M: Machine> Drop for Publisher<M> {
-    fn drop(&mut self) {
-        self.shared.published.send_modify(|now| {
-            now.set_view(View { role: RoleKind::Follower, leader: None, ..now.view });
-            (now.is_established, now.has_ended) = (false, true);
-        });
-        self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // No thread would run these tasks, and their callers would wait until their deadline.
-        if self.shared.mailbox.claim() {
-            self.shared.mailbox.close();
-        }
     }
 }

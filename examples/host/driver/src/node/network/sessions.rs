@@ -14,6 +14,7 @@ use super::datagram::{Challenge, Content, Datagram, Greeting};
 use crate::disk::internal::members;
 use crate::disk::{AddressBook, Uid};
 use crate::handshake::{Identity, MAX_GUESTS, Outage};
+use crate::node::runtime::Link;
 use crate::protocol::report::TOLERANT;
 
 /// The ticks between two greetings to the same peer.
@@ -125,9 +126,32 @@ impl Sessions {
         let Some(addr) = all.into_iter().cycle().skip(peer.greetings).take(all.len()).flatten().next() else {
             return;
         };
-        let (asks, addr) = (Some(Challenge { tick: self.now, addr: addr.clone() }), addr.as_str().into());
-        (peer.greetings, peer.next_greeting) = ((peer.greetings + 1) % all.len(), self.now + GREETING_TICKS);
-        self.push(addr, id, Uid(0), Content::Greeting(Box::new(Greeting { identity, asks, answers: None })));
+        let addr = addr.clone();
+        peer.greetings = (peer.greetings + 1) % all.len();
+        peer.next_greeting = self.now + GREETING_TICKS;
+        self.greet_at(id, addr, identity);
+    }
+
+    pub(super) fn greet_at(&mut self, id: NodeId, addr: String, identity: Identity) {
+        let to = addr.as_str().into();
+        let greeting = Greeting { identity, asks: Some(Challenge { tick: self.now, addr }), answers: None };
+        self.push(to, id, Uid(0), Content::Greeting(Box::new(greeting)));
+    }
+
+    pub(super) fn links(&self) -> Vec<Link> {
+        let link = |(id, peer): (&NodeId, &Peer)| {
+            let session = peer.session.as_ref().filter(|_| peer.seen == self.now);
+            let known = peer.told.as_ref().or(peer.booked.as_ref()).or(self.configured.get(id));
+            Link {
+                id: *id,
+                addr: session.map(|(_, addr)| addr.to_string()).or(known.cloned()),
+                service_addr: None,
+                process: session.map(|(identity, _)| identity.process),
+                is_connected: session.is_some(),
+                error: peer.refusal.clone(),
+            }
+        };
+        self.peers.iter().map(link).collect()
     }
 
     /// Returns whether the limit on nodes that aren't members allows this peer.

@@ -47,8 +47,7 @@ impl Member {
     }
 
     /// Checks that other nodes can use the address.
-    #[doc(hidden)]
-    pub fn check_addr(&self) -> Result<(), String> {
+    pub(crate) fn check_addr(&self) -> Result<(), String> {
         self.addr.as_deref().map_or(Ok(()), check_addr)
     }
 }

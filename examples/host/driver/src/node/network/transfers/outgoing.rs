@@ -16,6 +16,7 @@ use crate::node::error::caught;
 use crate::node::event::PeerEvent;
 use crate::node::job::{Job, JobKind, Outcome, SnapshotPart};
 use crate::node::network::datagram::{Chunk, Content};
+use crate::node::runtime::Transfers;
 use crate::node::settings::NodeSettings;
 
 /// The number of timeouts in a row after which a transfer fails, unless the peer is disconnected.
@@ -35,6 +36,8 @@ struct Queued {
 struct Peer {
     queued: VecDeque<Queued>,
     current: Option<Sending>,
+    done: u64,
+    failed: u64,
 }
 
 struct Sending {
@@ -151,6 +154,15 @@ impl Outgoing {
         self.begin(to, store);
     }
 
+    pub(crate) fn progress(&self, group: GroupId, to: NodeId) -> Transfers {
+        let Some(Peer { queued, current, done, failed }) = self.peers.get(&to) else {
+            return Transfers::default();
+        };
+        let current = current.as_ref().filter(|it| it.group == group).map(|it| it.window.acknowledged());
+        let sending = current.or(queued.iter().any(|it| it.group == group).then_some(0));
+        Transfers { sending, done: *done, failed: *failed }
+    }
+
     fn drop_offer(&mut self, group: GroupId, offer: Option<SnapshotJob>) {
         if let Some(offer) = offer {
             self.outputs.push_back(Output::Run(Job::cleanup(group, vec![offer])));
@@ -237,6 +249,8 @@ impl Outgoing {
     fn finish(&mut self, to: NodeId, result: Result<(), &str>, store: &SnapshotStore) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let Some(Sending { group, .. }) = peer.current.take() else { return };
+        peer.done += u64::from(result.is_ok());
+        peer.failed += u64::from(result.is_err());
         match result {
             Ok(()) => info!(self.log, "sent a snapshot"; "peer" => to.get(), "group" => group.0),
             Err(why) => {

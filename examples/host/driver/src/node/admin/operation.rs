@@ -9,16 +9,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use raft_driver::AddressBook;
-use raft_driver::driver::{AdminError, Member};
 use raft_proto::{ConfChangeSingle, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::disk::{AddressBook, GroupId};
+use crate::driver::{AdminError, Member};
+
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "operations are rare, and are encoded at once")]
-pub(crate) enum Operation {
+pub enum Operation {
     SetMember(Member),
     Change {
         changes: Vec<ConfChangeSingle>,
@@ -34,18 +35,21 @@ pub(crate) enum Operation {
     /// A request of the service itself.
     #[serde(skip)]
     Service(Bytes),
+    /// Any member can carry this out.
+    #[serde(skip)]
+    DeleteGroup(GroupId),
 }
 
 /// Asks a node to remove or replace a member in those of these groups that it leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Leave {
-    pub(super) old: NodeId,
-    pub(super) new: Option<NodeId>,
-    pub(super) groups: BTreeSet<u64>,
+pub struct Leave {
+    pub(crate) old: NodeId,
+    pub(crate) new: Option<NodeId>,
+    pub(crate) groups: BTreeSet<u64>,
 }
 
 impl Operation {
-    pub(super) fn encode(&self, timeout: Duration) -> Bytes {
+    pub(crate) fn encode(&self, timeout: Duration) -> Bytes {
         let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).to_be_bytes();
         match self {
             Operation::Service(request) => [&millis[..], &[0], request].concat().into(),
@@ -54,7 +58,7 @@ impl Operation {
     }
 
     /// Returns the operation and its timeout, or `None` if this version doesn't know it.
-    pub(super) fn decode(mut request: Bytes) -> Option<(Operation, Duration)> {
+    pub(crate) fn decode(mut request: Bytes) -> Option<(Operation, Duration)> {
         let timeout = Duration::from_millis(request.try_get_u32().ok()?.into());
         match request.try_get_u8().ok()? {
             0 => Some((Operation::Service(request), timeout)),
@@ -64,43 +68,42 @@ impl Operation {
     }
 }
 
+pub(super) fn unknown() -> AdminError {
+    AdminError::Refused("the leader doesn't know this request: update it first".to_owned())
+}
+
 const UNREADABLE: AdminError = AdminError::Unknown("the leader's reply can't be read");
 
-pub(super) fn to_json(value: &impl Serialize) -> Bytes {
+pub(crate) fn to_json(value: &impl Serialize) -> Bytes {
     // Numbers, strings and lists can always be encoded.
     serde_json::to_vec(value).unwrap_or_default().into()
 }
 
-pub(super) fn from_json<T: DeserializeOwned>(reply: &[u8]) -> Result<T, AdminError> {
+pub fn from_json<T: DeserializeOwned>(reply: &[u8]) -> Result<T, AdminError> {
     serde_json::from_slice(reply).map_err(|_| UNREADABLE)
 }
 
-pub(super) fn encode_reply(result: Result<Bytes, AdminError>) -> Bytes {
+pub(crate) fn encode_reply(result: Result<Bytes, AdminError>) -> Bytes {
     match result {
         Ok(reply) => [&[0], &reply[..]].concat().into(),
         Err(error) => [&[1], &to_json(&error)[..]].concat().into(),
     }
 }
 
-pub(super) fn decode_reply(mut reply: Bytes) -> Result<Bytes, AdminError> {
+pub(crate) fn decode_reply(mut reply: Bytes) -> Result<Bytes, AdminError> {
     if reply.try_get_u8().map_err(|_| UNREADABLE)? == 0 {
         return Ok(reply);
     }
     Err(from_json(&reply)?)
 }
 
-/// Returns the reply to a call for which the leader has no room.
-pub(super) fn overloaded() -> Bytes {
-    encode_reply(Err(AdminError::NotDone("too many requests are waiting".to_owned())))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use raft_driver::driver::Changed;
     use raft_proto::{ConfChangeV2, ConfState, Index};
 
     use super::*;
+    use crate::driver::Changed;
 
     #[test]
     fn requests_and_replies_can_be_decoded() {

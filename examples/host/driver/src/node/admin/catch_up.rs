@@ -3,14 +3,14 @@
 use std::fmt;
 
 use raft_core::PeerState;
-use raft_driver::Machine;
-use raft_driver::driver::AdminError;
 use raft_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::host::handle::Host;
+use crate::disk::GroupId;
+use crate::machine::Machine;
+use crate::node::calls::context::Context;
 
-/// The progress of a new node, as its leader sees it: see [`Host::set_member_with`].
+/// The progress of a new node, as its leader sees it: see `Host::set_member_with`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CatchUp {
@@ -55,8 +55,8 @@ impl Furthest {
     pub(crate) fn is_progress(&mut self, now: &CatchUp) -> bool {
         let bytes = now.snapshot_bytes.unwrap_or(0);
         if now.matched > self.matched || bytes > self.snapshot_bytes {
-            (self.matched, self.snapshot_bytes) =
-                (self.matched.max(now.matched), self.snapshot_bytes.max(bytes));
+            self.matched = self.matched.max(now.matched);
+            self.snapshot_bytes = self.snapshot_bytes.max(bytes);
             self.failed_transfers = Some(now.failed_transfers);
             return true;
         }
@@ -65,31 +65,25 @@ impl Furthest {
     }
 }
 
-impl<M: Machine> Host<M> {
-    /// Returns the progress of a member, or `None` if it isn't one yet.
-    pub(crate) async fn catch_up_here(&self, id: NodeId) -> Result<Option<CatchUp>, AdminError> {
-        let seen = self.query(move |driver| {
-            (driver.raft().inspect().peer(id), driver.raft().commit_index(), driver.prepares_snapshot())
-        });
-        let (peer, commit, is_prepared) = seen.await.ok_or(AdminError::NotLeader)?;
-        let transfers = self.node.transport.transfers(self.group.id, id);
-        let is_connected =
-            self.node.transport.links().iter().any(|link| link.id == id.get() && link.connected);
-        Ok(peer.map(|peer| {
-            let is_probed = peer.state == PeerState::Probe && is_connected;
-            // After a transfer, the leader probes the snapshot's index until the node acknowledges it.
-            let is_installing = is_probed && transfers.done > 0 && peer.match_index.is_zero();
-            let snapshot_bytes =
-                transfers.sending.or((is_probed && is_prepared && !is_installing).then_some(0));
-            CatchUp {
-                id,
-                matched: peer.match_index,
-                commit,
-                snapshot_bytes,
-                is_installing,
-                failed_transfers: transfers.failed,
-            }
-        }))
+impl CatchUp {
+    /// Returns the progress of a member, or `None` unless this node leads it.
+    pub(super) fn of<M: Machine>(cx: &Context<'_, M>, group: GroupId, id: NodeId) -> Option<CatchUp> {
+        let driver = &cx.groups.all.get(&group)?.driver;
+        let peer = driver.raft().inspect().peer(id)?;
+        let transfers = cx.runtime.transfers(group, id);
+        let is_probed =
+            peer.state == PeerState::Probe && cx.runtime.link(id).is_some_and(|it| it.is_connected);
+        // After a transfer, the leader probes the snapshot's index until the node acknowledges it.
+        let is_installing = is_probed && transfers.done > 0 && peer.match_index.is_zero();
+        let is_prepared = is_probed && driver.prepares_snapshot() && !is_installing;
+        Some(CatchUp {
+            id,
+            matched: peer.match_index,
+            commit: driver.raft().commit_index(),
+            snapshot_bytes: transfers.sending.or(is_prepared.then_some(0)),
+            is_installing,
+            failed_transfers: transfers.failed,
+        })
     }
 }
 

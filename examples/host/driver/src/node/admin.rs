@@ -1,0 +1,195 @@
+//! The requests of operators, for every runtime.
+//!
+//! ```text
+//! on the caller's node                                     on a leader
+//! Administering ─► Joining ─► Errand ── Call ────────────► Serving ─► Errand ─► Local ─► AddressCheck, driver
+//!              └─► Departure ────────── MemberCall ──────► Serving ─► Leaving ─► an Errand for each group
+//! ```
+//!
+//! Each step follows from the present members, so a repeated request continues where the last one stopped.
+
+mod address;
+pub(crate) mod catch_up;
+mod departure;
+mod errand;
+mod joining;
+mod leaving;
+mod local;
+pub(crate) mod operation;
+pub(super) mod serving;
+
+use std::collections::VecDeque;
+use std::task::{Poll, ready};
+
+use bytes::Bytes;
+use raft_proto::{ConfChangeKind, NodeId};
+
+use self::catch_up::CatchUp;
+use self::departure::{Departure, Listing};
+use self::errand::Errand;
+use self::joining::Joining;
+use self::operation::Operation;
+use super::calls::context::{Call, Context, Next, Scope};
+use crate::disk::GroupId;
+use crate::driver::{AdminError, Member, WriteError};
+use crate::machine::Machine;
+
+pub struct Task {
+    pub operation: Operation,
+    /// Whether a node that leaves the first group leaves all others before.
+    pub covers_groups: bool,
+    /// Whether to retry after [`AdminError::NotDone`].
+    pub persists: bool,
+}
+
+/// Receives the progress of a task, and the encoded reply to its operation.
+pub trait Caller: Send {
+    fn finish(self: Box<Self>, result: Result<Bytes, AdminError>);
+
+    fn report(&mut self, _: &CatchUp) {}
+
+    /// Returns whether it has stopped waiting, which ends the task.
+    fn is_gone(&self) -> bool {
+        false
+    }
+}
+
+impl<F: FnOnce(Result<Bytes, AdminError>) + Send> Caller for F {
+    fn finish(self: Box<Self>, result: Result<Bytes, AdminError>) {
+        self(result);
+    }
+}
+
+pub(super) fn overloaded() -> AdminError {
+    AdminError::NotDone(WriteError::Overloaded.to_string())
+}
+
+/// The step of a task that is in progress.
+enum Stage {
+    Start,
+    /// Brings the voters up to date before a replacement.
+    Listing(Listing, Member, NodeId),
+    /// Makes the replacing node a member of the first group.
+    Adding(Errand),
+    Departing(Departure),
+    Joining(Box<Joining>),
+    Finishing(Errand),
+}
+
+pub(super) struct Administering {
+    task: Task,
+    stage: Stage,
+    /// The nodes that still have to leave the further groups, each with the one that replaces it.
+    departures: VecDeque<(NodeId, Option<NodeId>)>,
+    caller: Option<Box<dyn Caller>>,
+}
+
+impl Administering {
+    pub(super) fn new(task: Task, caller: Box<dyn Caller>) -> Administering {
+        Administering { task, stage: Stage::Start, departures: VecDeque::new(), caller: Some(caller) }
+    }
+
+    fn poll<M: Machine>(
+        &mut self,
+        cx: &mut Context<'_, M>,
+        scope: &Scope,
+    ) -> Poll<Result<Bytes, AdminError>> {
+        loop {
+            let report = &mut |now: &CatchUp| self.caller.iter_mut().for_each(|caller| caller.report(now));
+            self.stage = match &mut self.stage {
+                Stage::Start => self.start(cx, scope)?,
+                Stage::Listing(listing, member, old) => {
+                    ready!(listing.poll(cx))?;
+                    let voters = cx.driver(scope.group)?.raft().inspect().conf_state().voters;
+                    if voters.contains(old) {
+                        self.departures.push_back((*old, Some(member.id)));
+                        let added =
+                            Member { votes: voters.contains(&member.id), replaces: None, ..member.clone() };
+                        Stage::Adding(Errand::new(cx, scope, Operation::SetMember(added), self.task.persists))
+                    } else {
+                        self.next(cx, scope)
+                    }
+                }
+                Stage::Adding(errand) => {
+                    ready!(errand.poll(cx))?;
+                    self.next(cx, scope)
+                }
+                Stage::Departing(departure) => {
+                    ready!(departure.poll(cx, report))?;
+                    self.next(cx, scope)
+                }
+                Stage::Joining(joining) => return joining.poll(cx, scope, report),
+                Stage::Finishing(errand) => return errand.poll(cx),
+            };
+        }
+    }
+
+    fn start<M: Machine>(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Result<Stage, AdminError> {
+        let runs_others = cx.groups.all.len() > 1;
+        let driver = cx.driver(scope.group)?;
+        let has_others =
+            scope.group == GroupId::FIRST && (runs_others || driver.groups().iter().next().is_some());
+        // The first group refuses the requests that this skips.
+        let is_allowed = scope.forwards || driver.view().leader == Some(cx.own.id);
+        match &self.task.operation {
+            _ if !(self.task.covers_groups && has_others && is_allowed) => {}
+            Operation::SetMember(member @ Member { replaces: Some(old), votes: true, id, .. })
+                if old != id =>
+            {
+                return Ok(Stage::Listing(Listing::new(cx, scope.deadline), member.clone(), *old));
+            }
+            Operation::Change { changes, force: false, .. } => {
+                let removals = changes.iter().filter(|change| change.kind == ConfChangeKind::Remove);
+                self.departures.extend(removals.filter_map(|change| Some((change.node?, None))));
+            }
+            _ => {}
+        }
+        Ok(self.next(cx, scope))
+    }
+
+    fn next<M: Machine>(&mut self, cx: &Context<'_, M>, scope: &Scope) -> Stage {
+        if let Some((old, new)) = self.departures.pop_front() {
+            return Stage::Departing(Departure::new(cx, old, new, scope.deadline));
+        }
+        let errand = Errand::new(cx, scope, self.task.operation.clone(), self.task.persists);
+        match &self.task.operation {
+            Operation::SetMember(member) if scope.deadline.is_none() => {
+                Stage::Joining(Box::new(Joining::new(cx, member.id, errand)))
+            }
+            _ => Stage::Finishing(errand),
+        }
+    }
+
+    fn finish(&mut self, result: Result<Bytes, AdminError>) {
+        if let Some(caller) = self.caller.take() {
+            caller.finish(result);
+        }
+    }
+}
+
+impl<M: Machine> Call<M> for Administering {
+    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+        if self.caller.as_ref().is_some_and(|caller| !caller.is_gone()) {
+            let Poll::Ready(result) = self.poll(cx, scope) else { return Next::Wait };
+            self.finish(result);
+        }
+        Next::End
+    }
+
+    fn refuse(&mut self) {
+        self.finish(Err(overloaded()));
+    }
+
+    fn is_administrative(&self) -> bool {
+        true
+    }
+}
+
+impl Drop for Administering {
+    fn drop(&mut self) {
+        self.finish(Err(match self.stage {
+            Stage::Start => AdminError::NotLeader,
+            _ => AdminError::Unknown("the server stopped"),
+        }));
+    }
+}

@@ -1,0 +1,209 @@
+//! Takes a node out of all other groups, before it leaves the first one.
+//!
+//! No node need run all groups. So the caller asks each node to change those that it leads, in rounds, until
+//! each group's leader has confirmed that the node is no member.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::ReadMode;
+use raft_proto::NodeId;
+use slog::info;
+
+use super::catch_up::{CatchUp, Furthest};
+use super::errand::LONG_PAUSE;
+use super::leaving::{Leaving, Outcome};
+use super::operation::{Leave, Operation, decode_reply, from_json};
+use crate::disk::GroupId;
+use crate::driver::AdminError;
+use crate::machine::Machine;
+use crate::node::calls::context::{Context, Pending};
+use crate::node::calls::reading::Confirmation;
+
+const NO_LEADER: &str =
+    "no reachable node of this release leads it: start or upgrade its nodes, or delete it";
+
+/// Brings the first group's members and its list of groups up to date.
+pub(super) struct Listing {
+    confirmation: Confirmation,
+    deadline: Duration,
+}
+
+impl Listing {
+    pub(super) fn new<M: Machine>(cx: &Context<'_, M>, deadline: Option<Duration>) -> Listing {
+        Listing {
+            confirmation: Confirmation::new(ReadMode::Quorum),
+            deadline: deadline.unwrap_or(cx.timeout()),
+        }
+    }
+
+    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<(), AdminError>> {
+        let confirmed = self.confirmation.poll_until(cx, GroupId::FIRST, self.deadline);
+        confirmed.map_err(|error| AdminError::NotDone(format!("can't list the groups: {error}")))
+    }
+}
+
+/// The requests to all nodes. The groups of a node that doesn't reply get no outcome.
+struct Round {
+    own: Option<Leaving>,
+    calls: Vec<Pending<Result<Bytes, AdminError>>>,
+    deadline: Duration,
+    outcomes: Vec<(u64, Outcome)>,
+}
+
+impl Round {
+    fn begin<M: Machine>(
+        cx: &mut Context<'_, M>,
+        leave: Leave,
+        deadline: Duration,
+    ) -> Result<Round, AdminError> {
+        let time = cx.time_until(deadline) / 2;
+        let own = Some(Leaving::new(cx, &leave, cx.now + time));
+        let request = Operation::Leave(leave).encode(time);
+        let mut calls = Vec::new();
+        for id in cx.driver(GroupId::FIRST)?.raft().membership().members() {
+            if id != cx.own.id && !cx.runtime.ignores_calls(id) {
+                let driver = cx.driver(GroupId::FIRST)?;
+                calls.push(Pending::begin(|answer| driver.call_member(id, request.clone(), answer)));
+            }
+        }
+        Ok(Round { own, calls, deadline, outcomes: Vec::new() })
+    }
+
+    fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Vec<(u64, Outcome)>> {
+        if let Some(Poll::Ready(outcomes)) = self.own.as_mut().map(|own| own.poll(cx)) {
+            self.own = None;
+            self.outcomes.extend(outcomes);
+        }
+        self.calls.retain_mut(|call| {
+            let Poll::Ready(reply) = call.poll_until(cx, self.deadline) else { return true };
+            let outcomes = reply.and_then(decode_reply).and_then(|reply| from_json::<Vec<_>>(&reply));
+            self.outcomes.extend(outcomes.unwrap_or_default());
+            false
+        });
+        if self.own.is_some() || !self.calls.is_empty() {
+            return Poll::Pending;
+        }
+        Poll::Ready(std::mem::take(&mut self.outcomes))
+    }
+}
+
+enum Step {
+    PausedUntil(Duration),
+    Listing(Listing),
+    Asking(Box<Round>),
+}
+
+/// Gives up at the deadline, or after the node's timeout without progress.
+pub(super) struct Departure {
+    old: NodeId,
+    new: Option<NodeId>,
+    deadline: Option<Duration>,
+    stalls_at: Duration,
+    step: Step,
+    done: BTreeSet<u64>,
+    /// The other listed groups, each with the last reason and the progress of the new node.
+    left: BTreeMap<u64, (Option<String>, Furthest)>,
+}
+
+impl Departure {
+    pub(super) fn new<M: Machine>(
+        cx: &Context<'_, M>,
+        old: NodeId,
+        new: Option<NodeId>,
+        deadline: Option<Duration>,
+    ) -> Departure {
+        let step = Step::PausedUntil(Duration::ZERO);
+        Departure {
+            old,
+            new,
+            deadline,
+            stalls_at: cx.timeout(),
+            step,
+            done: BTreeSet::new(),
+            left: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn poll<M: Machine>(
+        &mut self,
+        cx: &mut Context<'_, M>,
+        report: &mut dyn FnMut(&CatchUp),
+    ) -> Poll<Result<(), AdminError>> {
+        loop {
+            self.step = match &mut self.step {
+                Step::PausedUntil(time) => {
+                    if !cx.has_passed(*time) {
+                        return Poll::Pending;
+                    }
+                    Step::Listing(Listing::new(cx, self.deadline))
+                }
+                Step::Listing(listing) => {
+                    ready!(listing.poll(cx))?;
+                    let Some(round) = self.begin_round(cx)? else { return Poll::Ready(Ok(())) };
+                    Step::Asking(Box::new(round))
+                }
+                Step::Asking(round) => {
+                    let outcomes = ready!(round.poll(cx));
+                    let before = self.done.len();
+                    self.record(cx, outcomes, report);
+                    self.check_time(cx.now)?;
+                    Step::PausedUntil(if self.done.len() == before { cx.now + LONG_PAUSE } else { cx.now })
+                }
+            };
+        }
+    }
+
+    /// Returns `None` if the node has left all groups.
+    fn begin_round<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Result<Option<Round>, AdminError> {
+        let listed = cx.driver(GroupId::FIRST)?.groups().iter().map(|group| group.0);
+        let groups: BTreeSet<u64> = listed.filter(|group| !self.done.contains(group)).collect();
+        if groups.is_empty() {
+            return Ok(None);
+        }
+        self.left = groups.iter().map(|id| (*id, self.left.remove(id).unwrap_or_default())).collect();
+        info!(cx.settings.log, "a node leaves its groups"; "peer" => self.old.get(),
+            "done" => self.done.len(), "left" => groups.len());
+        let deadline = self.deadline.unwrap_or(Duration::MAX).min(cx.timeout());
+        Round::begin(cx, Leave { old: self.old, new: self.new, groups }, deadline).map(Some)
+    }
+
+    fn record<M: Machine>(
+        &mut self,
+        cx: &Context<'_, M>,
+        outcomes: Vec<(u64, Outcome)>,
+        report: &mut dyn FnMut(&CatchUp),
+    ) {
+        for (group, outcome) in outcomes {
+            let Some((reason, furthest)) = self.left.get_mut(&group) else { continue };
+            let has_moved = match outcome {
+                Outcome::Done => {
+                    self.left.remove(&group);
+                    self.done.insert(group)
+                }
+                Outcome::Unfinished(why, progress) => {
+                    *reason = Some(why);
+                    progress.inspect(&mut *report).is_some_and(|now| furthest.is_progress(&now))
+                }
+            };
+            if has_moved {
+                self.stalls_at = cx.timeout();
+            }
+        }
+    }
+
+    /// Fails if a group is left, and no time for another round.
+    fn check_time(&self, now: Duration) -> Result<(), AdminError> {
+        let is_late = now >= self.stalls_at || self.deadline.is_some_and(|it| now + 2 * LONG_PAUSE >= it);
+        let Some((next, (why, _))) = self.left.first_key_value().filter(|_| is_late) else { return Ok(()) };
+        Err(AdminError::NotDone(format!(
+            "node {} hasn't left group {next} ({}); repeat the request to continue (groups done: {}, left: {})",
+            self.old,
+            why.as_deref().unwrap_or(NO_LEADER),
+            self.done.len(),
+            self.left.len()
+        )))
+    }
+}

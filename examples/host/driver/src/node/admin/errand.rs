@@ -1,0 +1,103 @@
+//! Takes an operation to the leader of its group, which may be this node, and retries through elections.
+
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_proto::NodeId;
+
+use super::local::Local;
+use super::operation::{Operation, decode_reply};
+use crate::disk::GroupId;
+use crate::driver::AdminError;
+use crate::machine::Machine;
+use crate::node::calls::context::{Context, Pending, Scope};
+
+/// The pause before the next attempt to find the leader, and while another change is in progress.
+const SHORT_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const LONG_PAUSE: Duration = Duration::from_millis(100);
+
+enum State {
+    PausedUntil(Duration),
+    Here(Box<Local>),
+    Forwarded(Pending<Result<Bytes, AdminError>>),
+}
+
+pub(super) struct Errand {
+    group: GroupId,
+    operation: Box<Operation>,
+    /// The node that has asked for it.
+    pub(super) from: NodeId,
+    deadline: Duration,
+    forwards: bool,
+    /// Whether it retries after [`AdminError::NotDone`].
+    persists: bool,
+    state: State,
+}
+
+impl Errand {
+    pub(super) fn new<M: Machine>(
+        cx: &Context<'_, M>,
+        scope: &Scope,
+        operation: Operation,
+        persists: bool,
+    ) -> Errand {
+        Errand {
+            group: scope.group,
+            from: cx.own.id,
+            deadline: scope.deadline.unwrap_or(cx.timeout()),
+            forwards: scope.forwards && !matches!(operation, Operation::DeleteGroup(_)),
+            persists: persists || matches!(operation, Operation::Upgrade { .. }),
+            operation: Box::new(operation),
+            state: State::PausedUntil(Duration::ZERO),
+        }
+    }
+
+    /// Begins again after its end.
+    pub(super) fn repeat(&mut self, now: Duration, deadline: Duration) {
+        self.deadline = deadline;
+        self.state = State::PausedUntil(now + SHORT_PAUSE);
+    }
+
+    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<Bytes, AdminError>> {
+        loop {
+            let result = ready!(self.attempt(cx));
+            let pause = match result {
+                Err(AdminError::NotLeader) if self.forwards => SHORT_PAUSE,
+                Err(AdminError::NotDone(_)) if self.persists => LONG_PAUSE,
+                _ => return Poll::Ready(result),
+            };
+            // A timeout of the last attempt would turn a refusal into an unknown outcome.
+            if cx.time_until(self.deadline) < 2 * pause {
+                return Poll::Ready(result);
+            }
+            self.state = State::PausedUntil(cx.now + pause);
+        }
+    }
+
+    fn attempt<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<Bytes, AdminError>> {
+        if matches!(self.state, State::PausedUntil(time) if cx.has_passed(time)) {
+            self.state = self.begin(cx)?;
+        }
+        match &mut self.state {
+            State::PausedUntil(_) => Poll::Pending,
+            State::Here(local) => local.poll(cx, self.group, self.deadline),
+            State::Forwarded(reply) => reply.poll_until(cx, self.deadline).map(|reply| decode_reply(reply?)),
+        }
+    }
+
+    fn begin<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Result<State, AdminError> {
+        let leader = cx.driver(self.group)?.view().leader;
+        if leader.is_some_and(|leader| cx.runtime.ignores_calls(leader)) {
+            self.forwards = false;
+        }
+        if leader == Some(cx.own.id) || !self.forwards {
+            let local = Local::begin(cx, self.group, self.from, (*self.operation).clone(), self.deadline)?;
+            return Ok(State::Here(Box::new(local)));
+        }
+        // The leader gives up a little earlier, because only it knows the outcome.
+        let request = self.operation.encode(cx.time_until(self.deadline) / 8 * 7);
+        let driver = cx.driver(self.group)?;
+        Ok(State::Forwarded(Pending::begin(|answer| driver.call(request, answer))))
+    }
+}

@@ -1,0 +1,69 @@
+//! Carries out the call of another node, and replies.
+
+use std::task::Poll;
+
+use bytes::Bytes;
+
+use super::errand::Errand;
+use super::leaving::Leaving;
+use super::operation::{Operation, encode_reply, to_json, unknown};
+use crate::driver::{AdminError, ReceivedCall};
+use crate::machine::Machine;
+use crate::node::calls::context::{Call, Context, Next, Scope};
+
+enum Work {
+    Errand(Errand),
+    Leaving(Leaving),
+}
+
+pub(crate) struct Serving {
+    call: ReceivedCall,
+    work: Option<Work>,
+}
+
+impl Serving {
+    pub(crate) fn new(call: ReceivedCall) -> Serving {
+        Serving { call, work: None }
+    }
+
+    fn begin<M: Machine>(&self, cx: &Context<'_, M>, scope: &Scope) -> Result<Work, AdminError> {
+        let (operation, timeout) = Operation::decode(self.call.request.clone()).ok_or_else(unknown)?;
+        let deadline = cx.now + timeout;
+        if let Operation::Leave(leave) = &operation {
+            return Ok(Work::Leaving(Leaving::new(cx, leave, deadline)));
+        }
+        let mut errand = Errand::new(cx, &Scope { deadline: Some(deadline), ..*scope }, operation, false);
+        errand.from = self.call.from;
+        Ok(Work::Errand(errand))
+    }
+
+    fn poll<M: Machine>(
+        &mut self,
+        cx: &mut Context<'_, M>,
+        scope: &Scope,
+    ) -> Poll<Result<Bytes, AdminError>> {
+        let work = self.work.take().map_or_else(|| self.begin(cx, scope), Ok)?;
+        match self.work.insert(work) {
+            Work::Errand(errand) => errand.poll(cx),
+            Work::Leaving(leaving) => leaving.poll(cx).map(|outcomes| Ok(to_json(&outcomes))),
+        }
+    }
+}
+
+impl<M: Machine> Call<M> for Serving {
+    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+        let Poll::Ready(result) = self.poll(cx, scope) else { return Next::Wait };
+        // The group may have been deleted meanwhile.
+        if let Ok(driver) = cx.driver(scope.group) {
+            driver.reply(self.call.from, self.call.id, encode_reply(result));
+        }
+        Next::End
+    }
+
+    // The node replies.
+    fn refuse(&mut self) {}
+
+    fn is_administrative(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,146 @@
+//! The interface between a request in progress and its node.
+
+use std::pin::Pin;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use crate::disk::GroupId;
+use crate::driver::AdminError;
+use crate::handshake::{Identity, Known};
+use crate::machine::Machine;
+use crate::node::group::GroupDriver;
+use crate::node::groups::Groups;
+use crate::node::runtime::Runtime;
+use crate::node::settings::NodeSettings;
+use crate::oneshot::{self, Receiver, Sender};
+
+/// A request in progress. Dropping it reports its result, or its last error.
+pub(crate) trait Call<M: Machine>: Send {
+    /// Looks at the attempt in flight, or begins the next.
+    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next;
+
+    /// Notes that the request ends at once, because the node has too many.
+    fn refuse(&mut self);
+
+    /// Returns whether it is an operator's. Such a request ends by itself, and isn't crowded out by clients.
+    fn is_administrative(&self) -> bool {
+        false
+    }
+}
+
+/// The options that every kind of request has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope {
+    pub(crate) group: GroupId,
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) forwards: bool,
+}
+
+pub(crate) enum Next {
+    End,
+    /// Wait for the end of the attempt, for an alarm or for a tick.
+    Wait,
+    AwaitMachine,
+}
+
+impl Next {
+    pub(super) fn retry_if(may_retry: bool) -> Next {
+        if may_retry { Next::Wait } else { Next::End }
+    }
+}
+
+pub(crate) struct Context<'a, M: Machine> {
+    pub(in crate::node) groups: &'a mut Groups<M>,
+    pub(crate) runtime: &'a mut dyn Runtime,
+    pub(crate) own: &'a Identity,
+    pub(crate) known: &'a Known,
+    pub(crate) settings: &'a NodeSettings,
+    pub(crate) now: Duration,
+    pub(crate) current: Current,
+}
+
+/// The request that is being served.
+pub(crate) struct Current {
+    pub(super) number: u64,
+    /// Its own deadline, or else that of the settings.
+    pub(super) deadline: Duration,
+    /// Tells the node that an attempt has ended.
+    pub(super) waker: Waker,
+    pub(super) alarm: Option<Duration>,
+}
+
+impl Default for Current {
+    fn default() -> Current {
+        Current { number: 0, deadline: Duration::MAX, waker: Waker::noop().clone(), alarm: None }
+    }
+}
+
+impl<M: Machine> Context<'_, M> {
+    /// Returns whether this time has come. Otherwise the node looks at the request again then.
+    pub(crate) fn has_passed(&mut self, time: Duration) -> bool {
+        if self.now < time {
+            self.current.alarm = Some(self.current.alarm.unwrap_or(time).min(time));
+        }
+        self.now >= time
+    }
+
+    /// Returns the end of a timeout that begins now.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.now.saturating_add(self.settings.timeout)
+    }
+
+    pub(crate) fn time_until(&self, deadline: Duration) -> Duration {
+        deadline.saturating_sub(self.now)
+    }
+
+    /// Returns the driver of a group, and lets the next turn look at it.
+    pub(crate) fn driver(&mut self, id: GroupId) -> Result<&mut GroupDriver<M>, AdminError> {
+        Ok(self.groups.touch(id).ok_or_else(|| AdminError::Refused(no_group(id)))?.current())
+    }
+}
+
+pub(super) fn no_group(id: GroupId) -> String {
+    format!("group {id} doesn't run on this node")
+}
+
+/// An attempt in flight. Poll it at once, so that its end wakes the request.
+pub(crate) struct Pending<T>(Receiver<T>);
+
+impl<T> Pending<T> {
+    pub(crate) fn begin(start: impl FnOnce(Sender<T>)) -> Pending<T> {
+        let (sender, receiver) = oneshot::channel();
+        start(sender);
+        Pending(receiver)
+    }
+
+    /// Returns the result once the attempt has ended, or `None` if it has none.
+    pub(crate) fn poll(&mut self, request: &Current) -> Poll<Option<T>> {
+        // Within a busy task, polling tokio's receiver may postpone a result that has arrived.
+        match self.0.try_recv() {
+            Err(oneshot::error::TryRecvError::Empty) => Pin::new(&mut self.0)
+                .poll(&mut std::task::Context::from_waker(&request.waker))
+                .map(Result::ok),
+            result => Poll::Ready(result.ok()),
+        }
+    }
+
+    /// Gives up the attempt. Returns its result if it has one.
+    pub(super) fn abandon(mut self) -> Option<T> {
+        self.0.try_recv().ok()
+    }
+}
+
+impl<T> Pending<Result<T, AdminError>> {
+    /// Like `poll`, but the outcome is unknown at the deadline.
+    pub(crate) fn poll_until<M: Machine>(
+        &mut self,
+        cx: &mut Context<'_, M>,
+        deadline: Duration,
+    ) -> Poll<Result<T, AdminError>> {
+        match self.poll(&cx.current) {
+            Poll::Ready(Some(result)) => Poll::Ready(result),
+            Poll::Pending if !cx.has_passed(deadline) => Poll::Pending,
+            _ => Poll::Ready(Err(AdminError::Unknown("it did not finish in time"))),
+        }
+    }
+}

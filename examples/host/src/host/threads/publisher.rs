@@ -1,0 +1,58 @@
+//! Passes the state of a group from the event loop to its handles.
+
+use std::sync::{Arc, PoisonError};
+
+use raft_core::RoleKind;
+use raft_driver::Machine;
+use raft_driver::driver::View;
+use raft_driver::internal::Summary;
+use raft_proto::{NodeId, Term};
+
+use crate::host::metrics::Measured;
+use crate::host::shared_group::SharedGroup;
+
+/// Tells the handles of a group what has changed, and when the group has ended.
+pub(crate) struct Publisher<M: Machine> {
+    pub(super) shared: Arc<SharedGroup<M>>,
+    /// The last known leader, and its term.
+    led_by: Option<(NodeId, Term)>,
+}
+
+impl<M: Machine> Publisher<M> {
+    pub(crate) fn new(shared: Arc<SharedGroup<M>>) -> Publisher<M> {
+        Publisher { shared, led_by: None }
+    }
+
+    pub(super) fn publish(
+        &mut self,
+        Summary { view, members, is_established, complete_at }: Summary,
+        measured: &Measured,
+    ) {
+        let led_by = view.leader.map(|leader| (leader, view.term));
+        // A node whose campaign fails knows no leader meanwhile.
+        if led_by.is_some() && std::mem::replace(&mut self.led_by, led_by) != led_by {
+            measured.leader_changed();
+        }
+        self.shared.published.send_modify(|now| {
+            now.set_view(view);
+            now.members = members;
+            now.is_established = is_established;
+            now.complete_at = complete_at;
+        });
+    }
+}
+
+impl<M: Machine> Drop for Publisher<M> {
+    fn drop(&mut self) {
+        self.shared.published.send_modify(|now| {
+            now.set_view(View { role: RoleKind::Follower, leader: None, ..now.view });
+            now.is_established = false;
+            now.has_ended = true;
+        });
+        self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();
+        // No thread would run these tasks, and their callers would wait until their deadline.
+        if self.shared.mailbox.claim() {
+            self.shared.mailbox.close();
+        }
+    }
+}
