@@ -74,12 +74,12 @@ pub mod internal {
     pub use crate::node::effect::Effect;
     pub use crate::node::error::caught;
     pub use crate::node::event::PeerEvent;
-    pub use crate::node::group::{Group, GroupDriver, Summary};
+    pub use crate::node::group::{Group, GroupHandle, Summary};
+    pub use crate::node::hosted::{Event, Handles, Load, Query};
     pub use crate::node::job::Pace;
     pub use crate::node::log_queue::{LogQueue, LogTask, Written};
     pub use crate::node::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
     pub use crate::node::settings::{HostedSettings, Protections};
-    pub use crate::node::status::Load;
     pub use crate::node::waiting::{Start, Waiting};
     pub use crate::protocol::packet::{Packet, invalid};
     pub use crate::request::write::Answer;

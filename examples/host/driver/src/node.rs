@@ -6,9 +6,11 @@ mod lifecycle;
 mod actions;
 
 mod disputes;
+#[doc(hidden)]
+pub(crate) mod hosted;
 mod inputs;
 pub(crate) mod network;
-pub(crate) mod status;
+mod status;
 mod turn;
 
 // Its parts, which don't know the node.

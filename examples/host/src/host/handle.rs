@@ -5,15 +5,14 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_driver::Machine;
-use raft_driver::driver::{AdminError, View, WriteRetries};
-use raft_driver::internal::{Directory, GroupDriver};
+use raft_driver::driver::{View, WriteRetries};
+use raft_driver::internal::{Directory, Event, Query};
+use raft_driver::{GroupId, Machine};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::input::Input;
 use super::metrics::Measured;
-use super::request::Request;
 use super::settings::Settings;
 use super::shared_group::{Published, SharedGroup};
 use super::threads::pool::Pool;
@@ -108,10 +107,6 @@ impl<M: Machine> Host<M> {
         after(Instant::now(), self.node.settings.timeout)
     }
 
-    pub(super) fn request(&self, request: Request<M>) -> Input<M> {
-        Input::Request(self.group.id, request)
-    }
-
     /// Waits until the condition holds, and returns the view then. Returns `None` once the node has ended.
     pub(super) async fn when(&self, mut condition: impl FnMut(&Published) -> bool) -> Option<View> {
         let mut published = self.group.published.subscribe();
@@ -142,33 +137,18 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// Looks at the driver. Returns `None` if the node has stopped.
-    pub(super) async fn query<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&GroupDriver<M>) -> T + Send + 'static,
-    ) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
-        let request = Request::with(|driver| drop(answer.send(query(driver))));
-        self.node.inputs.send(self.request(request)).await.ok()?;
-        answered.await.ok()
+    /// Asks this group. Returns `None` if it doesn't run.
+    pub(super) async fn query<T>(&self, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
+        self.query_in(self.group.id, query).await
     }
 
-    /// Starts a request that isn't a write or a read, and waits for its outcome.
-    pub(super) async fn admin<T: Send + 'static>(
+    pub(super) async fn query_in<T>(
         &self,
-        deadline: Instant,
-        start: impl FnOnce(&mut GroupDriver<M>, oneshot::Sender<Result<T, AdminError>>) + Send + 'static,
-    ) -> Result<T, AdminError> {
-        let stopped = || AdminError::Unknown("the server stopped");
+        group: GroupId,
+        query: impl FnOnce(oneshot::Sender<T>) -> Query,
+    ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
-        match timeout_at(deadline, self.node.inputs.reserve()).await {
-            Ok(Ok(place)) => place.send(self.request(Request::with(|driver| start(driver, answer)))),
-            Ok(Err(_)) => return Err(stopped()),
-            Err(_) => return Err(AdminError::NotDone("too many requests are waiting".to_owned())),
-        }
-        match timeout_at(deadline, answered).await {
-            Ok(result) => result.unwrap_or_else(|_| Err(stopped())),
-            Err(_) => Err(AdminError::Unknown("it did not finish in time")),
-        }
+        self.node.inputs.send(Input::Event(Event::Query { group, query: query(answer) })).await.ok()?;
+        answered.await.ok()
     }
 }

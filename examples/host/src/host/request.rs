@@ -1,28 +1,8 @@
-//! The requests to a group.
+//! The call that a service on the leader answers.
 
 use bytes::Bytes;
-use raft_driver::Machine;
-use raft_driver::driver::{Read, Write};
-use raft_driver::internal::GroupDriver;
 use raft_proto::NodeId;
 use tokio::sync::oneshot;
-
-/// A request that the event loop passes to a group.
-pub(crate) enum Request<M: Machine> {
-    /// A checked write, and whether a follower forwards it.
-    Write(Write<M::Output>, bool),
-    Read(Read),
-    /// Any other use of the driver. It must not block.
-    With(Use<M>),
-}
-
-type Use<M> = Box<dyn FnOnce(&mut GroupDriver<M>) + Send>;
-
-impl<M: Machine> Request<M> {
-    pub(super) fn with(request: impl FnOnce(&mut GroupDriver<M>) + Send + 'static) -> Request<M> {
-        Request::With(Box::new(request))
-    }
-}
 
 /// The maximum size of a service's request and of its reply, in bytes.
 pub(super) const MAX_CALL: usize = 1 << 20;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use raft_driver::driver::{Applier, Shared, View};
-use raft_driver::internal::{Group, Mailbox, Progress, members};
+use raft_driver::internal::{GroupHandle, Mailbox, Progress, members};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, Index, NodeId};
 use tokio::sync::{mpsc, watch};
@@ -61,8 +61,8 @@ pub(crate) struct SharedGroup<M: Machine> {
 }
 
 impl<M: Machine> SharedGroup<M> {
-    pub(super) fn new(group: &Group<M>) -> SharedGroup<M> {
-        let (id, view) = (group.id, group.driver.view());
+    pub(super) fn new(group: GroupHandle<M>) -> SharedGroup<M> {
+        let GroupHandle { id, view, applier, mailbox, machine } = group;
         let published = Published {
             view,
             members: ConfState::default(),
@@ -73,7 +73,7 @@ impl<M: Machine> SharedGroup<M> {
         };
         let progress = watch::Sender::<Progress>::default();
         let observed = progress.clone();
-        group.mailbox.observe(move |new| {
+        mailbox.observe(move |new| {
             observed.send_modify(|now| {
                 *now = Progress {
                     applied: now.applied.max(new.applied),
@@ -85,11 +85,11 @@ impl<M: Machine> SharedGroup<M> {
             id,
             progress,
             published: watch::Sender::new(published),
-            machine: group.machine.clone(),
+            machine,
             readers: Readers::default(),
             rounds: Rounds::default(),
-            mailbox: group.mailbox.clone(),
-            applier: group.applier.clone(),
+            mailbox,
+            applier,
             unchecked: AtomicUsize::new(0),
             calls: Mutex::default(),
         }

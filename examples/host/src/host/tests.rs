@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
-use raft_driver::driver::{Applied, Read, Write, WriteError};
-use raft_driver::internal::{GroupDriver, Packet, PeerEvent, Start};
+use raft_driver::driver::{Applied, Read, Status, View, Write, WriteError};
+use raft_driver::internal::{Event, Packet, PeerEvent, Query, Start};
 use raft_driver::node::uptime;
 use raft_driver::{GroupId, Node, StateMachine, WriteSnapshot};
 use raft_proto::{
@@ -23,7 +23,6 @@ use tokio::sync::oneshot;
 
 use super::input::Input;
 use super::lifecycle::launch::Parts;
-use super::request::Request;
 use super::settings::Settings;
 use super::threads::disk_thread::DiskWriter;
 use super::threads::event_loop::EventLoop;
@@ -58,7 +57,7 @@ fn id(id: u64) -> NodeId {
 }
 
 fn write(write: Write<()>) -> Input<Nothing> {
-    Input::Request(GroupId::FIRST, Request::Write(write, false))
+    Input::Event(Event::Write { group: GroupId::FIRST, write, forwards: false })
 }
 
 fn received(message: Message) -> PeerEvent {
@@ -70,6 +69,7 @@ struct Leader {
     event_loop: EventLoop<Nothing>,
     writer: DiskWriter<Nothing>,
     queues: Queues<Nothing>,
+    now: Duration,
     _runtime: Runtime,
     _dir: TempDir,
 }
@@ -77,10 +77,7 @@ struct Leader {
 impl Leader {
     fn elected() -> Leader {
         let mut leader = Leader::start(false);
-        while leader.driver().view().role != RoleKind::Candidate {
-            leader.driver().tick();
-        }
-        leader.turn(vec![]);
+        leader.campaign();
         leader.write();
         leader.receive(2, Body::RequestVoteReply(VoteReply::Granted));
         leader.write();
@@ -103,24 +100,37 @@ impl Leader {
         settings.protections.detect_divergence = false;
         let mut disk = settings.open_disk().unwrap();
         disk.writer.bootstrap(settings.for_node().initial_voters().unwrap()).unwrap();
-        let mut node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+        let now = uptime();
+        let mut node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, now).unwrap();
         for peer in [2, 3] {
-            node.on_peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty));
+            node.on_event(
+                now,
+                Event::Peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty)),
+            );
         }
         let Parts { event_loop, writer, queues, .. } = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             Parts::new(settings, node, listener).unwrap()
         });
-        Leader { event_loop, writer, queues, _runtime: runtime, _dir: dir }
+        Leader { event_loop, writer, queues, now, _runtime: runtime, _dir: dir }
     }
 
-    fn driver(&mut self) -> &mut GroupDriver<Nothing> {
-        &mut self.event_loop.node.touch(GroupId::FIRST).unwrap().driver
+    fn status(&self) -> Status {
+        self.event_loop.node.status(GroupId::FIRST).unwrap()
+    }
+
+    fn view(&self) -> View {
+        self.event_loop.node.view(GroupId::FIRST).unwrap()
+    }
+
+    fn campaign(&mut self) {
+        let query = Query::Campaign(oneshot::channel().0);
+        self.turn(vec![Input::Event(Event::Query { group: GroupId::FIRST, query })]);
     }
 
     /// Returns the number of flushes so far.
     fn flushes(&self) -> u64 {
-        self.event_loop.node.directory().unwrap().reader.last_write()
+        self.status().disk_writes
     }
 
     /// Runs one turn of the event loop.
@@ -129,8 +139,8 @@ impl Leader {
     }
 
     fn turn_with(&mut self, mut events: Vec<PeerEvent>, mut inputs: Vec<Input<Nothing>>) {
-        assert!(!self.event_loop.turn(&mut events, &mut inputs).unwrap());
-        self.event_loop.node.release_writes();
+        assert!(!self.event_loop.turn(self.now, &mut events, &mut inputs).unwrap());
+        self.event_loop.node.on_event(self.now, Event::Stopping);
         self.apply();
     }
 
@@ -202,7 +212,7 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
 #[test]
 fn writes_that_arrive_during_a_flush_share_the_next_one() {
     let mut leader = Leader::elected();
-    let (flushes, last) = (leader.flushes(), leader.driver().raft().status().last.get());
+    let (flushes, last) = (leader.flushes(), leader.status().last);
     // Ten turns of the event loop, with three writes each, while the disk is busy.
     let mut answers: Vec<Answer> = (0..10).flat_map(|_| leader.propose(3)).collect();
     assert_eq!(leader.flushes(), flushes);
@@ -217,18 +227,18 @@ fn writes_that_arrive_during_a_flush_share_the_next_one() {
 #[test]
 fn a_node_responds_while_it_applies_a_long_log() {
     let mut leader = Leader::elected();
-    let first = leader.driver().raft().status().last.get();
+    let first = leader.status().last;
     for _ in 0..40 {
         let (answer, _) = oneshot::channel();
         leader.turn(vec![write(Write { number: 1, command: vec![0; 1 << 20].into(), answer })]);
     }
-    while leader.driver().raft().status().writes_in_flight > 0 {
+    while leader.status().durable < first + 40 {
         leader.write();
     }
     leader.acknowledge(2, first + 40);
     let mut turns = 0;
-    while leader.driver().status(0).applied < first + 40 {
-        leader.turn(vec![Input::Applied(GroupId::FIRST)]);
+    while leader.status().applied < first + 40 {
+        leader.turn(vec![Input::Event(Event::Applied(GroupId::FIRST))]);
         turns += 1;
         assert!(turns < 100);
     }
@@ -238,16 +248,16 @@ fn a_node_responds_while_it_applies_a_long_log() {
 #[test]
 fn a_leader_replicates_and_commits_before_its_own_disk_write_is_done() {
     let mut leader = Leader::elected();
-    let (flushes, last) = (leader.flushes(), leader.driver().raft().status().last.get());
+    let (flushes, last) = (leader.flushes(), leader.status().last);
     let before = leader.sent();
     let mut answers = leader.propose(5);
     let after = leader.sent();
     assert_eq!(before.len(), 2);
     assert!(before.iter().zip(&after).all(|(before, after)| *after == before + 1), "one message to each");
     leader.acknowledge(2, last + 5);
-    assert_eq!(leader.driver().raft().commit_index().get(), last, "one node of three isn't a majority");
+    assert_eq!(leader.status().commit, last, "one node of three isn't a majority");
     leader.acknowledge(3, last + 5);
-    assert_eq!(leader.driver().raft().commit_index().get(), last + 5);
+    assert_eq!(leader.status().commit, last + 5);
     assert_eq!(leader.flushes(), flushes, "none of the entries is on this node's disk yet");
     // A node applies only entries on its own disk.
     assert!(answers.iter_mut().all(|answer| answer.try_recv().is_err()));
@@ -259,7 +269,7 @@ fn a_leader_replicates_and_commits_before_its_own_disk_write_is_done() {
 #[test]
 fn the_next_turn_is_delayed_only_while_many_requests_wait() {
     let mut leader = Leader::elected();
-    let last = leader.driver().raft().status().last.get();
+    let last = leader.status().last;
     let pause = |leader: &Leader| pace(leader.event_loop.node.load().waiting);
     let mut answers = leader.propose(7);
     assert_eq!(pause(&leader), Duration::ZERO);
@@ -277,13 +287,13 @@ fn the_next_turn_is_delayed_only_while_many_requests_wait() {
 #[test]
 fn the_commit_index_waits_for_the_next_write() {
     let mut leader = Leader::elected();
-    let last = leader.driver().raft().status().last.get();
+    let last = leader.status().last;
     let mut answers = leader.propose(1);
     leader.write();
     let acknowledged = AppendEntriesReply::Accepted { index: Index::new(last + 1) };
     let reply =
         Message { from: id(2), to: id(1), term: Term::new(1), body: Body::AppendEntriesReply(acknowledged) };
-    leader.event_loop.turn(&mut vec![received(reply)], &mut vec![]).unwrap();
+    leader.event_loop.turn(leader.now, &mut vec![received(reply)], &mut vec![]).unwrap();
     leader.apply();
     assert!(answers.iter_mut().all(|answer| answer.try_recv().unwrap().is_ok()));
     assert!(!leader.writer.queue.has_work());
@@ -297,10 +307,10 @@ fn a_failed_campaign_is_not_a_change_of_leader() {
     let mut follower = Leader::start(true);
     let heartbeat = || Body::Heartbeat(Heartbeat::default());
     follower.receive(2, heartbeat());
-    follower.turn(vec![Input::Request(GroupId::FIRST, Request::with(|driver| driver.campaign().unwrap()))]);
-    assert_eq!(follower.driver().view().leader, None);
+    follower.campaign();
+    assert_eq!(follower.view().leader, None);
     follower.receive(2, heartbeat());
-    assert_eq!(follower.driver().view().leader, Some(id(2)));
+    assert_eq!(follower.view().leader, Some(id(2)));
     assert_eq!(follower.event_loop.measured.leader_changes.get(), 1);
 }
 
@@ -311,7 +321,7 @@ fn a_lease_ends_while_the_machine_sleeps() {
     let read = |leader: &mut Leader| {
         let (answer, answered) = oneshot::channel();
         let read = Read { mode: ReadMode::Lease, answer };
-        leader.turn(vec![Input::Request(GroupId::FIRST, Request::Read(read))]);
+        leader.turn(vec![Input::Event(Event::Read { group: GroupId::FIRST, read })]);
         answered
     };
     let mut first = read(&mut leader);
@@ -321,7 +331,7 @@ fn a_lease_ends_while_the_machine_sleeps() {
     leader.receive(2, Body::HeartbeatReply(HeartbeatReply { context }));
     assert_eq!(first.try_recv(), Ok(Ok(())));
     assert_eq!(read(&mut leader).try_recv(), Ok(Ok(())), "the lease confirms it at once");
-    leader.event_loop.node.advance(uptime() + Duration::from_secs(2));
+    leader.now += Duration::from_secs(2);
     assert_ne!(read(&mut leader).try_recv(), Ok(Ok(())));
 }
 
@@ -329,69 +339,20 @@ fn a_lease_ends_while_the_machine_sleeps() {
 #[test]
 fn a_campaign_ends_while_the_machine_sleeps() {
     let mut candidate = Leader::start(false);
-    while candidate.driver().view().role != RoleKind::Candidate {
-        candidate.driver().tick();
-    }
-    candidate.turn(vec![]);
+    candidate.campaign();
     candidate.write();
-    candidate.event_loop.node.advance(uptime() + Duration::from_secs(60));
+    candidate.now += Duration::from_secs(60);
     candidate.receive(2, Body::RequestVoteReply(VoteReply::Granted));
-    assert_ne!(candidate.driver().view().role, RoleKind::Leader);
+    assert_ne!(candidate.view().role, RoleKind::Leader);
 }
 
 #[test]
 fn a_follower_keeps_its_leader_while_the_machine_sleeps() {
     let mut follower = Leader::start(false);
     follower.receive(2, Body::Heartbeat(Heartbeat::default()));
-    follower.event_loop.node.advance(uptime() + Duration::from_secs(60));
-    assert_eq!(follower.driver().view().leader, Some(id(2)));
-}
-
-impl Leader {
-    /// Lets an election timeout pass, while the other nodes respond. Returns whether the leader tries to
-    /// transfer leadership.
-    fn resigns(&mut self, disk_responds: bool) -> bool {
-        // The policy asks only connected peers.
-        for peer in [2, 3] {
-            self.driver().on_connected(id(peer), raft_driver::Uid(peer));
-        }
-        let mut resigns = false;
-        for _ in 0..12 {
-            while disk_responds && self.driver().raft().status().writes_in_flight > 0 {
-                self.write();
-            }
-            self.driver().tick();
-            self.turn(vec![]);
-            let raft = self.driver().raft();
-            resigns |= raft.inspect().transferee().is_some();
-            let last = raft.inspect().basic_status().last.get();
-            for peer in [2, 3] {
-                self.acknowledge(peer, last);
-            }
-        }
-        resigns
-    }
-}
-
-#[test]
-fn a_leader_whose_disk_does_not_respond_transfers_leadership() {
-    let mut leader = Leader::elected();
-    assert!(!leader.resigns(true));
-    let _answers = leader.propose(1);
-    assert!((0..3).any(|_| leader.resigns(false)));
-}
-
-#[test]
-fn a_leader_with_a_full_disk_transfers_leadership_or_refuses_writes() {
-    let mut leader = Leader::elected();
-    assert!(!leader.resigns(true));
-    leader.driver().disk_full(true);
-    assert!(leader.resigns(true));
-    assert!(leader.propose(1)[0].try_recv().unwrap().is_err());
-    assert!((0..2).any(|_| !leader.resigns(true)), "both were asked, and neither took over");
-    assert_eq!(leader.propose(1)[0].try_recv().unwrap().unwrap_err(), WriteError::DiskFull);
-    leader.driver().disk_full(false);
-    assert!(leader.propose(1)[0].try_recv().is_err(), "the write waits for a majority");
+    follower.now += Duration::from_secs(60);
+    follower.turn(vec![]);
+    assert_eq!(follower.view().leader, Some(id(2)));
 }
 
 #[test]
@@ -431,7 +392,10 @@ fn a_node_stops_before_a_command_that_only_a_later_version_knows() {
     leader.turn(vec![write(Write { number: 1, command: "later".into(), answer })]);
     leader.acknowledge(2, 2);
     leader.write();
-    let stopped = leader.event_loop.turn(&mut vec![], &mut vec![Input::Applied(GroupId::FIRST)]).unwrap_err();
+    let stopped = leader
+        .event_loop
+        .turn(leader.now, &mut vec![], &mut vec![Input::Event(Event::Applied(GroupId::FIRST))])
+        .unwrap_err();
     let expected = "the command at index 2 needs a later version of this program (unknown kind): update this node, \
                     then start it again";
     assert!(stopped.starts_with(expected) && stopped.contains("`check`"), "{stopped}");

@@ -135,7 +135,7 @@ impl<M: Machine> Node<M> {
     fn step(&mut self) {
         self.tick_network();
         if self.next_turn() <= self.now {
-            self.turn(None);
+            self.take_turn(None);
         }
         self.carry_effects();
         let Jobs { ready, to_apply, is_writing, .. } = &mut self.jobs;
@@ -170,13 +170,13 @@ impl<M: Machine> Node<M> {
         self.drain_transfers();
         while let Some(effect) = self.next_effect() {
             match effect {
-                Effect::Send(group, messages) => {
+                Effect::Send { group, messages } => {
                     messages.into_iter().for_each(|it| self.send_message(group, it, None))
                 }
-                Effect::Stream(group, snapshot) => self.send_message(group, snapshot.0, Some(snapshot.1)),
-                Effect::Relay(group, to, relay) => self.send_relay(group, to, relay),
+                Effect::Stream { group, message, state } => self.send_message(group, *message, Some(*state)),
+                Effect::Relay { group, to, relay } => self.send_relay(group, to, relay),
                 Effect::Broadcast(packet) => self.network.broadcast(packet),
-                Effect::Connect(members) => self.network.set_members(&members.0, &members.1),
+                Effect::Connect { members, book } => self.network.set_members(&members, &book),
                 Effect::Admit(_) => self.end_refuted_sessions(),
                 Effect::Apply(id) if self.group(id).is_some_and(|it| it.mailbox.claim()) => {
                     self.jobs.to_apply.push(id)
@@ -185,7 +185,7 @@ impl<M: Machine> Node<M> {
                 // `step` looks at the log's queue, and the caller asks for the state.
                 Effect::Apply(_)
                 | Effect::Write
-                | Effect::Publish(..)
+                | Effect::Publish { .. }
                 | Effect::Restored(_)
                 | Effect::Deleted(_)
                 | Effect::RepairWaits(_) => {}

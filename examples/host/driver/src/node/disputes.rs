@@ -53,8 +53,8 @@ impl<M: Machine> Node<M> {
         if std::mem::take(&mut self.known.is_undecided)
             && let Some(first) = self.groups.first()
         {
-            let members = (first.summary.members.clone(), self.known.book().clone());
-            self.effects.push_back(Effect::Connect(Box::new(members)));
+            let members = Box::new(first.summary.members.clone());
+            self.effects.push_back(Effect::Connect { members, book: Box::new(self.known.book().clone()) });
             self.effects.push_back(Effect::Admit(Box::new(self.known.clone())));
         }
     }
@@ -100,11 +100,8 @@ impl<M: Machine> Node<M> {
         let time = self.settings.tick.saturating_mul(DUPLICATE_TICKS).max(DUPLICATE_TIME);
         if let Some(id) = self.duplicates.on_refused(other, directory, self.now.saturating_add(time)) {
             // Every release replies to a poll.
-            self.effects.push_back(Effect::Relay(
-                GroupId::FIRST,
-                other.id,
-                Relay::Poll { id, commit: Index::ZERO },
-            ));
+            let relay = Relay::Poll { id, commit: Index::ZERO };
+            self.effects.push_back(Effect::Relay { group: GroupId::FIRST, to: other.id, relay });
         }
     }
 

@@ -13,11 +13,22 @@ use crate::protocol::packet::Packet;
 /// [`Node::poll`](super::Node::poll) turns them into datagrams and jobs.
 pub enum Effect {
     /// Send messages, each snapshot with its file.
-    Send(GroupId, Vec<Message>),
+    Send {
+        group: GroupId,
+        messages: Vec<Message>,
+    },
     /// Send the snapshot of a machine on disk.
-    Stream(GroupId, Box<(Message, SnapshotJob)>),
+    Stream {
+        group: GroupId,
+        message: Box<Message>,
+        state: Box<SnapshotJob>,
+    },
     /// Send a relay, in order with the entries.
-    Relay(GroupId, NodeId, Relay),
+    Relay {
+        group: GroupId,
+        to: NodeId,
+        relay: Relay,
+    },
     /// Send a packet to all connected nodes.
     Broadcast(Packet),
     /// Run the log's writer.
@@ -28,8 +39,14 @@ pub enum Effect {
     /// Judge the present connections and later handshakes by these facts.
     Admit(Box<Known>),
     /// Stay connected to these members.
-    Connect(Box<(ConfState, AddressBook)>),
-    Publish(GroupId, Box<Summary>),
+    Connect {
+        members: Box<ConfState>,
+        book: Box<AddressBook>,
+    },
+    Publish {
+        group: GroupId,
+        summary: Box<Summary>,
+    },
     /// The group has installed a snapshot, and may receive the next one.
     Restored(GroupId),
     Deleted(GroupId),

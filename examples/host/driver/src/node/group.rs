@@ -11,7 +11,7 @@ use crate::driver::{Consent, Driver, Offering, Read, View, Write};
 use crate::machine::Machine;
 use crate::neighbours::Change;
 
-pub type GroupDriver<M> = Driver<M, Offering<LogReader>>;
+pub(crate) type GroupDriver<M> = Driver<M, Offering<LogReader>>;
 
 /// The state of a group that changes rarely.
 #[derive(Clone, Debug)]
@@ -24,13 +24,22 @@ pub struct Summary {
     pub complete_at: Option<Index>,
 }
 
-pub struct Group<M: Machine> {
+/// The parts of a group that other threads use.
+pub struct GroupHandle<M: Machine> {
     pub id: GroupId,
-    pub driver: GroupDriver<M>,
-    /// Locked by the thread that has claimed the mailbox.
+    pub view: View,
     pub applier: Arc<Mutex<Applier<M>>>,
     pub mailbox: Arc<Mailbox<M::Output>>,
     pub machine: Shared<M>,
+}
+
+pub struct Group<M: Machine> {
+    pub(crate) id: GroupId,
+    pub(crate) driver: GroupDriver<M>,
+    /// Locked by the thread that has claimed the mailbox.
+    pub(crate) applier: Arc<Mutex<Applier<M>>>,
+    pub(crate) mailbox: Arc<Mailbox<M::Output>>,
+    pub(crate) machine: Shared<M>,
     pub(super) summary: Summary,
     /// The request for the first group, if this one awaits its bootstrap.
     pub(super) bootstrap: Option<(Vec<NodeId>, Consent)>,
@@ -66,18 +75,28 @@ impl<M: Machine> Group<M> {
         })
     }
 
+    pub fn handle(&self) -> GroupHandle<M> {
+        GroupHandle {
+            id: self.id,
+            view: self.driver.view(),
+            applier: self.applier.clone(),
+            mailbox: self.mailbox.clone(),
+            machine: self.machine.clone(),
+        }
+    }
+
     /// Takes a checked write, which waits for the others of the same turn.
-    pub fn write(&mut self, write: Write<M::Output>, forward: bool) {
+    pub(crate) fn write(&mut self, write: Write<M::Output>, forward: bool) {
         self.writes[usize::from(forward)].push(write);
     }
 
     /// Takes a read, which waits for the others of the same turn.
-    pub fn read(&mut self, read: Read) {
+    pub(crate) fn read(&mut self, read: Read) {
         self.reads.push(read);
     }
 
     /// Returns the driver, once it has caught up with the applier.
-    pub fn current(&mut self) -> &mut GroupDriver<M> {
+    pub(crate) fn current(&mut self) -> &mut GroupDriver<M> {
         // The next turn reports a failure.
         let _ = self.driver.take_reports();
         &mut self.driver

@@ -7,7 +7,6 @@ use slog::{debug, warn};
 
 use super::effect::Effect;
 use super::event::PeerEvent;
-use super::group::Group;
 use super::groups::{Groups, mark};
 use super::job::{Done, Outcome};
 use super::log_queue::{LogTask, Written};
@@ -24,11 +23,10 @@ use crate::protocol::packet::Packet;
 /// The time after which a snapshot that didn't fit counts as unneeded, because no leader has sent it again.
 const RETRIED_WITHIN: Duration = Duration::from_secs(60);
 
-#[doc(hidden)]
 impl<M: Machine> Node<M> {
     /// Counts the ticks that have passed. Call this before any other input. Otherwise, after the process or
     /// the machine was suspended, an old input could rely on an expired lease.
-    pub fn advance(&mut self, now: Duration) {
+    pub(crate) fn advance(&mut self, now: Duration) {
         self.now = self.now.max(now);
         let (passed, patience) = (self.ticks.passed(self.now), u64::from(self.settings.election_ticks));
         let for_others = self.ticks.for_further_groups(passed, patience);
@@ -44,6 +42,7 @@ impl<M: Machine> Node<M> {
                 storage.hurry();
                 let (Groups { all, awake, due, .. }, sync_time) = (&mut self.groups, storage.sync_time());
                 for id in &*awake {
+                    debug_assert!(all.contains_key(id), "the deleted group {id} is awake");
                     let passed = if *id == GroupId::FIRST { passed } else { for_others };
                     let group = (passed > 0).then(|| all.get_mut(id)).flatten();
                     let Some(group) = group.filter(|it| !it.driver.awaits_bootstrap()) else { continue };
@@ -56,7 +55,9 @@ impl<M: Machine> Node<M> {
                     }
                     mark(group, due);
                 }
-                self.effects.extend((passed > 0).then_some(Effect::Broadcast(Packet::Alive)));
+                if passed > 0 {
+                    self.effects.push_back(Effect::Broadcast(Packet::Alive));
+                }
             }
         }
         if passed > 0 {
@@ -72,12 +73,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Returns a group for a request, and lets the next turn look at it.
-    pub fn touch(&mut self, id: GroupId) -> Option<&mut Group<M>> {
-        self.groups.touch(id)
-    }
-
-    pub fn on_peer(&mut self, event: PeerEvent) {
+    pub(crate) fn on_peer(&mut self, event: PeerEvent) {
         let groups = &mut self.groups;
         match event {
             PeerEvent::Packet(from, packet) => self.on_packet(from, packet),
@@ -140,7 +136,9 @@ impl<M: Machine> Node<M> {
         let Some(group) = self.groups.touch(id) else { return };
         match relay.repeatable().map(|number| self.replies.on_request(id, from, number)) {
             None | Some(Seen::Never) => group.driver.on_relay(from, relay),
-            Some(Seen::Before(Some(reply))) => self.effects.push_back(Effect::Relay(id, from, reply)),
+            Some(Seen::Before(Some(reply))) => {
+                self.effects.push_back(Effect::Relay { group: id, to: from, relay: reply })
+            }
             Some(Seen::Before(None)) => {}
         }
     }
@@ -162,7 +160,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    pub fn on_written(&mut self, mut written: Written) {
+    pub(crate) fn on_written(&mut self, mut written: Written) {
         let Some(storage) = self.state.storage() else { return };
         if storage.is_full() != written.is_full {
             self.groups.with_all(|group| group.driver.disk_full(written.is_full));
@@ -172,8 +170,9 @@ impl<M: Machine> Node<M> {
                 return self.fail(failure);
             }
         }
-        self.effects
-            .extend(written.messages.into_iter().map(|(id, message)| Effect::Send(id, vec![message])));
+        self.effects.extend(
+            written.messages.into_iter().map(|(group, it)| Effect::Send { group, messages: vec![it] }),
+        );
         for (id, number) in written.numbers {
             let Some(group) = self.groups.touch(id) else { continue };
             let received = written.received.take_if(|it| it.0 == id).map(|it| it.1);
@@ -184,7 +183,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    pub fn on_done(&mut self, Done { group, outcome, .. }: Done) {
+    pub(crate) fn on_done(&mut self, Done { group, outcome, .. }: Done) {
         let Some(storage) = self.state.storage() else { return };
         match outcome {
             Outcome::Written(written) => self.on_written(written),

@@ -214,7 +214,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Queues the writes that wait for a tick, because the node stops.
-    pub fn release_writes(&mut self) {
+    pub(super) fn release_writes(&mut self) {
         self.state.storage().map(Storage::release);
     }
 

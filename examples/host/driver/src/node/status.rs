@@ -1,7 +1,6 @@
 //! The state of a node, for its runtime and its operators.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::directory::Directory;
 use super::group::Group;
@@ -10,8 +9,6 @@ use super::waiting::Waiting;
 use super::{Node, State};
 use crate::disk::GroupId;
 use crate::driver::{Shared, Status, View};
-use crate::fatal::Fatal;
-use crate::handshake::Identity;
 use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::machine::Machine;
 
@@ -72,57 +69,38 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// How busy a node is.
-#[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
-pub struct Load {
-    pub groups: usize,
-    pub awake: usize,
-    /// The number of requests that wait for a result, in the groups of the last turn.
-    pub waiting: usize,
-    /// Whether the last turn has left work for the next.
-    pub is_behind: bool,
-    pub next_tick: Duration,
-}
-
-#[doc(hidden)]
 impl<M: Machine> Node<M> {
-    pub fn group(&self, id: GroupId) -> Option<&Group<M>> {
+    pub(crate) fn group(&self, id: GroupId) -> Option<&Group<M>> {
         self.groups.all.get(&id).map(Box::as_ref)
     }
 
-    pub fn identity(&self) -> &Identity {
+    pub(crate) fn directory(&self) -> Option<&Directory> {
+        if let State::Running(storage) = &self.state { Some(&storage.directory) } else { None }
+    }
+
+    pub(crate) fn log_queue(&self) -> Option<&Arc<LogQueue>> {
+        if let State::Running(storage) = &self.state { Some(&storage.queue) } else { None }
+    }
+
+    pub(crate) fn waiting(&self) -> Option<&Waiting> {
+        if let State::Waiting(waiting) = &self.state { Some(waiting) } else { None }
+    }
+}
+
+/// The insight of the simulation's checks.
+#[cfg(feature = "simulation")]
+impl<M: Machine> Node<M> {
+    pub(crate) fn identity(&self) -> &crate::handshake::Identity {
         &self.own
     }
 
     /// Returns the reason why the node has ended.
-    pub fn failure(&self) -> Option<&Fatal> {
+    pub(crate) fn failure(&self) -> Option<&crate::Fatal> {
         self.failure.as_ref()
     }
 
-    pub fn directory(&self) -> Option<&Directory> {
-        if let State::Running(storage) = &self.state { Some(&storage.directory) } else { None }
-    }
-
-    pub fn log_queue(&self) -> Option<&Arc<LogQueue>> {
-        if let State::Running(storage) = &self.state { Some(&storage.queue) } else { None }
-    }
-
-    pub fn waiting(&self) -> Option<&Waiting> {
-        if let State::Waiting(waiting) = &self.state { Some(waiting) } else { None }
-    }
-
-    pub fn waiting_mut(&mut self) -> Option<&mut Waiting> {
-        if let State::Waiting(waiting) = &mut self.state { Some(waiting) } else { None }
-    }
-
-    pub fn load(&self) -> Load {
-        Load {
-            groups: self.groups.all.len(),
-            awake: self.groups.awake.len(),
-            waiting: self.waiting,
-            is_behind: !self.groups.due.is_empty(),
-            next_tick: self.ticks.next(),
-        }
+    /// Returns a group for a test of its driver, and lets the next turn look at it.
+    pub(crate) fn group_mut(&mut self, id: GroupId) -> Option<&mut Group<M>> {
+        self.groups.touch(id)
     }
 }

@@ -26,10 +26,9 @@ use crate::machine::Machine;
 /// meanwhile.
 const STEPS: usize = 4;
 
-#[doc(hidden)]
 impl<M: Machine> Node<M> {
     /// Does the work that results from all inputs so far. Without a `runtime`, the node uses datagrams.
-    pub fn turn(&mut self, runtime: Option<&mut dyn Runtime>) {
+    pub(super) fn take_turn(&mut self, runtime: Option<&mut dyn Runtime>) {
         if self.failure.is_some() {
             return;
         }
@@ -50,12 +49,8 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    pub fn next_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front()
-    }
-
     /// Returns the time of the next turn if no input arrives.
-    pub fn next_turn(&self) -> Duration {
+    pub(super) fn next_turn(&self) -> Duration {
         let storage =
             if let State::Running(storage) = &self.state { storage.deadline() } else { Duration::MAX };
         let groups = if self.groups.due.is_empty() { self.ticks.next() } else { Duration::ZERO };
@@ -73,7 +68,7 @@ impl<M: Machine> Node<M> {
         self.groups.check_unusable()?;
         self.follow_list().map_err(Fatal::other)?;
         for ((id, _), notice) in self.notices.due(self.now) {
-            self.effects.push_back(Effect::Send(id, vec![notice]));
+            self.effects.push_back(Effect::Send { group: id, messages: vec![notice] });
         }
         if let Some(storage) = self.state.storage() {
             storage.turn(self.now, &mut self.problems, &mut self.effects);
@@ -84,6 +79,7 @@ impl<M: Machine> Node<M> {
     /// Does the work that results from the inputs of a group.
     fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
         let (Groups { all, awake, due, .. }, effects) = (&mut self.groups, &mut self.effects);
+        // The group may have been deleted since it became due.
         let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
         group.is_due = false;
         group.pass_on();
@@ -96,7 +92,7 @@ impl<M: Machine> Node<M> {
         }
         for (to, relay) in group.driver.relays() {
             self.replies.on_sent(id, to, &relay);
-            effects.push_back(Effect::Relay(id, to, relay));
+            effects.push_back(Effect::Relay { group: id, to, relay });
         }
         for step in 1.. {
             if self.first_start.is_greeting() {
@@ -114,13 +110,18 @@ impl<M: Machine> Node<M> {
                 messages.extract_if(.., |it| M::IS_ON_DISK && matches!(it.body, Body::InstallSnapshot(_)))
             {
                 match group.driver.take_offer(message.to) {
-                    Some(offer) => effects.push_back(Effect::Stream(id, Box::new((message, offer)))),
+                    Some(offer) => effects.push_back(Effect::Stream {
+                        group: id,
+                        message: Box::new(message),
+                        state: Box::new(offer),
+                    }),
                     None => group.driver.snapshot_sent(message.to, false),
                 }
             }
             if !messages.is_empty() {
                 let is_urgent = |to, commit| group.driver.awaits_commit(to, commit);
-                effects.push_back(Effect::Send(id, self.notices.pass(id, messages, self.now, is_urgent)));
+                let messages = self.notices.pass(id, messages, self.now, is_urgent);
+                effects.push_back(Effect::Send { group: id, messages });
             }
             if let Some(write) = work.write {
                 storage.push(LogTask::Write(write));
@@ -132,7 +133,9 @@ impl<M: Machine> Node<M> {
         }
         self.waiting += group.driver.waiting();
         let unused = group.driver.make_offers();
-        effects.extend((!unused.is_empty()).then(|| Effect::Run(Job::cleanup(id, unused))));
+        if !unused.is_empty() {
+            effects.push_back(Effect::Run(Job::cleanup(id, unused)));
+        }
         effects.extend(group.driver.due_digest().map(|job| Effect::Run(Job::digest(id, job))));
         if let Some(job) = group.driver.due_snapshot() {
             effects.push_back(Effect::Run(Job::snapshot(id, job, storage.directory.snapshots.group(id))));
@@ -141,7 +144,9 @@ impl<M: Machine> Node<M> {
             if group.mailbox.await_applied(group.driver.awaited()) {
                 mark(group, due);
             }
-            effects.extend(group.driver.has_tasks().then_some(Effect::Apply(id)));
+            if group.driver.has_tasks() {
+                effects.push_back(Effect::Apply(id));
+            }
         }
         if group.driver.is_asleep() {
             awake.remove(&id);
@@ -154,6 +159,7 @@ impl<M: Machine> Node<M> {
 
     /// Passes on what has changed in a group. The members of the first group are the nodes of the cluster.
     pub(super) fn publish(&mut self, id: GroupId) {
+        debug_assert!(self.groups.all.contains_key(&id), "group {id} has just worked or started");
         let Some((group, storage)) = self.groups.all.get_mut(&id).zip(self.state.storage()) else { return };
         if group.installing.take_if(|index| *index <= group.driver.applied()).is_some() {
             self.effects.push_back(Effect::Restored(id));
@@ -162,22 +168,28 @@ impl<M: Machine> Node<M> {
         let (mut knows_more, mut has_begun, mut formats) = (false, false, None);
         if let Some((members, book)) = group.driver.changed_members() {
             storage.on_members(id, members, book);
-            (group.summary.members, has_changed, has_begun) =
-                (members.clone(), true, book.cluster().is_some());
+            group.summary.members = members.clone();
+            has_changed = true;
+            has_begun = book.cluster().is_some();
             if is_first {
                 formats = Some(Formats::of(book)).filter(|new| *new != Formats::of(self.known.book()));
                 knows_more = self.known.set_members(&self.own, members, book);
                 // Without members, the node connects to those in its settings.
                 let members =
                     if self.first_start.is_undecided() { ConfState::default() } else { members.clone() };
-                self.effects.push_back(Effect::Connect(Box::new((members, book.clone()))));
+                self.effects
+                    .push_back(Effect::Connect { members: Box::new(members), book: Box::new(book.clone()) });
             }
         }
         if let Some(founders) = group.driver.founders().filter(|_| is_first) {
             knows_more |= self.known.add_founders(founders);
         }
-        self.effects.extend(knows_more.then(|| Effect::Admit(Box::new(self.known.clone()))));
-        self.effects.extend(has_changed.then(|| Effect::Publish(id, Box::new(group.summary.clone()))));
+        if knows_more {
+            self.effects.push_back(Effect::Admit(Box::new(self.known.clone())));
+        }
+        if has_changed {
+            self.effects.push_back(Effect::Publish { group: id, summary: Box::new(group.summary.clone()) });
+        }
         if let Some(formats) = formats {
             self.groups.with_all(|group| {
                 if group.id != GroupId::FIRST {

@@ -142,7 +142,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         if !is_suspended {
             node.advance(now);
         }
-        node.touch(at.group_id())
+        node.group_mut(at.group_id())
     }
 
     /// Returns a group's running leader with the highest term.

@@ -5,11 +5,11 @@ use std::time::Duration;
 use raft_core::ReadMode;
 use raft_driver::Machine;
 use raft_driver::driver::View;
-use raft_driver::internal::{GroupDriver, Progress};
+use raft_driver::internal::{Progress, Query};
 use raft_proto::{ConfState, Index, Term};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::host::handle::Host;
 use crate::host::shared_group::Published;
@@ -108,7 +108,7 @@ impl<M: Machine> Host<M> {
 
     async fn can_lose_a_node(&self) -> Option<bool> {
         self.confirm_once(ReadMode::Quorum, self.deadline()).await.ok()?;
-        let commit = self.query(|driver| driver.raft().commit_index()).await?;
+        let commit = self.query(Query::Commit).await?;
         let members = self.group.published.borrow().members.clone();
         let mut missing = members.voters.clone();
         let spared = missing.len().saturating_sub(missing.len() / 2 + 2);
@@ -121,9 +121,9 @@ impl<M: Machine> Host<M> {
             let mut polls = JoinSet::new();
             for voter in missing.clone() {
                 let (host, until) = (self.clone(), Instant::now() + POLL * round);
-                let poll = move |driver: &mut GroupDriver<M>, answer| driver.poll(voter, commit, answer);
+                let poll = move |answer| Query::Poll { member: voter, commit, answer };
                 polls.spawn(async move {
-                    host.admin(until, poll).await.ok()?;
+                    timeout_at(until, host.query(poll)).await.ok()??.ok()?;
                     (!has_other_groups || host.has_all_data(voter).await).then_some(voter)
                 });
             }

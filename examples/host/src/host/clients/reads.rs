@@ -6,13 +6,14 @@ use std::time::Duration;
 use raft_core::{ReadError, ReadMode};
 use raft_driver::Machine;
 use raft_driver::driver::{Read, is_transient};
+use raft_driver::internal::Event;
 use raft_proto::Index;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::{Consistency, ReadOptions};
 use crate::host::handle::Host;
-use crate::host::request::Request;
+use crate::host::input::Input;
 
 /// The time after which a read stops relying on a shared round trip alone. The caller that makes it may have
 /// stopped polling.
@@ -151,8 +152,9 @@ impl<M: Machine> Host<M> {
 
     async fn request_read(&self, mode: ReadMode) -> Result<(), ReadError> {
         let (answer, answered) = oneshot::channel();
+        let read = Event::Read { group: self.group.id, read: Read { mode, answer } };
         // If the node has stopped, this drops the answer.
-        drop(self.node.inputs.send(self.request(Request::Read(Read { mode, answer }))).await);
+        drop(self.node.inputs.send(Input::Event(read)).await);
         answered.await.unwrap_or(Err(ReadError::NoLeader))
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::ProposeError;
 use raft_driver::driver::{Write, WriteRetries};
-use raft_driver::internal::Answer;
-use raft_driver::{Applied, Machine, RequestId, WriteError};
+use raft_driver::internal::{Answer, Event};
+use raft_driver::{Applied, GroupId, Machine, RequestId, WriteError};
 use raft_proto::{Index, NodeId, Term};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -16,7 +16,6 @@ use super::call_options::WriteOptions;
 use crate::deadline::after;
 use crate::host::handle::{Forwarding, Host};
 use crate::host::input::Input;
-use crate::host::request::Request;
 
 /// The number of bytes of a group's writes that may wait for a busy state machine to check them.
 const UNCHECKED_BYTES: usize = 256 << 20;
@@ -56,8 +55,9 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn into_request<M: Machine>(self, answer: Answer<M::Output>) -> Request<M> {
-        Request::Write(Write { number: self.number, command: self.entry, answer }, self.forwards)
+    fn into_input<M: Machine>(self, group: GroupId, answer: Answer<M::Output>) -> Input<M> {
+        let write = Write { number: self.number, command: self.entry, answer };
+        Input::Event(Event::Write { group, write, forwards: self.forwards })
     }
 }
 
@@ -210,7 +210,7 @@ impl<M: Machine> Host<M> {
                 return Err(WriteError::NotProposed(ProposeError::NoLeader));
             }
             match timeout_at(deadline, self.node.inputs.reserve()).await {
-                Ok(Ok(place)) => place.send(self.request(attempt.into_request(answer))),
+                Ok(Ok(place)) => place.send(attempt.into_input(self.group.id, answer)),
                 Ok(Err(_)) => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
                 Err(_) => return Err(WriteError::Overloaded),
             }
@@ -256,7 +256,7 @@ impl<M: Machine> Host<M> {
                 Err(refusal) => drop(answer.send(Err(refusal))),
                 Ok(()) if answer.is_closed() => {}
                 // If the node has stopped, the caller notices that the answer is dropped.
-                Ok(()) => drop(inputs.blocking_send(Input::Request(group.id, attempt.into_request(answer)))),
+                Ok(()) => drop(inputs.blocking_send(attempt.into_input(group.id, answer))),
             }
             group.unchecked.fetch_sub(bytes, Ordering::AcqRel);
         });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_driver::internal::caught;
+use raft_driver::internal::{Handles, caught};
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine, Node};
 use tokio::net::TcpListener;
@@ -51,15 +51,13 @@ impl<M: Machine> Parts<M> {
         node: Node<M>,
         listener: TcpListener,
     ) -> Result<Parts<M>, StartError> {
-        let (Some(directory), Some(queue), Some(first)) =
-            (node.directory().cloned(), node.log_queue().cloned(), node.group(GroupId::FIRST))
-        else {
+        let Some(Handles { identity, directory, queue, first }) = node.handles() else {
             return Err(StartError::Options("the node waits for its repair".to_owned()));
         };
         let listener = listener.into_std().and_then(TcpListener::from_std);
         let listener = listener.map_err(|error| StartError::Listen(settings.listen.clone(), error))?;
         let connections = transport::Settings {
-            own: node.identity().clone(),
+            own: identity,
             tls: settings.load_tls()?,
             // An unresponsive connection is replaced before the others elect a new leader.
             patience: settings.tick.saturating_mul(settings.election_ticks).max(SHORTEST_PATIENCE),
@@ -97,7 +95,7 @@ impl<M: Machine> Parts<M> {
             measured: measured.clone(),
             log,
         };
-        event_loop.perform();
+        event_loop.perform(Duration::ZERO);
         let writer = DiskWriter { queue, transport, inbox, peers: events, measured, stalled: None };
         Ok(Parts { event_loop, writer, queues: Queues { inputs, peers }, common, end })
     }

@@ -24,13 +24,13 @@ pub(crate) async fn run_round<M: Machine>(
     let observer = Arc::new(Observer { tls, peers, questions, log });
     let mut connections = pin!(observer.run(listener));
     loop {
-        node.advance(uptime());
+        node.turn(uptime(), None).map_err(|failure| StartError::Options(failure.to_string()))?;
         while let Some(effect) = node.next_effect() {
             if let (Effect::RepairWaits(reason), Some(report)) = (effect, &settings.on_repair_wait) {
                 report.0(&reason);
             }
         }
-        let pause = node.next_turn().saturating_sub(uptime());
+        let pause = node.load().next_turn.saturating_sub(uptime());
         let Some(waiting) = node.waiting_mut().filter(|waiting| !waiting.is_over()) else { return Ok(()) };
         tokio::select! {
             () = &mut connections => {}

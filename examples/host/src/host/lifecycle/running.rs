@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raft_driver::internal::Query;
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
@@ -11,7 +12,6 @@ use super::start::with_machine;
 use crate::files::TlsFiles;
 use crate::host::handle::Host;
 use crate::host::input::Input;
-use crate::host::request::Request;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Tls;
 
@@ -79,7 +79,7 @@ impl<M: Machine> Host<M> {
             Ok(group) => group,
             Err(error) => return Err(self.group_failed(id, error).await),
         };
-        let host = Host { group: Arc::new(SharedGroup::new(&group)), ..self.clone() };
+        let host = Host { group: Arc::new(SharedGroup::new(group.handle())), ..self.clone() };
         let (answer, answered) = oneshot::channel();
         let _ = self.node.inputs.send(Input::Start(group, host.group.clone(), answer)).await;
         answered.await.map_err(|_| stopped())?.map(|()| host)
@@ -93,9 +93,7 @@ impl<M: Machine> Host<M> {
         }
         if self.node.directory.repair_helps(&error) {
             // A second machine for a running group doesn't fit its log either. Only a running group responds.
-            let (answer, runs) = oneshot::channel();
-            let request = Request::with(move |_| answer.send(()).unwrap_or_default());
-            if self.node.inputs.send(Input::Request(id, request)).await.is_ok() && runs.await.is_err() {
+            if self.query_in(id, Query::Commit).await.is_none() && !self.node.inputs.is_closed() {
                 self.report_damage(&format!("group {id}: {error}")).await;
             }
         }

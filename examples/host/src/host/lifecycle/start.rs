@@ -63,7 +63,7 @@ impl Settings {
         let host = loop {
             let mut node =
                 Box::new(with_machine::<M, _>(|| Node::open(start, opened, &mut source, uptime()))?);
-            if node.waiting().is_none() {
+            if node.waiting_mut().is_none() {
                 break Host::launch(self, *node, listener)?;
             }
             run_round(&mut node, &self, &listener).await?;

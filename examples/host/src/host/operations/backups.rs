@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 
 use raft_driver::backup::{BackupError, Progress, Summary, Writer};
 use raft_driver::driver::SnapshotJob;
-use raft_driver::internal::{directory, platform};
+use raft_driver::internal::{Query, directory, platform};
 use raft_driver::{GroupId, Machine};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use crate::host::clients::call_options::Consistency;
 use crate::host::handle::Host;
-use crate::host::request::Request;
 
 /// The number of bytes after which a file is synced, so that the log's syncs never wait for more.
 const SYNC_BYTES: usize = 8 << 20;
@@ -125,7 +124,7 @@ impl<M: Machine> Host<M> {
     }
 
     async fn freeze(&self, consistency: Consistency) -> Result<SnapshotJob, BackupError> {
-        let (group, (answer, answered)) = (self.group.id, oneshot::channel());
+        let group = self.group.id;
         self.confirm(consistency).await.map_err(|error| match self.group.machine.failure() {
             Some(failure) => BackupError::of(group)(failure),
             None if consistency == Consistency::Stale => {
@@ -133,14 +132,7 @@ impl<M: Machine> Host<M> {
             }
             None => BackupError::of(group)(error),
         })?;
-        let (pool, shared) = (self.node.pool.clone(), self.group.clone());
-        let request = Request::with(move |driver| {
-            driver.back_up(move |job| drop(answer.send(job)));
-            pool.schedule(&shared);
-        });
-        // Sending fails only if the node has stopped.
-        let _ = self.node.inputs.send(self.request(request)).await;
-        answered.await.map_err(|_| self.stopped_backup())?.map_err(BackupError::of(group))
+        self.query(Query::Backup).await.ok_or_else(|| self.stopped_backup())?.map_err(BackupError::of(group))
     }
 
     fn stopped_backup(&self) -> BackupError {

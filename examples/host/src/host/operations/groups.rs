@@ -1,7 +1,7 @@
 //! Lists and deletes the groups of a cluster.
 
 use raft_driver::driver::AdminError;
-use raft_driver::internal::Operation;
+use raft_driver::internal::{Operation, Query};
 use raft_driver::{GroupId, GroupList, Machine};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -24,7 +24,7 @@ impl<M: Machine> Host<M> {
         let first = self.first();
         let confirmed = first.confirm(Consistency::Linearizable).await;
         confirmed.map_err(|error| AdminError::NotDone(format!("can't list the groups: {error}")))?;
-        let list = first.query(|driver| driver.groups().clone()).await;
+        let list = first.query(Query::Groups).await;
         list.ok_or_else(|| AdminError::NotDone("the node has stopped".to_owned()))
     }
 
@@ -45,7 +45,7 @@ impl<M: Machine> Host<M> {
     /// Returns whether this is the first group, and the node knows of others.
     pub(crate) async fn has_other_groups(&self) -> bool {
         self.group.id == GroupId::FIRST
-            && (self.query(|driver| driver.groups().iter().next().is_some()).await == Some(true)
+            && (self.query(Query::Groups).await.is_some_and(|list| list.iter().next().is_some())
                 || self.running_groups().await.len() > 1)
     }
 
@@ -65,7 +65,7 @@ impl<M: Machine> Host<M> {
     pub(crate) async fn has_deleted(&self, id: GroupId) -> bool {
         let first = self.first();
         loop {
-            match first.query(move |it| it.has_replayed().then(|| it.groups().is_deleted(id))).await {
+            match first.query(|answer| Query::IsDeleted { id, answer }).await {
                 Some(None) => sleep(self.node.settings.tick).await,
                 known => return known == Some(Some(true)),
             }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use raft_driver::Machine;
 use raft_driver::disk::Quarantine;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
-use raft_driver::internal::GroupDriver;
+use raft_driver::internal::Query;
 use raft_driver::internal::handshake::Refusal;
-use raft_driver::{GroupId, Machine};
-use raft_proto::{Index, NodeId};
+use raft_proto::NodeId;
 use slog::warn;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -15,7 +15,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::host::handle::Host;
 use crate::host::input::Input;
-use crate::host::request::Request;
 
 /// The time after which a node counts as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,30 +101,17 @@ impl<M: Machine> Host<M> {
     }
 
     async fn health_of(&self, id: NodeId) -> Option<NodeHealth> {
-        let known = self.ask_first(move |driver, answer| {
-            let _ = answer.send((driver.protocol_of(id), driver.raft().commit_index()));
-        });
-        let (protocol, commit): (u32, Index) = known.await?;
-        if protocol > 0 {
-            let reply = self.ask_first(move |driver, answer| driver.inquire(id, answer)).await?.ok()?;
+        let first = self.first();
+        if first.query(|answer| Query::Protocol { of: id, answer }).await? > 0 {
+            let reply = first.query(|answer| Query::Health { of: id, answer }).await?.ok()?;
             return serde_json::from_slice(&reply).ok();
         }
         // An earlier release only tells whether it has its full vote and this entry.
-        while self.ask_first(move |driver, answer| driver.poll(id, commit, answer)).await?.is_err() {
+        let commit = first.query(Query::Commit).await?;
+        while first.query(|answer| Query::Poll { member: id, commit, answer }).await?.is_err() {
             sleep(POLL_INTERVAL).await;
         }
         Some(NodeHealth::new(id, None))
-    }
-
-    /// Makes a request to the group that every node has.
-    async fn ask_first<T: Send + 'static>(
-        &self,
-        ask: impl FnOnce(&mut GroupDriver<M>, oneshot::Sender<T>) + Send + 'static,
-    ) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
-        let request = Request::with(|driver| ask(driver, answer));
-        self.node.inputs.send(Input::Request(GroupId::FIRST, request)).await.ok()?;
-        answered.await.ok()
     }
 
     /// Logs a warning in the background if a voter other than this new one isn't healthy.

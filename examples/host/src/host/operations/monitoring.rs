@@ -6,13 +6,12 @@ use std::time::Duration;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use raft_driver::driver::Status;
+use raft_driver::internal::Query;
 use raft_driver::{GroupId, Machine, Uid};
 use raft_proto::{Index, NodeId};
-use tokio::sync::oneshot;
 
 use crate::admin::{Inspection, ListedMember, MemberList, Role};
 use crate::host::handle::Host;
-use crate::host::input::Input;
 use crate::host::metrics::register_health;
 use crate::transport::PeerLink;
 
@@ -36,12 +35,7 @@ impl<M: Machine> Host<M> {
 
     /// Returns only [`Inspection::status`], or `None` if the node doesn't respond within a second.
     pub(crate) async fn group_status(&self) -> Option<Status> {
-        let (answer, answered) = oneshot::channel();
-        let asked = async {
-            self.node.inputs.send(Input::Status(self.group.id, answer)).await.ok()?;
-            answered.await.ok()?
-        };
-        tokio::time::timeout(STATUS, asked).await.ok()?
+        tokio::time::timeout(STATUS, self.query(Query::Status)).await.ok()??
     }
 
     /// Returns the members of this group as far as this node has applied them, or `None` if it doesn't

@@ -1,7 +1,7 @@
 //! Requests of operators: changes of the members and of the leader.
 
 use raft_driver::driver::{AdminError, Changed};
-use raft_driver::internal::{Operation, Task, from_json};
+use raft_driver::internal::{Operation, Query, Task, from_json};
 use raft_driver::{AddressBook, Machine};
 use raft_proto::{ConfChangeSingle, ConfChangeV2, NodeId};
 use tokio::time::{Instant, timeout_at};
@@ -86,6 +86,8 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns an [`AdminError`] if this node leads already or may not campaign.
     pub async fn campaign(&self) -> Result<(), AdminError> {
-        self.admin(self.deadline(), |driver, answer| drop(answer.send(driver.campaign()))).await
+        let answer = timeout_at(self.deadline(), self.query(Query::Campaign)).await;
+        let answer = answer.map_err(|_| AdminError::Unknown("it did not finish in time"))?;
+        answer.unwrap_or(Err(AdminError::Unknown("the server stopped")))
     }
 }

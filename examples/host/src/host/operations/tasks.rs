@@ -73,7 +73,7 @@ impl<M: Machine> Host<M> {
         }
         let limit = || deadline.unwrap_or_else(|| self.deadline());
         match timeout_at(limit(), self.node.inputs.reserve()).await {
-            Ok(place) => place.map_err(|_| STOPPED)?.send(Input::Task(Box::new(request))),
+            Ok(place) => place.map_err(|_| STOPPED)?.send(Input::Request(request)),
             Err(_) => return Err(AdminError::NotDone("too many requests are waiting".to_owned())),
         }
         loop {

@@ -32,17 +32,18 @@ fn until(mut holds: impl FnMut() -> bool) {
 fn an_idle_node_stores_its_commit_index() {
     let mut leader = Leader::elected();
     // The first tick appends the identity of the cluster.
-    leader.driver().tick();
+    leader.now += Duration::from_millis(100);
+    leader.turn(vec![]);
     for _ in 0..2 {
         leader.propose(1);
         leader.write();
-        let last = leader.driver().raft().inspect().last_index().get();
+        let last = leader.status().last;
         leader.acknowledge(2, last);
         leader.write();
     }
-    let (flushes, start) = (leader.flushes(), uptime());
+    let (flushes, start) = (leader.flushes(), leader.now);
     for step in 1..=4 {
-        leader.event_loop.node.advance(start + Duration::from_millis(250) * step);
+        leader.now = start + Duration::from_millis(250) * step;
         leader.turn(vec![]);
         leader.write();
         assert_eq!(leader.flushes(), flushes + u64::from(step >= 2));
@@ -66,7 +67,7 @@ impl Takeover {
     fn begin(mut leader: Leader, command: Bytes) -> (Takeover, Answer) {
         let (answer, answered) = oneshot::channel();
         leader.turn(vec![write(Write { number: 1, command, answer })]);
-        let last = leader.driver().raft().inspect().last_index().get();
+        let last = leader.status().last;
         leader.acknowledge(2, last);
         leader.acknowledge(3, last);
 
@@ -129,8 +130,9 @@ fn the_standby_thread_takes_over_while_the_disk_hangs_and_then_recovers_or_fails
         let file = leader
             .event_loop
             .node
-            .directory()
+            .handles()
             .unwrap()
+            .directory
             .snapshots
             .group(other)
             .create(SnapshotMetadata::default(), Bytes::new());

@@ -6,7 +6,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_driver::Machine;
-use raft_driver::internal::{LogQueue, PeerEvent, caught};
+use raft_driver::internal::{Event, LogQueue, PeerEvent, caught};
 use tokio::sync::mpsc;
 
 use crate::host::input::Input;
@@ -46,7 +46,7 @@ impl<M: Machine> DiskWriter<M> {
             }
             written.batches.clear();
             // Sending fails only if the event loop has stopped.
-            let _ = self.inbox.blocking_send(Input::Written(Box::new(written)));
+            let _ = self.inbox.blocking_send(Input::Event(Event::Written(Box::new(written))));
         }
         Ok(())
     }

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use raft_driver::internal::{Effect, PeerEvent};
-use raft_driver::node::{self, uptime};
-use raft_driver::{GroupId, Machine, Node};
+use raft_driver::internal::{Effect, Event, PeerEvent};
+use raft_driver::{GroupId, Machine, Node, node};
 use slog::Logger;
 use tokio::sync::mpsc;
 
@@ -20,7 +20,6 @@ use super::workers::Workers;
 use crate::host::handle::Common;
 use crate::host::input::Input;
 use crate::host::metrics::Measured;
-use crate::host::request::Request;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Transport;
 
@@ -45,20 +44,16 @@ impl<M: Machine> EventLoop<M> {
     /// Handles all inputs and their consequences. Returns whether the node must stop.
     pub(crate) fn turn(
         &mut self,
+        now: Duration,
         events: &mut Vec<PeerEvent>,
         inputs: &mut Vec<Input<M>>,
     ) -> Result<bool, String> {
         let (node, mut stop) = (&mut self.node, false);
-        events.drain(..).for_each(|event| node.on_peer(event));
+        events.drain(..).for_each(|event| node.on_event(now, Event::Peer(event)));
         for input in inputs.drain(..) {
             match input {
-                Input::Request(id, request) => match (node.touch(id), request) {
-                    (Some(group), Request::Write(write, forward)) => group.write(write, forward),
-                    (Some(group), Request::Read(read)) => group.read(read),
-                    (Some(group), Request::With(request)) => request(group.current()),
-                    (None, _) => {}
-                },
-                Input::Task(request) => node.handle(uptime(), node::Input::Request(*request)),
+                Input::Event(event) => node.on_event(now, event),
+                Input::Request(request) => node.handle(now, node::Input::Request(request)),
                 Input::Answered => {}
                 Input::Start(group, shared, answer) => {
                     let inserted = node.insert(group);
@@ -68,40 +63,32 @@ impl<M: Machine> EventLoop<M> {
                 Input::Groups(answer) => {
                     drop(answer.send(self.groups.values().map(|it| it.shared.clone()).collect()))
                 }
-                Input::Written(written) => node.on_written(*written),
-                Input::Done(done) => node.on_done(*done),
-                Input::Applied(id) => _ = node.touch(id),
                 Input::Health(answer) => drop(answer.send(node.health())),
-                Input::Status(id, answer) => {
-                    node.touch(id).map(|group| group.current());
-                    let _ = answer.send(node.status(id));
-                }
                 Input::Failed(reason) => return Err(reason),
                 Input::Stop => stop = true,
             }
         }
-        node.turn(Some(&mut HostRuntime { common: &self.common, groups: &self.groups }));
+        let result = node.turn(now, Some(&mut HostRuntime { common: &self.common, groups: &self.groups }));
         if stop {
-            node.release_writes();
+            node.on_event(now, Event::Stopping);
         }
-        self.perform();
-        self.node.failure().map_or(Ok(stop), |failure| Err(failure.to_string()))
+        self.perform(now);
+        result.map(|()| stop).map_err(|failure| failure.to_string())
     }
 
-    pub(crate) fn perform(&mut self) {
+    pub(crate) fn perform(&mut self, now: Duration) {
         let EventLoop { node, transport, groups, .. } = self;
         while let Some(effect) = node.next_effect() {
             match effect {
-                Effect::Send(id, messages) => {
-                    transport
-                        .send(id, messages)
-                        .into_iter()
-                        .for_each(|peer| node.on_peer(PeerEvent::Dropped(id, peer)));
+                Effect::Send { group, messages } => {
+                    for peer in transport.send(group, messages) {
+                        node.on_event(now, Event::Peer(PeerEvent::Dropped(group, peer)));
+                    }
                 }
-                Effect::Stream(id, snapshot) => transport.stream(id, snapshot.0, snapshot.1),
-                Effect::Relay(id, to, relay) => {
-                    if !transport.relay(id, to, &relay) {
-                        node.on_peer(PeerEvent::Unsent(id, to, relay));
+                Effect::Stream { group, message, state } => transport.stream(group, *message, *state),
+                Effect::Relay { group, to, relay } => {
+                    if !transport.relay(group, to, &relay) {
+                        node.on_event(now, Event::Peer(PeerEvent::Unsent(group, to, relay)));
                     }
                 }
                 Effect::Broadcast(packet) => transport.tell_all(&packet),
@@ -109,9 +96,11 @@ impl<M: Machine> EventLoop<M> {
                 Effect::Apply(id) => self.to_apply.extend(groups.get(&id).map(|it| it.shared.clone())),
                 Effect::Run(job) => self.workers.push(job),
                 Effect::Admit(known) => transport.set_known(*known),
-                Effect::Connect(members) => transport.set_members(&members.0, &members.1),
-                Effect::Publish(id, summary) => {
-                    _ = groups.get_mut(&id).map(|it| it.publish(*summary, &self.measured))
+                Effect::Connect { members, book } => transport.set_members(&members, &book),
+                Effect::Publish { group, summary } => {
+                    if let Some(publisher) = groups.get_mut(&group) {
+                        publisher.publish(*summary, &self.measured);
+                    }
                 }
                 Effect::Restored(id) => transport.restored(id),
                 Effect::Deleted(id) => {

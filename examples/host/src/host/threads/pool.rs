@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use raft_driver::Machine;
-use raft_driver::internal::caught;
+use raft_driver::internal::{Event, caught};
 use tokio::sync::mpsc;
 
 use crate::host::input::Input;
@@ -141,7 +141,7 @@ impl<M: Machine> Pool<M> {
             group.mailbox.close();
             let _ = self.inbox.blocking_send(Input::Failed(reason));
         } else if group.mailbox.must_wake() {
-            let _ = self.inbox.blocking_send(Input::Applied(group.id));
+            let _ = self.inbox.blocking_send(Input::Event(Event::Applied(group.id)));
         }
         group.readers.give_way();
         group.mailbox.keep_claim()

@@ -132,9 +132,8 @@ impl<M: Machine> Running<M> {
             drain(&mut self.queues.peers, &mut self.events);
             drain(&mut self.queues.inputs, &mut self.inputs);
             let event_loop = &mut self.event_loop;
-            event_loop.node.advance(uptime());
             let start = Instant::now();
-            let stop = event_loop.turn(&mut self.events, &mut self.inputs)?;
+            let stop = event_loop.turn(uptime(), &mut self.events, &mut self.inputs)?;
             // The other nodes can write at the same time, so their messages leave first.
             event_loop.transport.flush();
             self.next_turn = start + pace(event_loop.node.load().waiting);
@@ -179,7 +178,8 @@ impl<M: Machine> Running<M> {
     fn wait(&mut self, runtime: &Runtime) {
         let Running { event_loop: EventLoop { node, pool, .. }, queues, events, inputs, timer, .. } = self;
         std::thread::sleep(self.next_turn.saturating_duration_since(Instant::now()));
-        let next_input = node.next_turn().saturating_sub(uptime()).min(pool.grow().unwrap_or(Duration::MAX));
+        let next_input =
+            node.load().next_turn.saturating_sub(uptime()).min(pool.grow().unwrap_or(Duration::MAX));
         // Setting the timer to an earlier time costs two system calls. One that ends too early only costs a
         // turn.
         let due = Instant::now() + next_input;

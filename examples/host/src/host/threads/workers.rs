@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
 use raft_driver::Machine;
+use raft_driver::internal::Event;
 use raft_driver::node::{Job, JobKind};
 use tokio::sync::mpsc;
 
@@ -50,7 +51,8 @@ impl<M: Machine> Workers<M> {
                     for job in queued {
                         let mut pace = Yielding::new(|| (!inbox.is_closed()).then(|| measured.log_load()));
                         // Sending fails only if the event loop has ended.
-                        let _ = inbox.blocking_send(Input::Done(Box::new(job.run_paced(&mut pace))));
+                        let _ = inbox
+                            .blocking_send(Input::Event(Event::Done(Box::new(job.run_paced(&mut pace)))));
                     }
                 };
                 *thread = self.pool.run_aside(name, run).ok().map(|()| jobs);

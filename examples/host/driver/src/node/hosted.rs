@@ -1,0 +1,174 @@
+//! The interface for raft-host, which has connections and threads in place of datagrams and jobs.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_proto::{Index, NodeId};
+
+use super::directory::Directory;
+use super::effect::Effect;
+use super::event::PeerEvent;
+use super::group::GroupHandle;
+use super::log_queue::{LogQueue, Written};
+use super::runtime::Runtime;
+use super::waiting::Waiting;
+use super::{Done, Node, State};
+use crate::disk::{GroupId, GroupList};
+use crate::driver::{AdminError, Read, SnapshotJob, Status, Write};
+use crate::fatal::Fatal;
+use crate::handshake::Identity;
+use crate::machine::Machine;
+use crate::oneshot::Sender;
+use crate::parts::forwarding::CallAnswer;
+
+/// An input besides the [`Request`](super::Request)s. One for a group that doesn't run is dropped.
+pub enum Event<M: Machine> {
+    Peer(PeerEvent),
+    /// One attempt at a checked write. [`WriteRetries`](crate::driver::WriteRetries) decides about the next.
+    Write {
+        group: GroupId,
+        write: Write<M::Output>,
+        forwards: bool,
+    },
+    Read {
+        group: GroupId,
+        read: Read,
+    },
+    Query {
+        group: GroupId,
+        query: Query,
+    },
+    Written(Box<Written>),
+    Done(Box<Done>),
+    /// A group's applier has a report for which its driver waits.
+    Applied(GroupId),
+    /// The last turn is over.
+    Stopping,
+}
+
+/// A request that takes one step, and is never retried or forwarded.
+pub enum Query {
+    Status(Sender<Option<Status>>),
+    Commit(Sender<Index>),
+    Groups(Sender<GroupList>),
+    /// The answer is `None` until the stored log is applied.
+    IsDeleted {
+        id: GroupId,
+        answer: Sender<Option<bool>>,
+    },
+    Protocol {
+        of: NodeId,
+        answer: Sender<u32>,
+    },
+    Health {
+        of: NodeId,
+        answer: CallAnswer,
+    },
+    Poll {
+        member: NodeId,
+        commit: Index,
+        answer: CallAnswer,
+    },
+    Backup(Sender<io::Result<SnapshotJob>>),
+    Campaign(Sender<Result<(), AdminError>>),
+}
+
+/// The parts of a running node that other threads use.
+pub struct Handles<M: Machine> {
+    pub identity: Identity,
+    pub directory: Directory,
+    pub queue: Arc<LogQueue>,
+    pub first: GroupHandle<M>,
+}
+
+/// How busy a node is.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    pub groups: usize,
+    pub awake: usize,
+    /// The number of requests that wait for a result, in the groups of the last turn.
+    pub waiting: usize,
+    /// Whether the last turn has left work for the next.
+    pub is_behind: bool,
+    pub next_tick: Duration,
+    /// The time of the next turn if no input arrives.
+    pub next_turn: Duration,
+}
+
+#[doc(hidden)]
+impl<M: Machine> Node<M> {
+    /// Returns `None` while the node waits for its repair.
+    pub fn handles(&self) -> Option<Handles<M>> {
+        Some(Handles {
+            identity: self.own.clone(),
+            directory: self.directory()?.clone(),
+            queue: self.log_queue()?.clone(),
+            first: self.groups.first()?.handle(),
+        })
+    }
+
+    pub fn waiting_mut(&mut self) -> Option<&mut Waiting> {
+        if let State::Waiting(waiting) = &mut self.state { Some(waiting) } else { None }
+    }
+
+    pub fn on_event(&mut self, now: Duration, event: Event<M>) {
+        if now > self.now {
+            self.advance(now);
+        }
+        match event {
+            Event::Peer(event) => self.on_peer(event),
+            Event::Write { group, write, forwards } => {
+                self.groups.with(group, |it| it.write(write, forwards))
+            }
+            Event::Read { group, read } => self.groups.with(group, |it| it.read(read)),
+            Event::Query { group, query } => self.on_query(group, query),
+            Event::Written(written) => self.on_written(*written),
+            Event::Done(done) => self.on_done(*done),
+            Event::Applied(group) => self.groups.with(group, |_| ()),
+            Event::Stopping => self.release_writes(),
+        }
+    }
+
+    /// Turns the inputs so far into effects. A node that waits for its repair needs no `runtime`.
+    pub fn turn(&mut self, now: Duration, runtime: Option<&mut dyn Runtime>) -> Result<(), Fatal> {
+        self.advance(now);
+        self.take_turn(runtime);
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub fn load(&self) -> Load {
+        Load {
+            groups: self.groups.all.len(),
+            awake: self.groups.awake.len(),
+            waiting: self.waiting,
+            is_behind: !self.groups.due.is_empty(),
+            next_tick: self.ticks.next(),
+            next_turn: self.next_turn(),
+        }
+    }
+
+    fn on_query(&mut self, group: GroupId, query: Query) {
+        let Some(driver) = self.groups.touch(group).map(|group| group.current()) else { return };
+        match query {
+            Query::Status(answer) => _ = answer.send(self.status(group)),
+            Query::Commit(answer) => _ = answer.send(driver.raft().commit_index()),
+            Query::Groups(answer) => _ = answer.send(driver.groups().clone()),
+            Query::IsDeleted { id, answer } => {
+                _ = answer.send(driver.has_replayed().then(|| driver.groups().is_deleted(id)));
+            }
+            Query::Protocol { of, answer } => _ = answer.send(driver.protocol_of(of)),
+            Query::Health { of, answer } => driver.inquire(of, answer),
+            Query::Poll { member, commit, answer } => driver.poll(member, commit, answer),
+            Query::Backup(answer) => {
+                driver.back_up(move |job| drop(answer.send(job)));
+                self.effects.push_back(Effect::Apply(group));
+            }
+            Query::Campaign(answer) => _ = answer.send(driver.campaign()),
+        }
+    }
+}
