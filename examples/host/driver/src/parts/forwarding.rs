@@ -206,6 +206,11 @@ impl<T> Forwarding<T> {
         if !self.repeats {
             return;
         }
+        // The leader replies to later batches, so it has forgotten these.
+        let last_answered = self.last_answered;
+        for batch in self.take_all(|id, batch| id < last_answered && batch.backoff.is_futile()) {
+            batch.fail(&WriteError::Unknown(NO_REPLY));
+        }
         let first_answered = self.first_answered.take();
         let last = self.unanswered.keys().next_back().copied();
         for (&id, batch) in &mut self.unanswered {

@@ -5,6 +5,7 @@ const FIRST_PAUSE: u64 = 2;
 /// The size for which each pause grows by a tick.
 const BYTES_PER_TICK: usize = 64 << 10;
 const MAX_DOUBLINGS: u32 = 3;
+const MAX_REPETITIONS: u32 = 12;
 
 /// All times are in ticks.
 pub(super) struct Backoff {
@@ -39,6 +40,10 @@ impl Backoff {
 
     pub(super) fn has_repeated(&self) -> bool {
         self.repetitions > 0
+    }
+
+    pub(super) fn is_futile(&self) -> bool {
+        self.repetitions > MAX_REPETITIONS
     }
 
     /// Returns whether the reply is late by this time.

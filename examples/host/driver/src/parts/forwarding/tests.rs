@@ -89,6 +89,8 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
     assert_eq!(repeated(&mut part, 14), [9; 3]);
     part.on_refused(id(2), 9, Refusal::DiskFull);
     assert_eq!(repeated(&mut part, 1), [7, 8]);
+    repeated(&mut part, 200);
+    assert_eq!(part.len(), 0);
 }
 
 #[test]
