@@ -88,6 +88,11 @@ impl<M: Machine> Calls<M> {
         self.alarms.first().map(|(time, _)| *time)
     }
 
+    #[cfg(feature = "simulation")]
+    pub(super) fn has_administrative(&self) -> bool {
+        self.open.values().any(|open| open.call.is_administrative())
+    }
+
     pub(super) fn on_machine_free(&mut self) {
         self.news.lock().append(&mut self.blocked);
     }

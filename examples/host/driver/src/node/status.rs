@@ -99,6 +99,10 @@ impl<M: Machine> Node<M> {
         self.failure.as_ref()
     }
 
+    pub(crate) fn is_administering(&self) -> bool {
+        self.calls.has_administrative()
+    }
+
     /// Returns a group for a test of its driver, and lets the next turn look at it.
     pub(crate) fn group_mut(&mut self, id: GroupId) -> Option<&mut Group<M>> {
         self.groups.touch(id)

@@ -91,6 +91,11 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    #[cfg(feature = "simulation")]
+    pub(crate) fn sets_files_aside(&self) -> bool {
+        matches!(self.verdict, Some(Verdict::SetAside(_)))
+    }
+
     /// Locks the directory. The cluster doesn't know one that `is_empty`.
     pub(super) fn begin(
         start: Start,

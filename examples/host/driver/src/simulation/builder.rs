@@ -20,7 +20,7 @@ use super::settings::{Remedy, Settings, Setup};
 use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
-use super::{liveness, script, trials};
+use super::{healthy, liveness, script, trials};
 use crate::disk::internal::simulated::Guard;
 use crate::machine::Machine;
 
@@ -152,6 +152,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
             }
         }
         liveness::check(&mut requests)?;
+        healthy::check(&mut requests)?;
         trial.map_or(Ok(()), |trial| trials::run(&mut requests, trial))?;
         Ok(requests.cluster.report)
     }

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use raft_core::{ReadError, ReadMode};
+use raft_core::ReadError;
 use raft_proto::{Index, LogPosition};
 
 use super::ledger::Ledger;
@@ -12,15 +12,19 @@ use super::place::Place;
 use super::reference::Reference;
 use super::remembered::Effect;
 use super::subject::Comparable;
-use crate::driver::Read;
-use crate::machine::Machine;
+use crate::machine::{Envelope, Machine};
 use crate::oneshot::{self, Receiver, Sender, error::TryRecvError};
 use crate::request::write::{Applied, Write, WriteError};
+
+/// Returns a command as its client knows it. Only the node knows the stamp of each attempt.
+pub(super) fn unstamped(command: &Bytes) -> Bytes {
+    Envelope::open(command).map_or_else(|| command.clone(), |(envelope, inner)| envelope.id.wrap(&inner))
+}
 
 struct WriteCall<T> {
     number: u64,
     node: Place,
-    /// The command as it goes into the log.
+    /// The command with its id, but [without a stamp](unstamped).
     command: Bytes,
     /// The last index that was committed before the call.
     after: Index,
@@ -88,10 +92,10 @@ impl<T: Debug> Clients<T> {
     }
 
     /// Begins a read on a node, which must see the command at index `least`.
-    pub(super) fn read(&mut self, node: Place, mode: ReadMode, least: Index) -> Read {
+    pub(super) fn read(&mut self, node: Place, least: Index) -> Sender<Result<(), ReadError>> {
         let (answer, outcome) = oneshot::channel();
         self.reads.push(ReadCall { node, least, outcome });
-        Read { mode, answer }
+        answer
     }
 
     /// Stops waiting for a node. Its writes may still take effect.
@@ -107,9 +111,9 @@ impl<T: Debug> Clients<T> {
         write.map(|call| format!("write {}", call.number)).or_else(read)
     }
 
-    /// Checks that a caller must expect this command in the log.
+    /// Checks that a caller must expect this command to take effect.
     pub(super) fn on_committed(&mut self, command: &Bytes) -> Check {
-        self.ledger.on_committed(command)
+        self.ledger.on_committed(&unstamped(command))
     }
 
     /// Checks and returns the calls that have ended on a node, whose machine has applied this index.
@@ -182,7 +186,7 @@ impl<T: Debug> Clients<T> {
         report: &mut Report,
     ) -> Check {
         let committed = reference.command_at(index).filter(|committed| {
-            committed.bytes == call.command && committed.position == LogPosition::new(term, index)
+            unstamped(&committed.bytes) == call.command && committed.position == LogPosition::new(term, index)
         });
         let Some(committed) = committed.filter(|_| index > call.after && self.ledger.claim(index)) else {
             return Err("that entry isn't this write's".to_owned());
@@ -217,7 +221,9 @@ impl<T: Debug> Clients<T> {
     ) -> Check {
         let told = format!("write {} on {} failed with \"{error}\"", call.number, call.node);
         let had = |effect| {
-            reference.commands_after(call.after).any(|it| it.bytes == call.command && it.effect == effect)
+            reference
+                .commands_after(call.after)
+                .any(|it| it.effect == effect && unstamped(&it.bytes) == call.command)
         };
         match error {
             WriteError::Unknown(_) => report.unknown += 1,

@@ -10,11 +10,12 @@ use std::fmt::{self, Debug};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fastrand::Rng;
 use raft_proto::NodeId;
 use raft_sim::program::{Event, Hardware};
 
-use super::clients::{Clients, Ended};
+use super::clients::{Clients, Ended, unstamped};
 use super::files::{Files, unusable};
 use super::network::{Envelope, Network};
 use super::node::{Node, Process};
@@ -25,8 +26,9 @@ use super::replica::Replica;
 use super::settings::{QUICK, Settings};
 use super::subject::{Comparable, Subject};
 use super::trail::Trail;
-use crate::machine::Machine;
-use crate::node::{Action, Input, Job};
+use crate::driver::Write;
+use crate::machine::{self, Machine};
+use crate::node::{Action, Input, Job, Request, WritePolicy};
 
 /// Something that happens on a node later.
 enum Timer {
@@ -106,7 +108,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     /// Returns the time on the nodes' clocks. It begins a tick early, so that their first ticks can differ.
-    fn clock(&self) -> Duration {
+    pub(super) fn clock(&self) -> Duration {
         Duration::from_micros(self.now() + self.settings.tick)
     }
 
@@ -199,11 +201,34 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
 
     /// Passes an input to a node, unless it is down, and does the work that results.
     pub(super) fn input(&mut self, id: NodeId, input: Input<M>) -> Check {
+        self.inputs(id, [input])
+    }
+
+    pub(super) fn inputs(&mut self, id: NodeId, inputs: impl IntoIterator<Item = Input<M>>) -> Check {
         let now = self.clock();
         if let Some(process) = self.process(id) {
-            process.node.handle(now, input);
+            inputs.into_iter().for_each(|input| process.node.handle(now, input));
         }
         self.work(id)
+    }
+
+    /// Returns the request for a write whose outcome is checked. `command` may begin with an id.
+    pub(super) fn write_request(&mut self, at: Place, command: &Bytes, policy: WritePolicy) -> Request<M> {
+        let is_forwarded = self.replica(at).is_some_and(|it| !it.leads());
+        let Group { clients, reference } = &mut self.groups[at.group];
+        let Write { number, answer, .. } =
+            clients.write(at, unstamped(command), reference.last(), is_forwarded);
+        let (command, policy) = match machine::Envelope::open(command).filter(|_| M::OUTPUTS.is_some()) {
+            Some((envelope, inner)) => {
+                self.note(format_args!("write {number} on {at}: {inner:?}, {:?}", envelope.id));
+                (inner, policy.id(envelope.id))
+            }
+            None => {
+                self.note(format_args!("write {number} on {at}: {command:?}"));
+                (command.clone(), policy)
+            }
+        };
+        Request::write_with(command, policy, |outcome| drop(answer.send(outcome))).in_group(at.group_id())
     }
 
     /// Returns the time for which a node remains suspended.
@@ -251,7 +276,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         loop {
             let Some(process) = self.process(id).filter(|_| !is_suspended) else { return Ok(()) };
             match (process.node.poll(clock), process.node.failure().cloned()) {
-                (Ok(Some(Action::Send(_, datagram))), _) => self.send(datagram),
+                (Ok(Some(Action::Send(_, datagram))), _) => self.send(&datagram)?,
                 (Ok(Some(Action::Run(job))), _) => self.schedule(id, job),
                 (Err(failure), _) | (_, Some(failure)) => return self.stop(id, &failure),
                 (Ok(Some(Action::Restart)), None) => return self.end_round(id),

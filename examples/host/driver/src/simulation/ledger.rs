@@ -1,4 +1,4 @@
-//! Checks that the log has no command more often than its callers must expect.
+//! Checks that no command takes effect more often than its callers must expect.
 //!
 //! Commands needn't be unique, so this counts equal ones together. With unique commands it is exact.
 

@@ -71,7 +71,7 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
         let applier = requests.cluster.replica(at).map(|replica| replica.applier());
         let (applied, version) =
             applier.map(|it| (it.applied(), it.machine.command_version())).unwrap_or_default();
-        // A follower learns that a forwarded write was lost from the reply to a later one.
+        // Only the reply to a later write shows that the leader has forgotten an earlier one.
         if !served.writes.contains(&at) || waiting.is_some() {
             requests.write(at, 1, 0)?;
         }
@@ -92,5 +92,5 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
             missing = Some(format!("node {} still has a damaged file", at.id));
         }
     }
-    Ok(missing.or(requests.changes_members().then(|| "a membership change doesn't end".to_owned())))
+    Ok(missing.or(requests.cluster.is_administered().then(|| "a membership change doesn't end".to_owned())))
 }

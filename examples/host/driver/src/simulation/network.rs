@@ -1,13 +1,14 @@
 //! The links between simulated nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use raft_proto::{Body, Entry, Message, NodeId, Snapshot};
 use raft_sim::network::NetworkConditions;
 
-use crate::node::Datagram;
+use super::settings::SECOND;
 use crate::node::network::datagram::Content;
+use crate::node::{Datagram, Lane};
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
 
@@ -34,11 +35,27 @@ fn is_large(content: &Content) -> bool {
     }
 }
 
+/// Returns whether a node could have split this datagram.
+pub(super) fn is_divisible(datagram: &Datagram) -> bool {
+    match &datagram.content {
+        Content::Packet(Packet::Message(_, Message { body: Body::AppendEntries(it), .. })) => {
+            it.entries.len() > 1
+        }
+        Content::Packet(Packet::Relay(_, Relay::Propose { commands, .. })) => commands.len() > 1,
+        content => matches!(content, Content::Chunk(_)),
+    }
+}
+
 type Filter = Box<dyn Fn(&Message) -> bool>;
 
 /// Decides the fate of each packet.
 pub(super) struct Network {
     pub(super) conditions: NetworkConditions,
+    /// The time for sending a byte, and whether each lane of a link has that bandwidth to itself.
+    pub(super) byte_time: u64,
+    pub(super) has_lanes: bool,
+    /// The time until which each connection is busy.
+    queues: BTreeMap<(NodeId, NodeId, Option<Lane>), u64>,
     /// The partitioned links, each from a sender to a receiver.
     cut: BTreeSet<(NodeId, NodeId)>,
     /// The nodes whose links lose all packets with commands or snapshots, as with a wrong MTU.
@@ -53,6 +70,9 @@ impl Network {
     pub(super) fn reliable() -> Network {
         Network {
             conditions: NetworkConditions::reliable(),
+            byte_time: 0,
+            has_lanes: false,
+            queues: BTreeMap::new(),
             cut: BTreeSet::new(),
             narrow: BTreeSet::new(),
             filter: Box::new(|_| false),
@@ -84,18 +104,19 @@ impl Network {
         self.narrow.remove(&node) || self.cut.len() < before
     }
 
-    /// Returns the delay of each copy of a packet that arrives. Relays are never duplicated.
-    pub(super) fn delays(
-        &self,
-        &Datagram { from, to, ref content, .. }: &Datagram,
-        rng: &mut Rng,
-    ) -> Vec<u64> {
+    /// Returns the delay of each copy that arrives of a datagram with this length. A queue holds a second.
+    pub(super) fn delays(&mut self, datagram: &Datagram, len: usize, now: u64, rng: &mut Rng) -> Vec<u64> {
+        let &Datagram { from, to, ref content, .. } = datagram;
         let is_too_large = is_large(content) && (self.narrow.contains(&from) || self.narrow.contains(&to));
         if is_too_large || !self.is_open(from, to) || rng.u32(0..1_000) < self.conditions.loss {
             return Vec::new();
         }
-        let is_repeated = !matches!(content, Content::Packet(Packet::Relay(..)))
-            && rng.u32(0..1_000) < self.conditions.repetition;
-        (0..=u8::from(is_repeated)).map(|_| self.conditions.delay(rng).0).collect()
+        let busy_until = self.queues.entry((from, to, self.has_lanes.then(|| datagram.lane()))).or_default();
+        if *busy_until > now + SECOND {
+            return Vec::new();
+        }
+        *busy_until = now.max(*busy_until) + len as u64 * self.byte_time;
+        let is_repeated = rng.u32(0..1_000) < self.conditions.repetition;
+        (0..=u8::from(is_repeated)).map(|_| *busy_until - now + self.conditions.delay(rng).0).collect()
     }
 }

@@ -13,7 +13,7 @@ use super::place::Place;
 use super::requests::{CLIENTS, Requests};
 use super::settings::{ELECTION_TICKS, TICK};
 use super::subject::Comparable;
-use super::{damage, probes};
+use super::{damage, operator, probes};
 use crate::driver::Member;
 use crate::machine::Machine;
 
@@ -40,13 +40,14 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
             requests.give_up(at, client(choices));
             Ok(())
         }
-        60 => requests.transfer(at),
+        60 => operator::transfer(&mut requests.cluster, at),
         61 | 62 => {
             let replaces =
                 any_place(&requests.cluster, choices).map(|at| at.id).filter(|_| choices.below(4) == 1);
-            requests.set_member(group, Member { replaces, ..Member::new(id, choices.below(4) < 3) })
+            let member = Member { replaces, ..Member::new(id, choices.below(4) < 3) };
+            requests.operator.set_member(&mut requests.cluster, group, member)
         }
-        _ if choices.flag() => requests.remove(id),
+        _ if choices.flag() => requests.operator.remove(&mut requests.cluster, at),
         // Long enough for an idle group to fall asleep.
         _ => requests.wait(2_000_000).map(drop),
     }
@@ -145,6 +146,7 @@ fn disturb<M: Machine<Output: Debug>, V: Comparable>(
 ) -> Check {
     match choices.below(12) {
         0 => cluster.crash(id)?,
+        2 if cluster.rng.bool() => cluster.shut_down(id).and_then(|()| cluster.start(id))?,
         1 | 2 => cluster.restart(id)?,
         3 => isolate(cluster, id),
         4 => {
@@ -177,6 +179,8 @@ fn disturb<M: Machine<Output: Debug>, V: Comparable>(
                 .note(format_args!("the network loses {} % of the messages, and reorders them", loss / 10));
             cluster.network.conditions =
                 NetworkConditions { loss, repetition, min_delay: 100, max_delay, straggler };
+            cluster.network.byte_time = [0, 1, 8][usize::from(cluster.rng.u8(..3))];
+            cluster.network.has_lanes = cluster.rng.bool();
         }
     }
     Ok(())

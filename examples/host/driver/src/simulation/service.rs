@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_proto::{NodeId, Term};
 
-use super::cluster::{Cluster, Group};
+use super::cluster::Cluster;
 use super::node::Node;
 use super::outcome::Check;
 use super::place::Place;
@@ -14,6 +14,7 @@ use super::replica::Replica;
 use super::subject::Comparable;
 use crate::disk::{GroupId, Uid};
 use crate::machine::Machine;
+use crate::node::{Input, WritePolicy};
 use crate::oneshot::{self, Receiver, Sender};
 use crate::request::write::{Applied, WriteError};
 
@@ -107,12 +108,11 @@ pub(super) fn run_for<M: Machine<Output: Debug>, V: Comparable>(
         service(&mut turn);
         for (id, command, caller) in turn.writes {
             let at = Place { id, group: 0 };
-            let Some(is_forwarded) = cluster.replica(at).map(|it| !it.leads()) else { continue };
-            let Group { clients, reference } = &mut cluster.groups[0];
-            let write = clients.write(at, command, reference.last(), is_forwarded);
-            clients.report_last_to(caller);
-            cluster.note(format_args!("write {} of the service on {at}: {:?}", write.number, write.command));
-            cluster.with(at, |replica| replica.write(write, true))?;
+            if cluster.replica(at).is_some() {
+                let request = cluster.write_request(at, &command, WritePolicy::new().single_attempt(true));
+                cluster.groups[0].clients.report_last_to(caller);
+                cluster.input(id, Input::Request(request.deadline(Duration::MAX)))?;
+            }
         }
     }
     cluster.run_for(start + micros - cluster.now())

@@ -141,6 +141,10 @@ impl Settings {
         self.groups().map(move |group| Place { id, group })
     }
 
+    pub(super) fn max_datagram(&self) -> usize {
+        if self.seed % 7 == 3 { 2 << 10 } else { 1 << 20 }
+    }
+
     /// Returns the limits of a log. Some are so small that it has many files, and reads entries from them.
     fn disk(&self) -> disk::Options {
         let mut rng = Rng::with_seed(self.seed);
@@ -165,6 +169,7 @@ impl Settings {
         let mut node = NodeSettings::new(id.get(), dir, members.iter().map(|id| (id.get(), address(*id))));
         (node.tick, node.election_ticks) = (Duration::from_micros(self.tick), ELECTION_TICKS as u32);
         (node.snapshot_every, node.log) = (self.snapshot_every, Logger::root(Discard, o!()));
+        node.max_datagram_bytes = self.max_datagram();
         node.leader_policy = program.policy.unwrap_or(node.leader_policy);
         node.hosted.protections.detect_divergence = program.detects_divergence;
         node.hosted.protections.self_repair = self.has(Remedy::Repair);

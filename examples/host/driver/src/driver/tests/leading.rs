@@ -189,6 +189,7 @@ fn without_a_policy_or_without_reports_only_a_failed_disk_moves_leadership() {
 fn a_node_that_catches_up_is_not_asked_to_lead() {
     for program in [CURRENT, with_priority(0)] {
         let mut cluster = led_by_first(&[program; 3]);
+        cluster.until(|it| it.driver(1).raft.inspect().progress().iter().all(|peer| peer.recently_active));
         let leader = cluster.driver(1);
         let mut peers = leader.raft.inspect().progress();
         peers[1].caught_up = false;

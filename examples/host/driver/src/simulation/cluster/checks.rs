@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use raft_proto::{ConfChangeKind, Entry, Payload};
+use raft_proto::{ConfChangeKind, Entry, Index, Payload};
 
 use super::{Cluster, Group};
 use crate::disk::internal::change_of;
@@ -10,6 +10,8 @@ use crate::machine::Machine;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
+use crate::simulation::reference::Committed;
+use crate::simulation::remembered::Effect;
 use crate::simulation::subject::Comparable;
 
 impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
@@ -18,7 +20,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         self.groups.iter_mut().for_each(|group| group.reference.is_binding = false);
     }
 
-    pub(super) fn may_diverge(&self) -> bool {
+    pub(in crate::simulation) fn may_diverge(&self) -> bool {
         !self.groups[0].reference.is_binding
     }
 
@@ -34,11 +36,16 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let new = entries.get(known.get() as usize..).unwrap_or_default().to_vec();
         for entry in &new {
             if let Payload::Normal(command) = &entry.payload {
-                self.groups[at.group].clients.on_committed(command)?;
                 self.check_version(at, self.subject.version_of(command))?;
             }
             self.report.changes += u64::from(changes_members(entry));
-            self.groups[at.group].reference.commit(entry)?;
+            let Group { clients, reference } = &mut self.groups[at.group];
+            reference.commit(entry)?;
+            if let Some(Committed { bytes, effect: Effect::Applied(_), .. }) =
+                reference.command_at(entry.index)
+            {
+                clients.on_committed(bytes)?;
+            }
         }
         self.report.commands = self.groups.iter().map(|group| group.reference.effects()).sum();
         Ok(())
@@ -74,6 +81,11 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             ));
         }
         let applied = replica.applier().applied();
+        self.collect_at(at, applied)
+    }
+
+    /// Like `collect`, for a replica that has applied this index, and may have stopped since.
+    pub(super) fn collect_at(&mut self, at: Place, applied: Index) -> Check {
         let Group { clients, reference } = &mut self.groups[at.group];
         for ended in clients.collect((at, applied), reference, &mut self.report)? {
             match &ended {

@@ -57,16 +57,27 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         if self.node(id).process.is_some() {
             return Ok(());
         }
+        self.start_after(id, None)
+    }
+
+    /// Starts a node, or restarts its `previous` self in the same process.
+    fn start_after(&mut self, id: NodeId, previous: Option<Node<M>>) -> Check {
         self.note(format_args!("node {id} starts"));
         let now = self.clock() - Duration::from_micros(self.rng.u64(..self.settings.tick));
         let (old, machine) = (self.node(id), self.open_machine(Place { id, group: 0 })?);
-        let mut node = match Node::start(self.settings_of(id, &old.members), machine, now) {
+        let started = match previous {
+            Some(previous) => previous.restart(machine, now),
+            None => Node::start(self.settings_of(id, &old.members), machine, now),
+        };
+        let mut node = match started {
             Err(StartError::Disk(DiskError::Diverged { .. })) => return Ok(()),
             _ if old.is_quarantined => {
                 return Err(format!("node {id} doesn't refuse to start, although it has diverged"));
             }
             started => started.map_err(|error| explain(id, &error))?,
         };
+        // A repair may have moved the directory of a machine in memory.
+        old.files.machine(0).map_err(unusable)?;
         let voters = if old.is_wiped { vec![id] } else { self.settings.voters() };
         let voters = voters.into_iter().filter(|_| old.bootstraps || old.is_wiped);
         for at in self.settings.places(id).skip(1) {
@@ -151,6 +162,31 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         Ok(())
     }
 
+    /// Stops a node in an orderly way, unless its disk has a fault. That must end all of its calls.
+    pub(in crate::simulation) fn shut_down(&mut self, id: NodeId) -> Check {
+        let node = self.node(id);
+        if node.is_damaged
+            || node.is_disk_hung
+            || self.may_diverge()
+            || node.running().is_none_or(|it| it.fault.is_some())
+        {
+            return self.crash(id);
+        }
+        let applied = |at| Some((at, self.replica(at)?.applier().applied()));
+        let replicas: Vec<_> = self.settings.places(id).filter_map(applied).collect();
+        self.note(format_args!("node {id} is stopped"));
+        if let Some(Err(failure)) = self.end_process(id).map(|process| process.node.stop()) {
+            return Err(format!("node {id} can't stop: {failure}"));
+        }
+        for (at, applied) in replicas {
+            self.collect_at(at, applied)?;
+            if let Some(call) = self.groups[at.group].clients.waiting_on(at) {
+                return Err(format!("{call} on {at} doesn't end with its node"));
+            }
+        }
+        simulated::settle(&self.node(id).files.data(), || false).map(drop).map_err(unusable)
+    }
+
     pub(in crate::simulation) fn restart(&mut self, id: NodeId) -> Check {
         self.crash(id).and_then(|()| self.start(id))
     }
@@ -198,6 +234,14 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     pub(super) fn end_round(&mut self, id: NodeId) -> Check {
         let fault = (self.rng.u8(..3) == 0).then(|| Fault::EndsAtSync(self.rng.u8(..10)));
         let Some(process) = self.end_process(id) else { return Ok(()) };
+        // A machine on disk can be opened only after its files are set aside, and not within `restart`.
+        let sets_aside = process.node.waiting().is_some_and(|waiting| waiting.sets_files_aside());
+        if fault.is_none() && !(sets_aside && M::IS_ON_DISK) {
+            if sets_aside {
+                self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"));
+            }
+            return self.start_after(id, Some(process.node));
+        }
         match with_fault(fault, || process.node.close()) {
             Ok(start) if start.is_repaired => {
                 self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"))

@@ -9,7 +9,8 @@ use crate::machine::Machine;
 use crate::node::network::datagram::Content;
 use crate::node::{Datagram, Input};
 use crate::protocol::packet::Packet;
-use crate::simulation::network::{Envelope, snapshot_in};
+use crate::protocol::relay::Relay;
+use crate::simulation::network::{Envelope, is_divisible, snapshot_in};
 use crate::simulation::outcome::{Check, Mark};
 use crate::simulation::place::Place;
 use crate::simulation::replica::Replica;
@@ -27,18 +28,34 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         self.settings.peers(id).try_for_each(|peer| self.input(peer, Input::Disconnected(id)))
     }
 
-    pub(super) fn send(&mut self, datagram: Datagram) {
+    /// Returns whether a request of the operator is in progress on any node, or on its way to one.
+    pub(in crate::simulation) fn is_administered(&self) -> bool {
+        let is_call = |it: &Content| {
+            matches!(it, Content::Packet(Packet::Relay(_, Relay::Call { .. } | Relay::MemberCall { .. })))
+        };
+        self.nodes.iter().filter_map(|node| node.running()).any(|it| it.node.is_administering())
+            || self.hardware.flights().any(|flight| is_call(&flight.cargo.datagram.content))
+    }
+
+    pub(super) fn send(&mut self, sent: &Datagram) -> Check {
+        let bytes = sent.encode();
+        let (from, len) = (sent.from, bytes.len());
+        if len > self.settings.max_datagram() && is_divisible(sent) {
+            return Err(format!("node {from} sends a datagram of {len} bytes, which exceeds its limit"));
+        }
+        let datagram = Datagram::decode(bytes).map_err(|error| format!("node {from} sends {error}"))?;
         if let Content::Packet(Packet::Sleep(..)) = datagram.content {
             self.report.add(Mark::FellAsleep);
         }
         let histories = &self.node(datagram.from).histories;
         let entries =
             snapshot_in(&datagram).map(|(group, it)| histories[group].up_to(it.metadata.index).to_vec());
-        let delays = self.network.delays(&datagram, &mut self.rng);
+        let delays = self.network.delays(&datagram, len, self.hardware.now(), &mut self.rng);
         let copies = std::iter::repeat_n((datagram.content, entries.unwrap_or_default()), delays.len());
         for ((content, entries), delay) in copies.zip(delays) {
             self.hardware.send(None, delay, Envelope { datagram: Datagram { content, ..datagram }, entries });
         }
+        Ok(())
     }
 
     pub(in crate::simulation) fn receive(&mut self, Envelope { datagram, entries }: Envelope) -> Check {

@@ -9,7 +9,6 @@ use raft_proto::{LogPosition, NodeId};
 
 use crate::fatal::Fatal;
 use crate::machine::Machine;
-use crate::request::retries::is_transient;
 use crate::request::write::WriteError;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
@@ -17,12 +16,12 @@ use crate::simulation::place::Place;
 use crate::simulation::requests::Requests;
 use crate::simulation::settings::{SECOND, TICK};
 use crate::simulation::subject::Comparable;
-use crate::simulation::{damage, liveness};
+use crate::simulation::{damage, liveness, operator};
 
 /// The default timeout of a host's calls.
 const TIMEOUT: u64 = 10 * SECOND;
 
-/// Replaces the leader while the other voters read. They retry as a host does, and must all succeed.
+/// Replaces the leader while the other voters read. They must all succeed.
 pub(super) fn reads_outlast_leader<M: Machine<Output: Debug>, V: Comparable>(
     requests: &mut Requests<'_, M, V>,
     leader: Place,
@@ -31,7 +30,7 @@ pub(super) fn reads_outlast_leader<M: Machine<Output: Debug>, V: Comparable>(
     requests.wait(SECOND)?;
     let mut open: BTreeSet<_> = voters.iter().map(|id| leader.on(*id)).filter(|at| *at != leader).collect();
     match open.first().filter(|_| requests.cluster.rng.bool()) {
-        Some(next) => requests.transfer(*next)?,
+        Some(next) => operator::transfer(&mut requests.cluster, *next)?,
         None => requests.cluster.crash(leader.id)?,
     }
     open.iter().try_for_each(|at| requests.read(*at, ReadMode::Quorum))?;
@@ -43,14 +42,15 @@ pub(super) fn reads_outlast_leader<M: Machine<Output: Debug>, V: Comparable>(
         for (at, ended) in requests.wait(TICK)? {
             match ended {
                 Ended::Read(Ok(())) => _ = open.remove(&at),
-                Ended::Read(Err(error)) if is_transient(error) => {
-                    requests.cluster.report.add(Mark::RetriedRead);
-                    requests.read(at, ReadMode::Quorum)?;
+                Ended::Read(Err(error)) if open.contains(&at) => {
+                    return Err(format!("a read on {at} isn't retried: {error}"));
                 }
-                Ended::Read(Err(error)) => return Err(format!("a read on {at} isn't retried: {error}")),
-                Ended::Write(..) => {}
+                Ended::Read(_) | Ended::Write(..) => {}
             }
         }
+    }
+    if requests.cluster.replica(leader).is_none() {
+        requests.cluster.report.add(Mark::RetriedRead);
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ pub(in crate::simulation) fn stray_bootstrap<M: Machine<Output: Debug>, V: Compa
     cluster.bootstrap(id, &[leader.id, id])?;
     cluster.start(id)?;
     requests.wait(SECOND)?;
-    requests.set_member(0, Member::new(id, true))?;
+    requests.operator.set_member(&mut requests.cluster, 0, Member::new(id, true))?;
     requests.wait(SECOND)?;
     liveness::check(requests)?;
     let cluster = &mut requests.cluster;
