@@ -3,6 +3,8 @@
 mod duplicates;
 mod first_start;
 mod late_jobs;
+mod members;
+mod options;
 mod transports;
 
 use std::collections::BTreeMap;

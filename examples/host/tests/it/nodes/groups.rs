@@ -98,16 +98,12 @@ async fn a_deleted_group_leaves_all_nodes_and_does_not_come_back() {
 }
 
 #[tokio::test]
-async fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
+async fn a_removed_node_leaves_all_groups() {
     let site = Site::new(3).await.with(hasty);
     let nodes = site.start_voters::<InMemory>().await;
-    let (shared, own) = (open(&nodes[1..], 7, &[2, 3]).await, open(&nodes[2..], 8, &[3]).await);
+    let shared = open(&nodes[1..], 7, &[2, 3]).await;
     count_to(&shared[0], 1).await;
-    count_to(&own[0], 1).await;
-    lists(&nodes[0], &[7, 8]).await;
-    let refusal = async || nodes[0].remove(id(3)).await.unwrap_err().to_string();
-    until("the reason", async || refusal().await.contains("group 8 (it has no other voter")).await;
-    until("the deletion", async || nodes[0].delete_group(GroupId(8)).await.is_ok()).await;
+    lists(&nodes[0], &[7]).await;
     remove_voter(&nodes[0], 3).await;
     nodes[2].stop().await.unwrap();
     count_to(&shared[0], 2).await;

@@ -37,12 +37,10 @@ async fn a_panic_in_the_state_machine_ends_the_node() {
 async fn a_node_that_does_not_run_changes_nothing() {
     let (site, nodes) = cluster::<InMemory>(3).await;
     nodes[0].write("+1").await.unwrap();
-    for absent in [4, 5] {
-        let add = nodes[0].administer(Request::SetMember(site.member(absent, true)));
-        let refused = add.deadline((Instant::now() + Duration::from_secs(2)).into()).await.unwrap_err();
-        let AdminError::Unreachable(why) = &refused else { panic!("{refused:?}") };
-        assert!(why.starts_with(&format!("node {absent} doesn't respond at {}", site.addr(absent))), "{why}");
-    }
+    let add = nodes[0].administer(Request::SetMember(site.member(4, true)));
+    let refused = add.deadline((Instant::now() + Duration::from_secs(2)).into()).await.unwrap_err();
+    let AdminError::Unreachable(why) = &refused else { panic!("{refused:?}") };
+    assert!(why.starts_with(&format!("node 4 doesn't respond at {}", site.addr(4))), "{why}");
     let members = status(&nodes[0]).await.conf_state;
     assert_eq!((members.voters, members.learners), (vec![1, 2, 3], vec![]));
     // The cluster still survives a crash.
@@ -68,17 +66,7 @@ async fn a_node_of_another_cluster_is_refused_and_both_are_named() {
 #[tokio::test]
 async fn an_address_that_can_not_be_right_is_refused() {
     let (site, nodes) = cluster::<InMemory>(3).await;
-    let wrong = [
-        "0.0.0.0:7101",
-        "[::]:7101",
-        "10.0.0.4",
-        "10.0.0.4:0",
-        "10.0.0.4:70000",
-        ":7101",
-        "service:1",
-        site.addr(2),
-    ];
-    for addr in wrong {
+    for addr in ["service:1", site.addr(2)] {
         let refused = nodes[0].add_voter(id(4), addr).await.unwrap_err();
         assert!(matches!(&refused, AdminError::Refused(why) if why.contains(addr)), "{addr}: {refused:?}");
     }
@@ -104,45 +92,6 @@ async fn a_demoted_voter_does_not_count_until_it_is_promoted() {
 }
 
 #[tokio::test]
-async fn a_leader_can_be_demoted_or_removed_but_not_the_last_voter() {
-    let site = Site::new(3).await.with(electing);
-    let mut nodes = site.start_voters::<InMemory>().await;
-    let demoted = nodes.remove(leader(&nodes).await);
-    let learner = Member::new(id(status(&demoted).await.id as usize), false);
-    until("the demotion", async || nodes[0].set_member_with(learner.clone(), |_| ()).await.is_ok()).await;
-    let removed = nodes.remove(leader(&nodes).await);
-    count_to(&demoted, 1).await;
-    remove_voter(&nodes[0], status(&removed).await.id).await;
-    count_to(&nodes[0], 2).await;
-    let last = Request::Remove { id: id(status(&nodes[0]).await.id as usize), force: false };
-    let refusal = nodes[0].administer(last).deadline(deadline()).await.unwrap_err();
-    assert_eq!(refusal.to_string(), "the change would leave no voters");
-}
-
-#[tokio::test]
-async fn a_dead_node_and_a_leader_are_replaced_in_one_joint_change_each() {
-    let site = Site::new(3).await.with(electing);
-    let mut nodes = site.start_voters::<InMemory>().await;
-    soon(nodes[0].ready()).await.unwrap();
-    stop(nodes.pop()).await;
-    let (mut voters, mut old) = (vec![1, 2, 3], 3);
-    for new in [4, 5] {
-        nodes.push(site.start(new).await);
-        let mut member = site.member(new, true);
-        member.replaces = Some(id(old as usize));
-        until("the replacement", async || {
-            nodes[leader(&nodes).await].administer(Request::SetMember(member.clone())).await.is_ok()
-        })
-        .await;
-        voters.retain(|voter| *voter != old);
-        voters.push(new as u64);
-        has_voters(&nodes[new - 2], &voters).await;
-        count_to(&nodes[new - 2], 1).await;
-        old = status(&nodes[leader(&nodes).await]).await.id;
-    }
-}
-
-#[tokio::test]
 async fn a_returning_node_follows_a_leader_that_it_does_not_know() {
     let (site, mut nodes) = cluster::<InMemory>(3).await;
     stop(nodes.pop()).await;
@@ -157,15 +106,6 @@ async fn a_returning_node_follows_a_leader_that_it_does_not_know() {
     let returned = site.start::<InMemory>(3).await;
     count_to(&returned, 1).await;
     has_voters(&returned, &[1, 3, 4]).await;
-}
-
-#[tokio::test]
-async fn the_wait_for_a_new_voter_ends_without_progress() {
-    let site = Site::new(1).await.with(|it| it.timeout = Duration::from_millis(500));
-    let (node, mut absent) = (site.start::<InMemory>(1).await, site.member(2, true));
-    absent.may_be_down = true;
-    let add = async || soon(node.set_member_with(absent.clone(), |_| ())).await;
-    until("the learner", async || matches!(add().await, Err(AdminError::StillLearner { .. }))).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,178 @@
+//! Changes of the members, through any node, and what an operator gets wrong.
+
+use raft_proto::ConfChangeV2;
+
+use super::*;
+
+fn member(node: u64, addr: &str) -> Member {
+    Member { addr: Some(addr.to_owned()), ..Member::new(id(node), true) }
+}
+
+fn replacing(old: u64, new: u64) -> Member {
+    Member { replaces: Some(id(old)), ..member(new, &format!("node:{new}")) }
+}
+
+impl World {
+    fn set_member(&mut self, on: u64, member: Member) -> Result<Changed, AdminError> {
+        self.ask(on, |done| Request::set_member(member, done))
+    }
+
+    fn remove(&mut self, on: u64, node: u64) -> Result<Changed, AdminError> {
+        self.ask(on, |done| Request::remove(id(node), done))
+    }
+
+    fn add_group(&mut self, group: u64, nodes: &[u64], voters: &[u64]) {
+        for node in nodes {
+            let voters = voters.iter().copied().map(id);
+            self.nodes.get_mut(node).unwrap().add_group(GroupId(group), voters, Text::default()).unwrap();
+        }
+        self.run(5);
+    }
+
+    /// Returns the voters and the learners.
+    fn members(&mut self, on: u64, group: u64) -> [Vec<u64>; 2] {
+        self.run(1);
+        let members = self.nodes[&on].status(GroupId(group)).unwrap().conf_state;
+        [members.voters, members.learners]
+    }
+}
+
+#[test]
+fn a_wrong_address_changes_nothing() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    let mut foreign = world.settings(5, 5);
+    foreign.cluster = "other".to_owned();
+    world.start_with(5, foreign);
+    for addr in ["0.0.0.0:7101", "[::]:7101", "10.0.0.4", "10.0.0.4:0", "10.0.0.4:70000", ":7101", "node:2"] {
+        let refused = world.set_member(follower, member(4, addr));
+        assert!(matches!(&refused, Err(AdminError::Refused(why)) if why.contains(addr)), "{refused:?}");
+    }
+    for (node, addr, words) in [
+        (4, "node:4", "node 4 doesn't respond at node:4"),
+        (5, "node:5", "different clusters"),
+        (follower, "node:4", "To move it, restart it"),
+        (leader, "node:4", "To move it, restart it"),
+    ] {
+        let refused = world.set_member(follower, member(node, addr)).unwrap_err().to_string();
+        assert!(refused.contains(words), "{refused}");
+    }
+    assert_eq!(world.members(leader, 0), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_running_member_gets_another_address_only_if_it_responds_there_itself() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    for node in [leader, follower] {
+        world.set_member(leader, member(node, &format!("node:0{node}"))).unwrap();
+    }
+    let mut twin = world.settings(follower, 0);
+    twin.data_dir = world.dir.path().join("twin");
+    twin.members.insert(follower, "node:9".to_owned());
+    world.start_with(9, twin);
+    let refused = world.set_member(leader, member(follower, "node:9")).unwrap_err().to_string();
+    assert!(refused.contains("a second process with its id at node:9"), "{refused}");
+}
+
+#[test]
+fn the_wait_for_a_new_voter_lasts_as_long_as_its_progress() {
+    let mut world = World::new(1);
+    let start = world.now;
+    let absent = world.set_member(1, Member { may_be_down: true, ..member(2, "node:2") });
+    assert!(matches!(absent, Err(AdminError::StillLearner { responds: false, .. })), "{absent:?}");
+    assert!(world.now - start <= Duration::from_secs(10));
+
+    let mut world = World::tuned(1, |it| it.max_datagram_bytes = 2_048);
+    world.write(1, vec![1; 20_000]).unwrap();
+    world.start(2, 2);
+    // Only the fourth copy of a chunk arrives.
+    let (start, mut offsets) = (world.now, Vec::new());
+    world.loses = Box::new(move |it| {
+        let network::datagram::Content::Chunk(chunk) = &it.content else { return false };
+        offsets.push(chunk.offset);
+        offsets.iter().filter(|offset| **offset == chunk.offset).count() < 4
+    });
+    world.set_member(1, member(2, "node:2")).unwrap();
+    assert!(world.now - start > Duration::from_secs(15), "{:?}", world.now - start);
+}
+
+#[test]
+fn a_leader_can_be_demoted_or_removed_but_not_the_last_voter() {
+    let mut world = World::new(3);
+    let (demoted, follower) = world.settle();
+    world.set_member(follower, Member::new(id(demoted), false)).unwrap();
+    world.run(3);
+    let removed = world.settle().0;
+    let last = world.remove(demoted, removed).unwrap().now.voters[0].get();
+    assert_eq!(world.write(demoted, "a"), Ok(1));
+    assert_eq!(world.remove(last, last).unwrap_err().to_string(), "the change would leave no voters");
+}
+
+#[test]
+fn a_dead_node_and_a_leader_are_replaced_in_all_groups() {
+    let mut world = World::new(3);
+    let (leader, dead) = world.settle();
+    let other = dead % 3 + 1;
+    world.add_group(7, &[1, 2, 3], &[1, 2, 3]);
+    world.add_group(8, &[1, 2, 3], &[other]);
+    world
+        .ask(other, |done| Request::set_member(Member::new(id(dead), false), done).in_group(GroupId(8)))
+        .unwrap();
+    world.nodes.remove(&dead);
+    for (old, new) in [(dead, 4), (leader, 5)] {
+        world.start(new, new);
+        (7..=8).for_each(|group| world.add_group(group, &[new], &[]));
+        world.set_member(other, replacing(old, new)).unwrap();
+    }
+    let all = [vec![other, 4, 5], vec![]];
+    assert_eq!([0, 7, 8].map(|group| world.members(4, group)), [all.clone(), all, [vec![other], vec![4]]]);
+}
+
+#[test]
+fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
+    let mut world = World::new(3);
+    world.add_group(7, &[2, 3], &[2, 3]);
+    world.add_group(8, &[3], &[3]);
+    let refusal = world.remove(1, 3).unwrap_err().to_string();
+    assert!(refusal.contains("group 8 (it has no other voter"), "{refusal}");
+    world.ask(1, |done| Request::delete_group(GroupId(8), done)).unwrap();
+    world.remove(1, 3).unwrap();
+    assert_eq!(world.members(2, 7), [vec![2], vec![]]);
+    let forced =
+        |done: Reply<_>| Request::change(ConfChangeV2::remove(id(2)).changes, Default::default(), true, done);
+    assert_eq!(world.ask(1, forced).unwrap().now.voters, [id(1)]);
+}
+
+#[test]
+fn a_removal_waits_for_an_earlier_change_and_survives_losses_and_copies() {
+    let mut world = World::new(5);
+    if world.settle().0 != 1 {
+        world.ask(1, |done| Request::transfer(Some(id(1)), done)).unwrap();
+    }
+    world.run(1);
+    let mut is_first = true;
+    world.loses =
+        Box::new(move |it| it.from() == id(2) && it.lane() == Lane::Log && std::mem::take(&mut is_first));
+    for removal in [4, 5].map(|node| world.begin(2, |done| Request::remove(id(node), done))) {
+        world.until(|_| removal.try_recv().ok()).unwrap();
+    }
+    let copies = world.sent.clone();
+    world.set_member(1, member(4, "node:4")).unwrap();
+    world.sent.extend(copies);
+    assert_eq!(world.members(1, 0), [vec![1, 2, 3, 4], vec![]]);
+}
+
+#[test]
+fn among_nodes_of_an_earlier_release_the_operator_asks_each_leader() {
+    let mut world = World::tuned(3, |it| it.tuning.protocol = 1);
+    let (leader, follower) = world.settle();
+    let (start, old) = (world.now, follower % 3 + 1);
+    assert_eq!(world.remove(follower, old), Err(AdminError::NotLeader));
+    assert!(world.now - start < Duration::from_secs(1));
+    world.add_group(7, &[leader, follower], &[follower]);
+    world
+        .ask(follower, |done| Request::set_member(Member::new(id(leader), true), done).in_group(GroupId(7)))
+        .unwrap();
+    world.remove(leader, old).unwrap();
+}

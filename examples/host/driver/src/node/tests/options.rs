@@ -1,0 +1,36 @@
+//! The options of a request.
+
+use super::*;
+
+#[test]
+fn a_write_returns_its_index_and_keeps_its_options() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    let once = WritePolicy::new().id(RequestId { client: 1, serial: 1 });
+    let applied = world.ask(follower, |done| Request::write_with("a", once.clone(), done)).unwrap();
+    assert_eq!((applied.index.get(), applied.output), (world.nodes[&leader].status(FIRST).unwrap().last, 1));
+    let refused = world.ask(follower, |done| Request::write_with("a", once, done).without_forwarding());
+    assert_eq!(refused, Err(WriteError::NotProposed(ProposeError::NotLeader { leader: id(leader) })));
+
+    world.loses = Box::new(|_| true);
+    world.run(3);
+    for (is_single, seconds) in [(true, 0), (false, 30)] {
+        let (start, policy) = (world.now, WritePolicy::new().single_attempt(is_single));
+        let deadline = start + Duration::from_secs(30);
+        let refused = world.ask(follower, |done| Request::write_with("b", policy, done).deadline(deadline));
+        assert_eq!(refused, Err(WriteError::NotProposed(ProposeError::NoLeader)));
+        assert_eq!((world.now - start).as_secs_f64().round(), f64::from(seconds));
+    }
+}
+
+#[test]
+fn a_follower_holds_and_confirms_an_upgrade_without_a_time_limit() {
+    let mut world = World::tuned(3, |it| it.timeout = Duration::MAX);
+    let (leader, follower) = world.settle();
+    let machine = world.nodes[&leader].machine(FIRST).unwrap();
+    assert_eq!((world.ask(follower, Request::hold_upgrade), machine.is_upgrade_held()), (Ok(()), true));
+    assert_eq!((world.ask(follower, Request::confirm_upgrade), machine.is_upgrade_held()), (Ok(()), false));
+    world.start(4, 4);
+    let member = Member { addr: Some("node:4".to_owned()), ..Member::new(id(4), true) };
+    world.ask(leader, |done| Request::set_member(member, done)).unwrap();
+}
