@@ -153,6 +153,14 @@ impl Divergence {
         std::mem::replace(&mut self.announced, term) != term
     }
 
+    /// Returns whether this node leads, and takes no commands until it has appended the id of its term.
+    pub(crate) fn owes_term_id(&self, raft: &RawNode<impl Storage>) -> bool {
+        self.is_enabled
+            && self.identified != raft.term()
+            && raft.leads()
+            && !raft.membership().voters().is_joint()
+    }
+
     /// Appends the id of this leader's term if it is due. Returns whether commands may follow.
     ///
     /// The id travels in a membership change that changes nothing, because all releases can apply that. A
@@ -162,8 +170,7 @@ impl Divergence {
         raft: &mut RawNode<S>,
         propose: impl FnOnce(&AddressBook, &mut RawNode<S>) -> bool,
     ) -> bool {
-        let is_due = self.is_enabled && self.identified != raft.term();
-        if !is_due || !raft.leads() || raft.membership().voters().is_joint() {
+        if !self.owes_term_id(raft) {
             return true;
         }
         if raft.inspect().has_pending_conf_change() {

@@ -181,3 +181,16 @@ fn a_failed_snapshot_is_a_warning_until_one_succeeds() {
     assert!(!cluster.within(12 * SECOND, |it| it.driver(follower).view().leader.is_none()));
     assert!(!cluster.driver(follower).health().has(ProblemKind::SnapshotFailed));
 }
+
+#[test]
+fn no_follower_is_healthy_while_a_new_leader_cannot_apply_its_log() {
+    let (mut cluster, [leader, stuck, other]) = led(three(Program { detects_divergence: true, ..CURRENT }));
+    cluster.hang_machine(stuck, true);
+    cluster.write_many(leader, 1);
+    let transfer = cluster.transfer(leader, Some(stuck));
+    cluster.result_of(transfer).unwrap();
+    cluster.run(DETECTION);
+    assert_eq!(cluster.fault(other), Some(ProblemKind::NoCommit));
+    cluster.hang_machine(stuck, false);
+    cluster.recovers();
+}

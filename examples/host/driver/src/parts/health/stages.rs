@@ -54,6 +54,8 @@ pub(crate) struct Stages {
     followers: BTreeMap<NodeId, Follower>,
     /// The number of ticks for which the leader has seemed to get no messages from this node.
     isolated: u64,
+    /// Whether this leader takes no commands until it has applied its log.
+    is_closed: bool,
 }
 
 impl Stages {
@@ -88,6 +90,10 @@ impl Stages {
         }
     }
 
+    pub(crate) fn set_closed(&mut self, is_closed: bool) {
+        self.is_closed = is_closed;
+    }
+
     pub(crate) fn is_applying_late(&self) -> bool {
         self.applied.is_late
     }
@@ -109,7 +115,7 @@ impl Stages {
         let is_silent = now.saturating_sub(follower.active_at) > raft.timeouts(SILENT_TIMEOUTS);
         if is_silent || !peers.is_connected(id) {
             Some(ProblemKind::Isolated)
-        } else if self.are_commits_late(raft) {
+        } else if self.are_commits_late(raft) || (self.is_closed && self.applied.is_late) {
             Some(ProblemKind::NoCommit)
         } else {
             (follower.stored.is_late && peer.match_index < commit).then_some(ProblemKind::Lagging)
