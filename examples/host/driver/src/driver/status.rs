@@ -76,6 +76,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn own_report(&self) -> Report {
         let (now, period) = (self.ticks, self.leadership.period());
         let narrow = |periods| u32::try_from(periods).unwrap_or(u32::MAX);
+        let mut verdicts = self.stages.verdicts(&self.raft, &self.peers, now);
+        if self.diagnosis().is_outside() {
+            verdicts.push((self.raft.id(), ProblemKind::NotMember));
+        }
         Report {
             term: self.raft.term(),
             leader: self.raft.leader(),
@@ -87,7 +91,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             disk_wait: narrow(self.disk.wait(now) / period),
             sync: self.disk.sync(),
             machine_wait: narrow(self.machine_health.wait(now, period)),
-            verdicts: self.stages.verdicts(&self.raft, &self.peers, now),
+            verdicts,
             disconnected: self.diagnosis().disconnected(),
             groups: self.listing.digest(),
             has_unlisted_groups: self.listing.has_unlisted(),

@@ -18,6 +18,7 @@ use super::roster::Roster;
 use crate::disk::GroupId;
 use crate::disk::internal::members;
 use crate::health::{GroupView, NodeHealth, PeerView, Problem, ProblemKind, found_by_leader};
+use crate::protocol::report::Report;
 use bootstrap::why_not_begun;
 use stages::Stages;
 
@@ -47,7 +48,7 @@ impl<S: Storage> Diagnosis<'_, S> {
         let (id, is_first) = (self.raft.id(), self.group == GroupId::FIRST);
         let mut health = NodeHealth::new(id, None);
         health.version = Some(env!("CARGO_PKG_VERSION").to_owned());
-        if !is_first && (!self.is_member() || self.has_missed_removal()) {
+        if self.is_outside() {
             if self.is_awaited() {
                 let detail = format!("node {id} lacks data and is waiting for a snapshot");
                 health.add(Problem {
@@ -93,16 +94,24 @@ impl<S: Storage> Diagnosis<'_, S> {
         others.filter(|id| !self.peers.is_connected(*id)).collect()
     }
 
+    /// Returns whether this is a further group of which the node isn't a member, as far as it knows.
+    pub(crate) fn is_outside(&self) -> bool {
+        self.group != GroupId::FIRST && (!self.is_member() || self.has_missed_removal())
+    }
+
     fn is_member(&self) -> bool {
         self.roster.contains(self.raft.id())
     }
 
     /// Returns whether this node is empty, and other nodes treat it as a member. Only a member gets
-    /// heartbeats, and reports that don't say otherwise.
+    /// heartbeats, and reports that don't say otherwise. Those of a former member are outdated.
     fn is_awaited(&self) -> bool {
-        let removed = (self.raft.id(), ProblemKind::NotMember);
+        let counts = |report: &Report| {
+            !report.commit.is_zero()
+                && report.verdicts.iter().all(|(_, kind)| *kind != ProblemKind::NotMember)
+        };
         let has_reported = |id| {
-            self.peers.report(id).is_some_and(|it| !it.commit.is_zero() && !it.verdicts.contains(&removed))
+            self.peers.report(id).is_some_and(counts)
                 && self.peers.reported_at(id).is_some_and(|at| self.now - at <= self.raft.timeouts(2))
         };
         self.roster.members().next().is_none()

@@ -72,7 +72,7 @@ pub struct Report {
     #[serde(skip_serializing_if = "is_default")]
     pub has_unlisted_groups: bool,
     /// From a leader: the problems of members that they can't see themselves. From any node: that the
-    /// receiver is no member.
+    /// receiver is no member, or that the sender isn't.
     #[serde(skip_serializing_if = "is_default")]
     pub verdicts: Vec<(NodeId, ProblemKind)>,
     /// The other members that aren't connected to the node.

@@ -176,3 +176,17 @@ fn among_nodes_of_an_earlier_release_the_operator_asks_each_leader() {
         .unwrap();
     world.remove(leader, old).unwrap();
 }
+
+#[test]
+fn a_wiped_node_does_not_wait_for_a_group_that_only_a_former_member_counts_it_in() {
+    let mut world = World::new(3);
+    world.add_group(7, &[1, 2, 3], &[1, 2, 3]);
+    for node in [2, 3] {
+        world.ask(1, |done| Request::remove(id(node), done).in_group(GroupId(7))).unwrap();
+    }
+    world.wipe(3);
+    world.start(3, 3);
+    world.add_group(7, &[3], &[]);
+    world.run(5);
+    assert_eq!(world.nodes[&3].health().fault(), None);
+}
