@@ -59,15 +59,16 @@
 //! Clients write and read on all nodes. If your machine has an `OUTPUT_CODEC`, they also use `write_once`,
 //! and repeat it on other nodes, in some runs with room for only one or two clients. Meanwhile:
 //!
-//! - Messages are lost, delayed, reordered and duplicated, and links are partitioned.
+//! - Messages are lost, delayed, reordered and duplicated. Links are slow, limit the size of a datagram, or
+//!   are partitioned.
 //! - Nodes crash, also in the middle of a write, and lose any unsynced sectors of their log. Each machine
 //!   has a directory that survives. A crash either drops the machine, or leaves the files as `kill -9` would.
-//! - A leader is suspended for several election timeouts.
+//! - Nodes are stopped, and a leader is suspended for several election timeouts.
 //! - Machines are slow or stall for seconds, so they get large batches and fall behind. Logs are slow, or
 //!   report a full disk.
 //! - Snapshots are frequent, and the log is cut after them. The function that writes a snapshot runs after
 //!   later commands were applied.
-//! - Members are added, replaced and removed, and leadership is transferred.
+//! - Members are added, replaced and removed, and leadership is transferred, through any member.
 //!
 //! # Checks
 //!
@@ -80,6 +81,8 @@
 //! - The nodes' digests are equal, and none reports a divergence.
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.
+//! - After that, lost, reordered and duplicated messages leave no outcome unknown.
+//! - A node that has left the cluster is in no group, and one that doesn't respond isn't added.
 //!
 //! # Bad machines
 //!
@@ -104,7 +107,7 @@
 //! | 7 | a disk returns that was replaced | the others refuse it until it is repaired |
 //! | 8 | a node applies another command | it alone stops, if your machine has a `digest` |
 //! | 9, 10, 11 | undeclared copies, between further crashes, partitions and membership changes | no node follows a leader with another history or takes its snapshot, and none stops whose leader has its whole log |
-//! | 12 | the leader crashes or transfers leadership during reads | they all succeed, with a `Host`'s retries |
+//! | 12 | the leader crashes or transfers leadership during reads | they all succeed |
 //! | 13 | the leader doesn't know a follower's commands | it refuses them |
 //! | 14 | a node is rolled back to the previous version | it refuses to run |
 //! | 15 | `apply` panics or fails | reads and backups fail, and the error names the entry |
@@ -121,8 +124,8 @@
 //! function that writes a snapshot.
 //!
 //! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
-//! log, but no file names. The nodes exchange datagrams, and clients make single attempts, so `Host`'s
-//! connections, threads and retries don't run.
+//! log, but no file names. The nodes exchange datagrams and take [`Request`](crate::node::Request)s, so
+//! `Host`'s connections, threads and async calls don't run.
 //!
 //! All files are in a temporary directory, so a `TMPDIR` in memory makes runs faster. Runs on several threads
 //! are queued if the process may open fewer than 64 files for each.
