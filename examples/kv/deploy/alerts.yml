@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set files aside. `raft-kv health` says what to do."
 
+      - alert: RaftKvWarning
+        expr: raft_problem{job=~".*raft-kv.*", kind=~"snapshot_failed|claimed|duplicate|slow_disk|isolated"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. `raft-kv health` says what to do."
+
       - alert: RaftKvPeerUnreachable
         expr: raft_peer_connected{job=~".*raft-kv.*"} == 0
         for: 5m

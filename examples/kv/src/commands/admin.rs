@@ -113,6 +113,11 @@ fn cluster_health(options: &HealthOptions) -> Result<(), Exit> {
     let asked = run(ask_json(&options.server.url, Method::GET, "/cluster/health", None, SOON));
     let answer = asked.map_err(explain_missing_route)?;
     let health = ClusterHealth::deserialize(&answer).map_err(Exit::failed)?;
+    for member in &health.members {
+        for warning in member.problems.iter().filter(|problem| !problem.is_fault) {
+            remark(format_args!("raft-kv: warning: node {}: {warning}", member.id));
+        }
+    }
     let faults: String = health.members.iter().filter_map(|it| Some(format!("; {}", it.fault()?))).collect();
     let verdict = match options.can_stop {
         Some(id) => health.can_stop(id).map(|()| format!("node {id} can be stopped")),

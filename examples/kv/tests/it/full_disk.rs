@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, can_mount, request, wait_until};
+use crate::output::Run;
 
 /// The size of the disk in MiB. A third is occupied by a file that the test deletes, and a third is the
 /// reserve.
@@ -54,6 +55,7 @@ fn a_server_warns_of_a_filling_disk_while_writes_still_work() {
         assert_eq!(node.put("/kv/large", VALUE).unwrap().status, 204);
     }
     wait_until("health has the warning", warns);
+    assert!(node.command(&["health", "--cluster"]).run().text().contains("enlarge the volume"));
     assert_eq!(node.put("/kv/large", VALUE).unwrap().status, 204);
     assert_eq!(node.get("/health").unwrap().status, 200);
     node.free_disk();

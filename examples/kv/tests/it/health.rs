@@ -112,3 +112,17 @@ fn a_cluster_begins_only_by_a_bootstrap_and_only_once() {
     node.start();
     expect(node, "get k", 0, "kept");
 }
+
+#[test]
+fn each_warning_has_an_alert() {
+    use raft_host::health::{Problem, ProblemKind};
+
+    let rules =
+        || include_str!("../../deploy/alerts.yml").lines().filter(|line| line.contains("raft_problem"));
+    for &kind in ProblemKind::ALL.iter().filter(|kind| **kind != ProblemKind::Unknown) {
+        assert!(
+            Problem::new(kind, "").is_fault || rules().any(|rule| rule.contains(kind.name())),
+            "{kind:?}"
+        );
+    }
+}
