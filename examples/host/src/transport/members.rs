@@ -24,6 +24,7 @@ impl Transport {
             peers.members = peers.configured.keys().copied().collect();
         }
         peers.members.remove(&self.own.id);
+        self.round_trips.retain(&peers.members);
         for (id, (peer, _)) in &peers.known {
             if !peers.members.contains(id) && peer.member.swap(false, Ordering::AcqRel) {
                 info!(self.log, "peer is no longer a member"; "peer" => id.get());

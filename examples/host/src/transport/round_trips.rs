@@ -1,7 +1,7 @@
 //! Measures the round trips to each peer, from a heartbeat to the reply that repeats its context. Only
 //! leaders send heartbeats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -63,8 +63,21 @@ impl RoundTrips {
         if let Some(sample) = self.samples().get_mut(&message.from)
             && sample.awaited.take_if(is_reply).is_some()
         {
-            let peer = [("To", format!("{:x}", message.from.get()))];
-            self.times.get_or_create(&peer).observe(sample.sent.elapsed().as_secs_f64());
+            self.times.get_or_create(&label(message.from)).observe(sample.sent.elapsed().as_secs_f64());
         }
     }
+
+    /// Forgets the nodes that aren't members.
+    pub(super) fn retain(&self, members: &BTreeSet<NodeId>) {
+        self.samples().retain(|id, _| {
+            if !members.contains(id) {
+                self.times.remove(&label(*id));
+            }
+            members.contains(id)
+        });
+    }
+}
+
+fn label(peer: NodeId) -> [(&'static str, String); 1] {
+    [("To", format!("{:x}", peer.get()))]
 }

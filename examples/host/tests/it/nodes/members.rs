@@ -114,3 +114,14 @@ async fn a_removal_waits_for_an_earlier_change() {
     tokio::try_join!(nodes[0].remove(id(4)), nodes[0].remove(id(5))).unwrap();
     assert_eq!(status(&nodes[0]).await.conf_state.voters, [1, 2, 3]);
 }
+
+#[tokio::test]
+async fn a_removed_node_leaves_no_round_trips_in_the_metrics() {
+    let (_site, mut nodes) = cluster::<InMemory>(3).await;
+    let removed = nodes.pop();
+    let is_measured = async || administer(&nodes[0], Request::Metrics).await.contains("To=\"3\"");
+    until("a round trip", &is_measured).await;
+    stop(removed).await;
+    remove_voter(&nodes[0], 3).await;
+    until("its end", async || !is_measured().await).await;
+}
