@@ -65,10 +65,12 @@ impl<L> Yielding<L> {
 
 impl<L: Fn() -> Option<Duration>> Pace for Yielding<L> {
     fn write(&mut self, to: &mut dyn Write, bytes: &[u8]) -> io::Result<usize> {
+        let load = || (self.load)().ok_or_else(|| io::Error::other("the node has stopped"));
+        // A snapshot that mostly computes never reaches a pause.
+        load()?;
         let start = Instant::now();
         let written = to.write(bytes)?;
         if self.pacer.on_written(start.elapsed()) {
-            let load = || (self.load)().ok_or_else(|| io::Error::other("the node has stopped"));
             let (start, before, mut lasted) = (Instant::now(), load()?, Duration::ZERO);
             while self.pacer.continues(lasted, load()?.saturating_sub(before)) {
                 std::thread::sleep(LOOK);
@@ -105,7 +107,6 @@ mod tests {
         assert_eq!([0, 20, 25, 100].map(|percent| pauses(&[percent])), [200, 200, 8_000, 8_000]);
         assert!((8_000..9_500).contains(&pauses(&[10, 100, 10])));
         assert_eq!(pauses(&[100; 10]), MOST_PAUSES.as_millis());
-        let pacer = Pacer { took: PART, ..Pacer::default() };
-        assert!(Yielding { load: || None, pacer }.write(&mut io::sink(), b"x").is_err());
+        assert!(Yielding::new(|| None).write(&mut io::sink(), b"x").is_err());
     }
 }
