@@ -171,3 +171,44 @@ async fn no_node_is_ready_while_a_wiped_one_lacks_a_further_group() {
     soon(nodes[0].ready()).await.unwrap();
     assert!(status(&wiped[0]).await.commit > 0);
 }
+
+#[tokio::test]
+async fn many_groups_take_turns_with_their_snapshots() {
+    use std::sync::Arc;
+
+    use raft_host::{Bytes, Index, StateMachine, WriteSnapshot};
+
+    struct Gated(Arc<crate::machines::Gate>);
+
+    impl StateMachine for Gated {
+        type Output = ();
+
+        fn apply(&mut self, _: Index, _: &Bytes) {}
+
+        fn snapshot(&mut self) -> WriteSnapshot {
+            let gate = self.0.clone();
+            Box::new(move |_| {
+                gate.pass();
+                Ok(())
+            })
+        }
+
+        fn restore(_: &mut dyn std::io::Read) -> std::io::Result<Gated> {
+            Ok(Gated(Arc::default()))
+        }
+    }
+
+    let (site, gate) =
+        (Site::new(1).await.with(|it| it.snapshot_every = 2), Arc::<crate::machines::Gate>::default());
+    let node = site.settings(1).start(Gated(Arc::default())).await.unwrap();
+    gate.set_closed(true);
+    for group in 1..=12 {
+        let group = node.group(GroupId(group), [id(1)], Gated(gate.clone())).await.unwrap();
+        group.write("").await.unwrap();
+    }
+    until("the first snapshots", async || gate.waiting() == 8).await;
+    gate.set_closed(false);
+    until("all snapshots", async || (1..=12).all(|it| !site.files(1, &format!("snapshot-{it}-")).is_empty()))
+        .await;
+    node.stop().await.unwrap();
+}
