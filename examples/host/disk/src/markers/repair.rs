@@ -1,5 +1,6 @@
 //! The files of a repair: its marks, and the data that it sets aside.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -146,10 +147,18 @@ impl Marks {
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
-    /// Returns the size of all files in the directory, and the free space of its volume, in bytes.
+    /// Returns the bytes that the directory and the machine's files take on their fullest volume, and the free
+    /// bytes there.
     #[doc(hidden)]
-    pub fn used_and_free(&self) -> Option<(u64, u64)> {
-        platform::free_bytes(&self.0).map(|free| (entries(&self.0).map(size).sum(), free))
+    pub fn used_and_free(&self, machine_files: &[PathBuf]) -> Option<(u64, u64)> {
+        let mut volumes = BTreeMap::new();
+        for path in machine_files.iter().filter(|path| !path.starts_with(&self.0)).chain([&self.0]) {
+            if let Some(((volume, free), found)) = platform::volume_of(path).zip(fs::metadata(path).ok()) {
+                let (used, _) = volumes.entry(volume).or_insert((0, free));
+                *used += if found.is_dir() { entries(path).map(size).sum() } else { found.len() };
+            }
+        }
+        volumes.into_values().min_by_key(|(used, free): &(u64, u64)| free.saturating_mul(100) / used.max(&1))
     }
 
     /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
@@ -353,5 +362,17 @@ mod tests {
         disk.snapshots.quarantine().impose("another history").unwrap();
         drop(disk);
         assert!(matches!(Marks::of(dir.path()).lock(), Err(DiskError::Diverged { .. })));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn the_used_space_includes_each_of_the_machines_files_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let [data, inner, beside, missing] =
+            ["data", "data/db", "db", "db-wal"].map(|name| dir.path().join(name));
+        fs::create_dir(&data).unwrap();
+        fs::write(&inner, [0; 10]).unwrap();
+        fs::write(&beside, [0; 200]).unwrap();
+        assert_eq!(Marks::of(&data).used_and_free(&[inner, beside, missing]).unwrap().0, 210);
     }
 }

@@ -85,11 +85,11 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Returns how many more bytes a process without privileges can store on the volume of a directory.
-pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
+/// Returns the id of a path's volume, and how many more bytes a process without privileges can store there.
+pub(crate) fn volume_of(path: &Path) -> Option<(u64, u64)> {
     // A file system without a fixed size reports no blocks.
-    let volume = rustix::fs::statvfs(dir).ok().filter(|volume| volume.f_blocks > 0)?;
-    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+    let volume = rustix::fs::statvfs(path).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some((fs::metadata(path).ok()?.dev(), volume.f_bavail.saturating_mul(volume.f_frsize)))
 }
 
 /// Asks the system to read a file from the disk next time, because its cache would hide damage. Given only a

@@ -124,7 +124,7 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<bool> {
 }
 
 /// Returns `None`, because std can't measure a volume.
-pub(crate) fn free_bytes(_dir: &Path) -> Option<u64> {
+pub(crate) fn volume_of(_path: &Path) -> Option<(u64, u64)> {
     None
 }
 

@@ -72,7 +72,7 @@ kinds! {
     SnapshotFailed = "snapshot_failed",
     /// A warning: this node is the only voter of its cluster, and another cluster claims it as its member.
     Claimed = "claimed",
-    /// A warning: the data directory has taken two thirds of the space that its volume has for it.
+    /// A warning: the node's files, with those of its machine, take two thirds of their space on a volume.
     DiskNearlyFull = "disk_nearly_full",
     /// A warning: a second process has the id of another member, and takes its place if that one stops.
     Duplicate = "duplicate",

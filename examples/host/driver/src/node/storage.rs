@@ -185,12 +185,14 @@ impl Storage {
     /// Returns the job that writes the manifest if its file differs, which also heals that file.
     fn store_manifest(&mut self) -> Job {
         (self.has_manifest_changed, self.manifest_rested) = (false, None);
-        let (manifest, Directory { reader, snapshots, .. }) = (self.manifest.clone(), self.directory.clone());
+        let (manifest, Directory { reader, snapshots, settings, .. }) =
+            (self.manifest.clone(), self.directory.clone());
         Job::new(JobKind::Upkeep, GroupId::FIRST, move |_| {
             let marks = snapshots.marks();
             let stays = marks.manifest() == manifest || reader.is_displaced();
             let stored = if stays { Ok(()) } else { marks.store(&manifest) };
-            Outcome::Manifest(stored, marks.set_aside(), marks.used_and_free())
+            let space = marks.used_and_free(settings.hosted.machine_files.as_deref().unwrap_or_default());
+            Outcome::Manifest(stored, marks.set_aside(), space)
         })
     }
 
