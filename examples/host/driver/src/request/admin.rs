@@ -48,7 +48,8 @@ pub enum AdminError {
     NotLeader,
     /// The request was refused for this reason. Nothing was done.
     Refused(String),
-    /// The request can't be carried out now. Nothing was done, and it can be retried.
+    /// The request can't be carried out now. Nothing was done, and it can be retried. Only a removal or a
+    /// replacement that covers several groups may have taken some of its steps.
     NotDone(String),
     /// The node to add can't be reached, for this reason. Nothing was done.
     Unreachable(String),

@@ -71,8 +71,11 @@ impl CatchUp {
         let driver = &cx.groups.all.get(&group)?.driver;
         let peer = driver.raft().inspect().peer(id)?;
         let transfers = cx.runtime.transfers(group, id);
-        let is_probed =
-            peer.state == PeerState::Probe && cx.runtime.link(id).is_some_and(|it| it.is_connected);
+        // A node that doesn't run the group sends no reports for it.
+        let runs_group = driver.report_of(id).is_some() || driver.protocol_of(id) == 0;
+        let is_probed = runs_group
+            && peer.state == PeerState::Probe
+            && cx.runtime.link(id).is_some_and(|it| it.is_connected);
         // After a transfer, the leader probes the snapshot's index until the node acknowledges it.
         let is_installing = is_probed && transfers.done > 0 && peer.match_index.is_zero();
         let is_prepared = is_probed && driver.prepares_snapshot() && !is_installing;

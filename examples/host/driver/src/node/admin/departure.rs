@@ -184,7 +184,12 @@ impl Departure {
                     self.done.insert(group)
                 }
                 Outcome::Unfinished(why, progress) => {
-                    *reason = Some(why);
+                    // The last rounds before a deadline fail for lack of time.
+                    if reason.is_none()
+                        || self.deadline.is_none_or(|it| cx.time_until(it) > cx.settings.election_timeout())
+                    {
+                        *reason = Some(why);
+                    }
                     progress.inspect(&mut *report).is_some_and(|now| furthest.is_progress(&now))
                 }
             };

@@ -58,6 +58,7 @@ impl Leaving {
             match self.poll_group(cx, group, &mut step) {
                 Poll::Pending => self.open.push((group, step)),
                 Poll::Ready(Ok(())) => self.outcomes.push((group.0, Outcome::Done)),
+                Poll::Ready(Err(AdminError::NotLeader)) => {}
                 Poll::Ready(Err(error)) => {
                     let progress = self.new.and_then(|new| CatchUp::of(cx, group, new));
                     self.outcomes.push((group.0, Outcome::Unfinished(error.to_string(), progress)));

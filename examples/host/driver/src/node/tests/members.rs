@@ -190,3 +190,17 @@ fn a_wiped_node_does_not_wait_for_a_group_that_only_a_former_member_counts_it_in
     world.run(5);
     assert_eq!(world.nodes[&3].health().fault(), None);
 }
+
+#[test]
+fn a_replacement_names_the_group_that_the_new_node_does_not_run() {
+    let mut world = World::new(3);
+    (7..=8).for_each(|group| world.add_group(group, &[3], &[3]));
+    world.start(4, 4);
+    world.add_group(7, &[4], &[]);
+    let patient = world.set_member(1, replacing(3, 4));
+    let deadline = world.now + Duration::from_secs(5);
+    let hasty = world.ask(1, |done| Request::set_member(replacing(3, 4), done).deadline(deadline));
+    for error in [patient, hasty].map(|it| it.unwrap_err().to_string()) {
+        assert!(error.contains("group 8 (node 4 is a learner"), "{error}");
+    }
+}
