@@ -1,15 +1,20 @@
 //! The timer of a request that waits for its reply.
+//!
+//! The pause grows with the size, which counts double after each repetition. So a small request gets many quick
+//! attempts, and a large one feeds no jam.
 
 /// The ticks before the first repetition of a small request. The first tick may come at once.
 const FIRST_PAUSE: u64 = 2;
 /// The size for which each pause grows by a tick.
-const BYTES_PER_TICK: usize = 64 << 10;
-const MAX_DOUBLINGS: u32 = 3;
-const MAX_REPETITIONS: u32 = 12;
+const BYTES_PER_TICK: u64 = 64 << 10;
+const HEADER_BYTES: u64 = 64;
+/// The longest pause, as a multiple of the first.
+const MAX_GROWTH: u64 = 8;
+const MAX_REPETITIONS: u32 = 20;
 
 /// All times are in ticks.
 pub(super) struct Backoff {
-    first_pause: u64,
+    bytes: u64,
     /// The time since the link has last shown that the request may merely be queued.
     waited: u64,
     due: u64,
@@ -18,8 +23,9 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new(bytes: usize) -> Backoff {
-        let first_pause = FIRST_PAUSE + (bytes / BYTES_PER_TICK) as u64;
-        Backoff { first_pause, waited: 0, due: first_pause, repetitions: 0 }
+        let mut backoff = Backoff { bytes: bytes as u64 + HEADER_BYTES, waited: 0, due: 0, repetitions: 0 };
+        backoff.restart();
+        backoff
     }
 
     pub(super) fn restart(&mut self) {
@@ -48,10 +54,14 @@ impl Backoff {
 
     /// Returns whether the reply is late by this time.
     pub(super) fn is_late(&self, by: u64) -> bool {
-        self.waited >= self.first_pause + by
+        self.waited >= pause_for(self.bytes) + by
     }
 
     fn pause(&self) -> u64 {
-        self.first_pause << self.repetitions.min(MAX_DOUBLINGS)
+        pause_for(self.bytes << self.repetitions.min(MAX_REPETITIONS)).min(MAX_GROWTH * pause_for(self.bytes))
     }
+}
+
+fn pause_for(bytes: u64) -> u64 {
+    FIRST_PAUSE + bytes / BYTES_PER_TICK
 }

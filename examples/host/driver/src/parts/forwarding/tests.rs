@@ -86,7 +86,7 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
         part.on_refused(id(2), answered, Refusal::DiskFull);
         assert!(repeated(&mut part, 1).is_empty());
     }
-    assert_eq!(repeated(&mut part, 14), [9; 3]);
+    assert_eq!(repeated(&mut part, 14), [9; 7]);
     part.on_refused(id(2), 9, Refusal::DiskFull);
     assert_eq!(repeated(&mut part, 1), [7, 8]);
     repeated(&mut part, 200);
@@ -102,4 +102,10 @@ fn the_fate_of_a_copy_says_nothing_about_the_first_one() {
     part.on_restarted(id(2));
     part.on_refused(id(2), 1, Refusal::NotLeader);
     assert_eq!((repeated(&mut part, 50), part.len()), (vec![], 1));
+}
+
+#[test]
+fn a_large_batch_is_repeated_rarely() {
+    let mut backoff = Backoff::new(1 << 20);
+    assert_eq!(Vec::from_iter((1..=200).filter(|_| backoff.tick(true))), [18, 52, 118]);
 }
