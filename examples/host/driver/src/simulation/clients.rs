@@ -124,22 +124,11 @@ impl<T: Debug> Clients<T> {
         report: &mut Report,
     ) -> Check<Vec<Ended>> {
         let mut ended = Vec::new();
-        if !self.writes.iter().any(|call| call.node == node)
-            && !self.reads.iter().any(|call| call.node == node)
+        while let Some((call, outcome)) =
+            take_ended(&mut self.writes, |it| (it.node == node).then_some(&mut it.outcome))
         {
-            return Ok(ended);
-        }
-        for mut call in std::mem::take(&mut self.writes) {
-            let outcome = match (call.node == node).then(|| call.outcome.try_recv()) {
-                Some(Ok(outcome)) => outcome,
-                Some(Err(TryRecvError::Closed)) => {
-                    return Err(format!("{node} drops write {} without an outcome", call.number));
-                }
-                Some(Err(TryRecvError::Empty)) | None => {
-                    self.writes.push(call);
-                    continue;
-                }
-            };
+            let outcome =
+                outcome.ok_or_else(|| format!("{node} drops write {} without an outcome", call.number))?;
             match &outcome {
                 Ok(done) => {
                     self.check_applied(&call, done, applied, reference, report).map_err(|problem| {
@@ -155,23 +144,24 @@ impl<T: Debug> Clients<T> {
                 let _ = caller.send(outcome);
             }
         }
-        for mut call in std::mem::take(&mut self.reads) {
-            match (call.node == node).then(|| call.outcome.try_recv()) {
-                Some(Ok(Ok(()))) if applied < call.least => {
+        while let Some((call, outcome)) =
+            take_ended(&mut self.reads, |it| (it.node == node).then_some(&mut it.outcome))
+        {
+            match outcome {
+                Some(Ok(())) if applied < call.least => {
                     return Err(format!(
                         "{node} serves a read at index {applied}, but the command at index {} was \
                          committed before the read began",
                         call.least
                     ));
                 }
-                Some(Ok(outcome)) => {
+                Some(outcome) => {
                     report.reads += u64::from(outcome.is_ok());
                     ended.push(Ended::Read(outcome));
                 }
-                Some(Err(TryRecvError::Closed)) => {
+                None => {
                     return Err(format!("{node} drops a read without an outcome"));
                 }
-                Some(Err(TryRecvError::Empty)) | None => self.reads.push(call),
             }
         }
         Ok(ended)
@@ -240,4 +230,18 @@ impl<T: Debug> Clients<T> {
         }
         Ok(())
     }
+}
+
+/// Removes the first call that has ended among those with a `receiver`. Also returns its outcome.
+fn take_ended<C, T>(
+    calls: &mut Vec<C>,
+    receiver: impl Fn(&mut C) -> Option<&mut Receiver<T>>,
+) -> Option<(C, Option<T>)> {
+    for at in 0..calls.len() {
+        match receiver(&mut calls[at]).map(Receiver::try_recv) {
+            None | Some(Err(TryRecvError::Empty)) => {}
+            Some(outcome) => return Some((calls.remove(at), outcome.ok())),
+        }
+    }
+    None
 }

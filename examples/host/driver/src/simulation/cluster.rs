@@ -281,7 +281,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
                 (Err(failure), _) | (_, Some(failure)) => return self.stop(id, &failure),
                 (Ok(Some(Action::Restart)), None) => return self.end_round(id),
                 (Ok(None), None) => {
-                    let pause = (process.node.next_deadline() - clock).as_micros() as u64;
+                    let pause = (process.node.next_deadline() - clock).as_nanos().div_ceil(1_000) as u64;
                     if process.alarm <= now || now + pause < process.alarm {
                         process.alarm = now + pause;
                         self.hardware.tick(id, pause);
