@@ -147,8 +147,8 @@ impl Marks {
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
-    /// Returns the bytes that the directory and the machine's files take on their fullest volume, and the free
-    /// bytes there.
+    /// Returns the bytes that the directory and the machine's files take on their fullest volume, and the
+    /// free bytes there.
     #[doc(hidden)]
     pub fn used_and_free(&self, machine_files: &[PathBuf]) -> Option<(u64, u64)> {
         let mut volumes = BTreeMap::new();

@@ -125,8 +125,8 @@ impl<M: Machine> Request<M> {
         Request::admin(Operation::Upgrade { hold: true }, done)
     }
 
-    /// Ends a hold, after which earlier programs refuse to run. It is refused unless all members know the same
-    /// version of commands.
+    /// Ends a hold, after which earlier programs refuse to run. It is refused unless all members know the
+    /// same version of commands.
     pub fn confirm_upgrade(done: impl FnOnce(Result<(), AdminError>) + Send + 'static) -> Self {
         Request::admin(Operation::Upgrade { hold: false }, done)
     }

@@ -109,8 +109,8 @@ impl WriteRetries {
         }
     }
 
-    /// Returns whether this time is enough for another attempt. A timeout would turn a refusal into an unknown
-    /// outcome.
+    /// Returns whether this time is enough for another attempt. A timeout would turn a refusal into an
+    /// unknown outcome.
     pub fn has_time(left: Duration) -> bool {
         left > Duration::from_millis(20)
     }

@@ -24,7 +24,8 @@ const SLOPPY: NetworkConditions =
 /// The ticks within which all requests must end.
 const PATIENCE: u64 = 200;
 
-/// Makes the requests. Only a change of the leader, or a snapshot that covers a write, excuses a vague answer.
+/// Makes the requests. Only a change of the leader, or a snapshot that covers a write, excuses a vague
+/// answer.
 pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Requests<'_, M, V>) -> Check {
     let members = requests.cluster.members();
     let marks = |requests: &Requests<'_, M, V>| {

@@ -1,7 +1,7 @@
 //! The timer of a request that waits for its reply.
 //!
-//! The pause grows with the size, which counts double after each repetition. So a small request gets many quick
-//! attempts, and a large one feeds no jam.
+//! The pause grows with the size, which counts double after each repetition. So a small request gets many
+//! quick attempts, and a large one feeds no jam.
 
 /// The ticks before the first repetition of a small request. The first tick may come at once.
 const FIRST_PAUSE: u64 = 2;
