@@ -83,7 +83,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if !self.identify_term() {
             return Err(WriteError::NotProposed(ProposeError::NoLeader));
         }
-        match self.raft.propose_batch(commands).map_err(WriteError::NotProposed)? {
+        let proposed = self.raft.propose_batch(commands);
+        if let Err(ProposeError::OverUncommittedLimit { .. }) = proposed {
+            self.stages.on_closed(self.ticks);
+        }
+        match proposed.map_err(WriteError::NotProposed)? {
             Proposal::Appended { term, first, .. } => Ok(LogPosition::new(term, first)),
             // The core doesn't say what becomes of a proposal that it forwards.
             Proposal::Forwarded { .. } => Err(WriteError::Unknown("the write was forwarded to another node")),

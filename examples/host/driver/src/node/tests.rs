@@ -457,3 +457,21 @@ fn a_wiped_node_catches_up_until_it_has_the_data_of_its_further_groups() {
     world.settle();
     assert_eq!(world.nodes[&3].machine(group).unwrap().read().0, b"a");
 }
+
+#[test]
+fn a_follower_is_unhealthy_while_its_stuck_leader_refuses_writes() {
+    let mut world = World::tuned(3, |it| {
+        it.tuning.max_uncommitted_bytes = 1;
+        it.tuning.has_policy = false;
+    });
+    let (leader, follower) = world.settle();
+    // A claimed mailbox gets no job.
+    let mailbox = world.nodes[&leader].group(FIRST).unwrap().mailbox.clone();
+    mailbox.push_run(|| ());
+    assert!(mailbox.claim());
+    assert_eq!(
+        (world.write(follower, "a"), world.write(follower, "b")),
+        (Ok(1), Err(WriteError::Overloaded))
+    );
+    assert!(world.nodes[&follower].health().has(ProblemKind::NoCommit));
+}

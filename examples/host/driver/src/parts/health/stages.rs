@@ -54,8 +54,8 @@ pub(crate) struct Stages {
     followers: BTreeMap<NodeId, Follower>,
     /// The number of ticks for which the leader has seemed to get no messages from this node.
     isolated: u64,
-    /// Whether this leader takes no commands until it has applied its log.
-    is_closed: bool,
+    /// The tick at which this leader has last taken no commands, because it hadn't applied enough of its log.
+    closed_at: Option<u64>,
 }
 
 impl Stages {
@@ -90,8 +90,8 @@ impl Stages {
         }
     }
 
-    pub(crate) fn set_closed(&mut self, is_closed: bool) {
-        self.is_closed = is_closed;
+    pub(crate) fn on_closed(&mut self, now: u64) {
+        self.closed_at = Some(now);
     }
 
     pub(crate) fn is_applying_late(&self) -> bool {
@@ -113,9 +113,10 @@ impl Stages {
         let (follower, peer) = (self.followers.get(&id)?, raft.inspect().peer(id)?);
         let commit = raft.commit_index();
         let is_silent = now.saturating_sub(follower.active_at) > raft.timeouts(SILENT_TIMEOUTS);
+        let is_closed = self.closed_at.is_some_and(|tick| now - tick <= raft.timeouts(SILENT_TIMEOUTS));
         if is_silent || !peers.is_connected(id) {
             Some(ProblemKind::Isolated)
-        } else if self.are_commits_late(raft) || (self.is_closed && self.applied.is_late) {
+        } else if self.are_commits_late(raft) || (is_closed && self.applied.is_late) {
             Some(ProblemKind::NoCommit)
         } else {
             (follower.stored.is_late && peer.match_index < commit).then_some(ProblemKind::Lagging)
