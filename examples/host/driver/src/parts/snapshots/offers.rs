@@ -120,7 +120,14 @@ impl<S> Offering<S> {
 
 impl<S: Storage> Storage for Offering<S> {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
-        self.log.initial_state()
+        let mut state = self.log.initial_state()?;
+        // The machine may be ahead of the stored commit index. A leader could then offer no snapshot before its
+        // first commit, which may need the very peer that waits for one.
+        if let Some(offers) = &self.offers {
+            let applied = offers.borrow().earliest.min(self.log.last_index()?);
+            state.hard_state.commit = state.hard_state.commit.max(applied);
+        }
+        Ok(state)
     }
 
     fn first_index(&self) -> Result<Index, StorageError> {
@@ -167,6 +174,13 @@ mod tests {
     use raft_proto::{ConfState, SnapshotMetadata};
 
     use super::*;
+
+    #[test]
+    fn the_entries_that_a_machine_on_disk_has_applied_count_as_committed() {
+        let (mut log, index) = (MemoryStorage::joining(), Index::new(1));
+        log.append(&vec![raft_proto::Entry::normal(Term::new(1), index, Bytes::new())].into()).unwrap();
+        assert_eq!(Offering::new(log, Some(index)).initial_state().unwrap().hard_state.commit, index);
+    }
 
     #[test]
     fn a_member_gets_the_existing_snapshot_if_the_log_after_it_is_readable() {
