@@ -174,7 +174,10 @@ impl SnapshotStore {
     /// and not recorded yet.
     pub(crate) fn remove_superseded(&self, latest: Option<&Snapshot>) {
         let Some(latest) = latest.and_then(|snapshot| SnapshotDescriptor::of(snapshot).ok()) else { return };
-        let is_old = |file: &mut SnapshotDescriptor| file.index <= latest.index && *file != latest;
+        self.remove_where(|file| file.index <= latest.index && *file != latest);
+    }
+
+    pub(crate) fn remove_where(&self, is_old: impl Fn(&mut SnapshotDescriptor) -> bool) {
         let mut complete = self.complete.lock();
         for file in complete.entry(self.group).or_default().extract_if(.., is_old) {
             self.remove(&file.name(self.group));

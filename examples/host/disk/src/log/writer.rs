@@ -147,8 +147,9 @@ impl LogWriter {
         // replaces a damaged file.
         let newer = |latest: &Snapshot| latest.metadata.index > snapshot.metadata.index || latest == snapshot;
         let mut plan = self.empty_plan(group);
-        if plan.state.snapshot.as_ref().is_some_and(newer) {
-            self.remove_snapshots(group);
+        if let Some(latest) = plan.state.snapshot.as_ref().filter(|latest| newer(latest)) {
+            // The replacement of the latest one may be complete, and wait for its own record.
+            self.snapshots.group(group).remove_where(|file| file.index < latest.metadata.index);
             return Ok(());
         }
         let descriptor = self.check_descriptor(group, snapshot)?;

@@ -222,3 +222,13 @@ fn a_new_snapshot_replaces_a_damaged_one_of_the_same_position() {
     assert_eq!(disk.reader.latest_snapshot(), Some(new.clone()));
     assert!(disk.snapshots.has(&SnapshotDescriptor::of(&new).unwrap()));
 }
+
+#[test]
+fn an_outdated_snapshot_leaves_the_replacement_of_the_latest_one_in_place() {
+    let (dir, mut disk) = written(&[appended(1, 1..=2, 2)]);
+    compact(&mut disk, GroupId::FIRST, at(1, 2));
+    for snapshot in [1, 2].map(|index| make_snapshot(&disk.snapshots, at(1, index), b"another")) {
+        disk.writer.record_snapshot(GroupId::FIRST, &snapshot, None).unwrap();
+    }
+    assert_eq!(snapshot_files(dir.path()).len(), 1);
+}
