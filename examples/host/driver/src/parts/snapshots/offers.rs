@@ -121,8 +121,8 @@ impl<S> Offering<S> {
 impl<S: Storage> Storage for Offering<S> {
     fn initial_state(&self) -> Result<InitialState, StorageError> {
         let mut state = self.log.initial_state()?;
-        // The machine may be ahead of the stored commit index. A leader could then offer no snapshot before its
-        // first commit, which may need the very peer that waits for one.
+        // The machine may be ahead of the stored commit index. A leader could then offer no snapshot before
+        // its first commit, which may need the very peer that waits for one.
         if let Some(offers) = &self.offers {
             let applied = offers.borrow().earliest.min(self.log.last_index()?);
             state.hard_state.commit = state.hard_state.commit.max(applied);
