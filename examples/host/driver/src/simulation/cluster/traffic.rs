@@ -28,7 +28,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         self.settings.peers(id).try_for_each(|peer| self.input(peer, Input::Disconnected(id)))
     }
 
-    /// Returns whether a request of the operator is in progress on any node, or on its way to one.
+    /// Returns whether an admin request is in progress on any node, or in flight.
     pub(in crate::simulation) fn is_administered(&self) -> bool {
         let is_call = |it: &Content| {
             matches!(it, Content::Packet(Packet::Relay(_, Relay::Call { .. } | Relay::MemberCall { .. })))
