@@ -8,10 +8,13 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Duration;
 use std::{env, thread};
 
+use raft_host::WriteError;
 use rusqlite::Connection;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 /// The argument that makes this program the child process. The directory of the database follows.
 pub(crate) const ARGUMENT: &str = "--trial";
@@ -19,6 +22,8 @@ pub(crate) const ARGUMENT: &str = "--trial";
 pub(crate) const PASSED: &str = "passed";
 /// Precedes the error if the child finds the database corrupt.
 pub(crate) const DAMAGED: &str = "damaged: ";
+/// The longest wait for other trials. raft-host can't see this queue, so it needs a limit of its own.
+const MAX_WAIT: Duration = Duration::from_secs(9);
 
 /// The child, which serves trials until one fails. It is killed when this is dropped.
 pub(crate) struct Process(Child);
@@ -70,9 +75,11 @@ impl Trials {
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fails with `QuotaExceeded` if the command exceeds a limit, or `InvalidData` if the file is corrupt.
+    /// Fails with `QuotaExceeded` if the command exceeds a limit, `InvalidData` if the file is corrupt, or
+    /// `Other` if the node is overloaded.
     pub(crate) async fn run(self: &Arc<Trials>, command: String) -> io::Result<()> {
-        let mut turn = self.thread.lock().await;
+        let turn = timeout(MAX_WAIT, self.thread.lock()).await;
+        let mut turn = turn.map_err(|_| io::Error::other(WriteError::Overloaded))?;
         let jobs = match &mut *turn {
             Some(jobs) => jobs,
             none => {

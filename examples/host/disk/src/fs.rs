@@ -4,5 +4,6 @@ pub mod directory;
 pub(crate) mod files;
 pub(crate) mod names;
 pub(crate) mod reserve;
+pub(crate) mod space;
 pub(crate) mod system;
 pub(crate) mod volume;

@@ -88,9 +88,11 @@ pub mod internal {
     pub use crate::address_book::timeline::Timeline;
     pub use crate::address_book::{FIRST_VERSION, Layout, change_of, members};
     pub use crate::fs::directory;
+    pub use crate::fs::space::Space;
     #[cfg(feature = "simulation")]
     pub use crate::fs::system::simulated;
     pub use crate::identity::new_uid;
+    pub use crate::log::writer::Trim;
     pub use crate::manifest::{Manifest, Membership};
 }
 

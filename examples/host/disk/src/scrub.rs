@@ -50,6 +50,9 @@ impl Verifier {
     ///
     /// The findings appear in [`LogReader::damage`](super::LogReader::damage).
     pub fn verify(&mut self, bytes: u64) -> bool {
+        if self.holds_replaced_file() {
+            self.checks.pop();
+        }
         if self.checks.is_empty() {
             self.begin_pass();
         }
@@ -68,6 +71,14 @@ impl Verifier {
     /// is healed already. Returns at most 100 files.
     pub fn new_damage(&mut self) -> Vec<Damage> {
         self.logs.data_dir.inventory.take_unreported()
+    }
+
+    /// Returns whether it has a snapshot open that was replaced, and so keeps its space until the next step.
+    #[doc(hidden)]
+    pub fn holds_replaced_file(&self) -> bool {
+        let Some(Check::Snapshot(group, file, Some(_))) = self.checks.last() else { return false };
+        let latest = self.logs.get(*group).and_then(|log| log.view().state.snapshot.clone());
+        latest.and_then(|it| SnapshotDescriptor::of(&it).ok()) != Some(*file)
     }
 
     fn begin_pass(&mut self) {

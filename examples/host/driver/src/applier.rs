@@ -14,11 +14,13 @@ mod initial;
 mod mailbox;
 mod pairing;
 mod shared;
+mod speed;
 mod stored;
 
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::{Index, LogPosition, SnapshotMetadata, Term};
@@ -27,7 +29,7 @@ use slog::{Logger, debug, info};
 use crate::disk::internal::Layout;
 use crate::disk::{AddressBook, GroupId, LogReader, SnapshotStore, Uid};
 use crate::fatal::{Fatal, admit_version};
-use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
+use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions, Stopwatch};
 use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
@@ -37,6 +39,7 @@ pub(crate) use mailbox::{Activity, Task};
 pub use mailbox::{Mailbox, Progress, SnapshotJob};
 use pairing::Start;
 pub use shared::Shared;
+use speed::Speed;
 pub use stored::StoredSnapshot;
 
 /// The number of characters of a reason from `check` that a leader sends to a follower.
@@ -59,6 +62,11 @@ pub struct Applier<M: Machine> {
     is_foreign: bool,
     /// Whether a machine on disk has shown that it stores its records.
     stores_records: bool,
+    speed: Speed,
+    /// The last index that a machine on disk has checked ahead of its batch.
+    checked: Index,
+    /// The time of each command in a simulation, which takes the place of the clock.
+    pub(crate) simulated_cost: Option<Duration>,
     /// The machine's functions. The simulation replaces them to inject faults.
     pub(crate) apply_batch: ApplyBatch<M>,
     pub(crate) check_command: fn(&M, &Bytes) -> Result<(), String>,
@@ -75,6 +83,9 @@ impl<M: Machine> Applier<M> {
             bookmark: Bookmark { directory, group, position: LogPosition::ZERO },
             is_foreign: false,
             stores_records: !M::IS_ON_DISK,
+            speed: Speed::default(),
+            checked: Index::ZERO,
+            simulated_cost: None,
             apply_batch: M::apply_batch,
             check_command: M::check_command,
             log,
@@ -189,7 +200,10 @@ impl<M: Machine> Applier<M> {
                 let refused = self.check(&commands);
                 self.mailbox.reports(|reports| reports.checked.push(refused));
             }
-            Task::Run(run) => run(),
+            Task::CheckOwn(commands) => {
+                let results = commands.iter().map(|command| self.machine.check(command)).collect();
+                self.mailbox.reports(|reports| reports.own_checked = Some(results));
+            }
         }
         Ok(())
     }
@@ -206,11 +220,15 @@ impl<M: Machine> Applier<M> {
         (0..).zip(commands).filter_map(refusal).collect()
     }
 
-    /// Applies the commands that the machine doesn't include yet, and answers their callers.
+    /// Applies the commands that the machine doesn't include yet, and answers their callers. Those that
+    /// don't fit into one batch become the next task.
     fn apply(&mut self, mut commands: Vec<Command<M::Output>>) -> Result<(), Fatal> {
-        let Some(last) = commands.last().map(|command| command.position) else { return Ok(()) };
+        let Some(mut last) = commands.last().map(|command| command.position) else { return Ok(()) };
         commands.retain(|command| command.position.index > self.applied());
         let outputs = if commands.is_empty() { Vec::new() } else { self.run_batch(&commands, last)? };
+        let rest = commands.split_off(outputs.len());
+        last = commands.last().map_or(last, |command| command.position);
+        self.mailbox.on_batch(commands.len(), rest);
         for Command { position, bytes, .. } in &commands {
             debug!(self.log, "entry applied"; "term" => position.term.get(), "index" => position.index.get(),
                 "bytes" => bytes.len());
@@ -236,9 +254,14 @@ impl<M: Machine> Applier<M> {
         position: LogPosition,
     ) -> Result<Vec<Result<M::Output, WriteError>>, Fatal> {
         let bookmark = Bookmark { position, ..self.bookmark };
-        let mut batch = Batch::new(commands, &mut self.sessions, M::OUTPUTS, bookmark);
+        let stopwatch = Stopwatch::start(self.simulated_cost);
+        let batch = Batch::new(commands, &mut self.sessions, M::OUTPUTS, bookmark);
+        let mut batch = batch.within(self.speed.limit(), stopwatch, self.checked);
         let mut machine = self.machine.write();
         let applied = catch_unwind(AssertUnwindSafe(|| (self.apply_batch)(&mut machine, &mut batch)));
+        let (position, spent) = (batch.last().unwrap_or(position), batch.spent);
+        let bookmark = Bookmark { position, ..bookmark };
+        self.checked = batch.checked;
         let all = (commands.first().map_or(position, |first| first.position).index, position.index);
         let entries = batch.interrupted_at().map_or(all, |index| (index, index));
         let fail = |failure: Failure| {
@@ -263,6 +286,9 @@ impl<M: Machine> Applier<M> {
             }
         }
         (self.bookmark, self.is_foreign) = (bookmark, false);
+        drop(machine);
+        self.speed.on_batch(outputs.len(), spent, stopwatch.elapsed(outputs.len()));
+        self.machine.set_cost(self.speed.cost);
         Ok(outputs)
     }
 

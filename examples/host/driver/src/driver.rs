@@ -49,6 +49,7 @@ mod comparisons;
 mod connections;
 mod groups;
 mod legacy;
+mod pipeline;
 mod requests;
 mod sleep;
 mod status;
@@ -115,6 +116,7 @@ pub use crate::request::retries::{WriteRetries, is_transient};
 pub use crate::request::write::{Applied, Write, WriteError};
 #[allow(deprecated)]
 pub use legacy::State;
+pub(crate) use pipeline::Pipeline;
 pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name};
 pub use types::{DiskWrite, DriverOptions, View, Work};
 

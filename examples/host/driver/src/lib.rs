@@ -82,6 +82,7 @@ pub mod internal {
     pub use crate::node::settings::{HostedSettings, Protections};
     pub use crate::node::waiting::{Start, Waiting};
     pub use crate::protocol::packet::{Packet, invalid};
+    pub use crate::request::attempt::{Attempt, Claim};
     pub use crate::request::write::Answer;
     pub use crate::{handshake, neighbours};
 }

@@ -8,6 +8,7 @@ mod envelope;
 mod in_memory;
 mod record;
 mod sessions;
+mod stopwatch;
 
 pub use batch::Batch;
 pub(crate) use batch::Command;
@@ -20,3 +21,4 @@ pub use in_memory::{StateMachine, WriteSnapshot};
 pub(crate) use record::Bookmark;
 pub use record::Record;
 pub(crate) use sessions::{CLIENTS, FORGOTTEN, Sessions};
+pub(crate) use stopwatch::Stopwatch;

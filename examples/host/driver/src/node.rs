@@ -10,13 +10,16 @@ mod disputes;
 pub(crate) mod hosted;
 mod inputs;
 pub(crate) mod network;
+mod space;
 mod status;
 mod turn;
 
 // Its parts, which don't know the node.
 #[doc(hidden)]
 pub(crate) mod admin;
+mod admission;
 pub(crate) mod bootstrap;
+mod budget;
 mod calls;
 #[doc(hidden)]
 pub(crate) mod directory;
@@ -38,6 +41,7 @@ mod request;
 #[doc(hidden)]
 pub(crate) mod runtime;
 pub(crate) mod settings;
+mod share;
 mod source;
 mod storage;
 #[cfg(test)]
@@ -66,6 +70,7 @@ pub use network::datagram::{Datagram, Lane};
 pub use request::{Request, WritePolicy};
 pub use settings::NodeSettings;
 pub use source::{MachineSource, on_disk};
+pub use status::Backlog;
 pub use ticks::uptime;
 
 /// A whole node of a replicated service, without a thread, a socket or a clock. It takes [`Input`]s and the
@@ -78,6 +83,7 @@ pub struct Node<M: Machine> {
     state: State,
     failure: Option<Fatal>,
     problems: problems::Problems,
+    budget: budget::Budget,
 
     // The groups.
     groups: groups::Groups<M>,

@@ -66,6 +66,7 @@
 //! - Nodes are stopped, and a leader is suspended for several election timeouts.
 //! - Machines are slow or stall for seconds, so they get large batches and fall behind. Logs are slow, or
 //!   report a full disk.
+//! - Each command takes time, and clients write three times as many as the machines can apply.
 //! - Snapshots are frequent, and the log is cut after them. The function that writes a snapshot runs after
 //!   later commands were applied.
 //! - Members are added, replaced and removed, and leadership is transferred, through any member.
@@ -82,6 +83,7 @@
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.
 //! - After that, lost, reordered and duplicated messages leave no outcome unknown.
+//! - An overloaded group reaches 85 % of its capacity, refuses the rest, and is as fast as before a timeout later.
 //! - A node that has left the cluster is in no group, and one that doesn't respond isn't added.
 //!
 //! # Bad machines
@@ -143,6 +145,7 @@ mod network;
 mod node;
 mod operator;
 mod outcome;
+mod overload;
 mod place;
 mod probes;
 mod reference;

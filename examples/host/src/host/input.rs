@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use raft_driver::Machine;
 use raft_driver::health::NodeHealth;
-use raft_driver::internal::{Event, Group};
+use raft_driver::internal::{Attempt, Event, Group};
 use raft_driver::node::{Request, StartError};
+use raft_driver::{GroupId, Machine};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::shared_group::SharedGroup;
 
@@ -14,6 +15,8 @@ use super::shared_group::SharedGroup;
 pub(crate) enum Input<M: Machine> {
     Event(Event<M>),
     Request(Request<M>),
+    /// A write, and its deadline.
+    Write(GroupId, Attempt<M::Output>, Instant),
     /// A request has got its answer from another task.
     Answered,
     /// Another group of this node.

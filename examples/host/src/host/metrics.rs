@@ -16,8 +16,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use raft_driver::driver::Status;
+use raft_driver::driver::{Status, WriteError};
 use raft_driver::health::{ClusterHealth, NodeHealth, ProblemKind};
+use raft_driver::node::Backlog;
 
 use self::average::AverageTime;
 use crate::transport::PeerLink;
@@ -28,6 +29,7 @@ use crate::transport::PeerLink;
 pub(crate) struct Measured {
     writes: Histogram,
     failed_writes: Counter,
+    refused_writes: Counter,
     flushes: Histogram,
     writing: Arc<Mutex<Writing>>,
     turns: Histogram,
@@ -59,6 +61,7 @@ impl Measured {
         Measured {
             writes: durations(),
             failed_writes: Counter::default(),
+            refused_writes: Counter::default(),
             flushes: durations(),
             writing: Arc::default(),
             turns: durations(),
@@ -72,12 +75,10 @@ impl Measured {
     }
 
     /// Records the result of a command that a client proposed.
-    pub(super) fn write(&self, took: Duration, ok: bool) {
-        if ok {
-            self.writes.observe(took.as_secs_f64());
-        } else {
-            self.failed_writes.inc();
-        }
+    pub(super) fn write(&self, took: Duration, error: Option<&WriteError>) {
+        let Some(error) = error else { return self.writes.observe(took.as_secs_f64()) };
+        self.failed_writes.inc();
+        self.refused_writes.inc_by((*error == WriteError::Overloaded).into());
     }
 
     /// Notes that a disk write begins. It ends when the result is dropped.
@@ -133,7 +134,13 @@ impl Measured {
 
     /// Returns the metrics of a group, and those that all groups share. `queued` is the number of requests
     /// that the event loop hasn't seen yet.
-    pub(super) fn registry(&self, status: &Status, links: &[PeerLink], queued: usize) -> Registry {
+    pub(super) fn registry(
+        &self,
+        status: &Status,
+        backlog: Backlog,
+        links: &[PeerLink],
+        queued: usize,
+    ) -> Registry {
         let mut all = Registry::default();
         let group = all.sub_registry_with_label(("group".into(), status.group.to_string().into()));
         let members = &status.conf_state;
@@ -148,6 +155,12 @@ impl Measured {
             ("etcd_server_proposals_committed_total", "Commit index", status.commit),
             ("etcd_server_proposals_applied_total", "Index of the last applied entry", status.applied),
             ("etcd_server_proposals_pending", "Writes without a result yet", status.waiting_writes as u64),
+            ("raft_writes_queued", "Writes that wait for their admission to the log", backlog.writes as u64),
+            (
+                "raft_writes_queued_bytes",
+                "Memory of the writes that wait for admission",
+                backlog.bytes as u64,
+            ),
             ("raft_reads_pending", "Reads without a result yet", status.waiting_reads as u64),
             ("raft_term", "Current term", status.term),
             ("raft_log_entries", "Entries in the log", status.last.saturating_sub(status.first) + 1),
@@ -190,6 +203,7 @@ impl Measured {
         );
         all.register("etcd_server_leader_changes_seen", "Changes of leader", self.leader_changes.clone());
         all.register("etcd_server_proposals_failed", "Writes that failed", self.failed_writes.clone());
+        all.register("raft_writes_overloaded", "Writes refused as overload", self.refused_writes.clone());
         all.register(
             "etcd_disk_wal_fsync_duration_seconds",
             "Time to make a batch of entries durable",
@@ -282,7 +296,11 @@ mod tests {
         let measured = Measured::new();
         let age = || {
             let mut text = String::new();
-            prometheus_text::encode(&mut text, &measured.registry(&Status::default(), &[], 0)).unwrap();
+            prometheus_text::encode(
+                &mut text,
+                &measured.registry(&Status::default(), Backlog::default(), &[], 0),
+            )
+            .unwrap();
             let line = text.lines().find_map(|line| line.strip_prefix("raft_disk_write_unfinished_seconds "));
             line.unwrap().parse::<f64>().unwrap()
         };

@@ -12,4 +12,5 @@ pub(super) mod monitoring;
 
 #[cfg(feature = "faults")]
 pub(super) mod faults;
+mod snapshots;
 pub(super) mod tasks;

@@ -3,7 +3,6 @@
 mod readers;
 mod rounds;
 
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -54,8 +53,6 @@ pub(crate) struct SharedGroup<M: Machine> {
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
     pub(super) applier: Arc<Mutex<Applier<M>>>,
-    /// The number of bytes of the writes that wait in the mailbox for their check.
-    pub(super) unchecked: AtomicUsize,
     /// Receives the calls to the leader, if the service has asked for them.
     pub(super) calls: Mutex<Option<mpsc::Sender<Call>>>,
 }
@@ -90,7 +87,6 @@ impl<M: Machine> SharedGroup<M> {
             rounds: Rounds::default(),
             mailbox,
             applier,
-            unchecked: AtomicUsize::new(0),
             calls: Mutex::default(),
         }
     }

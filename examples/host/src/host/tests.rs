@@ -57,7 +57,16 @@ fn id(id: u64) -> NodeId {
 }
 
 fn write(write: Write<()>) -> Input<Nothing> {
-    Input::Event(Event::Write { group: GroupId::FIRST, write, forwards: false })
+    let (unchecked, forwards, is_urgent, claim) = Default::default();
+    let attempt = raft_driver::internal::Attempt {
+        write,
+        unchecked,
+        forwards,
+        is_urgent,
+        deadline: Duration::MAX,
+        claim,
+    };
+    Input::Event(Event::Write { group: GroupId::FIRST, attempt })
 }
 
 fn received(message: Message) -> PeerEvent {

@@ -32,6 +32,7 @@ type options struct {
 	rounds      int
 	warmUp      time.Duration
 	duration    time.Duration
+	overload    time.Duration
 	connections int
 	dir         string
 }
@@ -50,6 +51,7 @@ func parseOptions() (options, error) {
 	flag.IntVar(&o.rounds, "rounds", 3, "the number of runs of each server and workload")
 	flag.DurationVar(&o.warmUp, "warm-up", time.Second, "the time under load before a run is measured")
 	flag.DurationVar(&o.duration, "duration", 4*time.Second, "the measured time of a run")
+	flag.DurationVar(&o.overload, "overload", 0, "offer multiples of the capacity instead, each for this time")
 	flag.IntVar(&o.connections, "connections", 4, "the number of connections to each node")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Usage: run [OPTION]... [DIR]")
@@ -94,6 +96,9 @@ func benchmark(ctx context.Context) error {
 			return err
 		}
 		versions = append(versions, version)
+	}
+	if o.overload > 0 {
+		return overload(ctx, o)
 	}
 	all := results{}
 	order := slices.Clone(o.servers)

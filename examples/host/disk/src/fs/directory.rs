@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
 
 use crate::platform;
 
@@ -26,6 +27,18 @@ pub fn sync(dir: &Path) -> io::Result<()> {
     super::system::sync_directory(&platform::open_any(dir)?)
 }
 
+/// Each thread that closes removed files holds a clone.
+static CLOSING: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
+/// Returns whether this process has removed files whose space isn't free yet.
+pub fn is_closing() -> bool {
+    #[cfg(feature = "simulation")]
+    if super::system::simulated::is_active() {
+        return false;
+    }
+    Arc::strong_count(&CLOSING) > 1
+}
+
 /// Closes removed files on a thread of its own. Only then does the operating system free their space, which
 /// takes nearly a second for 1 GiB, and no write should wait for that.
 pub(crate) fn close_elsewhere(files: impl Send + 'static) {
@@ -33,6 +46,7 @@ pub(crate) fn close_elsewhere(files: impl Send + 'static) {
     if super::system::simulated::is_active() {
         return;
     }
+    let files = (files, CLOSING.clone());
     // If no thread can be started, this closes them here.
     let _ = std::thread::Builder::new().name("cleanup".to_owned()).spawn(move || drop(files));
 }

@@ -94,13 +94,17 @@ impl Logs {
 
     /// Returns the log of a group. If it is new, it is empty and starts from this configuration.
     pub(crate) fn open(&self, group: GroupId, bootstrap: &ConfState) -> Arc<Log> {
-        if let Some(log) = self.groups.read().unwrap_or_else(PoisonError::into_inner).get(&group) {
-            return Arc::clone(log);
+        if let Some(log) = self.get(group) {
+            return log;
         }
         let mut groups = self.groups.write().unwrap_or_else(PoisonError::into_inner);
         let state = || State { bootstrap: bootstrap.clone(), ..State::default() };
         let empty = || Arc::new(Log::new(View { state: state(), ..View::default() }));
         Arc::clone(groups.entry(group).or_insert_with(empty))
+    }
+
+    pub(crate) fn get(&self, group: GroupId) -> Option<Arc<Log>> {
+        self.groups.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
     pub(crate) fn remove(&self, group: GroupId) {

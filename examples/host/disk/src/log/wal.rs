@@ -57,6 +57,7 @@ const GAP: u64 = 16 << 10;
 pub(crate) struct Segment {
     pub(crate) name: String,
     pub(crate) salt: u64,
+    number: u64,
     end: Arc<AtomicU64>,
     files: Arc<dyn Files>,
 }
@@ -66,7 +67,7 @@ impl Segment {
     pub(crate) fn new(data_dir: &DataDir, files: &Arc<dyn Files>, name: String, salt: u64) -> Arc<Segment> {
         let end = Arc::default();
         data_dir.inventory.add_log(Extent { name: name.clone(), salt, end: Arc::clone(&end) });
-        Arc::new(Segment { name, salt, end, files: Arc::clone(files) })
+        Arc::new(Segment { number: number_of(&name).unwrap_or(0), name, salt, end, files: Arc::clone(files) })
     }
 
     /// Tells the verifier where the durable records end.
@@ -86,6 +87,11 @@ impl Place {
     /// Returns the place of these bytes of a buffer that begins at `offset` in the file.
     pub(crate) fn new(segment: &Arc<Segment>, offset: u64, bytes: Range<usize>) -> Place {
         Place { segment: Arc::clone(segment), bytes: offset + bytes.start as u64..offset + bytes.end as u64 }
+    }
+
+    /// Returns the number of its file's first write, which orders the files.
+    pub(crate) fn file(&self) -> u64 {
+        self.segment.number
     }
 
     /// Returns the number of bytes in the file.
@@ -350,6 +356,28 @@ impl Wal {
             return Ok(None);
         }
         self.load(segment).map(Some)
+    }
+
+    /// Returns the number and the bytes of each file, the oldest first.
+    pub(crate) fn sizes(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> {
+        self.segments.iter().map(|segment| (segment.number, segment.end.load(Ordering::Acquire)))
+    }
+
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
+    /// Reads the oldest files to which a place refers, until they are as long as a full one.
+    pub(crate) fn read_first_in_use(&self) -> Result<Vec<Loaded>, DiskError> {
+        let (mut loaded, mut bytes) = (Vec::new(), 0);
+        for segment in self.segments.iter().filter(|it| Arc::strong_count(it) > 1) {
+            loaded.push(self.load(segment)?);
+            bytes += segment.end.load(Ordering::Acquire);
+            if bytes >= self.segment_bytes {
+                break;
+            }
+        }
+        Ok(loaded)
     }
 
     /// Reads the oldest file, if a place refers to it.

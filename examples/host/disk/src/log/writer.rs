@@ -3,6 +3,7 @@
 mod bootstrap;
 mod deleting;
 mod rewrite;
+mod trim;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use crate::options::Options;
 use crate::snapshot::{SnapshotDescriptor, SnapshotError, SnapshotStore};
 
 pub use rewrite::Need;
+pub use trim::Trim;
 
 /// Writes the logs of all groups. There is only one writer, owned by one thread.
 #[derive(Debug)]
@@ -33,6 +35,8 @@ pub struct LogWriter {
     last_write: LastWrite,
     snapshots: SnapshotStore,
     keep_entries: u64,
+    /// Whether that number is only a default, so that the entries may go for lack of room.
+    may_keep_fewer: bool,
     reserve_bytes: u64,
     /// The number of the last write.
     number: u64,
@@ -73,6 +77,7 @@ impl LogWriter {
             last_write,
             snapshots,
             keep_entries: options.keep_entries,
+            may_keep_fewer: false,
             reserve_bytes: options.reserve_bytes,
             number,
             commits_pending: BTreeSet::new(),
@@ -291,18 +296,22 @@ impl LogWriter {
 
     /// Reads the oldest log file, if most of the data in the files is obsolete.
     fn read_obsolete(&self) -> Result<Option<Loaded>, DiskError> {
-        let logs = self.logs.all();
-        let needed =
-            logs.iter().map(|(_, log)| log.view().places.iter().map(|(_, place)| place.len()).sum::<u64>());
-        self.wal.read_oldest(needed.sum())
+        self.wal.read_oldest(self.needed_bytes())
     }
 
-    /// Begins the next log file with the state of every group, and with the entries of an older file.
-    fn begin_file_with(&mut self, older: Option<Loaded>) -> Result<(), DiskError> {
+    /// Returns the bytes of all entries that are part of a log.
+    fn needed_bytes(&self) -> u64 {
+        let of = |log: &Log| log.view().places.iter().map(|(_, place)| place.len()).sum::<u64>();
+        self.logs.all().iter().map(|(_, log)| of(log)).sum()
+    }
+
+    /// Begins the next log file with the state of every group, and with the entries of older files.
+    fn begin_file_with(&mut self, older: impl IntoIterator<Item = Loaded>) -> Result<(), DiskError> {
+        let older = Vec::from_iter(older);
         let (mut copies, dir) = (Vec::new(), &self.logs.data_dir);
         for (group, log) in self.logs.all() {
             let (view, mut entries) = (log.view(), Vec::new());
-            if let Some(file) = &older {
+            for file in &older {
                 for entry in view.entries_in(file) {
                     match entry.map_err(Corruption::Entry) {
                         Ok(entry) => entries.push(entry),
@@ -311,6 +320,7 @@ impl LogWriter {
                     }
                 }
             }
+            entries.sort_by_key(|entry| entry.index);
             copies.push((group, view.state.clone(), entries, Arc::clone(&log)));
         }
         let batches: Vec<[&[Entry]; 1]> = copies.iter().map(|(_, _, entries, _)| [&entries[..]]).collect();

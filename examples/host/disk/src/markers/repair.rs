@@ -1,6 +1,5 @@
 //! The files of a repair: its marks, and the data that it sets aside.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -16,6 +15,7 @@ use crate::fs::names::{
     ACKNOWLEDGED, DAMAGED, ESTABLISHED, IDENTITY, MANIFEST, RESERVE, RESTORED, RETIRED, SET_ASIDE_PREFIX,
     SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
 };
+use crate::fs::space::{Space, entries, size};
 use crate::fs::system;
 use crate::manifest::Manifest;
 use crate::platform::{self, restrict};
@@ -147,18 +147,9 @@ impl Marks {
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
-    /// Returns the bytes that the directory and the machine's files take on their fullest volume, and the
-    /// free bytes there.
     #[doc(hidden)]
-    pub fn used_and_free(&self, machine_files: &[PathBuf]) -> Option<(u64, u64)> {
-        let mut volumes = BTreeMap::new();
-        for path in machine_files.iter().filter(|path| !path.starts_with(&self.0)).chain([&self.0]) {
-            if let Some(((volume, free), found)) = platform::volume_of(path).zip(fs::metadata(path).ok()) {
-                let (used, _) = volumes.entry(volume).or_insert((0, free));
-                *used += if found.is_dir() { entries(path).map(size).sum() } else { found.len() };
-            }
-        }
-        volumes.into_values().min_by_key(|(used, free): &(u64, u64)| free.saturating_mul(100) / used.max(&1))
+    pub fn space(&self, machine_files: &[PathBuf]) -> Vec<Space> {
+        Space::measure(&self.0, machine_files)
     }
 
     /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
@@ -277,17 +268,6 @@ fn move_machine(path: &Path, to: &Path) -> io::Result<()> {
     directory::sync(to).and_then(|()| directory::sync(parent))
 }
 
-fn entries(dir: &Path) -> impl Iterator<Item = fs::DirEntry> {
-    fs::read_dir(dir).into_iter().flatten().flatten()
-}
-
-fn size(entry: fs::DirEntry) -> u64 {
-    match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => entries(&entry.path()).map(size).sum(),
-        metadata => metadata.map_or(0, |metadata| metadata.len()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use raft_proto::{ConfState, NodeId};
@@ -373,6 +353,6 @@ mod tests {
         fs::create_dir(&data).unwrap();
         fs::write(&inner, [0; 10]).unwrap();
         fs::write(&beside, [0; 200]).unwrap();
-        assert_eq!(Marks::of(&data).used_and_free(&[inner, beside, missing]).unwrap().0, 210);
+        assert_eq!(Marks::of(&data).space(&[inner, beside, missing])[0].machine, 210);
     }
 }

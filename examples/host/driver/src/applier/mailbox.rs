@@ -12,6 +12,7 @@ use super::stored::StoredSnapshot;
 use crate::disk::AddressBook;
 use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
+use crate::request::write::WriteError;
 
 /// A snapshot to write to a file, before [`Driver::snapshot_made`](crate::driver::Driver::snapshot_made).
 pub struct SnapshotJob {
@@ -25,7 +26,7 @@ pub struct SnapshotJob {
 
 /// Work that calls the state machine.
 pub(crate) enum Task<T> {
-    /// Apply these commands as one batch.
+    /// Apply these commands, in as few batches as their time allows.
     Apply(Vec<Command<T>>),
     /// Prepare a snapshot after which the log can be discarded. A machine on disk only syncs its files.
     Snapshot(SnapshotMetadata, AddressBook),
@@ -39,8 +40,19 @@ pub(crate) enum Task<T> {
     Digest(Index),
     /// Check commands that a follower has forwarded.
     Check(Vec<Bytes>),
-    /// Run other code that may have to wait for the state machine.
-    Run(Box<dyn FnOnce() + Send>),
+    /// Check the commands of this node's own clients.
+    CheckOwn(Vec<Bytes>),
+}
+
+impl<T> Task<T> {
+    /// Returns the credit that this takes, if it is a check. Admission bounds a node's own commands already.
+    fn checks(&self) -> Option<usize> {
+        match self {
+            Task::Check(commands) => Some(commands.len() + commands.len().div_ceil(4)),
+            Task::CheckOwn(_) => Some(1),
+            _ => None,
+        }
+    }
 }
 
 /// The results of tasks that the driver hasn't taken yet.
@@ -58,6 +70,8 @@ pub(crate) struct Reports {
     pub(crate) digest: Option<io::Result<Option<DigestJob>>>,
     /// The refused commands of each [`Task::Check`], in order.
     pub(crate) checked: Vec<Vec<(u32, String)>>,
+    /// The outcome of a [`Task::CheckOwn`].
+    pub(crate) own_checked: Option<Vec<Result<(), WriteError>>>,
     /// The reason why the applier has stopped.
     pub(crate) failure: Option<Fatal>,
 }
@@ -93,6 +107,7 @@ pub struct Mailbox<T> {
 }
 
 struct Contents<T> {
+    /// The checks, and then the other tasks. A check doesn't depend on the state, so it needn't wait for them.
     tasks: VecDeque<Task<T>>,
     reports: Reports,
     /// Whether a thread runs the tasks, or is about to.
@@ -101,11 +116,23 @@ struct Contents<T> {
     /// thread switch.
     awaited: Option<Index>,
     is_closed: bool,
-    /// Whether the last task was a check. Further ones then wait their turn, or they could starve a batch.
-    is_checking: bool,
+    /// Checks go before the next batch unless this is negative. An applied command earns a little less than a
+    /// check takes, so neither kind of work starves the other, and a backlog shrinks.
+    credit: isize,
     /// See [`Activity`].
     begun: u64,
     is_offering: bool,
+}
+
+impl<T> Contents<T> {
+    fn check_count(&self) -> usize {
+        self.tasks.partition_point(|task| task.checks().is_some())
+    }
+
+    /// Returns the place of the task whose turn it is.
+    fn next(&self) -> usize {
+        Some(self.check_count()).filter(|other| self.credit < 0 && *other < self.tasks.len()).unwrap_or(0)
+    }
 }
 
 impl<T> Mailbox<T> {
@@ -116,7 +143,7 @@ impl<T> Mailbox<T> {
             is_claimed: false,
             awaited: None,
             is_closed: false,
-            is_checking: false,
+            credit: 0,
             begun: 0,
             is_offering: false,
         };
@@ -133,21 +160,35 @@ impl<T> Mailbox<T> {
         if contents.is_closed {
             return;
         }
-        let may_overtake = !contents.is_checking;
+        let checks = contents.check_count();
         match (contents.tasks.back_mut(), task) {
             (Some(Task::Apply(waiting)), Task::Apply(commands)) => waiting.extend(commands),
-            // A check doesn't depend on the state, so it needn't wait for that batch or end it.
-            (Some(last @ Task::Apply(_)), check @ Task::Check(_)) if may_overtake => {
-                let batch = std::mem::replace(last, check);
-                contents.tasks.push_back(batch);
-            }
+            (_, check @ Task::CheckOwn(_)) => contents.tasks.push_front(check),
+            (_, check @ Task::Check(_)) => contents.tasks.insert(checks, check),
             (_, task) => contents.tasks.push_back(task),
+        }
+    }
+
+    /// Notes that a batch has applied this many commands, and takes back the `rest` of its task.
+    pub(super) fn on_batch(&self, applied: usize, mut rest: Vec<Command<T>>) {
+        let mut contents = self.contents();
+        contents.credit = contents.credit.min(applied as isize) + applied as isize;
+        if rest.is_empty() || contents.is_closed {
+            return;
+        }
+        let first = contents.check_count();
+        if let Some(Task::Apply(later)) = contents.tasks.get_mut(first) {
+            rest.append(later);
+            *later = rest;
+        } else {
+            contents.tasks.insert(first, Task::Apply(rest));
         }
     }
 
     /// Returns whether the next task applies commands.
     pub fn applies_next(&self) -> bool {
-        matches!(self.contents().tasks.front(), Some(Task::Apply(_)))
+        let contents = self.contents();
+        matches!(contents.tasks.get(contents.next()), Some(Task::Apply(_)))
     }
 
     /// Counts a frozen state until its function has run or is dropped.
@@ -158,12 +199,9 @@ impl<T> Mailbox<T> {
 
     /// Returns whether the next task installs a snapshot, which may wait for a state that is still frozen.
     pub(crate) fn installs_over_frozen_state(&self) -> bool {
-        Arc::strong_count(&self.frozen) > 1 && matches!(self.contents().tasks.front(), Some(Task::Install(_)))
-    }
-
-    /// Queues code that may have to wait for the state machine.
-    pub fn push_run(&self, run: impl FnOnce() + Send + 'static) {
-        self.push(Task::Run(Box::new(run)));
+        let contents = self.contents();
+        let installs = matches!(contents.tasks.get(contents.next()), Some(Task::Install(_)));
+        installs && Arc::strong_count(&self.frozen) > 1
     }
 
     /// Returns whether tasks wait and no thread runs them.
@@ -187,9 +225,12 @@ impl<T> Mailbox<T> {
 
     pub(super) fn pop(&self) -> Option<Task<T>> {
         let mut contents = self.contents();
-        let task = contents.tasks.pop_front()?;
+        let (next, overtakes) = (contents.next(), contents.check_count() < contents.tasks.len());
+        let task = contents.tasks.remove(next)?;
         contents.begun += 1;
-        contents.is_checking = matches!(task, Task::Check(_));
+        if let Some(count) = task.checks() {
+            contents.credit = if overtakes { contents.credit.saturating_sub_unsigned(count) } else { 0 };
+        }
         contents.is_offering = matches!(task, Task::Offer(..));
         Some(task)
     }
@@ -246,7 +287,8 @@ impl<T> Mailbox<T> {
         let Contents { reports, awaited, .. } = &mut *self.contents();
         let is_applied = awaited.take_if(|index| reports.applied >= *index).is_some();
         let has_job = reports.offer.is_some() || reports.snapshot.is_some() || reports.digest.is_some();
-        is_applied || has_job || !reports.checked.is_empty() || reports.failure.is_some()
+        let has_checked = !reports.checked.is_empty() || reports.own_checked.is_some();
+        is_applied || has_job || has_checked || reports.failure.is_some()
     }
 }
 
@@ -259,7 +301,7 @@ mod tests {
         let mailbox = Mailbox::<()>::new();
         mailbox.push(Task::Apply(Vec::new()));
         let applies = [(); 3].map(|()| {
-            mailbox.push(Task::Check(Vec::new()));
+            mailbox.push(Task::Check(vec![Bytes::new()]));
             matches!(mailbox.pop(), Some(Task::Apply(_)))
         });
         assert_eq!(applies, [false, true, false]);

@@ -1,8 +1,9 @@
 //! The lock around a state machine.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::ReadError;
@@ -20,7 +21,7 @@ pub struct Shared<M> {
     facts: Arc<Facts>,
 }
 
-/// The facts that callers need without the lock. All but the failure come from the address book.
+/// The facts that callers need without the lock.
 #[derive(Default)]
 struct Facts {
     commands: AtomicU32,
@@ -28,6 +29,8 @@ struct Facts {
     is_held: AtomicBool,
     cluster: OnceLock<Uid>,
     failure: OnceLock<Failure>,
+    cost_nanos: AtomicU64,
+    is_congested: AtomicBool,
 }
 
 impl<M> Clone for Shared<M> {
@@ -61,6 +64,24 @@ impl<M> Shared<M> {
     /// Returns whether an operator [holds back](crate::driver::Driver::hold_upgrade) new commands.
     pub fn is_upgrade_held(&self) -> bool {
         self.facts.is_held.load(Ordering::Acquire)
+    }
+
+    /// Returns the average time for checking and applying a command.
+    pub(crate) fn cost(&self) -> Duration {
+        Duration::from_nanos(self.facts.cost_nanos.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_cost(&self, cost: Duration) {
+        self.facts.cost_nanos.store(cost.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// Returns whether writes wait for their admission.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.facts.is_congested.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_congested(&self, is_congested: bool) {
+        self.facts.is_congested.store(is_congested, Ordering::Relaxed);
     }
 
     pub(crate) fn has_stamps(&self) -> bool {

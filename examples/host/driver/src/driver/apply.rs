@@ -15,9 +15,11 @@ use crate::disk::internal::change_of;
 use crate::disk::{AddressBook, Need};
 use crate::health::ProblemKind;
 use crate::machine::{Command, Machine};
+use crate::parts::disk_state::Room;
 use crate::parts::divergence::term_id;
 use crate::parts::membership::describe;
 use crate::parts::raft_ext::RaftExt;
+use crate::parts::snapshots::Footprint;
 use crate::parts::snapshots::offers::OfferStep;
 
 /// # The state machine and its snapshots
@@ -218,6 +220,20 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.run_own_applier();
         }
         self.snapshots.is_busy().then(|| self.mailbox.reports(|reports| reports.snapshot.take()))?
+    }
+
+    /// Makes a snapshot of the applied entries [due](Driver::due_snapshot), unless one is in progress.
+    pub(crate) fn request_snapshot(&mut self) {
+        self.snapshots.request(self.delivery.handed().index);
+    }
+
+    pub(crate) fn footprint(&self) -> Footprint {
+        let is_behind = self.raft.commit_index() > self.delivery.applied();
+        self.snapshots.footprint(if is_behind { self.delivery.backlog_bytes() } else { 0 })
+    }
+
+    pub(crate) fn set_room(&mut self, room: Room) {
+        self.disk.set_room(room);
     }
 
     /// Handles the result of a [`SnapshotJob`].

@@ -37,7 +37,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         self.forwarding.tick(self.raft.timeouts(1), &self.peers, &mut self.outbox);
         self.propose_checked();
-        self.screening.tick(&self.raft, &self.peers).into_iter().for_each(|it| self.propose_forwarded(it));
+        let unchecked = self.screening.tick(&self.mailbox, &self.raft, &self.peers);
+        unchecked.into_iter().for_each(|it| self.propose_forwarded(it));
         self.replace_leader();
         if now.is_multiple_of(self.raft.timeouts(1)) {
             self.prune_callers();
@@ -91,7 +92,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if let Some(snapshot) = late_snapshot(&message, self.raft.term()) {
             return self.on_late_snapshot(snapshot.clone(), Timeline::default());
         }
-        if self.delivery.exceeds_backlog(&message, &self.raft) {
+        // The leader sends these entries again, and slows down if it needs this node for a majority.
+        let has_entries = matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty());
+        if has_entries && (self.delivery.exceeds_backlog(&self.raft) || self.disk.room().is_used_up) {
             return;
         }
         let Some(message) = self.admit(message) else { return };

@@ -38,6 +38,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.listing.request_bootstrap(group, voters, consent, &first);
     }
 
+    pub(crate) fn check_room_for(&self, group: GroupId) -> Result<(), String> {
+        self.listing.check_room_for(group, self.groups())
+    }
+
     /// Deletes a group on all nodes. `answer` gets `Ok` once this node has applied that. Works on any member.
     pub fn delete_group(&mut self, group: GroupId, answer: oneshot::Sender<Result<(), AdminError>>) {
         if self.group != GroupId::FIRST {

@@ -70,6 +70,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                     self.callers.add_write(LogPosition::new(term, index), (write.number, write.answer));
                     index = index.next();
                 }
+                self.delivery.on_own_write(LogPosition::new(term, index.prev()));
             }
             Err(error) => batch.into_iter().for_each(|write| drop(write.answer.send(Err(error.clone())))),
         }
@@ -127,6 +128,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     pub(super) fn on_appended(&mut self, leader: NodeId, id: u64, first: Index, refused: Vec<(u32, String)>) {
         self.forwarding.on_appended(leader, id, first, refused, self.delivery.handed().index, |at, write| {
+            self.delivery.on_own_write(at);
             self.callers.add_write(at, (write.number, write.answer));
         });
     }

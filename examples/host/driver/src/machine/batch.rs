@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::{Index, LogPosition};
@@ -10,6 +11,7 @@ use super::codec::Codec;
 use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
 use super::sessions::{Seen, Sessions};
+use super::stopwatch::Stopwatch;
 use crate::request::write::{Answer, WriteError};
 
 /// A committed command.
@@ -20,8 +22,11 @@ pub(crate) struct Command<T> {
     pub(crate) caller: Option<(u64, Answer<T>)>,
 }
 
-/// Committed commands for [`DurableMachine::apply`](crate::DurableMachine::apply). They have about 1 MiB in
-/// all, unless a single one is larger. A batch without commands only moves the applied index.
+/// Committed commands for [`DurableMachine::apply`](crate::DurableMachine::apply). They have at most about
+/// 1 MiB in all, unless a single one is larger. A batch without commands only moves the applied index.
+///
+/// A batch ends early once its commands have taken 50 ms, so that reads get their turn. If the rest of
+/// `apply` is slow, they get ten times as long as that, and at most 500 ms.
 pub struct Batch<'a, T> {
     commands: &'a [Command<T>],
     sessions: &'a mut Sessions,
@@ -29,6 +34,12 @@ pub struct Batch<'a, T> {
     /// Taken when the batch runs.
     bookmark: Option<Bookmark>,
     outputs: Vec<Result<T, WriteError>>,
+    stopwatch: Stopwatch,
+    /// The time after which no further command begins, and the time that the commands have taken.
+    limit: Duration,
+    pub(crate) spent: Duration,
+    /// The last index that [`check_ahead`](Batch::check_ahead) has passed, here or in an earlier batch.
+    pub(crate) checked: Index,
 }
 
 impl<T> fmt::Debug for Batch<'_, T> {
@@ -50,7 +61,15 @@ impl<'a, T> Batch<'a, T> {
             codec,
             bookmark: Some(bookmark),
             outputs: Vec::with_capacity(commands.len()),
+            stopwatch: Stopwatch::Simulated(Duration::ZERO),
+            limit: Duration::MAX,
+            spent: Duration::ZERO,
+            checked: Index::ZERO,
         }
+    }
+
+    pub(crate) fn within(self, limit: Duration, stopwatch: Stopwatch, checked: Index) -> Batch<'a, T> {
+        Batch { limit, stopwatch, checked, ..self }
     }
 
     /// Calls `apply` for each command and its index, in order, except for those that repeat an earlier
@@ -65,7 +84,8 @@ impl<'a, T> Batch<'a, T> {
         let bookmark = self.bookmark.take().ok_or_else(|| io::Error::other("a batch can run only once"))?;
         self.each(apply)?;
         let mut records = self.sessions.take_changes();
-        records.push(bookmark.encode());
+        let position = self.commands.last().map_or(bookmark.position, |last| last.position);
+        records.push(Bookmark { position, ..bookmark }.encode());
         Ok(records)
     }
 
@@ -81,7 +101,14 @@ impl<'a, T> Batch<'a, T> {
     }
 
     fn each<E>(&mut self, mut apply: impl FnMut(Index, &Bytes) -> Result<T, E>) -> Result<(), E> {
-        for Command { position: LogPosition { index, .. }, bytes, .. } in self.commands {
+        let start = self.stopwatch.elapsed(0);
+        for (done, Command { position: LogPosition { index, .. }, bytes, .. }) in
+            self.commands.iter().enumerate()
+        {
+            if done > 0 && self.stopwatch.elapsed(done) - start >= self.limit {
+                self.commands = &self.commands[..done];
+                break;
+            }
             let once = self.codec.as_ref().and_then(|codec| Some((codec, Envelope::open(bytes)?)));
             let Some((codec, (envelope, command))) = once else {
                 self.outputs.push(Ok(apply(*index, bytes)?));
@@ -100,15 +127,29 @@ impl<'a, T> Batch<'a, T> {
                 Seen::Expired(why) => Err(WriteError::Expired(why)),
             });
         }
+        self.spent += self.stopwatch.elapsed(self.commands.len()) - start;
         Ok(())
     }
 
-    /// Returns the commands as the state machine sees them.
-    pub(super) fn commands(&self) -> impl Iterator<Item = (Index, Bytes)> {
-        self.commands.iter().map(|Command { position, bytes, .. }| {
+    /// Checks the commands before the batch runs. Leaves out those for which there is no time.
+    pub(super) fn check_ahead<E>(&mut self, check: impl Fn(Index, &Bytes) -> Result<(), E>) -> Result<(), E> {
+        let start = self.stopwatch.elapsed(0);
+        let first = self.commands.partition_point(|command| command.position.index <= self.checked);
+        for (done, Command { position, bytes, .. }) in self.commands.iter().enumerate().skip(first) {
+            if self.spent >= self.limit {
+                self.commands = &self.commands[..done];
+                break;
+            }
             let inner = self.codec.as_ref().and_then(|_| Envelope::open(bytes));
-            (position.index, inner.map_or_else(|| bytes.clone(), |(_, command)| command))
-        })
+            check(position.index, inner.as_ref().map_or(bytes, |(_, command)| command))?;
+            (self.checked, self.spent) = (position.index, self.stopwatch.elapsed(0) - start);
+        }
+        Ok(())
+    }
+
+    /// Returns the position of the last command that belongs to the batch.
+    pub(crate) fn last(&self) -> Option<LogPosition> {
+        self.commands.last().map(|last| last.position)
     }
 
     /// Returns the index of the command at which the batch has stopped, if it has stopped at one.

@@ -159,9 +159,9 @@ impl<D: DurableMachine> Machine for OnDisk<D> {
 
     fn apply_batch(this: &mut Self, batch: &mut Batch<'_, D::Output>) -> Result<(), Fatal> {
         let machine = this.get_mut();
-        for (index, command) in batch.commands() {
-            machine.check(&command).map_err(|reason| Fatal::UnknownCommand { index, reason })?;
-        }
+        batch.check_ahead(|index, command| {
+            machine.check(command).map_err(|reason| Fatal::UnknownCommand { index, reason })
+        })?;
         machine.apply(batch).map_err(|error| {
             let is_damage = D::is_damage(&error);
             let failure = Fatal::machine("apply commands")(error);

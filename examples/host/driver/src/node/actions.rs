@@ -140,11 +140,12 @@ impl<M: Machine> Node<M> {
         self.carry_effects();
         let Jobs { ready, to_apply, is_writing, .. } = &mut self.jobs;
         to_apply.retain(|id| {
-            let Some(group) = self.groups.all.get(id) else { return false };
+            let Some(group) = self.groups.all.get_mut(id) else { return false };
             // On a single thread, the installation would wait forever for a job that comes after it.
             if group.mailbox.installs_over_frozen_state() {
                 return true;
             }
+            group.applying_after = Some(group.applied());
             let applier = group.applier.clone();
             ready.push_back(Job::new(JobKind::Apply, *id, move |_| {
                 applier.lock().unwrap_or_else(PoisonError::into_inner).run_next();
@@ -206,9 +207,10 @@ impl<M: Machine> Node<M> {
             Outcome::ChunkStored(stored) => self.network.incoming.on_stored(done.group, stored, store),
             Outcome::Applied => {
                 self.calls.on_machine_free();
-                let Some(group) = self.groups.all.get(&done.group) else { return };
+                let Some(group) = self.groups.all.get_mut(&done.group) else { return };
+                group.applying_after = None;
                 self.jobs.to_apply.extend(group.mailbox.keep_claim().then_some(done.group));
-                if group.mailbox.must_wake() {
+                if group.mailbox.must_wake() || group.admission.queued() > 0 {
                     self.groups.touch(done.group);
                 }
             }

@@ -29,7 +29,7 @@ use self::departure::{Departure, Listing};
 use self::errand::Errand;
 use self::joining::Joining;
 use self::operation::Operation;
-use super::calls::context::{Call, Context, Next, Scope};
+use super::calls::context::{Call, Class, Context, Next, Scope};
 use crate::disk::GroupId;
 use crate::driver::{AdminError, Member, WriteError};
 use crate::machine::Machine;
@@ -180,8 +180,8 @@ impl<M: Machine> Call<M> for Administering {
         self.finish(Err(overloaded()));
     }
 
-    fn is_administrative(&self) -> bool {
-        true
+    fn class(&self) -> Class {
+        Class::Administration
     }
 }
 

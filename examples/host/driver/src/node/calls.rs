@@ -2,6 +2,7 @@
 
 pub(super) mod context;
 pub(super) mod reading;
+pub(super) mod snapshotting;
 pub(super) mod writing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,13 +10,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use self::context::{Call, Context, Current, Next, Scope};
+use self::context::{Call, Class, Context, Current, Next, Scope};
+use super::share::{MAX_BYTES, OVERHEAD, has_room};
+use crate::disk::GroupId;
 use crate::machine::Machine;
 
-/// The maximum number of requests in progress.
+/// The maximum number of a group's requests of one class.
 const MAX_REQUESTS: usize = 1 << 16;
-/// The further room for those of operators.
-const RESERVED: usize = 1 << 13;
+
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    requests: usize,
+    bytes: usize,
+}
 
 /// The numbers of the requests to look at. A job on another thread may add to them.
 #[derive(Clone, Default)]
@@ -47,6 +54,8 @@ struct Open<M: Machine> {
 pub(super) struct Calls<M: Machine> {
     last: u64,
     open: BTreeMap<u64, Open<M>>,
+    usage: BTreeMap<(GroupId, Class), Usage>,
+    bytes: usize,
     news: News,
     alarms: BTreeSet<(Duration, u64)>,
     /// The requests that have found their state machine busy.
@@ -59,6 +68,8 @@ impl<M: Machine> Calls<M> {
         Calls {
             last: 0,
             open: BTreeMap::new(),
+            usage: BTreeMap::new(),
+            bytes: 0,
             news: News::default(),
             alarms: BTreeSet::new(),
             blocked: Vec::new(),
@@ -68,16 +79,32 @@ impl<M: Machine> Calls<M> {
 
     /// Takes a request, which ends at `timeout` unless it has a deadline. Returns false if it is refused.
     pub(super) fn add(&mut self, mut call: Box<dyn Call<M>>, scope: Scope, timeout: Duration) -> bool {
-        if self.open.len() >= MAX_REQUESTS + if call.is_administrative() { RESERVED } else { 0 } {
+        let own = self.usage.entry((scope.group, call.class())).or_default();
+        if !has_room(own.requests, self.open.len(), MAX_REQUESTS)
+            || !has_room(own.bytes, self.bytes, MAX_BYTES)
+        {
             call.refuse();
             return false;
         }
+        *own = Usage { requests: own.requests + 1, bytes: own.bytes + call.bytes() + OVERHEAD };
+        self.bytes += call.bytes() + OVERHEAD;
         self.last += 1;
         let waker = Arc::new(Bell(self.last, self.news.clone())).into();
         let deadline = scope.deadline.unwrap_or(timeout);
         self.open.insert(self.last, Open { call, scope, deadline, waker, alarm: None });
         self.news.lock().push(self.last);
         true
+    }
+
+    fn end(&mut self, number: u64) {
+        let Some(Open { call, scope, .. }) = self.open.remove(&number) else { return };
+        let own = self.usage.entry((scope.group, call.class())).or_default();
+        *own = Usage { requests: own.requests - 1, bytes: own.bytes - call.bytes() - OVERHEAD };
+        self.bytes -= call.bytes() + OVERHEAD;
+    }
+
+    pub(super) fn writes(&self, group: GroupId) -> usize {
+        self.usage.range((group, Class::Write)..=(group, Class::UrgentWrite)).map(|(_, it)| it.requests).sum()
     }
 
     /// Returns the time at which a request needs a look, if that may be before the next tick.
@@ -90,7 +117,7 @@ impl<M: Machine> Calls<M> {
 
     #[cfg(feature = "simulation")]
     pub(super) fn has_administrative(&self) -> bool {
-        self.open.values().any(|open| open.call.is_administrative())
+        self.open.values().any(|open| open.call.class() == Class::Administration)
     }
 
     pub(super) fn on_machine_free(&mut self) {
@@ -100,11 +127,11 @@ impl<M: Machine> Calls<M> {
     /// Lets all requests try again.
     pub(super) fn tick(&mut self) {
         self.has_ticked = !self.open.is_empty();
+        self.usage.retain(|_, usage| usage.requests > 0);
     }
 
     pub(super) fn clear(&mut self) {
-        self.open.clear();
-        self.alarms.clear();
+        *self = Calls { last: self.last, ..Calls::new() };
     }
 
     /// Returns the requests to look at, in the order of their arrival.
@@ -132,13 +159,14 @@ impl<M: Machine> Calls<M> {
             cx.current = Current { number, deadline: open.deadline, waker: open.waker.clone(), alarm: None };
             // A node that waits for its repair has no group.
             let is_running = !cx.groups.all.is_empty();
-            let next = if is_running && (cx.now < open.deadline || open.call.is_administrative()) {
+            let next = if is_running && (cx.now < open.deadline || open.call.class() == Class::Administration)
+            {
                 open.call.advance(&mut cx, &open.scope)
             } else {
                 Next::retry_if(cx.now < open.deadline)
             };
             match (next, cx.current.alarm) {
-                (Next::End, _) => drop(self.open.remove(&number)),
+                (Next::End, _) => self.end(number),
                 (Next::AwaitMachine, _) => self.blocked.push(number),
                 (Next::Wait, Some(alarm)) => {
                     open.alarm = Some(alarm);

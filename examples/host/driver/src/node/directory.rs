@@ -42,8 +42,9 @@ impl Directory {
             log: if id == GroupId::FIRST { log.clone() } else { log.new(o!("group" => id.0)) },
         };
         let reader = self.reader.group(id, &ConfState::default());
-        let (mut driver, applier) =
+        let (mut driver, mut applier) =
             Driver::open(options, reader, &self.snapshots.group(id), machine).map_err(not_opened)?;
+        applier.simulated_cost = tuning.command_cost;
         let awaits_bootstrap = !voters.is_empty() && driver.await_bootstrap();
         if hosted.vouch && !self.is_repaired && !awaits_bootstrap {
             driver.vouch_for_storage();

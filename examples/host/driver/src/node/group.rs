@@ -1,15 +1,18 @@
 //! One group of a node.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use raft_core::Standing;
 use raft_proto::{ConfState, Index, NodeId};
 
-use crate::applier::{Applier, Mailbox, Shared};
+use super::admission::{Admission, Admitted, Amount, refuse};
+use crate::applier::{Applier, Mailbox, Shared, Task};
 use crate::disk::{GroupId, LogReader};
-use crate::driver::{Consent, Driver, Offering, Read, View, Write};
+use crate::driver::{Consent, Driver, Offering, Pipeline, Read, View};
 use crate::machine::Machine;
 use crate::neighbours::Change;
+use crate::request::attempt::Attempt;
 
 pub(crate) type GroupDriver<M> = Driver<M, Offering<LogReader>>;
 
@@ -45,8 +48,10 @@ pub struct Group<M: Machine> {
     pub(super) bootstrap: Option<(Vec<NodeId>, Consent)>,
     /// The index of a received snapshot that the state machine hasn't installed yet.
     pub(super) installing: Option<Index>,
-    /// The requests of this turn. A follower forwards only the second kind of writes.
-    writes: [Vec<Write<M::Output>>; 2],
+    pub(super) admission: Admission<M::Output>,
+    /// The applied index before the outstanding job. Admission counts a job's whole time, until its result.
+    pub(super) applying_after: Option<Index>,
+    /// The reads of this turn.
     reads: Vec<Read>,
     /// Whether the next turn looks at the group.
     pub(super) is_due: bool,
@@ -69,7 +74,8 @@ impl<M: Machine> Group<M> {
             summary: Summary { view, members, is_established: false, complete_at: None },
             bootstrap,
             installing: None,
-            writes: Default::default(),
+            admission: Admission::new(),
+            applying_after: None,
             reads: Vec::new(),
             is_due: false,
         })
@@ -85,9 +91,12 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Takes a checked write, which waits for the others of the same turn.
-    pub(crate) fn write(&mut self, write: Write<M::Output>, forward: bool) {
-        self.writes[usize::from(forward)].push(write);
+    /// Takes a write, which waits for its admission.
+    pub(super) fn write(&mut self, attempt: Attempt<M::Output>, now: Duration) {
+        match (!attempt.forwards).then(|| self.driver.pipeline().refusal(&attempt)).flatten() {
+            Some(error) => refuse(attempt, error),
+            None => self.admission.push(attempt, now),
+        }
     }
 
     /// Takes a read, which waits for the others of the same turn.
@@ -119,16 +128,65 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Passes the writes and the reads on, each kind in one batch.
-    pub(super) fn pass_on(&mut self) {
-        for (writes, forward) in self.writes.iter_mut().zip([false, true]) {
-            if !writes.is_empty() {
-                self.driver.submit(std::mem::take(writes), forward);
-            }
+    /// Passes on the writes that are admitted, and the reads in one batch.
+    pub(super) fn pass_on(&mut self, now: Duration) {
+        if !self.admission.is_idle() {
+            self.admit(now);
         }
         if !self.reads.is_empty() {
             self.driver.read(std::mem::take(&mut self.reads));
         }
+    }
+
+    fn admit(&mut self, now: Duration) {
+        self.current();
+        self.admission.window.observe(&self.pipeline(), now);
+        if self.admission.is_checking()
+            && let Some(results) = self.mailbox.reports(|reports| reports.own_checked.take())
+        {
+            let passed = self.admission.on_checked(results, now);
+            self.submit(passed, now);
+        }
+        let was_checking = self.admission.is_checking();
+        while self.admission.queued() > 0 {
+            match self.admission.admit(&self.pipeline(), now) {
+                Some(Admitted::Submit(attempts)) => self.submit(attempts, now),
+                Some(Admitted::Check(commands)) => self.mailbox.push(Task::CheckOwn(commands)),
+                None => break,
+            }
+        }
+        if !was_checking {
+            self.machine.set_congested(self.admission.queued() > 0);
+        }
+    }
+
+    /// Submits the writes whose callers still wait.
+    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, now: Duration) {
+        let mut rest = attempts.into_iter();
+        while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
+            let (before, mut amount) = (self.driver.pipeline(), Amount::default());
+            let fitting = rest.as_slice().iter().take_while(|next| {
+                let fits = next.forwards == forwards && !self.admission.window.fills_flight(amount, &before);
+                fits.then(|| amount.add(&next.write.command)).is_some()
+            });
+            let count = fitting.count();
+            let mut writes = Vec::with_capacity(count);
+            writes.extend(rest.by_ref().take(count).filter(|it| it.claim.take()).map(|it| it.write));
+            self.driver.submit(writes, forwards);
+            self.admission.window.on_submitted(amount, &before, &self.driver.pipeline(), now);
+        }
+    }
+
+    fn pipeline(&self) -> Pipeline {
+        let mut pipeline = self.driver.pipeline();
+        pipeline.applied = self.applying_after.unwrap_or(pipeline.applied);
+        pipeline
+    }
+
+    /// Returns the index that the applier must reach before there is something to do. The last admission has
+    /// seen this `applied` index.
+    pub(super) fn awaited(&self, applied: Index) -> Option<Index> {
+        if self.admission.queued() > 0 { Some(applied.next()) } else { self.driver.awaited() }
     }
 
     /// Updates the summary, except for the members. Returns whether it has changed.

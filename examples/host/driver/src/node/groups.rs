@@ -1,12 +1,17 @@
 //! The groups of a node, and which of them the next tick and the next turn concern.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use super::admission::refuse;
 use super::group::Group;
+use super::share::{MAX_BYTES, has_room};
 use crate::disk::GroupId;
 use crate::fatal::Fatal;
 use crate::machine::Machine;
 use crate::neighbours::Change;
+use crate::request::attempt::Attempt;
+use crate::request::write::WriteError;
 
 /// The ticks for which a node that has caught up in the first group listens for the members of the others.
 const LISTEN_TICKS: u8 = 20;
@@ -19,6 +24,8 @@ pub(super) struct Groups<M: Machine> {
     pub(super) due: Vec<GroupId>,
     /// The groups that can't be restored, with the reason, while the first one may yet apply their deletion.
     pub(super) unusable: Vec<(GroupId, String)>,
+    /// The memory of the writes that wait for their admission, in bytes.
+    pub(super) queued_bytes: usize,
     /// The remaining ticks for which an empty group may have this node as a member without having said so.
     listening: u8,
 }
@@ -30,6 +37,7 @@ impl<M: Machine> Groups<M> {
             awake: BTreeSet::new(),
             due: Vec::new(),
             unusable: Vec::new(),
+            queued_bytes: 0,
             listening: 0,
         }
     }
@@ -65,6 +73,23 @@ impl<M: Machine> Groups<M> {
         let group = self.all.get_mut(&id)?;
         mark(group, &mut self.due);
         Some(group)
+    }
+
+    /// Queues a write in its group, unless that has used up its share of the memory.
+    pub(super) fn write(&mut self, id: GroupId, attempt: Attempt<M::Output>, now: Duration) {
+        let Some(group) = self.all.get_mut(&id) else { return };
+        mark(group, &mut self.due);
+        let before = group.admission.bytes();
+        if !has_room(if attempt.is_urgent { 0 } else { before }, self.queued_bytes, MAX_BYTES) {
+            return refuse(attempt, WriteError::Overloaded);
+        }
+        group.write(attempt, now);
+        self.queued_bytes += group.admission.bytes() - before;
+    }
+
+    pub(super) fn remove(&mut self, id: GroupId) {
+        self.queued_bytes -= self.all.remove(&id).map_or(0, |group| group.admission.bytes());
+        self.awake.remove(&id);
     }
 
     /// Changes a group. Ignores one that doesn't run here (yet).

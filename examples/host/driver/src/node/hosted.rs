@@ -13,23 +13,23 @@ use super::group::GroupHandle;
 use super::log_queue::{LogQueue, Written};
 use super::runtime::Runtime;
 use super::waiting::Waiting;
-use super::{Done, Node, State};
+use super::{Backlog, Done, Node, State};
 use crate::disk::{GroupId, GroupList};
-use crate::driver::{AdminError, Read, SnapshotJob, Status, Write};
+use crate::driver::{AdminError, Read, SnapshotJob, Status};
 use crate::fatal::Fatal;
 use crate::handshake::Identity;
 use crate::machine::Machine;
 use crate::oneshot::Sender;
 use crate::parts::forwarding::CallAnswer;
+use crate::request::attempt::Attempt;
 
 /// An input besides the [`Request`](super::Request)s. One for a group that doesn't run is dropped.
 pub enum Event<M: Machine> {
     Peer(PeerEvent),
-    /// One attempt at a checked write. [`WriteRetries`](crate::driver::WriteRetries) decides about the next.
+    /// One attempt at a write. [`WriteRetries`](crate::driver::WriteRetries) decides about the next.
     Write {
         group: GroupId,
-        write: Write<M::Output>,
-        forwards: bool,
+        attempt: Attempt<M::Output>,
     },
     Read {
         group: GroupId,
@@ -50,6 +50,7 @@ pub enum Event<M: Machine> {
 /// A request that takes one step, and is never retried or forwarded.
 pub enum Query {
     Status(Sender<Option<Status>>),
+    Backlog(Sender<Option<Backlog>>),
     Commit(Sender<Index>),
     Groups(Sender<GroupList>),
     /// The answer is `None` until the stored log is applied.
@@ -118,9 +119,7 @@ impl<M: Machine> Node<M> {
         }
         match event {
             Event::Peer(event) => self.on_peer(event),
-            Event::Write { group, write, forwards } => {
-                self.groups.with(group, |it| it.write(write, forwards))
-            }
+            Event::Write { group, attempt } => self.groups.write(group, attempt, self.now),
             Event::Read { group, read } => self.groups.with(group, |it| it.read(read)),
             Event::Query { group, query } => self.on_query(group, query),
             Event::Written(written) => self.on_written(*written),
@@ -156,6 +155,7 @@ impl<M: Machine> Node<M> {
         let Some(driver) = self.groups.touch(group).map(|group| group.current()) else { return };
         match query {
             Query::Status(answer) => _ = answer.send(self.status(group)),
+            Query::Backlog(answer) => _ = answer.send(self.backlog(group)),
             Query::Commit(answer) => _ = answer.send(driver.raft().commit_index()),
             Query::Groups(answer) => _ = answer.send(driver.groups().clone()),
             Query::IsDeleted { id, answer } => {

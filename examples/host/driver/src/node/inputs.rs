@@ -65,6 +65,7 @@ impl<M: Machine> Node<M> {
             self.groups.tell(self.neighbours.tick(patience));
             self.groups.listen();
             self.calls.tick();
+            self.budget.tick();
             self.tick_greeting();
             self.review_duplicates();
             if self.neighbours.now().is_multiple_of(REMEMBERED_TIMEOUTS * patience) {
@@ -165,6 +166,7 @@ impl<M: Machine> Node<M> {
         if storage.is_full() != written.is_full {
             self.groups.with_all(|group| group.driver.disk_full(written.is_full));
         }
+        self.budget.on_written(written.log_bytes, written.may_free_more);
         for need in storage.on_written(&written, self.now) {
             if let Some(Err(failure)) = self.groups.touch(need.group()).map(|group| group.driver.heal(need)) {
                 return self.fail(failure);
@@ -191,7 +193,7 @@ impl<M: Machine> Node<M> {
             Outcome::Digest(hash) => self.groups.with(group, |group| group.current().digest_made(hash)),
             Outcome::Verified(verifier, is_finished) => storage.on_verified(verifier, is_finished, self.now),
             Outcome::Manifest(stored, set_aside, space) => {
-                storage.on_space(space, &mut self.problems);
+                self.budget.on_measured(space);
                 storage.on_manifest_stored(stored, set_aside, self.now, &mut self.problems);
             }
             Outcome::Failed(failure) => self.fail(failure),
@@ -202,6 +204,7 @@ impl<M: Machine> Node<M> {
 
     fn on_snapshot_made(&mut self, id: GroupId, made: Result<Snapshot, String>) {
         let Some(storage) = self.state.storage() else { return };
+        self.budget.on_snapshot_ended();
         // The group was deleted meanwhile, and the new file must go too.
         let Some(group) = self.groups.touch(id) else { return storage.push(LogTask::Delete(vec![id])) };
         group.driver.snapshot_made(made.as_ref().map_err(String::as_str));

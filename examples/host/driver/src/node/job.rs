@@ -9,6 +9,7 @@ use raft_proto::{NodeId, Snapshot};
 use super::error::caught;
 use super::log_queue::Written;
 use crate::applier::{DigestJob, SnapshotJob};
+use crate::disk::internal::Space;
 use crate::disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
 use crate::disk::{DiskError, GroupId, SetAside, SnapshotStore, Uid, Verifier};
 use crate::fatal::Fatal;
@@ -63,8 +64,7 @@ pub(crate) enum Outcome {
     Digest(io::Result<u64>),
     /// The verifier, and whether it has finished a pass.
     Verified(Box<Verifier>, bool),
-    /// Also has the used and the free bytes of the data directory.
-    Manifest(Result<(), DiskError>, SetAside, Option<(u64, u64)>),
+    Manifest(Result<(), DiskError>, SetAside, Vec<Space>),
     ChunkRead {
         to: NodeId,
         transfer: u64,

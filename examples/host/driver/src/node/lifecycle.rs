@@ -8,6 +8,7 @@ use raft_proto::NodeId;
 use slog::info;
 
 use super::bootstrap::{check_restored_start, greeting};
+use super::budget::Budget;
 use super::calls::Calls;
 use super::directory::Directory;
 use super::effect::Effect;
@@ -78,7 +79,8 @@ impl<M: Machine> Node<M> {
     /// the node repairs itself. It starts no group during a repair.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the group runs already, is known to be deleted, or can't be restored.
+    /// Returns a [`StartError`] if the group runs already, is known to be deleted or can't be restored, or
+    /// if the list of groups is full.
     pub fn add_group<'a>(
         &mut self,
         id: GroupId,
@@ -177,6 +179,7 @@ impl<M: Machine> Node<M> {
             state,
             failure: None,
             problems: Default::default(),
+            budget: Budget::new(settings.tuning.log_ceiling),
             groups: Groups::new(),
             notices: Default::default(),
             waiting: 0,
@@ -239,6 +242,9 @@ impl<M: Machine> Node<M> {
     pub fn insert(&mut self, mut group: Box<Group<M>>) -> Result<(), StartError> {
         let (id, request) = (group.id, group.bootstrap.take());
         self.check_new(id)?;
+        if let Some(first) = self.groups.first().filter(|_| request.is_some()) {
+            first.driver.check_room_for(id).map_err(StartError::Options)?;
+        }
         for (peer, directory, versions) in self.neighbours.present() {
             group.on_neighbour(Change::Connected(peer, directory, versions));
         }
@@ -267,8 +273,7 @@ impl<M: Machine> Node<M> {
             deleted.retain(|id| first.groups().is_deleted(*id));
             for id in &deleted {
                 info!(self.settings.log, "deleting a group"; "group" => id.0);
-                self.groups.all.remove(id);
-                self.groups.awake.remove(id);
+                self.groups.remove(*id);
                 self.effects.push_back(Effect::Deleted(*id));
             }
             if !deleted.is_empty() {

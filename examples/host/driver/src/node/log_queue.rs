@@ -15,6 +15,7 @@ use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 
 use crate::applier::StoredSnapshot;
+use crate::disk::internal::Trim;
 use crate::disk::{DiskError, GroupId, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
 use crate::driver::DiskWrite;
 use crate::fatal::Fatal;
@@ -31,6 +32,8 @@ pub enum LogTask<W = DiskWrite> {
     Record(GroupId, Snapshot, Option<Index>),
     /// Groups that have stopped, and whose data can be discarded.
     Delete(Vec<GroupId>),
+    /// A step towards the budget.
+    Trim(Trim),
     /// A step of healing.
     Heal,
     /// Fills the reserve, and stores the commit indexes that no write has taken along.
@@ -91,6 +94,9 @@ pub struct Written {
     /// Whether the task waits for space or for a file descriptor, and is repeated later.
     pub is_stalled: bool,
     pub(super) is_full: bool,
+    pub(super) log_bytes: u64,
+    /// After a trim: whether another may free more.
+    pub(super) may_free_more: Option<bool>,
     pub(super) numbers: BTreeMap<GroupId, u64>,
     pub(super) received: Option<Box<(GroupId, StoredSnapshot)>>,
     /// After a step of healing: the snapshots that it waits for.
@@ -138,6 +144,7 @@ impl Waiting {
             }
             LogTask::Record(group, snapshot, kept) => LogTask::Record(group, snapshot, kept),
             LogTask::Delete(groups) => LogTask::Delete(groups),
+            LogTask::Trim(trim) => LogTask::Trim(trim),
             LogTask::Heal => LogTask::Heal,
             LogTask::Maintain => LogTask::Maintain,
         })
@@ -212,7 +219,7 @@ impl LogQueue {
         let mut waiting = lock(&self.waiting);
         waiting.is_stalled = written.is_stalled;
         waiting.is_due &= !written.is_stalled;
-        Ok(Written { is_full: writer.is_full, ..written })
+        Ok(Written { is_full: writer.is_full, log_bytes: writer.files.bytes(), ..written })
     }
 
     /// Performs the remaining tasks without waiting for space, stores the commit indexes, and closes the log.
@@ -256,6 +263,10 @@ impl Writer {
                 info!(self.log, "compacted the log"; "group" => group.0, "snapshot" => snapshot.metadata.index.get());
             }
             LogTask::Delete(groups) => self.files.delete_groups(groups)?,
+            LogTask::Trim(trim) => match self.files.trim(trim) {
+                Err(error) if error.is_temporary() => written.may_free_more = Some(false),
+                trimmed => written.may_free_more = Some(trimmed?),
+            },
             LogTask::Heal => written.needs = Some(self.if_possible(LogWriter::heal)?),
             LogTask::Maintain => {
                 self.fill_reserve();

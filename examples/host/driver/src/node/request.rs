@@ -12,6 +12,7 @@ use super::admin::operation::{Operation, from_json};
 use super::admin::{Administering, Caller, Task};
 use super::calls::context::{Call, Scope};
 use super::calls::reading::Reading;
+use super::calls::snapshotting::Snapshotting;
 use super::calls::writing::Writing;
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{AdminError, Applied, Changed, Member, WriteError, WriteRetries};
@@ -23,8 +24,8 @@ use crate::machine::{Machine, RequestId};
 /// [deadline](Request::deadline). It calls `done` exactly once, also if it stops or restarts first. `done` runs
 /// on the node's thread, so it must not block: send the result to a channel, or queue a response.
 ///
-/// Requests that are in progress together take effect in any order. A node holds at most 65,536 of them, and
-/// refuses more.
+/// Requests that are in progress together take effect in any order. A node refuses those beyond its
+/// [limits](super#overload).
 #[must_use = "pass the request to `Node::handle`"]
 pub struct Request<M: Machine> {
     pub(super) scope: Scope,
@@ -65,7 +66,7 @@ impl<M: Machine> Request<M> {
         policy: WritePolicy,
         done: impl FnOnce(Result<Applied<M::Output>, WriteError>) + Send + 'static,
     ) -> Self {
-        Request::new(Writing::new(command.into(), policy.0, Box::new(done)))
+        Request::new(Writing::new(command.into(), policy.retries, policy.is_urgent, Box::new(done)))
     }
 
     /// Reads the state machine on any node. The state includes every write that was acknowledged before.
@@ -137,6 +138,14 @@ impl<M: Machine> Request<M> {
         Request::admin(Operation::DeleteGroup(id), done)
     }
 
+    /// Takes a snapshot of the group on this node now, and discards the log before it. The result is its index,
+    /// once the space of the earlier files is free. A leader keeps the entries that its followers still need.
+    ///
+    /// It has no timeout by default, and fails with [`AdminError::NotDone`] if the snapshot can't be written.
+    pub fn snapshot(done: impl FnOnce(Result<Index, AdminError>) + Send + 'static) -> Self {
+        Request::new(Snapshotting::new(Box::new(done)))
+    }
+
     /// Directs the request to a [further group](super::Node::add_group) instead of the first. It fails at
     /// once if that group doesn't run on this node.
     pub fn in_group(mut self, group: GroupId) -> Self {
@@ -189,10 +198,13 @@ impl<M: Machine> fmt::Debug for Request<M> {
     }
 }
 
-/// When [`Request::write_with`] makes another attempt.
+/// The options of [`Request::write_with`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
-pub struct WritePolicy(WriteRetries);
+pub struct WritePolicy {
+    retries: WriteRetries,
+    is_urgent: bool,
+}
 
 impl WritePolicy {
     /// Returns the policy of [`Request::write`]: it retries only if the command has certainly had no effect.
@@ -202,7 +214,7 @@ impl WritePolicy {
 
     /// Applies the command at most once: see [`Request::write_once`].
     pub fn id(mut self, id: RequestId) -> WritePolicy {
-        self.0.id = Some(id);
+        self.retries.id = Some(id);
         self
     }
 
@@ -210,33 +222,40 @@ impl WritePolicy {
     /// any node has applied before the first request, and pass it with each. A request is
     /// [`Expired`](WriteError::Expired) if the group may have forgotten an earlier one.
     pub fn since(mut self, index: Index) -> WritePolicy {
-        self.0.since = Some(index);
+        self.retries.since = Some(index);
         self
     }
 
     /// Sets the number of clients whose last write with an id the group remembers. The highest number that it
     /// has seen counts. Default 65,536.
     pub fn remembered_clients(mut self, count: u32) -> WritePolicy {
-        self.0.clients = Some(count);
+        self.retries.clients = Some(count);
         self
     }
 
     /// Also retries after an unknown outcome. Set this only if a second copy of the command does no harm,
     /// even after later writes. Default false.
     pub fn idempotent(mut self, idempotent: bool) -> WritePolicy {
-        self.0.idempotent = idempotent;
+        self.retries.idempotent = idempotent;
         self
     }
 
-    /// Doesn't retry after [`WriteError::Overloaded`]. Default false.
+    /// Lets the write overtake those that wait under [overload](super#overload). Use this for a few cheap writes
+    /// that must get through, such as the renewal of a lease. Default false.
+    pub fn urgent(self, is_urgent: bool) -> WritePolicy {
+        WritePolicy { is_urgent, ..self }
+    }
+
+    /// Doesn't retry after [`WriteError::Overloaded`]. The write still waits for its admission, which only a
+    /// [deadline](Request::deadline) shortens. Default false.
     pub fn fail_fast(mut self, fail_fast: bool) -> WritePolicy {
-        self.0.fail_fast = fail_fast;
+        self.retries.fail_fast = fail_fast;
         self
     }
 
     /// Never retries, so the write fails at once if no leader is known. Default false.
     pub fn single_attempt(mut self, single_attempt: bool) -> WritePolicy {
-        self.0.single_attempt = single_attempt;
+        self.retries.single_attempt = single_attempt;
         self
     }
 }

@@ -112,6 +112,10 @@ impl Protections {
 #[derive(Clone, Debug)]
 pub(crate) struct Tuning {
     pub(crate) disk: Option<disk::Options>,
+    /// The ceiling of the log in bytes, whatever the volume.
+    pub(crate) log_ceiling: Option<u64>,
+    /// The time of each command, whatever the clock says.
+    pub(crate) command_cost: Option<Duration>,
     pub(crate) leases: bool,
     pub(crate) max_committed_bytes: u64,
     pub(crate) max_uncommitted_bytes: u64,
@@ -164,6 +168,8 @@ impl NodeSettings {
             },
             tuning: Tuning {
                 disk: None,
+                log_ceiling: None,
+                command_cost: None,
                 leases: true,
                 // The node handles other inputs between two batches.
                 max_committed_bytes: 1 << 20,
@@ -190,7 +196,9 @@ impl NodeSettings {
         let options =
             self.tuning.disk.clone().unwrap_or(disk::Options { keep_entries, ..Default::default() });
         let open = if self.tuning.heals { Disk::open_healing } else { Disk::open };
-        open(&self.data_dir, &identity, options).map_err(StartError::Disk)
+        let mut disk = open(&self.data_dir, &identity, options).map_err(StartError::Disk)?;
+        disk.writer.allow_keeping_fewer();
+        Ok(disk)
     }
 
     /// Returns the other members.

@@ -12,6 +12,16 @@ use crate::driver::{Shared, Status, View};
 use crate::health::{NodeHealth, Problem, ProblemKind};
 use crate::machine::Machine;
 
+/// The writes of a group that [wait on this node](super#overload), and aren't in the log yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// The number of writes.
+    pub writes: usize,
+    /// Their approximate memory, in bytes.
+    pub bytes: usize,
+}
+
 /// # State
 ///
 /// Each node has the group [`GroupId::FIRST`]. The methods return `None` for a group that doesn't run here,
@@ -57,8 +67,17 @@ impl<M: Machine> Node<M> {
         let group = self.group(group)?;
         let mut status = group.driver.status(self.directory()?.reader.last_write());
         status.applied = group.applied().get();
+        status.waiting_writes =
+            (status.waiting_writes + group.admission.len()).max(self.calls.writes(group.id));
         status.disk_full |= self.problems.at(self.now).any(|problem| problem.kind == ProblemKind::DiskFull);
         Some(status)
+    }
+
+    /// Returns the queue of a group's writes, for your metrics. Those that wait for a leader count only in
+    /// [`Status::waiting_writes`].
+    pub fn backlog(&self, group: GroupId) -> Option<Backlog> {
+        let admission = &self.group(group)?.admission;
+        Some(Backlog { writes: admission.queued(), bytes: admission.bytes() })
     }
 
     /// Returns a handle for reading a group's state machine on any thread. Its state may be old or still

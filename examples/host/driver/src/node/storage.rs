@@ -12,6 +12,7 @@ use super::effect::Effect;
 use super::job::{Job, JobKind, Outcome};
 use super::log_queue::{LogQueue, LogTask, Written};
 use super::problems::Problems;
+use crate::disk::internal::directory::is_closing;
 use crate::disk::{AddressBook, Damage, DiskError, GroupId, LogWriter, Need, SetAside, Verifier};
 use crate::driver::{SyncTime, SyncTimes};
 use crate::health::ProblemKind;
@@ -191,26 +192,15 @@ impl Storage {
             let marks = snapshots.marks();
             let stays = marks.manifest() == manifest || reader.is_displaced();
             let stored = if stays { Ok(()) } else { marks.store(&manifest) };
-            let space = marks.used_and_free(settings.hosted.machine_files.as_deref().unwrap_or_default());
+            let space = marks.space(settings.hosted.machine_files.as_deref().unwrap_or_default());
             Outcome::Manifest(stored, marks.set_aside(), space)
         })
     }
 
-    /// Warns before the volume is full. The measure is the node's own files, because the volume may be
-    /// shared.
-    pub(super) fn on_space(&self, used_and_free: Option<(u64, u64)>, problems: &mut Problems) {
-        let Some((used, free)) = used_and_free.filter(|(used, free)| *free < used / 2) else {
-            return problems.resolve(ProblemKind::DiskNearlyFull);
-        };
-        if !problems.has(ProblemKind::DiskNearlyFull) {
-            warn!(self.directory.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
-        }
-        let (id, used, free) = (self.directory.id, used >> 20, free >> 20);
-        let detail = format!(
-            "node {id} uses {used} MiB of its disk, and only {free} MiB are free: enlarge the volume, and never \
-             delete log-* or snapshot-*"
-        );
-        problems.raise(ProblemKind::DiskNearlyFull, detail);
+    /// Returns whether the removed files are closed, so that their space is free.
+    pub(super) fn has_closed_files(&self) -> bool {
+        let verifies = self.directory.settings.tuning.heals;
+        !self.verifier.as_ref().map_or(verifies, |it| it.holds_replaced_file()) && !is_closing()
     }
 
     pub(super) fn on_manifest_stored(

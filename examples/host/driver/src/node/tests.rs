@@ -5,6 +5,8 @@ mod first_start;
 mod late_jobs;
 mod members;
 mod options;
+mod overload;
+mod space;
 mod transports;
 
 use std::collections::BTreeMap;
@@ -260,9 +262,14 @@ fn a_request_waits_while_a_job_on_another_thread_has_the_machine() {
     let mut world = World::new(1);
     let machine = world.nodes[&1].machine(FIRST).unwrap();
     let (busy, written) = (machine.write(), world.begin(1, |done| Request::write("a", done)));
-    world.step();
+    let node = world.nodes.get_mut(&1).unwrap();
+    let actions = Vec::from_iter(std::iter::from_fn(|| node.poll(world.now).unwrap()));
     assert!(written.try_recv().is_err());
     drop(busy);
+    for action in actions {
+        let Action::Run(job) = action else { panic!("{action:?}") };
+        node.handle(world.now, Input::Done(job.run()));
+    }
     assert_eq!(world.until(|_| written.try_recv().ok()), Ok(1));
 }
 
@@ -467,7 +474,7 @@ fn a_follower_is_unhealthy_while_its_stuck_leader_refuses_writes() {
     let (leader, follower) = world.settle();
     // A claimed mailbox gets no job.
     let mailbox = world.nodes[&leader].group(FIRST).unwrap().mailbox.clone();
-    mailbox.push_run(|| ());
+    mailbox.push(crate::applier::Task::Apply(Vec::new()));
     assert!(mailbox.claim());
     assert_eq!(
         (world.write(follower, "a"), world.write(follower, "b")),

@@ -1,7 +1,7 @@
 //! Turns the inputs since the last turn into effects.
 //!
-//! A turn passes the writes of a group to its driver in one batch, and the reads in another. It looks only at
-//! groups that have had an input or a tick. It never waits for a disk, a peer or a state machine.
+//! A turn passes the admitted writes of a group to its driver in one batch, and the reads in another. It
+//! looks only at groups that have had an input or a tick. It never waits for a disk, a peer or a machine.
 
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ impl<M: Machine> Node<M> {
         }
         self.calls.serve(Context {
             groups: &mut self.groups,
+            budget: &mut self.budget,
+            storage: self.state.storage().map(|storage| &*storage),
             runtime: match runtime {
                 Some(runtime) => runtime,
                 None => &mut self.network,
@@ -43,6 +45,7 @@ impl<M: Machine> Node<M> {
             settings: &self.settings,
             now: self.now,
             current: Current::default(),
+            checks: 0,
         });
         if let Err(failure) = self.try_turn() {
             self.fail(failure);
@@ -51,8 +54,11 @@ impl<M: Machine> Node<M> {
 
     /// Returns the time of the next turn if no input arrives.
     pub(super) fn next_turn(&self) -> Duration {
-        let storage =
-            if let State::Running(storage) = &self.state { storage.deadline() } else { Duration::MAX };
+        let storage = match &self.state {
+            State::Running(_) if self.budget.is_due() => Duration::ZERO,
+            State::Running(storage) => storage.deadline(),
+            State::Waiting(_) => Duration::MAX,
+        };
         let groups = if self.groups.due.is_empty() { self.ticks.next() } else { Duration::ZERO };
         self.notices.deadline().into_iter().chain(self.calls.deadline()).fold(groups.min(storage), Ord::min)
     }
@@ -60,6 +66,7 @@ impl<M: Machine> Node<M> {
     fn try_turn(&mut self) -> Result<(), Fatal> {
         self.ticks.on_turn(self.groups.awake.len());
         self.waiting = 0;
+        self.review_space();
         let mut due = std::mem::take(&mut self.groups.due);
         due.drain(..).try_for_each(|id| self.work(id))?;
         // Keeps the memory of the list.
@@ -78,11 +85,14 @@ impl<M: Machine> Node<M> {
 
     /// Does the work that results from the inputs of a group.
     fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
-        let (Groups { all, awake, due, .. }, effects) = (&mut self.groups, &mut self.effects);
+        let (Groups { all, awake, due, queued_bytes, .. }, effects) = (&mut self.groups, &mut self.effects);
         // The group may have been deleted since it became due.
         let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
         group.is_due = false;
-        group.pass_on();
+        *queued_bytes -= group.admission.bytes();
+        group.pass_on(self.now);
+        *queued_bytes += group.admission.bytes();
+        let applied = group.driver.applied();
         for call in group.driver.received_calls() {
             let (from, number) = (call.from, call.id);
             let scope = Scope { group: id, deadline: None, forwards: false };
@@ -138,17 +148,19 @@ impl<M: Machine> Node<M> {
         }
         effects.extend(group.driver.due_digest().map(|job| Effect::Run(Job::digest(id, job))));
         if let Some(job) = group.driver.due_snapshot() {
+            self.budget.on_snapshot_begun();
             effects.push_back(Effect::Run(Job::snapshot(id, job, storage.directory.snapshots.group(id))));
         }
-        if group.driver.uses_applier() {
-            if group.mailbox.await_applied(group.driver.awaited()) {
+        if group.driver.uses_applier() || group.admission.len() > 0 {
+            if group.mailbox.await_applied(group.awaited(applied)) {
                 mark(group, due);
             }
             if group.driver.has_tasks() {
                 effects.push_back(Effect::Apply(id));
             }
         }
-        if group.driver.is_asleep() {
+        if group.driver.is_asleep() && group.admission.is_idle() {
+            group.admission.shrink_to_fit();
             awake.remove(&id);
         } else {
             awake.insert(id);

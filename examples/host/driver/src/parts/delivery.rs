@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use raft_core::{RawNode, Ready, Storage};
-use raft_proto::{Body, Entry, Index, LogPosition, Message, NodeId, SnapshotMetadata};
+use raft_proto::{Body, Entry, Index, LogPosition, NodeId, SnapshotMetadata};
 
 use crate::parts::part::{Moment, Part};
 
@@ -17,6 +17,8 @@ pub(crate) struct Delivery {
     handed: LogPosition,
     /// The last entry that the applier has finished.
     applied: Index,
+    /// The last entry that is a write of this node's clients.
+    last_own: LogPosition,
     /// The index of the last snapshot that this node has received as a learner.
     learned: Index,
     /// The last index and the bytes of each part of the log that isn't applied yet, and the sum of the bytes.
@@ -35,6 +37,18 @@ impl Delivery {
 
     pub(crate) fn applied(&self) -> Index {
         self.applied
+    }
+
+    pub(crate) fn last_own(&self) -> LogPosition {
+        self.last_own
+    }
+
+    pub(crate) fn on_own_write(&mut self, position: LogPosition) {
+        self.last_own = self.last_own.max(position);
+    }
+
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.backlog_bytes
     }
 
     pub(crate) fn committed(&self) -> &VecDeque<Entry> {
@@ -96,13 +110,11 @@ impl Delivery {
         }
     }
 
-    /// Returns whether to ignore a message because its entries would make the backlog of a slow state machine
-    /// too long. The leader sends them again, and slows down if it needs this node for a majority.
-    pub(crate) fn exceeds_backlog(&self, message: &Message, raft: &RawNode<impl Storage>) -> bool {
+    /// Returns whether further entries would make the backlog of a slow state machine too long.
+    pub(crate) fn exceeds_backlog(&self, raft: &RawNode<impl Storage>) -> bool {
         // Twice the leader's own limit, so that a node which keeps up with the leader never gets here.
         self.backlog_bytes > raft.inspect().config().max_uncommitted_bytes.saturating_mul(2)
             && raft.commit_index() > self.applied
-            && matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty())
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {

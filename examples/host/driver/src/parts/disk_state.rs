@@ -17,6 +17,21 @@ const UNREADABLE_TIMEOUTS: u64 = 60;
 /// disk may recover, or a leader may overwrite the entry.
 const LOST_TIMEOUTS: u64 = 2;
 
+/// The room that the node's log has for further entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Room {
+    /// The uncommitted bytes that a group may have.
+    pub(crate) max_in_flight: usize,
+    /// Whether entries must wait until a snapshot has made room.
+    pub(crate) is_used_up: bool,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        Room { max_in_flight: 64 << 20, is_used_up: false }
+    }
+}
+
 /// The disk, as far as its answers tell. All times are in ticks.
 #[derive(Debug, Default)]
 pub(crate) struct DiskState {
@@ -27,6 +42,7 @@ pub(crate) struct DiskState {
     /// The time at which the disk last finished a write, or got one when it had none.
     answered: u64,
     is_full: bool,
+    room: Room,
     catch_up: CatchUp,
     sync: SyncTime,
     /// After a failed read: the first index of the log, and the time until which the failure counts.
@@ -45,6 +61,14 @@ impl DiskState {
     /// Returns the node's standing, as far as it is durable.
     pub(crate) fn standing(&self, raft: &RawNode<impl Storage>) -> Standing {
         if self.catch_up.is_over() { raft.inspect().basic_status().standing } else { Standing::CatchingUp }
+    }
+
+    pub(crate) fn room(&self) -> Room {
+        self.room
+    }
+
+    pub(crate) fn set_room(&mut self, room: Room) {
+        self.room = room;
     }
 
     pub(crate) fn is_idle(&self) -> bool {

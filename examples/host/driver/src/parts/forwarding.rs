@@ -36,6 +36,8 @@ use crate::request::write::{Write, WriteError};
 
 /// The number of bytes of commands that may wait for the leader's first reply. Further writes are refused.
 const UNANSWERED_BYTES: usize = 64 << 20;
+/// The bytes of earlier batches that postpone a repetition, because the batch may be queued behind them.
+const BYTES_AHEAD: usize = 512 << 10;
 /// The maximum number of bytes of the log in which to look for commands without a reply.
 const SEARCHED_BYTES: u64 = 16 << 20;
 
@@ -190,8 +192,9 @@ impl<T> Forwarding<T> {
         out: &mut Outbox,
     ) {
         let is_repeatable = self.repeats && peers.protocol(leader) >= TOLERANT;
-        let bytes = writes.iter().map(|write| write.command.len()).sum();
-        let batch = Unanswered { leader, term, after, writes, is_repeatable, backoff: Backoff::new(bytes) };
+        let bytes: usize = writes.iter().map(|write| write.command.len()).sum();
+        let backoff = Backoff::new(bytes + self.unanswered_bytes.min(BYTES_AHEAD));
+        let batch = Unanswered { leader, term, after, writes, is_repeatable, backoff };
         if self.unanswered_bytes > UNANSWERED_BYTES {
             return batch.fail(&WriteError::Overloaded);
         }

@@ -30,6 +30,13 @@ const MAX_ELECTIONS: usize = 1_280;
 /// The least and the greatest number of groups that a node asks to create at a time.
 const MIN_BATCH: usize = 8;
 const MAX_BATCH: usize = 256;
+/// The bytes of the list that stay free for the initial voters of new groups.
+const HEADROOM: usize = 1 << 10;
+
+/// Returns the bytes that an id takes in the list.
+fn bytes_of(id: u64) -> usize {
+    id.max(1).ilog10() as usize + 2
+}
 
 /// Says when a node needs the first group's consent to bootstrap a group that isn't in its list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +113,8 @@ pub(crate) struct Listing {
     digest: (u64, Index),
     /// The number of deleted groups in the list.
     deleted: usize,
+    /// The bytes of its ids, and of those that this node has asked to add.
+    bytes: usize,
     changes: Option<GroupChanges>,
     /// On the leader: the facts to propose, and the members that have sent theirs.
     received: GroupList,
@@ -141,6 +150,19 @@ impl Listing {
         self.changes.take()
     }
 
+    /// Refuses a new id that wouldn't fit into the list.
+    pub(crate) fn check_room_for(&self, group: GroupId, list: &GroupList) -> Result<(), String> {
+        if self.bytes + HEADROOM <= MAX_BYTES || list.contains(group) || list.is_deleted(group) {
+            return Ok(());
+        }
+        Err(format!(
+            "the list of groups is full, so group {group} can't be added: the ids of all groups, {} of them \
+             deleted, have reached {} KiB. Reuse a group that exists",
+            self.deleted,
+            MAX_BYTES >> 10
+        ))
+    }
+
     pub(crate) fn on_begun(&mut self, group: GroupId, list: &GroupList) {
         if group != GroupId::FIRST && !list.is_settled(group.0) && self.unlisted.insert(group.0) {
             self.sent = None;
@@ -159,6 +181,7 @@ impl Listing {
             return;
         }
         self.requests.insert(group, (voters, consent));
+        self.bytes += bytes_of(group.0);
         self.sent = None;
     }
 
@@ -172,11 +195,15 @@ impl Listing {
         let refusal = match outdated {
             _ if group == GroupId::FIRST => "the first group can't be deleted".to_owned(),
             Some(id) => format!("node {id} runs a release that can't delete groups: upgrade it first"),
-            None => {
-                self.deletions.push((group, answer));
-                self.sent = None;
-                return;
-            }
+            None => match self.check_room_for(group, first.list) {
+                Ok(()) => {
+                    self.bytes += if first.list.contains(group) { 0 } else { bytes_of(group.0) };
+                    self.deletions.push((group, answer));
+                    self.sent = None;
+                    return;
+                }
+                Err(full) => full,
+            },
         };
         let _ = answer.send(Err(AdminError::Refused(refusal)));
     }
@@ -213,6 +240,10 @@ impl Listing {
     /// Handles that the address book has changed at this index.
     pub(crate) fn on_list_changed(&mut self, index: Index, list: &GroupList) {
         self.digest = (list.digest(), index);
+        let asked = self.requests.keys().chain(self.deletions.iter().map(|(group, _)| group));
+        let new = asked.filter(|id| !list.contains(**id) && !list.is_deleted(**id)).map(|id| &id.0);
+        let listed = list.created.keys().chain(&list.begun).chain(&list.deleted);
+        self.bytes = listed.chain(new).copied().map(bytes_of).sum();
         self.unlisted.retain(|group| !list.is_settled(*group));
         if std::mem::replace(&mut self.deleted, list.deleted.len()) != list.deleted.len() {
             self.changes.get_or_insert_default().has_deletions = true;

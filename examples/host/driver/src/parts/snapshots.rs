@@ -40,6 +40,19 @@ const KEPT_BYTES: u64 = 1 << 30;
 /// How many election timeouts to wait before retrying a failed snapshot. The disk may have been full.
 const RETRY: u64 = 10;
 
+/// A group's part of the disk. The sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Footprint {
+    /// The index and the size of its latest snapshot.
+    pub(crate) index: Index,
+    pub(crate) state: u64,
+    /// The applied entries since the last snapshot began, and the entries after those.
+    pub(crate) log: u64,
+    pub(crate) unapplied: u64,
+    pub(crate) is_in_progress: bool,
+    pub(crate) has_failed: bool,
+}
+
 /// The snapshots that this node makes of its own state.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
@@ -90,6 +103,23 @@ impl Snapshots {
 
     pub(crate) fn latest(&self) -> Index {
         self.latest
+    }
+
+    pub(crate) fn footprint(&self, unapplied: u64) -> Footprint {
+        Footprint {
+            index: self.latest,
+            state: self.size,
+            log: self.bytes.saturating_sub(self.bytes_before),
+            unapplied,
+            is_in_progress: self.in_progress,
+            has_failed: self.retry.is_some(),
+        }
+    }
+
+    /// Asks at once for a snapshot that includes this index, also after a failure.
+    pub(crate) fn request(&mut self, index: Index) {
+        self.replace_before(index);
+        self.retry.take_if(|_| self.damaged);
     }
 
     /// Notes an applied entry with this many bytes.
@@ -207,9 +237,8 @@ impl Snapshots {
     fn oldest_kept(&mut self) -> Option<Index> {
         let (bytes, most) = (self.bytes, KEPT_BYTES.max(self.size.saturating_mul(2)));
         self.begun.retain(|(_, before)| bytes.saturating_sub(*before) <= most);
-        // An offer can be older than all snapshots of this process.
-        let is_young = self.is_on_disk && bytes <= most;
-        if is_young { Some(Index::new(1)) } else { self.begun.first().map(|(index, _)| *index) }
+        // A peer or an offer can be older than all snapshots of this process.
+        if bytes <= most { Some(Index::new(1)) } else { self.begun.first().map(|(index, _)| *index) }
     }
 }
 

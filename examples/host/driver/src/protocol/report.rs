@@ -60,6 +60,9 @@ pub struct Report {
     /// Whether entries that were committed more than a period ago aren't applied yet.
     #[serde(skip_serializing_if = "is_default")]
     pub lagging: bool,
+    /// From a leader: whether the followers must hold their writes, because its machine or its log is behind.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) needs_pause: bool,
     /// The node's [priority](crate::driver::LeaderPolicy::priority), if it has a leader policy.
     pub priority: Option<i32>,
     /// The term that was to begin with the last transfer that a caller requested of this node, or zero.
@@ -111,7 +114,7 @@ impl Report {
     /// Returns whether the peers need this report at once, if they have an earlier one.
     pub(crate) fn is_news(&self, earlier: &Report) -> bool {
         let waits = |it: &Report| [it.disk_wait > 0, it.machine_wait > 0];
-        let flags = |it: &Report| [it.catching_up, it.disk_full, it.unreadable];
+        let flags = |it: &Report| [it.catching_up, it.disk_full, it.unreadable, it.needs_pause];
         (self.term, self.leader) != (earlier.term, earlier.leader)
             || self.verdicts != earlier.verdicts
             || self.disconnected != earlier.disconnected

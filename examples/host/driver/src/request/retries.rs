@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_core::{ProposeError, ReadError};
 use raft_proto::Index;
 
+use super::attempt::Claim;
 use super::write::{MAX_COMMAND, WriteError};
 use crate::applier::Shared;
 use crate::machine::{CLIENTS, Envelope, FORGOTTEN, Machine, RequestId, Stamp};
@@ -107,6 +108,24 @@ impl WriteRetries {
             WriteError::Expired(FORGOTTEN) => !self.is_in_doubt() && self.since.is_none(),
             _ => false,
         }
+    }
+
+    /// Checks a command before its admission. Returns `None` if the machine is busy, or if the write may well be
+    /// refused, which would waste the check.
+    #[doc(hidden)]
+    pub fn check_early<M: Machine>(machine: &Shared<M>, command: &Bytes) -> Option<Result<(), WriteError>> {
+        (!machine.is_congested()).then(|| machine.try_check(command))?
+    }
+
+    /// Returns the error of an attempt that has failed or was given up, which is definite if it has never left
+    /// the queue. Such a write has waited long enough, so it doesn't queue again.
+    #[doc(hidden)]
+    pub fn conclude(&mut self, claim: &Claim, error: WriteError) -> WriteError {
+        if matches!(error, WriteError::Unknown(_) | WriteError::Overloaded) && claim.take() {
+            self.fail_fast = true;
+            return WriteError::Overloaded;
+        }
+        error
     }
 
     /// Returns whether this time is enough for another attempt. A timeout would turn a refusal into an

@@ -42,7 +42,8 @@ pub struct Applied<T> {
 pub enum WriteError {
     /// The write was not proposed. It has no effect and never will.
     NotProposed(ProposeError),
-    /// The write was not proposed, because too many requests are waiting.
+    /// The write was not proposed, because the group gets more writes than it can finish in time. It has no
+    /// effect and never will.
     Overloaded,
     /// The write was not proposed, because the leader's disk is full.
     DiskFull,

@@ -180,7 +180,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
             self.note(format_args!("the links of node {id} work again"));
         }
         let node = self.node_mut(id);
-        (node.sync_time, node.slowest_task) = (0..QUICK, QUICK);
+        (node.sync_time, node.slowest_task, node.command_cost) = (0..QUICK, QUICK, 0);
         node.process.iter_mut().for_each(|process| process.fault = None);
         self.start(id)
     }

@@ -8,6 +8,7 @@ use raft_sim::network::NetworkConditions;
 
 use super::clients::Ended;
 use super::outcome::Check;
+use super::overload;
 use super::place::Place;
 use super::requests::Requests;
 use super::settings::{TICK, address};
@@ -34,7 +35,10 @@ pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(requests: &mut Req
         (views, requests.cluster.report.installed)
     };
     let before = marks(requests);
-    let complaint = make_requests(requests, &members)?;
+    let mut complaint = make_requests(requests, &members)?;
+    if complaint.is_none() && requests.cluster.settings.ends_with_overload() && !requests.has_service() {
+        complaint = overload::judge(requests, &members)?;
+    }
     if complaint.is_some() {
         // A write fails before its snapshot is installed.
         requests.wait(10 * TICK)?;

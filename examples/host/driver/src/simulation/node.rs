@@ -65,6 +65,9 @@ pub(super) struct Node<M: Machine> {
     pub(super) sync_time: Range<u64>,
     /// The longest time that a task of an applier takes.
     pub(super) slowest_task: u64,
+    /// The further time for each command, and the time until which the last batches take.
+    pub(super) command_cost: u64,
+    pub(super) busy_until: u64,
     /// The time until which the appliers do nothing.
     pub(super) stalled_until: u64,
     /// The time until which the whole process does nothing.
@@ -90,6 +93,8 @@ impl<M: Machine> Node<M> {
             is_rolled_back: false,
             sync_time: 0..QUICK,
             slowest_task: QUICK,
+            command_cost: 0,
+            busy_until: 0,
             stalled_until: 0,
             suspended_until: 0,
             is_disk_hung: false,

@@ -150,6 +150,8 @@ marks! {
     SecondClusterFound,
     /// A node that was bootstrapped with another list has joined the cluster.
     StrayBootstrap,
+    /// A healthy cluster has refused a write because of overload.
+    Overloaded,
 }
 
 /// A simulation that found a bug. Print it to see what happened, and how to repeat it.

@@ -65,6 +65,18 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
         self.submit(at, commands, WritePolicy::new())
     }
 
+    /// Writes a new command that has this timeout.
+    pub(super) fn write_within(&mut self, at: Place, timeout: Duration) -> Check {
+        let Some(command) = self.command(at, 0)? else { return Ok(()) };
+        let request = self.cluster.write_request(at, &command, WritePolicy::new());
+        self.cluster.input(at.id, Input::Request(request.deadline(self.cluster.clock() + timeout)))
+    }
+
+    /// Returns whether the service writes too, which takes an unknown part of the capacity.
+    pub(super) fn has_service(&self) -> bool {
+        self.service.is_some()
+    }
+
     /// Lets a client repeat its unfinished `write_once` on a node, or begin the next one. Writes without an
     /// id if the machine has no codec.
     pub(super) fn write_once(&mut self, at: Place, client: usize, variant: u64) -> Check {
@@ -149,7 +161,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
             return Ok(());
         }
         let is_single = self.rng.bool();
-        let policy = policy.single_attempt(is_single);
+        let policy = policy.single_attempt(is_single).urgent(self.rng.u8(..16) == 0);
         let mut inputs = Vec::new();
         for command in commands {
             let request = self.cluster.write_request(at, &command, policy.clone());

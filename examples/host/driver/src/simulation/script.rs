@@ -13,9 +13,10 @@ use super::place::Place;
 use super::requests::{CLIENTS, Requests};
 use super::settings::{ELECTION_TICKS, TICK};
 use super::subject::Comparable;
-use super::{damage, operator, probes};
+use super::{damage, operator, overload, probes};
 use crate::driver::Member;
 use crate::machine::Machine;
+use crate::node::{Input, Request};
 
 /// Performs the next action. Repairs are more likely than faults, so that random bytes make progress, too.
 pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
@@ -28,6 +29,10 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
     match choices.below(64) {
         0..12 => requests.wait(choices.pick([1_000, 7_000, 20_000, 60_000, 200_000, 700_000])).map(drop),
         12..16 => await_leader(requests, group),
+        17 if choices.below(8) == 1 => {
+            let places = Vec::from_iter(requests.cluster.settings.ids().map(|id| at.on(id)));
+            overload::offer(requests, &places, 1_500_000).map(drop)
+        }
         16..18 => keep_busy(requests, group),
         18..28 => requests.write(at, choices.pick([1, 1, 2, 5]), variant(choices)),
         28..38 => requests.write_once(at, client(choices), variant(choices)),
@@ -36,6 +41,10 @@ pub(super) fn act<M: Machine<Output: Debug>, V: Comparable>(
         43..50 => requests.cluster.end_faults(id),
         50 => requests.cluster.end_all_faults(),
         51..59 => disturb(&mut requests.cluster, id, choices),
+        59 if choices.below(4) == 1 => {
+            requests.cluster.note(format_args!("{at} is asked for a snapshot"));
+            requests.cluster.input(id, Input::Request(Request::snapshot(drop).in_group(at.group_id())))
+        }
         59 => {
             requests.give_up(at, client(choices));
             Ok(())

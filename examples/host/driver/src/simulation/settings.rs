@@ -141,6 +141,15 @@ impl Settings {
         self.groups().map(move |group| Place { id, group })
     }
 
+    /// A tiny limit on the log would be the bottleneck instead of the machine.
+    pub(super) fn ends_with_overload(&self) -> bool {
+        self.seed.is_multiple_of(3) && self.max_uncommitted_bytes > 1 << 20 && self.log_ceiling() > 1 << 20
+    }
+
+    fn log_ceiling(&self) -> u64 {
+        if self.seed % 11 == 5 { 8_000 } else { u64::MAX }
+    }
+
     pub(super) fn max_datagram(&self) -> usize {
         if self.seed % 7 == 3 { 2 << 10 } else { 1 << 20 }
     }
@@ -175,6 +184,8 @@ impl Settings {
         node.hosted.protections.self_repair = self.has(Remedy::Repair);
         node.tuning = Tuning {
             disk: Some(self.disk()),
+            log_ceiling: Some(self.log_ceiling()),
+            command_cost: Some(Duration::ZERO),
             leases: self.leases,
             max_committed_bytes: self.max_committed_bytes,
             max_uncommitted_bytes: self.max_uncommitted_bytes,

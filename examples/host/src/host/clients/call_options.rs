@@ -71,6 +71,7 @@ pub struct WriteOptions {
     pub(crate) since: Option<Index>,
     pub(crate) leaderless_timeout: Option<Duration>,
     pub(crate) idempotent: bool,
+    pub(crate) urgent: bool,
     pub(crate) fail_fast: bool,
     pub(crate) single_attempt: bool,
 }
@@ -104,7 +105,14 @@ impl WriteOptions {
         WriteOptions { idempotent, ..self }
     }
 
-    /// Doesn't retry on a node that is overloaded or [removed](crate::Host::is_removed). Default false.
+    /// Lets the write overtake those that wait under [overload](crate::node#overload). Use this for a few cheap writes
+    /// that must get through, such as the renewal of a lease. Default false.
+    pub fn urgent(self, urgent: bool) -> WriteOptions {
+        WriteOptions { urgent, ..self }
+    }
+
+    /// Doesn't retry on a node that is overloaded or [removed](crate::Host::is_removed). The write still waits
+    /// for its admission, which only a [deadline](WriteOptions::deadline) shortens. Default false.
     pub fn fail_fast(self, fail_fast: bool) -> WriteOptions {
         WriteOptions { fail_fast, ..self }
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::ProposeError;
 use raft_driver::driver::{Write, WriteRetries};
-use raft_driver::internal::{Answer, Event};
-use raft_driver::{Applied, GroupId, Machine, RequestId, WriteError};
+use raft_driver::internal::{Attempt, Claim};
+use raft_driver::{Applied, Machine, RequestId, WriteError};
 use raft_proto::{Index, NodeId, Term};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -17,14 +17,10 @@ use crate::deadline::after;
 use crate::host::handle::{Forwarding, Host};
 use crate::host::input::Input;
 
-/// The number of bytes of a group's writes that may wait for a busy state machine to check them.
-const UNCHECKED_BYTES: usize = 256 << 20;
-/// The approximate memory of such a write without its command, in bytes.
-const OVERHEAD: usize = 512;
-
 /// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
 const WATCH_AFTER: Duration = Duration::from_millis(200);
 
+const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
 const TIMED_OUT: &str = "the write was not applied on this node in time; it may be committed nevertheless";
 
 /// The result of [`Host::write_with`].
@@ -43,32 +39,15 @@ pub struct Written<T> {
     pub is_resent: bool,
 }
 
-/// A write, before it is checked.
-struct Attempt {
-    number: u64,
-    command: Bytes,
-    /// The command with its request id, if it has one.
-    entry: Bytes,
-    forwards: bool,
-    /// Whether to fail after the check, because no leader is known.
-    is_leaderless: bool,
-}
-
-impl Attempt {
-    fn into_input<M: Machine>(self, group: GroupId, answer: Answer<M::Output>) -> Input<M> {
-        let write = Write { number: self.number, command: self.entry, answer };
-        Input::Event(Event::Write { group, write, forwards: self.forwards })
-    }
-}
-
 /// # Writing
 impl<M: Machine> Host<M> {
     /// Replicates a command, and returns the state machine's answer once a majority has stored it and it is
     /// applied here. A command has at most [`MAX_COMMAND`](crate::MAX_COMMAND) bytes, and must pass the state
     /// machine's `check`.
     ///
-    /// Waits if no leader is known, for example right after the start, and while 256 MiB of commands wait for
-    /// the leader's state machine. A write that has certainly had no effect is retried until
+    /// Waits if no leader is known, for example right after the start. Under [overload](crate::node#overload),
+    /// it waits before the log, and fails with [`WriteError::Overloaded`] if it can't finish in time. Any other
+    /// write that has certainly had no effect is retried until
     /// [`Settings::timeout`](crate::Settings::timeout). If the handle
     /// [doesn't forward](Host::without_forwarding) and another node leads, this fails at once with
     /// [`ProposeError::NotLeader`].
@@ -128,16 +107,8 @@ impl<M: Machine> Host<M> {
         let mut retries = self.retries(&options);
         let result = loop {
             let before = self.view();
-            let applied = options.id.map_or(Index::ZERO, |_| self.applied_index());
-            let tried = match retries.prepare(&self.group.machine, applied, &command) {
-                Ok(entry) => {
-                    let is_leaderless = before.leader.is_none() && !options.single_attempt;
-                    let (command, forwards) = (command.clone(), retries.forwards);
-                    let attempt = Attempt { number, command, entry, forwards, is_leaderless };
-                    self.propose(attempt, deadline, options.leaderless_timeout).await
-                }
-                Err(error) => Err(error),
-            };
+            let is_leaderless = before.leader.is_none() && !options.single_attempt;
+            let tried = self.attempt(&command, number, &mut retries, is_leaderless, deadline, &options).await;
             let error = match tried {
                 Ok(Applied { term, index, output }) => {
                     break Ok(Written {
@@ -156,7 +127,7 @@ impl<M: Machine> Host<M> {
                 break Err(retries.give_up(error));
             }
         };
-        self.node.measured.write(start.elapsed(), result.is_ok());
+        self.node.measured.write(start.elapsed(), result.as_ref().err());
         result
     }
 
@@ -195,28 +166,49 @@ impl<M: Machine> Host<M> {
         self.group.machine.command_version()
     }
 
-    async fn propose(
+    async fn attempt(
         &self,
-        attempt: Attempt,
+        command: &Bytes,
+        number: u64,
+        retries: &mut WriteRetries,
+        is_leaderless: bool,
+        deadline: Instant,
+        options: &WriteOptions,
+    ) -> Result<Applied<M::Output>, WriteError> {
+        let (machine, applied) =
+            (&self.group.machine, options.id.map_or(Index::ZERO, |_| self.applied_index()));
+        let entry = retries.prepare(machine, applied, command)?;
+        let is_checked = WriteRetries::check_early(machine, command).transpose()?.is_some();
+        if is_leaderless {
+            return Err(NO_LEADER);
+        }
+        let place = timeout_at(deadline, self.node.inputs.reserve()).await;
+        let place = place.map_err(|_| WriteError::Overloaded)?.map_err(|_| NO_LEADER)?;
+        let ((answer, answered), claim) = (oneshot::channel(), Claim::default());
+        let attempt = Attempt {
+            write: Write { number, command: entry, answer },
+            unchecked: (!is_checked).then(|| command.clone()),
+            forwards: retries.forwards,
+            is_urgent: options.urgent,
+            // The event loop converts the deadline to the node's clock.
+            deadline: Duration::MAX,
+            claim: claim.clone(),
+        };
+        place.send(Input::Write(self.group.id, attempt, deadline));
+        self.outcome(answered, deadline, options.leaderless_timeout).await.map_err(|error| {
+            match retries.conclude(&claim, error) {
+                WriteError::Overloaded if self.view().leader.is_none() => NO_LEADER,
+                error => error,
+            }
+        })
+    }
+
+    async fn outcome(
+        &self,
+        mut answered: oneshot::Receiver<Result<Applied<M::Output>, WriteError>>,
         deadline: Instant,
         leaderless_timeout: Option<Duration>,
     ) -> Result<Applied<M::Output>, WriteError> {
-        let (answer, mut answered) = oneshot::channel();
-        // A write doesn't overtake those that wait for their check.
-        let is_first = self.group.unchecked.load(Ordering::Acquire) == 0;
-        if let Some(checked) = is_first.then(|| self.group.machine.try_check(&attempt.command)).flatten() {
-            checked?;
-            if attempt.is_leaderless {
-                return Err(WriteError::NotProposed(ProposeError::NoLeader));
-            }
-            match timeout_at(deadline, self.node.inputs.reserve()).await {
-                Ok(Ok(place)) => place.send(attempt.into_input(self.group.id, answer)),
-                Ok(Err(_)) => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
-                Err(_) => return Err(WriteError::Overloaded),
-            }
-        } else {
-            self.check_later(attempt, answer)?;
-        }
         let until = leaderless_timeout.map_or(deadline, |_| deadline.min(Instant::now() + WATCH_AFTER));
         let mut outcome = timeout_at(until, &mut answered).await;
         if let Some(timeout) = leaderless_timeout.filter(|_| outcome.is_err()) {
@@ -233,34 +225,5 @@ impl<M: Machine> Host<M> {
             Ok(Err(_)) => Err(WriteError::Unknown("the server stopped before it had applied the write")),
             Err(_) => Err(WriteError::Unknown(TIMED_OUT)),
         }
-    }
-
-    /// Lets the pool check and queue a write, because the caller's thread must not wait for the state
-    /// machine.
-    fn check_later(&self, attempt: Attempt, answer: Answer<M::Output>) -> Result<(), WriteError> {
-        match self.view().leader {
-            None => return Err(WriteError::NotProposed(ProposeError::NoLeader)),
-            Some(leader) if leader != self.node.directory.id && !attempt.forwards => {
-                return Err(WriteError::NotProposed(ProposeError::NotLeader { leader }));
-            }
-            Some(_) if self.group.unchecked.load(Ordering::Acquire) >= UNCHECKED_BYTES => {
-                return Err(WriteError::Overloaded);
-            }
-            Some(_) => {}
-        }
-        let bytes = attempt.command.len() + OVERHEAD;
-        self.group.unchecked.fetch_add(bytes, Ordering::AcqRel);
-        let (group, inputs) = (self.group.clone(), self.node.inputs.clone());
-        self.group.mailbox.push_run(move || {
-            match group.machine.check(&attempt.command) {
-                Err(refusal) => drop(answer.send(Err(refusal))),
-                Ok(()) if answer.is_closed() => {}
-                // If the node has stopped, the caller notices that the answer is dropped.
-                Ok(()) => drop(inputs.blocking_send(attempt.into_input(group.id, answer))),
-            }
-            group.unchecked.fetch_sub(bytes, Ordering::AcqRel);
-        });
-        self.node.pool.schedule(&self.group);
-        Ok(())
     }
 }

@@ -55,8 +55,9 @@ impl<M: Machine> Host<M> {
     /// its stored log.
     ///
     /// # Errors
-    /// Returns a [`StartError`] if the group runs already or was deleted, or if its data can't be used.
-    /// Unusable files also end the node, which then [needs a repair](Host::needs_repair).
+    /// Returns a [`StartError`] if the group runs already or was deleted, if the list of groups is full, or
+    /// if its data can't be used. Unusable files also end the node, which then
+    /// [needs a repair](Host::needs_repair).
     pub async fn group(
         &self,
         id: GroupId,

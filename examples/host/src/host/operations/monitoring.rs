@@ -81,8 +81,9 @@ impl<M: Machine> Host<M> {
     /// second if a member has just stopped responding.
     pub async fn metrics(&self) -> Option<Registry> {
         let status = self.group_status().await?;
+        let backlog = tokio::time::timeout(STATUS, self.query(Query::Backlog)).await.ok()???;
         let queued = self.node.inputs.max_capacity().saturating_sub(self.node.inputs.capacity());
-        let mut all = self.node.measured.registry(&status, &self.node.transport.links(), queued);
+        let mut all = self.node.measured.registry(&status, backlog, &self.node.transport.links(), queued);
         all.register(
             "etcd_network_peer_round_trip_time_seconds",
             "Time from a heartbeat to the peer's reply. Only a leader measures it",

@@ -12,6 +12,7 @@ use raft_driver::internal::{Effect, Event, PeerEvent};
 use raft_driver::{GroupId, Machine, Node, node};
 use slog::Logger;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::pool::Pool;
 use super::publisher::Publisher;
@@ -48,12 +49,16 @@ impl<M: Machine> EventLoop<M> {
         events: &mut Vec<PeerEvent>,
         inputs: &mut Vec<Input<M>>,
     ) -> Result<bool, String> {
-        let (node, mut stop) = (&mut self.node, false);
+        let (node, mut stop, mut start) = (&mut self.node, false, None);
         events.drain(..).for_each(|event| node.on_event(now, Event::Peer(event)));
         for input in inputs.drain(..) {
             match input {
                 Input::Event(event) => node.on_event(now, event),
                 Input::Request(request) => node.handle(now, node::Input::Request(request)),
+                Input::Write(group, mut attempt, deadline) => {
+                    attempt.deadline = now.saturating_add(deadline - *start.get_or_insert_with(Instant::now));
+                    node.on_event(now, Event::Write { group, attempt });
+                }
                 Input::Answered => {}
                 Input::Start(group, shared, answer) => {
                     let inserted = node.insert(group);

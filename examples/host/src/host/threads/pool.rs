@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -24,10 +24,14 @@ const STALLED: Duration = Duration::from_millis(10);
 const IDLE: Duration = Duration::from_secs(10);
 /// The maximum number of threads, and so of groups that can be slow at once without delaying the others.
 const THREADS: usize = 256;
+/// The time for which a stopping node begins further tasks. Its next start applies the rest of the log.
+const LAST_TASKS: Duration = Duration::from_millis(500);
 
 pub(crate) struct Pool<M: Machine> {
     state: Mutex<State<M>>,
     has_work: Condvar,
+    /// Set under the lock.
+    stopped_at: OnceLock<Instant>,
     inbox: mpsc::Sender<Input<M>>,
     measured: Measured,
 }
@@ -41,15 +45,20 @@ struct State<M: Machine> {
     threads: usize,
     idle: usize,
     handles: Vec<JoinHandle<()>>,
-    is_stopped: bool,
 }
 
 impl<M: Machine> Pool<M> {
     /// Creates a pool without threads, which reports to this queue.
     pub(crate) fn new(inbox: mpsc::Sender<Input<M>>, measured: Measured) -> Arc<Pool<M>> {
         let (waiting, handles) = Default::default();
-        let state = State { waiting, moved: Instant::now(), threads: 0, idle: 0, handles, is_stopped: false };
-        Arc::new(Pool { state: Mutex::new(state), has_work: Condvar::new(), inbox, measured })
+        let state = State { waiting, moved: Instant::now(), threads: 0, idle: 0, handles };
+        Arc::new(Pool {
+            state: Mutex::new(state),
+            has_work: Condvar::new(),
+            stopped_at: OnceLock::new(),
+            inbox,
+            measured,
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State<M>> {
@@ -62,7 +71,7 @@ impl<M: Machine> Pool<M> {
             return;
         }
         let mut state = self.state();
-        if state.is_stopped {
+        if self.stopped_at.get().is_some() {
             drop(state);
             return group.mailbox.close();
         }
@@ -126,6 +135,9 @@ impl<M: Machine> Pool<M> {
 
     /// Runs the next task of a claimed mailbox. Returns whether another waits, or else gives up the claim.
     fn run_task(&self, group: &SharedGroup<M>) -> bool {
+        if self.stopped_at.get().is_some_and(|at| at.elapsed() > LAST_TASKS) {
+            group.mailbox.close();
+        }
         let mut applier = group.applier.lock().unwrap_or_else(PoisonError::into_inner);
         let start = group.mailbox.applies_next().then(Instant::now);
         let ran = caught(|| {
@@ -152,8 +164,9 @@ impl<M: Machine> Pool<M> {
         let mut state = self.state();
         state.waiting.extend(unfinished);
         state.idle += 1;
-        let waited =
-            self.has_work.wait_timeout_while(state, IDLE, |it| it.waiting.is_empty() && !it.is_stopped);
+        let waited = self
+            .has_work
+            .wait_timeout_while(state, IDLE, |it| it.waiting.is_empty() && self.stopped_at.get().is_none());
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.idle -= 1;
         state.moved = Instant::now();
@@ -162,10 +175,10 @@ impl<M: Machine> Pool<M> {
         group
     }
 
-    /// Waits until the tasks that are scheduled have run, and ends the threads.
+    /// Waits until the tasks that are scheduled have run or are dropped, and ends the threads.
     pub(crate) fn stop(&self) {
         let mut state = self.state();
-        state.is_stopped = true;
+        self.stopped_at.get_or_init(Instant::now);
         let handles = std::mem::take(&mut state.handles);
         drop(state);
         self.has_work.notify_all();

@@ -104,7 +104,7 @@ async fn rare(api: &Api, method: &str, caller: &Caller, request: Bytes, form: Fo
         }
         "Maintenance/Status" => finish(api, cluster::status(api).await?, form).await,
         "Maintenance/Alarm" => finish(api, cluster::alarm(api, caller, &decode(request)?).await?, form).await,
-        "Maintenance/Defragment" => finish(api, DefragmentResponse { header: api.header() }, form).await,
+        "Maintenance/Defragment" => finish(api, defragment(api).await?, form).await,
         "Auth/Authenticate" => finish(api, authenticate(api, decode(request)?)?, form).await,
         "Auth/AuthStatus" => {
             let enabled = api.service.settings.credentials.borrow().tokens.is_some();
@@ -164,4 +164,15 @@ fn authenticate(api: &Api, request: AuthenticateRequest) -> Result<AuthenticateR
     let tokens = credentials.tokens.as_ref().ok_or(Error::AUTH_NOT_ENABLED)?;
     tokens.right_of(request.password.as_bytes()).ok_or(Error::AUTH_FAILED)?;
     Ok(AuthenticateResponse { header: api.header(), token: request.password })
+}
+
+/// Frees the disk space of the keys and revisions that were removed before.
+async fn defragment(api: &Api) -> Result<DefragmentResponse, Error> {
+    let service = &api.service;
+    if service.node.view().leader.is_some() {
+        // This node may not have applied the deletion yet. Without a majority, it takes its state as it is.
+        let _ = service.confirm(service.deadline()).await;
+    }
+    service.node.take_snapshot().await.map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+    Ok(DefragmentResponse { header: api.header() })
 }

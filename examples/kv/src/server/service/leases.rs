@@ -59,7 +59,7 @@ impl Service {
     pub(in crate::server) async fn renew(&self, ids: Vec<i64>) -> Result<(i64, Vec<i64>), Error> {
         let deadline = self.deadline();
         self.await_version(SINCE, deadline).await?;
-        let options = WriteOptions::new().deadline(deadline).idempotent(true);
+        let options = WriteOptions::new().deadline(deadline).idempotent(true).urgent(true);
         match self.commit(LeaseCommand::Renew(ids).encode(), options).await?.output {
             Answer::Renewed(renewed) => Ok((renewed.revision, renewed.ttls)),
             _ => Err(Error::mismatch()),
@@ -133,7 +133,7 @@ impl Service {
                 continue;
             };
             let command = LeaseCommand::Tick(made.tick).encode();
-            let options = WriteOptions::new().deadline(self.deadline()).single_attempt(true);
+            let options = WriteOptions::new().deadline(self.deadline()).single_attempt(true).urgent(true);
             let applied = self.here.write_with(command, options).await;
             let Ok(Answer::Ticked(Some(ticked))) = applied.map(|applied| applied.output) else {
                 // Renewals fail too, for example because the disk is full. So this time must not count.

@@ -109,7 +109,7 @@ fn a_leader_that_cannot_read_its_log_is_replaced() {
 fn a_machine_that_hangs_outside_a_command_is_noticed_in_an_idle_group() {
     let mut cluster = preferring([0, 0, 0]);
     cluster.hang_machine(1, true);
-    cluster.driver(1).mailbox.push_run(|| ());
+    cluster.driver(1).mailbox.push(crate::applier::Task::CheckOwn(Vec::new()));
     assert_eq!(cluster.next_leader(4 * SECOND, Idle), Some(2));
 }
 

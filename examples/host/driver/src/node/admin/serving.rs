@@ -9,7 +9,7 @@ use super::leaving::Leaving;
 use super::operation::{Operation, encode_reply, to_json, unknown};
 use crate::driver::{AdminError, ReceivedCall};
 use crate::machine::Machine;
-use crate::node::calls::context::{Call, Context, Next, Scope};
+use crate::node::calls::context::{Call, Class, Context, Next, Scope};
 
 enum Work {
     Errand(Errand),
@@ -63,7 +63,7 @@ impl<M: Machine> Call<M> for Serving {
     // The node replies.
     fn refuse(&mut self) {}
 
-    fn is_administrative(&self) -> bool {
-        true
+    fn class(&self) -> Class {
+        Class::Administration
     }
 }

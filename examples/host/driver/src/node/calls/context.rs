@@ -8,10 +8,12 @@ use crate::disk::GroupId;
 use crate::driver::AdminError;
 use crate::handshake::{Identity, Known};
 use crate::machine::Machine;
+use crate::node::budget::Budget;
 use crate::node::group::GroupDriver;
 use crate::node::groups::Groups;
 use crate::node::runtime::Runtime;
 use crate::node::settings::NodeSettings;
+use crate::node::storage::Storage;
 use crate::oneshot::{self, Receiver, Sender};
 
 /// A request in progress. Dropping it reports its result, or its last error.
@@ -22,10 +24,22 @@ pub(crate) trait Call<M: Machine>: Send {
     /// Notes that the request ends at once, because the node has too many.
     fn refuse(&mut self);
 
-    /// Returns whether it is an operator's. Such a request ends by itself, and isn't crowded out by clients.
-    fn is_administrative(&self) -> bool {
-        false
+    fn class(&self) -> Class;
+
+    /// Returns the size of its command, in bytes.
+    fn bytes(&self) -> usize {
+        0
     }
+}
+
+/// Each class of requests has its own share of a node's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Write,
+    UrgentWrite,
+    Read,
+    /// A request of an operator, which ends by itself.
+    Administration,
 }
 
 /// The options that every kind of request has.
@@ -51,12 +65,16 @@ impl Next {
 
 pub(crate) struct Context<'a, M: Machine> {
     pub(in crate::node) groups: &'a mut Groups<M>,
+    pub(in crate::node) budget: &'a mut Budget,
+    pub(in crate::node) storage: Option<&'a Storage>,
     pub(crate) runtime: &'a mut dyn Runtime,
     pub(crate) own: &'a Identity,
     pub(crate) known: &'a Known,
     pub(crate) settings: &'a NodeSettings,
     pub(crate) now: Duration,
     pub(crate) current: Current,
+    /// The number of commands that this turn has checked.
+    pub(crate) checks: usize,
 }
 
 /// The request that is being served.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{ReadError, ReadMode};
 
-use super::context::{Call, Context, Next, Pending, Scope};
+use super::context::{Call, Class, Context, Next, Pending, Scope};
 use crate::disk::GroupId;
 use crate::driver::{Read, is_transient};
 use crate::machine::Machine;
@@ -81,6 +81,10 @@ impl<M: Machine> Call<M> for Reading<M> {
             Ok(next) => next.unwrap_or(Next::AwaitMachine),
             Err(error) => self.end(Err(error)),
         }
+    }
+
+    fn class(&self) -> Class {
+        Class::Read
     }
 
     fn refuse(&mut self) {

@@ -5,9 +5,13 @@ use std::task::Poll;
 use bytes::Bytes;
 use raft_core::ProposeError;
 
-use super::context::{Call, Context, Next, Pending, Scope, no_group};
+use super::context::{Call, Class, Context, Next, Pending, Scope, no_group};
 use crate::driver::{Applied, Write, WriteError, WriteRetries};
 use crate::machine::Machine;
+use crate::request::attempt::{Attempt, Claim};
+
+/// The number of commands that a turn checks itself. A job checks the others, because `check` may be slow.
+const CHECKS_PER_TURN: usize = 8;
 
 const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
 const UNFINISHED: WriteError =
@@ -19,24 +23,42 @@ type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
 pub(crate) struct Writing<T> {
     command: Bytes,
     retries: WriteRetries,
-    pending: Option<Pending<Outcome<T>>>,
+    is_urgent: bool,
+    is_checked: bool,
+    pending: Option<(Pending<Outcome<T>>, Claim)>,
     /// The outcome of the last attempt.
     last: Option<Outcome<T>>,
     done: Option<Callback<T>>,
 }
 
 impl<T> Writing<T> {
-    pub(crate) fn new(command: Bytes, retries: WriteRetries, done: Callback<T>) -> Writing<T> {
-        Writing { command, retries, pending: None, last: None, done: Some(done) }
+    pub(crate) fn new(
+        command: Bytes,
+        retries: WriteRetries,
+        is_urgent: bool,
+        done: Callback<T>,
+    ) -> Writing<T> {
+        Writing {
+            command,
+            retries,
+            is_urgent,
+            is_checked: false,
+            pending: None,
+            last: None,
+            done: Some(done),
+        }
     }
 
-    fn on_ended(&mut self, outcome: Option<Outcome<T>>) -> Next {
-        self.pending = None;
-        let last = self.last.insert(outcome.unwrap_or(Err(UNFINISHED)));
+    fn on_ended(&mut self, outcome: Outcome<T>) -> Next {
+        let last = self.last.insert(outcome);
         Next::retry_if(last.as_ref().is_err_and(|error| self.retries.may_retry(error)))
     }
 
-    /// Begins an attempt, unless the state machine is too busy to check the command.
+    fn conclude(&mut self, outcome: Option<Outcome<T>>, claim: &Claim) -> Next {
+        let outcome = outcome.unwrap_or(Err(UNFINISHED)).map_err(|error| self.retries.conclude(claim, error));
+        self.on_ended(outcome)
+    }
+
     fn begin<M: Machine<Output = T>>(
         &mut self,
         cx: &mut Context<'_, M>,
@@ -45,14 +67,24 @@ impl<T> Writing<T> {
         self.retries.forwards = scope.forwards;
         let group = cx.groups.touch(scope.group).ok_or_else(|| WriteError::Refused(no_group(scope.group)))?;
         let command = self.retries.prepare(&group.machine, group.driver.applied(), &self.command)?;
-        if group.machine.try_check(&self.command).transpose()?.is_none() {
-            self.last = Some(Err(WriteError::Overloaded));
-            return Ok(());
+        if !self.is_checked && cx.checks < CHECKS_PER_TURN {
+            cx.checks += 1;
+            self.is_checked = WriteRetries::check_early(&group.machine, &self.command).transpose()?.is_some();
         }
         group.driver.view().leader.ok_or(NO_LEADER)?;
-        let number = cx.current.number;
-        self.pending =
-            Some(Pending::begin(|answer| group.write(Write { number, command, answer }, scope.forwards)));
+        let claim = Claim::default();
+        let pending = Pending::begin(|answer| {
+            let attempt = Attempt {
+                write: Write { number: cx.current.number, command, answer },
+                unchecked: (!self.is_checked).then(|| self.command.clone()),
+                forwards: scope.forwards,
+                is_urgent: self.is_urgent,
+                deadline: cx.current.deadline,
+                claim: claim.clone(),
+            };
+            cx.groups.write(scope.group, attempt, cx.now);
+        });
+        self.pending = Some((pending, claim));
         Ok(())
     }
 }
@@ -64,14 +96,22 @@ impl<M: Machine> Call<M> for Writing<M::Output> {
                 return Next::End;
             }
             if let Err(error) = self.begin(cx, scope) {
-                return self.on_ended(Some(Err(error)));
+                return self.on_ended(Err(error));
             }
         }
-        match self.pending.as_mut().map(|pending| pending.poll(&cx.current)) {
-            None => Next::AwaitMachine,
-            Some(Poll::Pending) => Next::Wait,
-            Some(Poll::Ready(outcome)) => self.on_ended(outcome),
-        }
+        let Some(Poll::Ready(outcome)) = self.pending.as_mut().map(|(pending, _)| pending.poll(&cx.current))
+        else {
+            return Next::Wait;
+        };
+        self.pending.take().map_or(Next::End, |(_, claim)| self.conclude(outcome, &claim))
+    }
+
+    fn class(&self) -> Class {
+        if self.is_urgent { Class::UrgentWrite } else { Class::Write }
+    }
+
+    fn bytes(&self) -> usize {
+        self.command.len()
     }
 
     fn refuse(&mut self) {
@@ -81,8 +121,8 @@ impl<M: Machine> Call<M> for Writing<M::Output> {
 
 impl<T> Drop for Writing<T> {
     fn drop(&mut self) {
-        if let Some(pending) = self.pending.take() {
-            self.on_ended(pending.abandon());
+        if let Some((pending, claim)) = self.pending.take() {
+            self.conclude(pending.abandon(), &claim);
         }
         if let Some(done) = self.done.take() {
             done(self.last.take().unwrap_or(Err(NO_LEADER)).map_err(|error| self.retries.give_up(error)));

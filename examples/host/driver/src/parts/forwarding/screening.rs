@@ -15,7 +15,7 @@ use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::protocol::relay::{Outbox, Refusal, Relay};
 
-/// The number of ticks without a finished check after which the applier counts as stalled.
+/// The number of ticks without a finished task after which the applier counts as stalled.
 const STALL_TICKS: u64 = 4;
 /// The number of bytes of commands that may wait for their check. Further ones are refused.
 const UNCHECKED_BYTES: usize = 256 << 20;
@@ -66,8 +66,9 @@ pub(crate) struct Screening {
     /// The size of each check that the applier has got, and its request unless that is answered.
     waiting: VecDeque<(usize, Option<Forwarded>)>,
     bytes: usize,
-    /// The ticks since the applier began or last finished one of them.
+    /// The ticks since the applier last began a task while they waited, and the number of its tasks then.
     idle_ticks: u64,
+    begun: u64,
     trusts_versions: bool,
 }
 
@@ -119,8 +120,16 @@ impl Screening {
     }
 
     /// Counts a tick. Returns the requests that no longer wait for their check.
-    pub(crate) fn tick(&mut self, raft: &RawNode<impl Storage>, peers: &Peers) -> Vec<Forwarded> {
-        self.idle_ticks += u64::from(self.is_busy());
+    pub(crate) fn tick<T>(
+        &mut self,
+        mailbox: &Mailbox<T>,
+        raft: &RawNode<impl Storage>,
+        peers: &Peers,
+    ) -> Vec<Forwarded> {
+        if self.is_busy() {
+            let before = std::mem::replace(&mut self.begun, mailbox.activity().begun);
+            self.idle_ticks = if before == self.begun { self.idle_ticks + 1 } else { 1 };
+        }
         let (mut waiting, mut skipped) = (std::mem::take(&mut self.waiting), Vec::new());
         for (_, request) in &mut waiting {
             skipped.extend(request.take_if(|request| self.skips_check(request, raft, peers)));

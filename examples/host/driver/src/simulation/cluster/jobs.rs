@@ -40,7 +40,11 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
                 process.writing = Some(LogJob { job, syncs, duration });
                 return self.hardware.write(id, duration);
             }
-            JobKind::Apply => node.slowest_task,
+            JobKind::Apply => {
+                let delay =
+                    node.busy_until.saturating_sub(self.hardware.now()) + self.rng.u64(0..node.slowest_task);
+                return self.hardware.set_timer(delay, (id, Timer::Job(job)));
+            }
             JobKind::Snapshot => SNAPSHOT_TIME,
             JobKind::Transfer if M::IS_ON_DISK => SNAPSHOT_TIME / 2,
             JobKind::Digest => TICK / 2,
@@ -131,11 +135,20 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         }
         // The group was deleted.
         let Some(replica) = self.replica(at) else { return self.input(at.id, Input::Done(job.run())) };
+        let (cost, before) = (self.node(at.id).command_cost, replica.applier().applied());
+        replica.applier().simulated_cost = Some(Duration::from_micros(cost));
+        let applies = replica.mailbox.applies_next();
         let (done, installed) = replica.run_task(job, &self.groups[at.group].reference).map_err(about(at))?;
         if self.node(at.id).program.is_earlier {
             replica
                 .mailbox
                 .reports(|it| it.snapshot.iter_mut().for_each(|job| job.book.timeline = Default::default()));
+        }
+        if applies && cost > 0 {
+            let (after, reference) = (replica.applier().applied(), &self.groups[at.group].reference);
+            let commands =
+                reference.commands_after(before).take_while(|it| it.position.index <= after).count();
+            self.node_mut(at.id).busy_until = self.now() + cost * commands as u64;
         }
         if let Some(index) = installed {
             self.report.installed += 1;

@@ -1,0 +1,207 @@
+//! The budget in bytes that the logs of all groups share. `STORAGE.md` has its formula.
+//!
+//! Beyond the budget, the groups with the longest logs take snapshots, and the writer discards old entries.
+//! The log keeps growing meanwhile, and also for peers that are behind. The *ceiling* bounds both.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::disk::GroupId;
+use crate::disk::internal::{Space, Trim};
+use crate::parts::disk_state::Room;
+use crate::parts::snapshots::Footprint;
+
+/// The budget on a large volume, unless the state is larger.
+const BYTES: u64 = 512 << 20;
+/// The lowest ceiling, which is four files.
+const MIN_CEILING: u64 = 64 << 20;
+/// The number of snapshots in progress at which no further one is requested.
+const MAX_SNAPSHOTS: usize = 32;
+/// The cost of a snapshot besides its state, in bytes of the log.
+const SNAPSHOT_COST: u64 = 1 << 20;
+
+/// The result of a review.
+pub(super) struct Plan {
+    pub(super) snapshots: Vec<GroupId>,
+    pub(super) room: Room,
+    pub(super) trim: Option<Trim>,
+    pub(super) keeps_for_peers: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Budget {
+    /// The ceiling in a simulation, which ignores the volume.
+    fixed_ceiling: Option<u64>,
+    volumes: Vec<Space>,
+    /// The bytes of all snapshots.
+    state: u64,
+    /// The size of the log's files, now and at the last review.
+    log: u64,
+    reviewed: u64,
+    is_due: bool,
+    snapshot_jobs: usize,
+    /// The cleanups are numbered: the last that was requested, and the last that is complete.
+    requested: u64,
+    cleaned: u64,
+    /// The last cleanup that the writer's present task includes.
+    trimming: Option<u64>,
+}
+
+impl Budget {
+    pub(super) fn new(fixed_ceiling: Option<u64>) -> Budget {
+        Budget { fixed_ceiling, ..Budget::default() }
+    }
+
+    /// Returns half of the room beside two snapshots, because the next one may have grown by the whole log. The
+    /// lower bound keeps a large state from writing snapshots all the time.
+    fn ceiling(&self) -> u64 {
+        let room = self.volumes.first().map_or(u64::MAX, |space| space.room);
+        let half = room.saturating_sub(2 * self.state) / 2;
+        self.fixed_ceiling.unwrap_or(half.max(self.state / 2).max(MIN_CEILING))
+    }
+
+    fn bytes(&self) -> u64 {
+        BYTES.max(self.state).min(self.ceiling() / 2)
+    }
+
+    /// Returns the bytes of data on a volume that is nearly full, and the bytes that are left beside them.
+    pub(super) fn shortage(&self) -> Option<(u64, u64)> {
+        self.volumes.iter().enumerate().find_map(|(at, &Space { room, machine })| {
+            let (state, log) = if at == 0 { (self.state, MIN_CEILING) } else { (0, 0) };
+            (room < 3 * state + machine / 2 + log).then_some((state + machine, room.saturating_sub(state)))
+        })
+    }
+
+    pub(super) fn on_measured(&mut self, volumes: Vec<Space>) {
+        if self.fixed_ceiling.is_none() {
+            (self.volumes, self.is_due) = (volumes, true);
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.is_due |= self.log.max(self.reviewed) > self.bytes();
+    }
+
+    /// Notes the size of the log's files, and after a trim whether another may free more.
+    pub(super) fn on_written(&mut self, log: u64, may_free_more: Option<bool>) {
+        self.log = log;
+        self.is_due |= log.abs_diff(self.reviewed) > self.bytes() / 16;
+        if let Some(may_free_more) = may_free_more {
+            self.cleaned = self.trimming.take().filter(|_| !may_free_more).unwrap_or(self.cleaned);
+            self.is_due |= may_free_more || self.cleaned < self.requested;
+        }
+    }
+
+    pub(super) fn on_snapshot_begun(&mut self) {
+        self.snapshot_jobs += 1;
+    }
+
+    pub(super) fn on_snapshot_ended(&mut self) {
+        self.snapshot_jobs -= 1;
+        self.is_due |= self.snapshot_jobs == 0;
+    }
+
+    /// Asks to discard all entries that snapshots cover. Returns the number of that cleanup.
+    pub(super) fn clean_up(&mut self) -> u64 {
+        (self.requested, self.is_due) = (self.requested + 1, true);
+        self.requested
+    }
+
+    pub(super) fn has_cleaned(&self, number: u64) -> bool {
+        self.cleaned >= number
+    }
+
+    /// Returns whether to review the groups, which takes too long for each turn.
+    pub(super) fn is_due(&self) -> bool {
+        self.is_due
+    }
+
+    pub(super) fn review(&mut self, groups: Vec<(GroupId, Footprint)>) -> Plan {
+        (self.is_due, self.reviewed) = (false, self.log);
+        self.state = groups.iter().map(|(_, it)| it.state).sum();
+        let (budget, is_over) = (self.bytes(), self.log > self.ceiling());
+        // Entries wait only if that helps. Otherwise they may fill the disk.
+        let will_shrink = groups.iter().any(|(_, it)| it.is_in_progress || it.unapplied > budget / 2);
+        let snapshots = choose(groups, budget);
+        let max_in_flight =
+            Room::default().max_in_flight.min(usize::try_from(budget / 4).unwrap_or(usize::MAX));
+        let room = Room { max_in_flight, is_used_up: is_over && (will_shrink || !snapshots.is_empty()) };
+        let aim = if self.cleaned < self.requested { 0 } else { budget };
+        let trim = (self.trimming.is_none() && self.log >= aim).then(|| {
+            self.trimming = Some(self.requested);
+            Trim { recent_bytes: aim / 2, needed_after: BTreeMap::new(), max_bytes: aim + aim / 2 }
+        });
+        Plan { snapshots, room, trim, keeps_for_peers: !is_over }
+    }
+}
+
+/// Returns the groups that free the most log for the cost of their snapshots, if the logs exceed the budget.
+fn choose(mut groups: Vec<(GroupId, Footprint)>, budget: u64) -> Vec<GroupId> {
+    let free = MAX_SNAPSHOTS.saturating_sub(groups.iter().filter(|(_, it)| it.is_in_progress).count());
+    groups.retain(|(_, it)| !it.is_in_progress && !it.has_failed);
+    let mut log: u64 = groups.iter().map(|(_, it)| it.log).sum();
+    if log <= budget {
+        return Vec::new();
+    }
+    groups.sort_by_key(|(_, it)| Reverse(it.log.saturating_mul(SNAPSHOT_COST) / (it.state + SNAPSHOT_COST)));
+    let needed = groups.iter().take(free).take_while(|(_, it)| {
+        log -= it.log;
+        log + it.log > budget - budget / 4
+    });
+    needed.map(|(id, _)| *id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Reviews groups that have these MiB of state and of log, on a volume of this size.
+    fn review(volume: u64, groups: &[(u64, u64)]) -> (Budget, Plan) {
+        let mut budget = Budget::new(None);
+        budget.on_measured(vec![Space { room: volume * MIB, machine: 0 }]);
+        budget.on_written(groups.iter().map(|(_, log)| log * MIB).sum(), None);
+        let footprint =
+            |&(state, log)| Footprint { state: state * MIB, log: log * MIB, ..Footprint::default() };
+        let plan = budget.review((0..).map(GroupId).zip(groups.iter().map(footprint)).collect());
+        (budget, plan)
+    }
+
+    #[test]
+    fn the_cheapest_groups_take_snapshots_once_all_logs_together_are_too_long() {
+        assert_eq!(review(100_000, &[(0, 5); 100]).1.snapshots, []);
+        assert_eq!(review(100_000, &[(400, 250), (0, 60), (0, 210)]).1.snapshots, [GroupId(2)]);
+        assert_eq!(review(100_000, &[(0, 1); 1_000]).1.snapshots.len(), MAX_SNAPSHOTS);
+    }
+
+    #[test]
+    fn a_large_state_is_not_written_all_the_time_on_any_volume() {
+        for (volume, log) in [(100_000, 2_000), (8_256, 1_000), (4_100, 500)] {
+            assert_eq!(review(volume, &[(2_000, log)]).1.snapshots, []);
+            assert_eq!(review(volume, &[(2_000, log + 100)]).1.snapshots, [GroupId(0)]);
+        }
+    }
+
+    #[test]
+    fn a_peer_keeps_its_entries_and_writes_continue_up_to_the_ceiling() {
+        let [below, above] = [450, 550].map(|log| review(1_000, &[(0, log)]).1);
+        assert!(below.keeps_for_peers && !below.room.is_used_up);
+        assert!(!above.keeps_for_peers && above.room.is_used_up);
+    }
+
+    #[test]
+    fn a_growing_store_warns_while_its_next_snapshot_still_fits() {
+        for volume in (240..20_000).step_by(97) {
+            let mut state = 0;
+            while let (budget, _) = review(volume, &[(state, 0)])
+                && budget.shortage().is_none()
+            {
+                let log = budget.bytes() / MIB;
+                assert!(state + (state + log) + budget.ceiling() / MIB <= volume);
+                state += log;
+            }
+            assert!(4 * state + 240 > volume && 2 * state + state / 4 < volume, "{state} of {volume}");
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Carries out the decisions of the log's [budget](super::budget), and warns of a full disk.
+
+use slog::warn;
+
+use super::Node;
+use super::log_queue::LogTask;
+use crate::health::ProblemKind;
+use crate::machine::Machine;
+
+impl<M: Machine> Node<M> {
+    pub(super) fn review_space(&mut self) {
+        let Some(storage) = self.state.storage().filter(|_| self.budget.is_due()) else { return };
+        let groups = &mut self.groups;
+        let plan = self.budget.review(groups.all.values().map(|it| (it.id, it.driver.footprint())).collect());
+        groups.all.values_mut().for_each(|group| group.driver.set_room(plan.room));
+        plan.snapshots.into_iter().for_each(|id| groups.with(id, |group| group.driver.request_snapshot()));
+        if let Some(mut trim) = plan.trim {
+            let needed = |id| Some((id, groups.all.get_mut(&id)?.driver.kept_after()?));
+            trim.needed_after
+                .extend(groups.awake.iter().copied().filter(|_| plan.keeps_for_peers).filter_map(needed));
+            storage.push(LogTask::Trim(trim));
+        }
+        self.warn_of_shortage();
+    }
+
+    /// The measure is the node's own data, because the volume may be shared.
+    fn warn_of_shortage(&mut self) {
+        let Some((used, free)) = self.budget.shortage() else {
+            return self.problems.resolve(ProblemKind::DiskNearlyFull);
+        };
+        if !self.problems.has(ProblemKind::DiskNearlyFull) {
+            warn!(self.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
+        }
+        let (id, used, free) = (self.own.id, used >> 20, free >> 20);
+        let detail = format!(
+            "node {id} has {used} MiB of data, and only {free} MiB for its growth, its log and its next snapshot: \
+             enlarge the volume or delete data, but never log-* or snapshot-*"
+        );
+        self.problems.raise(ProblemKind::DiskNearlyFull, detail);
+    }
+}

@@ -1,0 +1,204 @@
+//! Offers more writes than a cluster can take.
+
+mod plant;
+
+use self::plant::{Costs, Plant};
+use super::*;
+
+const SECOND: GroupId = GroupId(1);
+const STEP: Duration = ms(100);
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Allows for 100 commands a second.
+fn slow_machines() -> Costs {
+    Costs { apply: [ms(10); 3], delay: ms(1), ..Costs::default() }
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    /// The successes on each node while the load lasted.
+    in_time: [usize; 3],
+    succeeded: usize,
+    refused: usize,
+    unknown: usize,
+    /// The longest times, on each node.
+    read: [Duration; 3],
+    urgent: [Duration; 3],
+    other_group: [Duration; 3],
+    /// The time from the end of the load to the last answer.
+    recovery: Duration,
+}
+
+enum Ended {
+    Write(Result<(), WriteError>),
+    Probe(fn(&mut Tally) -> &mut [Duration; 3], bool),
+}
+
+/// Offers this many writes in each of these steps, on these nodes in turn. Each node also gets a read, an urgent
+/// write and a write to the second group every other second.
+fn offer(plant: &mut Plant, (writes, steps): (usize, u32), bytes: usize, nodes: &[usize]) -> Tally {
+    let ((sender, ended), mut tally, command) = (channel(), Tally::default(), Bytes::from(vec![1; bytes]));
+    let (end, mut open, mut nodes) = (plant.now + STEP * steps, 0, nodes.iter().copied().cycle());
+    let view = plant.nodes[0].view(FIRST);
+    for step in 0.. {
+        let now = plant.now;
+        let mut report = |node: usize| {
+            let sender = sender.clone();
+            open += 1;
+            move |result| drop(sender.send((node, now, result)))
+        };
+        for node in nodes.by_ref().take(if now < end { writes } else { 0 }) {
+            let done = report(node);
+            plant.ask(node, Request::write(command.clone(), move |result| done(Ended::Write(result))));
+        }
+        for node in (0..3).filter(|_| now < end && step % 20 == 10) {
+            let [read, urgent, other] = [(); 3].map(|()| report(node));
+            let policy = WritePolicy::new().urgent(true);
+            plant.ask(
+                node,
+                Request::read(ReadMode::Quorum, move |it| read(Ended::Probe(|it| &mut it.read, it.is_ok()))),
+            );
+            plant.ask(
+                node,
+                Request::write_with("", policy, move |it| {
+                    urgent(Ended::Probe(|it| &mut it.urgent, it.is_ok()))
+                }),
+            );
+            let write =
+                Request::write("", move |it| other(Ended::Probe(|it| &mut it.other_group, it.is_ok())));
+            plant.ask(node, write.in_group(SECOND));
+        }
+        plant.run(STEP);
+        for (node, began, result) in ended.try_iter() {
+            open -= 1;
+            match result {
+                Ended::Write(Ok(())) => {
+                    tally.succeeded += 1;
+                    tally.in_time[node] += usize::from(plant.now <= end);
+                }
+                Ended::Write(Err(WriteError::Overloaded)) => tally.refused += 1,
+                Ended::Write(Err(WriteError::Unknown(_))) => tally.unknown += 1,
+                Ended::Write(Err(other)) => panic!("{other}"),
+                Ended::Probe(field, is_ok) => {
+                    let longest = &mut field(&mut tally)[node];
+                    *longest = if is_ok { (plant.now - began).max(*longest) } else { Duration::MAX };
+                }
+            }
+        }
+        if plant.now >= end && open == 0 {
+            break;
+        }
+    }
+    assert_eq!(plant.nodes[0].view(FIRST), view);
+    Tally { recovery: plant.now - end, ..tally }
+}
+
+/// Overloads a cluster that can take this many writes in a step.
+fn holds_up(costs: Costs, capacity: usize, bytes: usize) {
+    for (tenths, steps, nodes) in [(12, 600, &[0][..]), (20, 240, &[1]), (100, 240, &[0, 1, 2])] {
+        let mut plant = Plant::new(costs);
+        let tally = offer(&mut plant, (capacity * tenths / 10, steps), bytes, nodes);
+        let possible = capacity * steps as usize;
+        println!("{tenths} tenths of {possible}: {tally:?}");
+        assert!(tally.in_time.iter().sum::<usize>() * 100 >= possible * 85);
+        assert!(nodes.iter().all(|node| tally.in_time[*node] * 20 > possible));
+        assert!(tally.refused > 0 && tally.unknown * 100 < possible);
+        assert!(tally.read.iter().all(|time| *time <= ms(2_000)) && tally.recovery <= ms(9_000));
+        assert!(tally.urgent.iter().chain(&tally.other_group).all(|time| *time <= ms(4_000)));
+        plant.run(ms(1_000));
+        let after = offer(&mut plant, (3, 1), bytes, &[0, 1, 2]);
+        assert!(after.succeeded == 3 && after.recovery < ms(200), "{after:?}");
+        let applied = plant.nodes[0].machine(FIRST).unwrap().with_state(|count| count.0);
+        assert!(applied <= tally.succeeded + tally.unknown + 3 * (steps as usize / 20) + 3);
+    }
+}
+
+#[test]
+fn a_slow_machine_keeps_its_rate() {
+    holds_up(slow_machines(), 10, 8);
+}
+
+#[test]
+fn a_machine_that_works_in_its_commit_keeps_its_rate() {
+    holds_up(Costs { is_hidden: true, ..slow_machines() }, 10, 8);
+}
+
+#[test]
+fn a_slow_check_keeps_its_rate() {
+    // The leader checks each command twice.
+    holds_up(Costs { check: ms(5), delay: ms(1), ..Costs::default() }, 10, 8);
+}
+
+#[test]
+fn a_slow_disk_keeps_its_rate() {
+    holds_up(Costs { sync: ms(5), disk_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
+}
+
+#[test]
+fn a_slow_link_keeps_its_rate() {
+    holds_up(Costs { delay: ms(20), link_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
+}
+
+#[test]
+fn a_burst_that_fits_into_its_timeout_succeeds() {
+    for nodes in [&[0][..], &[1], &[0, 1, 2]] {
+        let tally = offer(&mut Plant::new(slow_machines()), (950, 1), 8, nodes);
+        assert_eq!(tally.succeeded, 950, "{tally:?}");
+    }
+}
+
+#[test]
+fn a_long_link_or_sync_is_no_overload() {
+    for costs in [Costs { delay: ms(75), ..Costs::default() }, Costs { sync: ms(300), ..Costs::default() }] {
+        let mut plant = Plant::new(costs);
+        let single = offer(&mut plant, (3, 30), 8, &[0, 1, 2]);
+        let many = offer(&mut plant, (300, 30), 8, &[0, 1, 2]);
+        assert!(many.succeeded == 9_000 && many.recovery <= single.recovery + STEP, "{single:?} {many:?}");
+    }
+}
+
+#[test]
+fn a_slow_follower_refuses_only_its_own_clients() {
+    let mut plant = Plant::new(Costs { apply: [10, 10, 40].map(ms), ..slow_machines() });
+    let tally = offer(&mut plant, (30, 300), 8, &[0, 1, 2]);
+    assert!(tally.in_time[0] + tally.in_time[1] > 2_700 && tally.unknown < 30, "{tally:?}");
+}
+
+#[test]
+fn followers_do_not_leave_a_slow_leader_behind() {
+    let mut plant = Plant::new(Costs { apply: [10, 2, 2].map(ms), ..slow_machines() });
+    plant.nodes[0].groups.with(FIRST, |group| group.driver.trust_command_versions());
+    let tally = offer(&mut plant, (20, 400), 8, &[1, 2]);
+    assert!(tally.succeeded > 3_400 && tally.read[0] < ms(6_000), "{tally:?}");
+}
+
+#[test]
+fn the_members_change_and_stay_healthy_under_overload() {
+    let (mut plant, (sender, changed)) = (Plant::new(slow_machines()), channel());
+    for step in 0..200 {
+        (0..30).for_each(|at| plant.ask(at % 3, Request::write("", drop)));
+        if let 100 | 150 = step {
+            let (member, sender) = (Member::new(id(3), step == 150), sender.clone());
+            plant.ask(1, Request::set_member(member, move |result| drop(sender.send(result))));
+        }
+        plant.run(STEP);
+        assert_eq!(plant.nodes.iter().find_map(|node| node.health().fault().cloned()), None);
+    }
+    assert_eq!(Vec::from_iter(changed.try_iter().map(|it| it.unwrap().now.voters.len())), [2, 3]);
+    assert!(plant.nodes[1].backlog(FIRST).unwrap().writes > 100);
+}
+
+#[test]
+fn the_writes_that_wait_for_a_leader_are_bounded_in_bytes_and_leave_room_for_others() {
+    let (mut world, command) = (World::new(3), Bytes::from(vec![1; 1 << 20]));
+    world.nodes.retain(|node, _| *node == 1);
+    world.run(5);
+    let writes =
+        Vec::from_iter((0..2_000).map(|_| world.begin(1, |done| Request::write(command.clone(), done))));
+    assert_eq!(writes.iter().filter(|it| it.try_recv() == Ok(Err(WriteError::Overloaded))).count(), 976);
+    assert_eq!(world.nodes[&1].status(FIRST).unwrap().waiting_writes, 1_024);
+    assert_eq!(world.read(1), Err(ReadError::NoLeader));
+}

@@ -1,0 +1,29 @@
+//! Takes a snapshot on request.
+
+use raft_driver::Machine;
+use raft_driver::driver::AdminError;
+use raft_driver::node::Request;
+use raft_proto::Index;
+use tokio::sync::oneshot;
+
+use crate::host::handle::Host;
+use crate::host::input::Input;
+
+/// # Snapshots
+impl<M: Machine> Host<M> {
+    /// Takes a snapshot of this group on this node now, and discards the log before it. Returns its index, once
+    /// the space of the earlier files is free. Call it on each node, for example after deleting much data.
+    ///
+    /// The snapshot has all that this node has applied, and needs no leader. A leader keeps the entries that its
+    /// followers still need. The call has no timeout, and the snapshot continues if you drop it.
+    ///
+    /// # Errors
+    /// Returns [`AdminError::NotDone`] if the snapshot can't be written, or if the node stops.
+    pub async fn take_snapshot(&self) -> Result<Index, AdminError> {
+        let (answer, answered) = oneshot::channel();
+        let request = Request::snapshot(|result| drop(answer.send(result))).in_group(self.group.id);
+        // If the node has stopped, this ends the request.
+        drop(self.node.inputs.send(Input::Request(request)).await);
+        answered.await.unwrap_or_else(|_| Err(AdminError::NotDone("the node has stopped".to_owned())))
+    }
+}

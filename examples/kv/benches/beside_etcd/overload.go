@@ -1,0 +1,132 @@
+// Offers each server multiples of its own capacity, whether or not it keeps up.
+//
+// A write is a transaction that compares all keys several times. So the servers are the bottleneck, although
+// the client shares their cores. Meanwhile the client keeps leases alive.
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+const (
+	comparisons  = 32
+	leaseCount   = 20
+	leaseSeconds = 5
+	// Longer than the servers' own timeouts.
+	clientTimeout = 15 * time.Second
+)
+
+var loads = []float64{0.5, 1.2, 2, 10}
+
+func comparer(kv clientv3.KV, index int) request {
+	all := make([]clientv3.Cmp, comparisons)
+	for i := range all {
+		all[i] = clientv3.Compare(clientv3.Version("/keys/"), ">", 0).WithPrefix()
+	}
+	return func(ctx context.Context) error {
+		_, err := kv.Txn(ctx).If(all...).Then(clientv3.OpPut(fmt.Sprint("/done/", index), "")).Commit()
+		return err
+	}
+}
+
+func overload(ctx context.Context, o options) error {
+	printHeader("server", "capacity, per second", "offered", "succeeded", "refused", "unknown", "leases lost")
+	for _, s := range o.servers {
+		capacity, err := run(ctx, o, s, row{clients: 12, newClient: comparer})
+		if err != nil {
+			return err
+		}
+		for _, load := range loads {
+			cells, err := offer(ctx, o, s, capacity.rate, load)
+			if err != nil {
+				return fmt.Errorf("%s failed at %g times its capacity: %w", s.name, load, err)
+			}
+			printCells(append([]string{s.name, fmt.Sprintf("%.0f", capacity.rate), fmt.Sprintf("%g×", load)}, cells...)...)
+		}
+	}
+	return nil
+}
+
+// offer loads a new cluster. It counts the outcomes in the last third of the time, as multiples of the capacity.
+func offer(ctx context.Context, o options, s server, capacity, load float64) (cells []string, err error) {
+	var c cluster
+	defer c.stop()
+	ctx, cancel := context.WithTimeout(ctx, startTimeout+o.overload)
+	defer cancel()
+	if err := c.start(s, o.dir); err != nil {
+		return nil, err
+	}
+	if err := c.awaitListeners(ctx); err != nil {
+		return nil, err
+	}
+	// The limit on the streams of a connection must not hold back the load.
+	clients := make([]*clientv3.Client, 8*o.connections)
+	for i := range clients {
+		if clients[i], err = clientv3.New(clientv3.Config{Endpoints: c.endpoints(), Logger: zap.NewNop()}); err != nil {
+			return nil, err
+		}
+		defer clients[i].Close()
+	}
+	var lost, succeeded, refused, unknown atomic.Int64
+	if err := errors.Join(awaitNodes(ctx, clients[0]), fill(ctx, clients[0]), keepLeases(ctx, clients, &lost)); err != nil {
+		return nil, err
+	}
+	var running sync.WaitGroup
+	start := time.Now()
+	for sent := 0; time.Since(start) < o.overload && ctx.Err() == nil; sent++ {
+		time.Sleep(time.Duration(float64(sent)/capacity/load*float64(time.Second)) - time.Since(start))
+		running.Add(1)
+		go func(send request) {
+			defer running.Done()
+			limited, cancel := context.WithTimeout(ctx, clientTimeout)
+			defer cancel()
+			switch err := send(limited); {
+			case time.Since(start) < o.overload*2/3:
+			case err == nil:
+				succeeded.Add(1)
+			case errors.Is(err, rpctypes.ErrTooManyRequests):
+				refused.Add(1)
+			default:
+				unknown.Add(1)
+			}
+		}(comparer(clients[sent%len(clients)], sent%keyCount))
+	}
+	for _, count := range []*atomic.Int64{&succeeded, &refused, &unknown} {
+		cells = append(cells, fmt.Sprintf("%.2f×", float64(count.Load())/(o.overload/3).Seconds()/capacity))
+	}
+	cells, err = append(cells, fmt.Sprintf("%d of %d", lost.Load(), leaseCount)), ctx.Err()
+	cancel()
+	running.Wait()
+	return cells, err
+}
+
+// keepLeases renews leases for as long as ctx lasts, and counts those that their client has to give up.
+func keepLeases(ctx context.Context, clients []*clientv3.Client, lost *atomic.Int64) error {
+	for i := 0; i < leaseCount; i++ {
+		client := clients[i%len(clients)]
+		lease, err := client.Grant(ctx, leaseSeconds)
+		if err != nil {
+			return err
+		}
+		renewals, err := client.KeepAlive(ctx, lease.ID)
+		if err != nil {
+			return err
+		}
+		go func() {
+			for range renewals {
+			}
+			lost.Add(1)
+		}()
+	}
+	return nil
+}
