@@ -78,6 +78,8 @@
 //! | expose admin requests through your own protocol | [`admin`], [`Host::administer`] |
 //! | choose where log lines go | [`Settings::log`], [`logging`] |
 //! | give a call a deadline | [`Host::write_with`], [`Host::read_with`] |
+//! | get a few writes through an [overload](node#overload) | [`WriteOptions::urgent`] |
+//! | free the disk space of deleted data | [`Host::take_snapshot`] |
 //! | keep a rollback possible during an upgrade | [`Host::hold_upgrade`] |
 //! | add a command while old nodes run | [`StateMachine::COMMAND_VERSION`] |
 //! | shard the data across many Raft groups | [`Host::group`] |

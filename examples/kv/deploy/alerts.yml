@@ -164,7 +164,9 @@ groups:
           summary: "More than 5% of the calls of etcd's clients fail on {{ $labels.instance }}. Read its log."
 
       - alert: RaftKvOverloaded
-        expr: raft_requests_queued{job=~".*raft-kv.*"} > 1000
+        expr: >-
+          raft_requests_queued{job=~".*raft-kv.*"} > 1000
+          or rate(raft_writes_overloaded_total{job=~".*raft-kv.*"}[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

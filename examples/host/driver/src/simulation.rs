@@ -83,7 +83,8 @@
 //! - A read sees all commands that were committed before it began.
 //! - Once the faults end, each member finishes its calls, catches up, and serves a write and a read.
 //! - After that, lost, reordered and duplicated messages leave no outcome unknown.
-//! - An overloaded group reaches 85 % of its capacity, refuses the rest, and is as fast as before a timeout later.
+//! - An overloaded group reaches 85 % of its capacity, refuses the rest, and is as fast as before a timeout
+//!   later.
 //! - A node that has left the cluster is in no group, and one that doesn't respond isn't added.
 //!
 //! # Bad machines

@@ -18,6 +18,8 @@ pub(crate) struct Gate {
     is_closed: Mutex<bool>,
     opened: Condvar,
     waiting: AtomicUsize,
+    /// The time that it takes to pass the open gate.
+    pub(crate) millis: AtomicUsize,
 }
 
 impl Gate {
@@ -29,6 +31,7 @@ impl Gate {
     pub(crate) fn pass(&self) {
         self.waiting.fetch_add(1, SeqCst);
         drop(self.opened.wait_timeout_while(self.is_closed.lock().unwrap(), LIMIT * 2, |closed| *closed));
+        std::thread::sleep(std::time::Duration::from_millis(self.millis.load(SeqCst) as u64));
         self.waiting.fetch_sub(1, SeqCst);
     }
 

@@ -25,6 +25,7 @@ mod once;
 #[cfg(unix)]
 mod open_files;
 mod options;
+mod overload;
 mod peers;
 mod reads;
 mod repair;

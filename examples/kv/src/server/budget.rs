@@ -59,6 +59,11 @@ impl Default for Budget {
 }
 
 impl Budget {
+    /// Returns the budget of the renewals of leases, which a flood of writes must not crowd out.
+    pub(super) fn for_renewals() -> Budget {
+        Budget::of(BYTES / 16)
+    }
+
     fn of(bytes: usize) -> Budget {
         Budget { memory: Arc::new(Semaphore::new(bytes)), turns: Arc::new(Semaphore::new(TURNS as usize)) }
     }

@@ -98,8 +98,8 @@ impl Protocol for Api {
         let caller = Caller::new(&self.service, client.clone(), &head.headers);
         let method = calls::method(head.uri.path());
         if is_grpc {
-            let requests =
-                Requests::new(body, self.service.request_limit(), self.service.requests.memory.clone());
+            let memory = calls::budget(&self.service, head.uri.path()).memory.clone();
+            let requests = Requests::new(body, self.service.request_limit(), memory);
             let method = method.unwrap_or(head.uri.path());
             let started = calls::start(&self, method, caller, requests, Form::Grpc).await;
             grpc(started.unwrap_or_else(Replies::failed))

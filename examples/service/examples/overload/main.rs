@@ -4,8 +4,8 @@
 //! cargo run --release -p raft-example-service --example overload [apply|check [SECONDS]]
 //! ```
 //!
-//! The named function sleeps for 10 ms, so the nodes can share a process. Each load has a cluster of its own with
-//! default settings, and uses all nodes in turn. The figures are multiples of the capacity.
+//! The named function sleeps for 10 ms, so the nodes can share a process. Each load has a cluster of its own
+//! with default settings, and uses all nodes in turn. The figures are multiples of the capacity.
 
 mod machine;
 

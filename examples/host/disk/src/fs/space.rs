@@ -17,8 +17,8 @@ pub struct Space {
 }
 
 impl Space {
-    /// Measures the volume of the data directory, and then the machine's others. Returns nothing if the system
-    /// doesn't tell the size of the first.
+    /// Measures the volume of the data directory, and then the machine's others. Returns nothing if the
+    /// system doesn't tell the size of the first.
     pub fn measure(dir: &Path, machine_files: &[PathBuf]) -> Vec<Space> {
         let Some((first, free)) = platform::volume_of(dir) else { return Vec::new() };
         let is_own = |name: &str| name.starts_with(LOG_PREFIX) || name.starts_with(SNAPSHOT_PREFIX);

@@ -107,7 +107,8 @@ pub struct Mailbox<T> {
 }
 
 struct Contents<T> {
-    /// The checks, and then the other tasks. A check doesn't depend on the state, so it needn't wait for them.
+    /// The checks, and then the other tasks. A check doesn't depend on the state, so it needn't wait for
+    /// them.
     tasks: VecDeque<Task<T>>,
     reports: Reports,
     /// Whether a thread runs the tasks, or is about to.

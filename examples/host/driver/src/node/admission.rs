@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Writes leave the queue in order, while the [window] has room and they can finish in time. So a burst is
-//! served for as long as its deadlines allow. Once a write has run out of time, the load is more than a burst.
-//! Until the queue is empty again, writes then wait only a part of their time.
+//! served for as long as its deadlines allow. Once a write has run out of time, the load is more than a
+//! burst. Until the queue is empty again, writes then wait only a part of their time.
 
 mod window;
 
@@ -116,7 +116,8 @@ impl<T> Admission<T> {
             let is_open = is_open && (is_urgent || !pipeline.is_held);
             let (observed, mut work) =
                 (self.window.latency(now) + self.check_time, self.window.work(pipeline));
-            // The last few writes risk an unknown outcome, rather than be refused although they might succeed.
+            // The last few writes risk an unknown outcome, rather than be refused although they might
+            // succeed.
             let rest =
                 Amount { writes: queue.len(), bytes: self.bytes.saturating_sub(queue.len() * OVERHEAD) };
             let is_end_of_burst = self.futile_wait.is_zero() && rest.is_below(self.window.limit(pipeline));
@@ -198,8 +199,8 @@ impl<T> Admission<T> {
     }
 }
 
-/// Returns whether a write has waited long enough under overload. It loses no more than the `futile_wait`, so a
-/// hasty caller doesn't cut short the patient ones.
+/// Returns whether a write has waited long enough under overload. It loses no more than the `futile_wait`, so
+/// a hasty caller doesn't cut short the patient ones.
 fn is_shed(waited: Duration, left: Duration, futile_wait: Duration) -> bool {
     left < futile_wait && left / (WAIT_DIVISOR - 1) < waited
 }

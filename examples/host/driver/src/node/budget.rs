@@ -52,8 +52,8 @@ impl Budget {
         Budget { fixed_ceiling, ..Budget::default() }
     }
 
-    /// Returns half of the room beside two snapshots, because the next one may have grown by the whole log. The
-    /// lower bound keeps a large state from writing snapshots all the time.
+    /// Returns half of the room beside two snapshots, because the next one may have grown by the whole log.
+    /// The lower bound keeps a large state from writing snapshots all the time.
     fn ceiling(&self) -> u64 {
         let room = self.volumes.first().map_or(u64::MAX, |space| space.room);
         let half = room.saturating_sub(2 * self.state) / 2;
@@ -67,8 +67,9 @@ impl Budget {
     /// Returns the bytes of data on a volume that is nearly full, and the bytes that are left beside them.
     pub(super) fn shortage(&self) -> Option<(u64, u64)> {
         self.volumes.iter().enumerate().find_map(|(at, &Space { room, machine })| {
-            let (state, log) = if at == 0 { (self.state, MIN_CEILING) } else { (0, 0) };
-            (room < 3 * state + machine / 2 + log).then_some((state + machine, room.saturating_sub(state)))
+            let (state, used) = if at == 0 { (self.state, self.log + self.state + machine) } else { (0, 0) };
+            let needed = 3 * state + machine / 2 + MIN_CEILING.min(3 * used);
+            (room < needed).then_some((state + machine, room.saturating_sub(state)))
         })
     }
 
@@ -116,15 +117,16 @@ impl Budget {
         self.is_due
     }
 
-    pub(super) fn review(&mut self, groups: Vec<(GroupId, Footprint)>) -> Plan {
+    pub(super) fn review(&mut self, groups: Vec<(GroupId, Footprint)>, awake: usize) -> Plan {
         (self.is_due, self.reviewed) = (false, self.log);
         self.state = groups.iter().map(|(_, it)| it.state).sum();
         let (budget, is_over) = (self.bytes(), self.log > self.ceiling());
         // Entries wait only if that helps. Otherwise they may fill the disk.
         let will_shrink = groups.iter().any(|(_, it)| it.is_in_progress || it.unapplied > budget / 2);
         let snapshots = choose(groups, budget);
-        let max_in_flight =
-            Room::default().max_in_flight.min(usize::try_from(budget / 4).unwrap_or(usize::MAX));
+        let max_in_flight = Room::default()
+            .max_in_flight
+            .min(usize::try_from(self.ceiling() / 8 / awake.max(1) as u64 + 1).unwrap_or(usize::MAX));
         let room = Room { max_in_flight, is_used_up: is_over && (will_shrink || !snapshots.is_empty()) };
         let aim = if self.cleaned < self.requested { 0 } else { budget };
         let trim = (self.trimming.is_none() && self.log >= aim).then(|| {
@@ -164,7 +166,7 @@ mod tests {
         budget.on_written(groups.iter().map(|(_, log)| log * MIB).sum(), None);
         let footprint =
             |&(state, log)| Footprint { state: state * MIB, log: log * MIB, ..Footprint::default() };
-        let plan = budget.review((0..).map(GroupId).zip(groups.iter().map(footprint)).collect());
+        let plan = budget.review((0..).map(GroupId).zip(groups.iter().map(footprint)).collect(), 1);
         (budget, plan)
     }
 

@@ -138,8 +138,9 @@ impl<M: Machine> Request<M> {
         Request::admin(Operation::DeleteGroup(id), done)
     }
 
-    /// Takes a snapshot of the group on this node now, and discards the log before it. The result is its index,
-    /// once the space of the earlier files is free. A leader keeps the entries that its followers still need.
+    /// Takes a snapshot of the group on this node now, and discards the log before it. The result is its
+    /// index, once the space of the earlier files is free. A leader keeps the entries that its followers
+    /// still need.
     ///
     /// It has no timeout by default, and fails with [`AdminError::NotDone`] if the snapshot can't be written.
     pub fn snapshot(done: impl FnOnce(Result<Index, AdminError>) + Send + 'static) -> Self {

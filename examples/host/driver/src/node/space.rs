@@ -11,7 +11,8 @@ impl<M: Machine> Node<M> {
     pub(super) fn review_space(&mut self) {
         let Some(storage) = self.state.storage().filter(|_| self.budget.is_due()) else { return };
         let groups = &mut self.groups;
-        let plan = self.budget.review(groups.all.values().map(|it| (it.id, it.driver.footprint())).collect());
+        let footprints = groups.all.values().map(|it| (it.id, it.driver.footprint())).collect();
+        let plan = self.budget.review(footprints, groups.awake.len());
         groups.all.values_mut().for_each(|group| group.driver.set_room(plan.room));
         plan.snapshots.into_iter().for_each(|id| groups.with(id, |group| group.driver.request_snapshot()));
         if let Some(mut trim) = plan.trim {

@@ -110,15 +110,15 @@ impl WriteRetries {
         }
     }
 
-    /// Checks a command before its admission. Returns `None` if the machine is busy, or if the write may well be
-    /// refused, which would waste the check.
+    /// Checks a command before its admission. Returns `None` if the machine is busy, or if the write may well
+    /// be refused, which would waste the check.
     #[doc(hidden)]
     pub fn check_early<M: Machine>(machine: &Shared<M>, command: &Bytes) -> Option<Result<(), WriteError>> {
         (!machine.is_congested()).then(|| machine.try_check(command))?
     }
 
-    /// Returns the error of an attempt that has failed or was given up, which is definite if it has never left
-    /// the queue. Such a write has waited long enough, so it doesn't queue again.
+    /// Returns the error of an attempt that has failed or was given up, which is definite if it has never
+    /// left the queue. Such a write has waited long enough, so it doesn't queue again.
     #[doc(hidden)]
     pub fn conclude(&mut self, claim: &Claim, error: WriteError) -> WriteError {
         if matches!(error, WriteError::Unknown(_) | WriteError::Overloaded) && claim.take() {

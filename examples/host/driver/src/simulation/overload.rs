@@ -19,8 +19,8 @@ const TIMEOUT: u64 = 3 * SECOND;
 /// The time that a write may take once the load has been gone for that timeout.
 const NORMAL: u64 = COST + 4 * TICK;
 
-/// Offers three times the capacity for this long, on these nodes in turn. Commands stay slow until the faults of
-/// their node end. Returns the calls that have ended meanwhile.
+/// Offers three times the capacity for this long, on these nodes in turn. Commands stay slow until the faults
+/// of their node end. Returns the calls that have ended meanwhile.
 pub(super) fn offer<M: Machine<Output: Debug>, V: Comparable>(
     requests: &mut Requests<'_, M, V>,
     places: &[Place],

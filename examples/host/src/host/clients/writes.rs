@@ -46,10 +46,10 @@ impl<M: Machine> Host<M> {
     /// machine's `check`.
     ///
     /// Waits if no leader is known, for example right after the start. Under [overload](crate::node#overload),
-    /// it waits before the log, and fails with [`WriteError::Overloaded`] if it can't finish in time. Any other
-    /// write that has certainly had no effect is retried until
-    /// [`Settings::timeout`](crate::Settings::timeout). If the handle
-    /// [doesn't forward](Host::without_forwarding) and another node leads, this fails at once with
+    /// it waits before the log, and fails with [`WriteError::Overloaded`] if it can't finish in time. Any
+    /// other write that has certainly had no effect is retried until
+    /// [`Settings::timeout`](crate::Settings::timeout). If the handle [doesn't
+    /// forward](Host::without_forwarding) and another node leads, this fails at once with
     /// [`ProposeError::NotLeader`].
     ///
     /// # Errors

@@ -11,11 +11,12 @@ use crate::host::input::Input;
 
 /// # Snapshots
 impl<M: Machine> Host<M> {
-    /// Takes a snapshot of this group on this node now, and discards the log before it. Returns its index, once
-    /// the space of the earlier files is free. Call it on each node, for example after deleting much data.
+    /// Takes a snapshot of this group on this node now, and discards the log before it. Returns its index,
+    /// once the space of the earlier files is free. Call it on each node, for example after deleting much
+    /// data.
     ///
-    /// The snapshot has all that this node has applied, and needs no leader. A leader keeps the entries that its
-    /// followers still need. The call has no timeout, and the snapshot continues if you drop it.
+    /// The snapshot has all that this node has applied, and needs no leader. A leader keeps the entries that
+    /// its followers still need. The call has no timeout, and the snapshot continues if you drop it.
     ///
     /// # Errors
     /// Returns [`AdminError::NotDone`] if the snapshot can't be written, or if the node stops.

@@ -13,7 +13,9 @@ use super::api::{Api, Caller, decode};
 use super::outlet::{Outlet, PART};
 use super::{cluster, health, locks, range_stream, streams, unary};
 use crate::access::Right;
+use crate::server::budget::Budget;
 use crate::server::service::Counted;
+use crate::server::service::Service;
 use crate::task::spawn;
 
 /// The time for which the error of a waiter is held back, so that its key is deleted first.
@@ -72,6 +74,11 @@ pub(super) fn is_stream(method: &str) -> bool {
 /// Returns whether the only response to a call waits for other clients.
 pub(super) fn is_wait(method: &str) -> bool {
     matches!(method, "Lock/Lock" | "Election/Campaign")
+}
+
+/// Returns the budget for the requests of a call with this path.
+pub(super) fn budget<'a>(service: &'a Service, path: &str) -> &'a Budget {
+    if path.ends_with("/LeaseKeepAlive") { &service.renewals } else { &service.requests }
 }
 
 /// Checks that a client may make a call on this node now.

@@ -86,7 +86,8 @@ async fn read(service: &Service, call: &Call, most: usize, body: Body) -> Result
     // Base64 needs a third more.
     let limit = service.request_limit() as u64 * 3 / 2;
     // In HTTP/2, a request that waits for its turn would hold up the others of its connection.
-    let body = timeout_at(service.deadline(), service.requests.read(body, limit, None)).await;
+    let body =
+        timeout_at(service.deadline(), calls::budget(service, call.method).read(body, limit, None)).await;
     let body = body.map_err(|_| Error::TIMEOUT)?.map_err(|unread| match unread {
         Unread::TooLarge => Error::REQUEST_TOO_LARGE,
         Unread::OverBudget => Error::TOO_MANY_REQUESTS,

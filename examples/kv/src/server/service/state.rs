@@ -92,6 +92,7 @@ pub(in crate::server) struct Service {
     pub(in crate::server) peers: Peers,
     /// The memory of all request bodies.
     pub(in crate::server) requests: Budget,
+    pub(in crate::server) renewals: Budget,
     /// Each running `Lock` or `Campaign` call holds a receiver, so that a shutdown can wait for its cleanup.
     pub(in crate::server) waiters: watch::Sender<()>,
     /// A random id of this process.
@@ -135,6 +136,7 @@ impl Service {
             settings,
             peers,
             requests: Budget::default(),
+            renewals: Budget::for_renewals(),
             node,
         })
     }

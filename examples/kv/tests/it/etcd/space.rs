@@ -85,3 +85,22 @@ fn an_alarm_that_an_administrator_raises_stops_puts_until_it_is_disarmed() {
     assert_eq!(send(&admin, Get, AlarmType::None), Ok(vec![]));
     admin.create("k");
 }
+
+#[test]
+fn the_space_of_deleted_keys_is_free_when_a_defragmentation_returns() {
+    let (cluster, addrs) = start();
+    let [_, follower, _] = cluster.roles();
+    let (node, addr) = (&cluster.nodes[follower], addrs[follower]);
+    let defragmented = || {
+        call(addr, "maintenance/defragment", &json!({}));
+        let files = std::fs::read_dir(&node.dir).unwrap().flatten().filter(|it| it.file_name() != "RESERVE");
+        files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() / 1_000_000
+    };
+    call(addr, "kv/put", &json!({ "key": text("first") }));
+    (0..6).for_each(|key| _ = node.write(&format!("/kv/{key}"), vec![0; 1_000_000]));
+    assert_eq!(defragmented(), 6);
+    call(addr, "kv/deleterange", &json!({ "key": "AA==", "range_end": "AA==" }));
+    let revision = &call(addr, "kv/put", &json!({ "key": text("last") }))["header"]["revision"];
+    call(addr, "kv/compaction", &json!({ "revision": revision }));
+    assert_eq!(defragmented(), 0);
+}

@@ -1,8 +1,8 @@
 //! Limits this node's writes in flight to about a second of work.
 //!
-//! The disk and the links need time for each byte, and the state machine for each command. So one limit counts
-//! the bytes until their commit, and another the writes until they are applied here. Each follows the time
-//! that its stage takes. That time includes the work of other nodes and groups, which therefore share a
+//! The disk and the links need time for each byte, and the state machine for each command. So one limit
+//! counts the bytes until their commit, and another the writes until they are applied here. Each follows the
+//! time that its stage takes. That time includes the work of other nodes and groups, which therefore share a
 //! bottleneck without a message.
 
 use std::collections::VecDeque;
@@ -15,13 +15,15 @@ use crate::driver::Pipeline;
 
 /// The time from a commit until the write is applied. A linearizable read waits as long.
 const APPLY_TARGET: Duration = Duration::from_millis(800);
-/// The time until a commit. It leaves room for long links and slow syncs, which a smaller window wouldn't cure.
+/// The time until a commit. It leaves room for long links and slow syncs, which a smaller window wouldn't
+/// cure.
 const COMMIT_TARGET: Duration = Duration::from_millis(1200);
 /// The machine's time that the writes of one node may take. This acts before the first of them is late.
 const OWN_WORK: Duration = Duration::from_millis(300);
 /// The limits without recent measurements.
 const INITIAL: Amount = Amount { writes: 64, bytes: 256 << 10 };
-/// The time to a commit for which that many writes are allowed, because a longer link delays each measurement.
+/// The time to a commit for which that many writes are allowed, because a longer link delays each
+/// measurement.
 const INITIAL_PER: Duration = Duration::from_millis(5);
 /// Each measurement adds this, which evens out the shares of the nodes and groups.
 const INCREASE: Amount = Amount { writes: 1, bytes: 8 << 10 };
@@ -231,7 +233,8 @@ impl Window {
         pipeline.cost.mul_f64(entries as f64) + self.round_trip.unwrap_or_default()
     }
 
-    /// Returns whether this is enough for one flight. With several, all links and disks work at the same time.
+    /// Returns whether this is enough for one flight. With several, all links and disks work at the same
+    /// time.
     pub(crate) fn fills_flight(&self, amount: Amount, pipeline: &Pipeline) -> bool {
         amount.bytes * FLIGHTS >= self.bytes.get(INITIAL.bytes)
             || pipeline.cost.as_nanos() * (amount.writes * FLIGHTS) as u128 >= OWN_WORK.as_nanos()

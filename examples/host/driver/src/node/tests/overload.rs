@@ -37,8 +37,8 @@ enum Ended {
     Probe(fn(&mut Tally) -> &mut [Duration; 3], bool),
 }
 
-/// Offers this many writes in each of these steps, on these nodes in turn. Each node also gets a read, an urgent
-/// write and a write to the second group every other second.
+/// Offers this many writes in each of these steps, on these nodes in turn. Each node also gets a read, an
+/// urgent write and a write to the second group every other second.
 fn offer(plant: &mut Plant, (writes, steps): (usize, u32), bytes: usize, nodes: &[usize]) -> Tally {
     let ((sender, ended), mut tally, command) = (channel(), Tally::default(), Bytes::from(vec![1; bytes]));
     let (end, mut open, mut nodes) = (plant.now + STEP * steps, 0, nodes.iter().copied().cycle());
