@@ -45,6 +45,7 @@ pub use stored::StoredSnapshot;
 /// The number of characters of a reason from `check` that a leader sends to a follower.
 const MAX_REASON: usize = 256;
 
+type CheckOwn<M> = fn(&Shared<M>, &[Bytes], Duration) -> Vec<Result<(), WriteError>>;
 type ApplyBatch<M> = fn(&mut M, &mut Batch<'_, <M as Machine>::Output>) -> Result<(), Fatal>;
 
 /// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,
@@ -67,6 +68,9 @@ pub struct Applier<M: Machine> {
     checked: Index,
     /// The time of each command in a simulation, which takes the place of the clock.
     pub(crate) simulated_cost: Option<Duration>,
+    /// Checks the commands of this node's clients, given the time of one. A runtime may use further threads.
+    #[doc(hidden)]
+    pub check_own: CheckOwn<M>,
     /// The machine's functions. The simulation replaces them to inject faults.
     pub(crate) apply_batch: ApplyBatch<M>,
     pub(crate) check_command: fn(&M, &Bytes) -> Result<(), String>,
@@ -86,6 +90,7 @@ impl<M: Machine> Applier<M> {
             speed: Speed::default(),
             checked: Index::ZERO,
             simulated_cost: None,
+            check_own: |machine, commands, _| commands.iter().map(|command| machine.check(command)).collect(),
             apply_batch: M::apply_batch,
             check_command: M::check_command,
             log,
@@ -201,7 +206,7 @@ impl<M: Machine> Applier<M> {
                 self.mailbox.reports(|reports| reports.checked.push(refused));
             }
             Task::CheckOwn(commands) => {
-                let results = commands.iter().map(|command| self.machine.check(command)).collect();
+                let results = (self.check_own)(&self.machine, &commands, self.speed.cost);
                 self.mailbox.reports(|reports| reports.own_checked = Some(results));
             }
         }

@@ -91,6 +91,7 @@ pub struct Node<M: Machine> {
     notices: notices::Notices,
     /// The number of requests that wait for a result, in the groups of the last turn.
     waiting: usize,
+    is_checking: bool,
     effects: VecDeque<effect::Effect>,
 
     // The other nodes.

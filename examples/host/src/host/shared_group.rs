@@ -1,9 +1,10 @@
 //! The part of a group that its handles, the event loop and the pool share.
 
+mod checks;
 mod readers;
 mod rounds;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use raft_driver::driver::{Applier, Shared, View};
@@ -60,6 +61,7 @@ pub(crate) struct SharedGroup<M: Machine> {
 impl<M: Machine> SharedGroup<M> {
     pub(super) fn new(group: GroupHandle<M>) -> SharedGroup<M> {
         let GroupHandle { id, view, applier, mailbox, machine } = group;
+        applier.lock().unwrap_or_else(PoisonError::into_inner).check_own = checks::check_all;
         let published = Published {
             view,
             members: ConfState::default(),

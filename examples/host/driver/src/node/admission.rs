@@ -30,6 +30,7 @@ const WAIT_DIVISOR: u32 = 4;
 const MARGIN_DIVISOR: u32 = 5;
 /// The room for urgent writes beyond the window.
 const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
+const QUICK_CHECK: Duration = Duration::from_millis(10);
 /// The time between two searches of the whole queue for writes without a caller.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -92,6 +93,11 @@ impl<T> Admission<T> {
         !self.checking.is_empty()
     }
 
+    /// Returns whether a check is in progress, and has not turned out to be slow.
+    pub(super) fn awaits_quick_check(&self, now: Duration) -> bool {
+        self.is_checking() && now - self.check_began < QUICK_CHECK
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.len() == 0 && self.window.is_empty()
     }
@@ -136,7 +142,9 @@ impl<T> Admission<T> {
                 let error = if !has_time && is_old && left <= latency {
                     self.futile_wait = self.futile_wait.max(waited);
                     Some(WriteError::Overloaded)
-                } else if is_shed(waited, left, self.futile_wait) || attempt.write.answer.is_closed() {
+                } else if is_shed(waited, left, self.futile_wait)
+                    || (!waited.is_zero() && attempt.write.answer.is_closed())
+                {
                     Some(WriteError::Overloaded)
                 } else {
                     pipeline.refusal(attempt)

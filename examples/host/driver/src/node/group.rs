@@ -147,7 +147,7 @@ impl<M: Machine> Group<M> {
             let passed = self.admission.on_checked(results, now);
             self.submit(passed, now);
         }
-        let was_checking = self.admission.is_checking();
+        let was_checking = self.admission.awaits_quick_check(now);
         while self.admission.queued() > 0 {
             match self.admission.admit(&self.pipeline(), now) {
                 Some(Admitted::Submit(attempts)) => self.submit(attempts, now),

@@ -90,6 +90,8 @@ pub struct Load {
     pub awake: usize,
     /// The number of requests that wait for a result, in the groups of the last turn.
     pub waiting: usize,
+    /// Whether writes of those groups wait for a check, which is about to end.
+    pub is_checking: bool,
     /// Whether the last turn has left work for the next.
     pub is_behind: bool,
     pub next_tick: Duration,
@@ -145,6 +147,7 @@ impl<M: Machine> Node<M> {
             groups: self.groups.all.len(),
             awake: self.groups.awake.len(),
             waiting: self.waiting,
+            is_checking: self.is_checking,
             is_behind: !self.groups.due.is_empty(),
             next_tick: self.ticks.next(),
             next_turn: self.next_turn(),

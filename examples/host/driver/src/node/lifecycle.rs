@@ -183,6 +183,7 @@ impl<M: Machine> Node<M> {
             groups: Groups::new(),
             notices: Default::default(),
             waiting: 0,
+            is_checking: false,
             effects: VecDeque::new(),
             known: Default::default(),
             first_start: Default::default(),

@@ -65,7 +65,7 @@ impl<M: Machine> Node<M> {
 
     fn try_turn(&mut self) -> Result<(), Fatal> {
         self.ticks.on_turn(self.groups.awake.len());
-        self.waiting = 0;
+        (self.waiting, self.is_checking) = (0, false);
         self.review_space();
         let mut due = std::mem::take(&mut self.groups.due);
         due.drain(..).try_for_each(|id| self.work(id))?;
@@ -142,6 +142,7 @@ impl<M: Machine> Node<M> {
             }
         }
         self.waiting += group.driver.waiting();
+        self.is_checking |= group.admission.awaits_quick_check(self.now);
         let unused = group.driver.make_offers();
         if !unused.is_empty() {
             effects.push_back(Effect::Run(Job::cleanup(id, unused)));

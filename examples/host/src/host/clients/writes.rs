@@ -182,8 +182,13 @@ impl<M: Machine> Host<M> {
         if is_leaderless {
             return Err(NO_LEADER);
         }
-        let place = timeout_at(deadline, self.node.inputs.reserve()).await;
-        let place = place.map_err(|_| WriteError::Overloaded)?.map_err(|_| NO_LEADER)?;
+        let place = match self.node.inputs.try_reserve() {
+            Ok(place) => place,
+            Err(_) => {
+                let place = Box::pin(timeout_at(deadline, self.node.inputs.reserve())).await;
+                place.map_err(|_| WriteError::Overloaded)?.map_err(|_| NO_LEADER)?
+            }
+        };
         let ((answer, answered), claim) = (oneshot::channel(), Claim::default());
         let attempt = Attempt {
             write: Write { number, command: entry, answer },

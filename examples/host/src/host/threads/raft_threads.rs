@@ -136,7 +136,8 @@ impl<M: Machine> Running<M> {
             let stop = event_loop.turn(uptime(), &mut self.events, &mut self.inputs)?;
             // The other nodes can write at the same time, so their messages leave first.
             event_loop.transport.flush();
-            self.next_turn = start + pace(event_loop.node.load().waiting);
+            let load = event_loop.node.load();
+            self.next_turn = if load.is_checking { start } else { start + pace(load.waiting) };
             event_loop.measured.turn(start.elapsed());
             if stop {
                 info!(event_loop.log, "node stopping");

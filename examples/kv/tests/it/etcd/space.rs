@@ -88,7 +88,7 @@ fn an_alarm_that_an_administrator_raises_stops_puts_until_it_is_disarmed() {
 
 #[test]
 fn the_space_of_deleted_keys_is_free_when_a_defragmentation_returns() {
-    let (cluster, addrs) = start();
+    let (mut cluster, addrs) = start();
     let [_, follower, _] = cluster.roles();
     let (node, addr) = (&cluster.nodes[follower], addrs[follower]);
     let defragmented = || {

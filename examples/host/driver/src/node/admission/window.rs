@@ -21,10 +21,10 @@ const COMMIT_TARGET: Duration = Duration::from_millis(1200);
 /// The machine's time that the writes of one node may take. This acts before the first of them is late.
 const OWN_WORK: Duration = Duration::from_millis(300);
 /// The limits without recent measurements.
-const INITIAL: Amount = Amount { writes: 64, bytes: 256 << 10 };
+const INITIAL: Amount = Amount { writes: 24, bytes: 256 << 10 };
 /// The time to a commit for which that many writes are allowed, because a longer link delays each
 /// measurement.
-const INITIAL_PER: Duration = Duration::from_millis(5);
+const INITIAL_PER: Duration = Duration::from_millis(2);
 /// Each measurement adds this, which evens out the shares of the nodes and groups.
 const INCREASE: Amount = Amount { writes: 1, bytes: 8 << 10 };
 /// How many times larger a limit may be than the load that was measured.
