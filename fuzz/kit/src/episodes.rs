@@ -17,6 +17,9 @@ const EPISODES_IF_LARGE: usize = 3;
 /// The number of kinds of episodes.
 const KINDS: u8 = 37;
 
+/// The first kind of episode that only ends the faults.
+const RECOVERY: u8 = 5;
+
 /// The indexes at which a cluster may begin, and the limits that it may have.
 const BEGINNINGS: [u32; 4] = [240, 990, 65_520, u32::MAX - 15];
 const LIMITS: [u32; 3] = [1, 60, 200];
@@ -24,21 +27,45 @@ const LIMITS: [u32; 3] = [1, 60, 200];
 impl Plan {
     /// Makes a plan from a fuzzer's input. Each of the first 40 bytes adds a few related steps, so a small
     /// change of the input is a small change of the run. The first byte is also the seed, and chooses the
-    /// settings. An input that is empty, or whose last byte is at least 240, is continued with random bytes.
+    /// settings. The first two vary the commands. An input that is empty, or whose last byte is at least 240, is
+    /// continued with random bytes.
     pub fn from_bytes(data: &[u8]) -> Plan {
         let Some(first) = data.first() else { return Plan::from_seed(0) };
         let amount = |byte: &u8| Rng::with_seed(u16::from_be_bytes([*first, *byte]).into()).u8(..);
         // The slow sizes belong to bytes that no fuzzer prefers.
         let size = first.wrapping_sub(200);
-        plan((*first).into(), size, continued(data).iter().map(|byte| [*byte, byte / KINDS, amount(byte)]))
+        let salt = u16::from_be_bytes([*first, data.get(1).copied().unwrap_or(0)]).into();
+        let episodes = continued(data).into_iter().map(|byte| episode([byte, byte / KINDS, amount(&byte)]));
+        plan((*first).into(), salt, size, episodes)
     }
 
-    /// Makes a long random plan, for tests without a fuzzer.
+    /// Makes a long random plan, for tests without a fuzzer. An even seed mixes all faults, one after another. An
+    /// odd seed repeats a few kinds, which overlap in half of these plans.
     pub fn from_seed(seed: u64) -> Plan {
         let mut rng = Rng::with_seed(!seed);
         // Any 32 seeds in a row have all sizes.
-        plan(seed, (!seed).wrapping_mul(7) as u8 % 32, repeat_with(|| any_episode(&mut rng)))
+        let size = (!seed).wrapping_mul(7) as u8 % 32;
+        match seed % 4 {
+            0 | 2 => plan(seed, seed, size, repeat_with(|| episode(any_episode(&mut rng)))),
+            rest => plan(seed, seed, size, swarm(rng, rest == 3)),
+        }
     }
+}
+
+/// Draws episodes from a few kinds and nodes (swarm testing). Some situations need one fault many times, without
+/// the others that undo its effect. Faults overlap if the steps that end them are often left out.
+fn swarm(mut rng: Rng, overlaps: bool) -> impl Iterator<Item = Vec<Step>> {
+    let few = Vec::from_iter((0..rng.u8(2..=6)).map(|_| any_episode(&mut rng)));
+    repeat_with(move || {
+        let ([kind, ..], [_, node, _]) = (few[rng.index(..few.len())], few[rng.index(..few.len())]);
+        // Without any recovery, a run of crashes would end with its first majority.
+        let kind = if rng.u8(..8) == 0 { RECOVERY } else { kind };
+        let mut steps = episode([kind, node, rng.u8(..)]);
+        let ends_fault =
+            |step: &Step| matches!(step, Step::Heal | Step::Resume | Step::Elect | Step::Wait(_));
+        steps.retain(|step| !(overlaps && kind != RECOVERY && ends_fault(step) && rng.bool()));
+        steps
+    })
 }
 
 /// Returns short plans with each kind of episode: first alone, then after others. Most mistakes show in one
@@ -49,7 +76,7 @@ pub(crate) fn tour() -> impl Iterator<Item = Plan> {
         let mut rng = Rng::with_seed(!seed);
         let size = if round == 1 { KINDS - 1 - kind } else { u8::MAX };
         let earlier = repeat_with(|| any_episode(&mut rng)).take(round.into());
-        plan(seed, size, earlier.chain([[kind, round, 5 - round % 2]]))
+        plan(seed, seed, size, earlier.chain([[kind, round, 5 - round % 2]]).map(episode))
     })
 }
 
@@ -96,12 +123,13 @@ fn related(earlier: &[u8], rng: &mut Rng) -> u8 {
 }
 
 /// Joins episodes. A `size` below 5 adds large commands, or many.
-fn plan(seed: u64, size: u8, episodes: impl Iterator<Item = [u8; 3]>) -> Plan {
+fn plan(seed: u64, salt: u64, size: u8, episodes: impl Iterator<Item = Vec<Step>>) -> Plan {
     use Step::{Begin, Elect, Flood, Lag, Limit, On, Pad, Settle, Wait};
 
     let (mut rng, mut steps) = (Rng::with_seed(seed), Vec::new());
     steps.extend(BEGINNINGS.map(Begin).get(rng.index(..16)));
     steps.extend(LIMITS.map(Limit).get(rng.index(..9)));
+    steps.push(Step::Commands(salt));
     // A short run must pass the round number too.
     let first = if matches!(steps[..], [Begin(_), ..]) { Flood(14) } else { On(Action::Write, None) };
     // Most runs begin without faults, where the cause of a failure is clearest.
@@ -115,7 +143,7 @@ fn plan(seed: u64, size: u8, episodes: impl Iterator<Item = [u8; 3]>) -> Plan {
         _ => {}
     }
     steps.extend((rng.u8(..3) > 0).then_some(Lag));
-    steps.extend(episodes.take(if size == 0 { EPISODES_IF_LARGE } else { EPISODES }).flat_map(episode));
+    steps.extend(episodes.take(if size == 0 { EPISODES_IF_LARGE } else { EPISODES }).flatten());
     Plan::new(seed, steps)
 }
 
@@ -150,7 +178,7 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
         2 => vec![On(Write, node), On(Read, node)],
         3 => vec![write, Wait(1), On(Read, node), On(Repeat, None)],
         4 => vec![Wait(amount)],
-        5..9 => vec![Heal, Elect, Wait(2)],
+        RECOVERY..9 => vec![Heal, Elect, Wait(2)],
         9 | 10 => vec![On(Change, node), Wait(amount)],
         11 => stalled(&[On(Change, node), Wait(2)]),
         12 => vec![On(Crash, node), Elect],
@@ -230,6 +258,7 @@ pub fn plans() -> impl proptest::strategy::Strategy<Value = Plan> {
     use proptest::prelude::{Strategy, any};
 
     let episodes = proptest::collection::vec(any::<[u8; 3]>().no_shrink(), 0..=EPISODES);
-    (any::<u16>().no_shrink(), 0..32_u8, episodes)
-        .prop_map(|(seed, size, episodes)| plan(seed.into(), 31 - size, episodes.into_iter()))
+    (any::<u16>().no_shrink(), 0..32_u8, episodes).prop_map(|(seed, size, episodes)| {
+        plan(seed.into(), seed.into(), 31 - size, episodes.into_iter().map(episode))
+    })
 }

@@ -24,11 +24,21 @@ pub(crate) fn guarded<T>(call: impl FnOnce() -> Result<T, Box<dyn Error>>) -> Ve
 
 /// Runs a check that calls a loop. Calls may be nested.
 pub(crate) fn caught<T>(check: impl FnOnce() -> Verdict<T>) -> Verdict<T> {
+    quietly(check).unwrap_or_else(|_| Err(failure(None, Cause::Loop, &last_panic())))
+}
+
+/// Catches a panic. Neither that nor one which `run` catches itself is printed, or ends a fuzzer.
+pub fn quietly<T>(run: impl FnOnce() -> T) -> std::thread::Result<T> {
     install_hook();
     let outer = IS_GUARDED.replace(true);
-    let result = panic::catch_unwind(AssertUnwindSafe(check));
+    let result = panic::catch_unwind(AssertUnwindSafe(run));
     IS_GUARDED.set(outer);
-    result.unwrap_or_else(|_| Err(failure(None, Cause::Loop, &PANIC.take().replace('\n', " "))))
+    result
+}
+
+/// Takes the place and the message of the last such panic, which are empty without one.
+pub fn last_panic() -> String {
+    PANIC.take().replace('\n', " ")
 }
 
 /// Drops a loop. If its files are as large as a database's, this happens as in a panic: the database then

@@ -138,6 +138,8 @@ pub use episodes::plans;
 pub use event_loop::{EventLoop, Input};
 pub use file::File;
 pub use finding::Finding;
+#[doc(hidden)]
+pub use guard::{last_panic, quietly};
 pub use io::Io;
 #[doc(inline)]
 pub use parts::Command;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use std::cell::Cell;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use fastrand::Rng;
 use raft_core::{ConfState, Entry, Index};
@@ -100,6 +102,28 @@ impl StateMachine for () {
     }
 }
 
+thread_local! {
+    static SALT: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Varies [`Command::rng`] on this thread until it is dropped. Programs construct commands, so those can't gain a
+/// field.
+#[derive(Debug)]
+pub struct Salt(u64);
+
+impl Salt {
+    /// Begins a run. Zero gives the commands of a plan without the step `commands`.
+    pub fn set(number: u64) -> Salt {
+        Salt(SALT.replace(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
+    }
+}
+
+impl Drop for Salt {
+    fn drop(&mut self) {
+        SALT.set(self.0);
+    }
+}
+
 /// The number of simulated clients.
 pub const CLIENTS: usize = 4;
 
@@ -118,9 +142,10 @@ impl Command {
         u64::from(self.client) << 32 | u64::from(self.sequence)
     }
 
-    /// Returns random numbers from which to make the command. They are the same whenever it is repeated.
+    /// Returns random numbers from which to make the command. They are the same whenever a run repeats it, and
+    /// vary with the seed or the fuzzer's input.
     pub fn rng(self) -> Rng {
-        Rng::with_seed(self.value())
+        Rng::with_seed(self.value() ^ SALT.get())
     }
 
     /// Encodes the command as an entry's payload, with about `padding` extra bytes for the tested state

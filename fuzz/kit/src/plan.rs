@@ -65,6 +65,7 @@ pub(crate) enum Step {
     Heal,
     Begin(u32),
     Limit(u32),
+    Commands(u64),
     Lag,
     Resume,
     Settle,
@@ -80,6 +81,7 @@ pub(crate) enum Step {
 /// |---|---|
 /// | `seed N` | comes first, and decides timeouts, delays and what a crash loses |
 /// | `begin N`, `limit N` | come next: the cluster [begins](crate::EventLoop::empty_snapshot) at index N, and sizes are [limited](crate::Io::limit) to N bytes |
+/// | `commands N` | follows these, and varies [`Command::rng`](crate::Command::rng) in the whole run |
 /// | `wait N` | N tenths of an election timeout pass, at most 255 |
 /// | `elect` | time passes until a connected node leads, at most five election timeouts |
 /// | `write NODE`, `repeat NODE`, `read NODE` | a client sends a new command, its last one, or a read |
@@ -139,6 +141,7 @@ impl fmt::Display for Step {
             Step::Lose(percent) => write!(f, "lose {percent}"),
             Step::Begin(index) => write!(f, "begin {index}"),
             Step::Limit(bytes) => write!(f, "limit {bytes}"),
+            Step::Commands(salt) => write!(f, "commands {salt}"),
             Step::Pad(bytes) => write!(f, "pad {bytes}"),
             Step::Flood(writes) => write!(f, "flood {writes}"),
             Step::Settle => f.write_str("settle"),
@@ -194,6 +197,7 @@ fn parse_step(text: &str) -> Option<Step> {
         ["lag"] => Step::Lag,
         ["begin", index] => Step::Begin(index.parse().ok().filter(|index| *index > 0)?),
         ["limit", bytes] => Step::Limit(bytes.parse().ok().filter(|bytes| *bytes > 0)?),
+        ["commands", salt] => Step::Commands(salt.parse().ok()?),
         ["pad", bytes] => Step::Pad(bytes.parse().ok().filter(|bytes| *bytes <= MAX_PADDING)?),
         ["flood", writes] => Step::Flood(writes.parse().ok()?),
         ["wait", time] => Step::Wait(time.parse().ok()?),

@@ -16,6 +16,7 @@ use crate::history::History;
 use crate::io::initial_voters;
 use crate::members::{Members, Set};
 use crate::monitor::Shared;
+use crate::parts::Salt;
 use crate::plan::{Action, NODES, Plan, Step};
 use crate::process::{Fault, Machine, Process};
 use crate::recorder::DiskFault;
@@ -48,7 +49,15 @@ pub(crate) fn run<L: EventLoop>(
     checked: &Rc<Checked>,
     is_traced: bool,
 ) -> Result<Summary, Box<Finding>> {
-    let settings = plan.steps.iter().take_while(|it| matches!(it, Step::Begin(_) | Step::Limit(_))).count();
+    let settings = plan
+        .steps
+        .iter()
+        .take_while(|it| matches!(it, Step::Begin(_) | Step::Limit(_) | Step::Commands(_)))
+        .count();
+    let salt = plan.steps[..settings]
+        .iter()
+        .find_map(|it| if let Step::Commands(salt) = it { Some(*salt) } else { None });
+    let _salt = Salt::set(salt.unwrap_or(0));
     let mut run = Run::<L>::new(plan.seed, &plan.steps[..settings], checked, Journal::new(is_traced));
     let part = |steps: usize| Plan::new(plan.seed, plan.steps[..steps].to_vec());
     run.start(&plan.steps[..settings]).map_err(|neglect| run.finding(neglect, part(settings)))?;
@@ -147,7 +156,7 @@ impl<L: EventLoop> Run<L> {
                     self.act(action, at)?;
                 }
             }
-            Step::Begin(_) | Step::Limit(_) => {}
+            Step::Begin(_) | Step::Limit(_) | Step::Commands(_) => {}
             Step::Settle => {
                 self.cluster.shared.threads_lag = false;
                 let last = self.leader().and_then(|at| self.running(at)).map(|it| it.monitor.view.last);

@@ -25,14 +25,17 @@ thread_local! {
     static FUZZED: RefCell<(&'static str, Rc<Checked>)> = RefCell::default();
 }
 
-/// Tests a loop with a [random plan](Plan::from_seed) for each seed. Returns the sum of their events.
-/// Prints a line to stderr after each 1,000 seeds.
+/// Tests a loop with each kind of fault in short runs, and then with a [random plan](Plan::from_seed) for each
+/// seed. Returns the sum of the seeds' events. Prints a line to stderr after each 1,000 seeds.
 ///
 /// # Panics
 /// Panics with the shrunk [`Finding`] if the loop neglects a duty.
 #[track_caller]
 pub fn test<L: EventLoop>(seeds: Range<u64>) -> Summary {
     let (mut sum, checked) = (Summary::default(), Rc::default());
+    for plan in tour() {
+        check::<L>(&plan, &checked);
+    }
     for (seed, count) in seeds.zip(1_u64..) {
         sum = sum.plus(check::<L>(&Plan::from_seed(seed), &checked));
         if count % 1_000 == 0 {

@@ -6,7 +6,8 @@ use crate::hash::mix;
 
 /// Continues an input to at least `length` bytes, with random ones that depend on all of it. A fuzzer begins
 /// with inputs of a few bytes, in which a cluster wouldn't even elect a leader.
-pub(crate) fn padded(data: &[u8], length: usize) -> Vec<u8> {
+#[doc(hidden)]
+pub fn padded(data: &[u8], length: usize) -> Vec<u8> {
     let mut rng =
         Rng::with_seed(data.iter().fold(data.len() as u64, |hash, byte| mix(hash, u64::from(*byte))));
     data.iter().copied().chain((data.len()..length).map(|_| rng.u8(..))).collect()
@@ -28,6 +29,11 @@ impl<'a> Choices<'a> {
     /// Returns whether the bytes have run out.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns the bytes that no decision has used yet.
+    pub fn rest(&self) -> &'a [u8] {
+        self.0
     }
 
     /// Returns a number below `count`, or zero if `count` is zero. Uses one byte, or two for more than 256

@@ -123,10 +123,10 @@ pub mod storage_suite;
 pub mod store;
 pub mod violation;
 
-#[doc(hidden)]
-pub use raft_kit::random;
 #[doc(inline)]
 pub use raft_kit::{hash, members};
+#[doc(hidden)]
+pub use raft_kit::{last_panic, quietly, random};
 pub use simulation::{Failure, Fault, Options, Report, run, run_with};
 
 /// The chapter of raft-core's guide whose example needs this crate.

@@ -101,7 +101,7 @@ impl<const IS_WRONG: bool> EventLoop for Server<IS_WRONG> {
 
 #[test]
 fn an_unsynced_batch_is_named_as_a_missing_sync() {
-    raft_kit::test::<Server<false>>(0..2);
+    (0..2).for_each(|seed| _ = raft_kit::Plan::from_seed(seed).run::<Server<false>>().unwrap());
     let findings: Vec<_> =
         (0..20).filter_map(|seed| Plan::from_seed(seed).run::<Server<true>>().err()).collect();
     assert!(findings.len() >= 10, "only {} runs fail", findings.len());

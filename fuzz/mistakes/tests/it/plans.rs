@@ -13,6 +13,7 @@ use crate::{journal, pipeline};
 
 thread_local! {
     static DIGEST: Cell<u64> = const { Cell::new(1) };
+    static DRAW: Cell<u64> = const { Cell::new(0) };
     static COPIES: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -52,7 +53,10 @@ impl<L: EventLoop> EventLoop for Watched<L> {
     fn work(&mut self) -> Result<(), Box<dyn Error>> { self.0.work() }
     fn node(&self) -> &RawNode<L::Storage> { self.0.node() }
     fn state(&self) -> L::State { self.0.state() }
-    fn command(command: Command) -> Bytes { L::command(command) }
+    fn command(command: Command) -> Bytes {
+        DRAW.set(Command { client: 0, sequence: 1 }.rng().u64(..));
+        L::command(command)
+    }
     fn apply(state: &mut L::State, command: &Bytes) { L::apply(state, command) }
     fn query(state: &L::State) -> String { L::query(state) }
     fn empty_snapshot(metadata: &SnapshotMetadata) -> Option<Bytes> { L::empty_snapshot(metadata) }
@@ -121,4 +125,14 @@ fn mutations_stay_within_their_limit() {
             assert!((limit.min(1)..=limit).contains(&size), "{size} of {limit} with seed {seed}");
         }
     }
+}
+
+#[test]
+fn commands_vary_with_the_seed_and_the_input_but_not_in_an_earlier_plan() {
+    let draw = |plan: Plan| plan.run::<Watched<pipeline::Simulated>>().map(|_| DRAW.get()).unwrap();
+    let earlier = draw("seed 7 v1, elect, write leader".parse().unwrap());
+    assert_eq!(earlier, Command { client: 0, sequence: 1 }.rng().u64(..));
+    let plans =
+        [Plan::from_seed(1), Plan::from_seed(2), Plan::from_bytes(&[5, 1]), Plan::from_bytes(&[5, 2])];
+    assert_eq!(std::collections::BTreeSet::from_iter(plans.map(draw).into_iter().chain([earlier])).len(), 5);
 }

@@ -158,6 +158,7 @@ fn attempt<P: Parts>(
     trail: Option<Trail>,
     parts: &P,
 ) -> Result<Report, Broken<P>> {
+    let _salt = raft_kit::parts::Salt::set(seed);
     let mut rng = Rng::with_seed(seed);
     let (mut world, plan) =
         setup::any_run(&mut rng, options, parts).map_err(|violation| (None, *violation))?;

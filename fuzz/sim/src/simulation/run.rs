@@ -61,6 +61,7 @@ fn attempt<P: Parts>(
     parts: &P,
     record: Record<P>,
 ) -> Result<Report, Box<Failure>> {
+    let _salt = raft_kit::parts::Salt::set(seed);
     let mut rng = Rng::with_seed(seed);
     let (mut world, plan) = setup::any_run(&mut rng, options, parts).map_err(|violation| {
         Box::new(Failure { seed, at: 0, violation: *violation, trail: Vec::new(), schedule: None })

@@ -69,6 +69,7 @@ fn attempt<P: Service, M: StateMachine>(
     faults: impl Fn(&mut Run<P, M>) -> Check,
     remember: bool,
 ) -> Result<u64, Box<Failure>> {
+    let _salt = raft_kit::parts::Salt::set(seed);
     let fail = |at, violation, trail| Box::new(Failure { seed, at, violation, trail, schedule: None });
     let mut cluster = Cluster::<P>::new(seed, disks).map_err(|violation| fail(0, *violation, Vec::new()))?;
     if remember {
