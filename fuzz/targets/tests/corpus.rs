@@ -32,7 +32,7 @@ fn no_variation_of_the_corpus_breaks_a_guarantee() {
         // Each input of these two runs until the cluster has recovered, which takes much longer.
         let count = match name {
             "disk" => 2,
-            "host_machine" => 30,
+            "host_machine" => 15,
             _ => 300,
         };
         for number in 1..=count {

@@ -38,7 +38,8 @@
 //! # Ok::<(), raft_host::simulation::Failure>(())
 //! ```
 //!
-//! A seed determines its whole run, so a failure can be repeated. Run a hundred seeds or more.
+//! A seed determines its whole run, and you should run a hundred or more. A failure is shrunk to the requests and
+//! faults that it needs, and its report has a call of [`replay`] to paste into a test.
 //! [`Simulation`] adds several groups, a rolling upgrade, your own timers and [bad machines](#bad-machines).
 //!
 //! # Fuzzing
@@ -52,6 +53,12 @@
 //! libfuzzer_sys::fuzz_target!(|data: &[u8]| {
 //!     simulate_bytes(data, |_| Ok(my::Sum(0)), |rng| vec![rng.u8(..)], |sum| sum.0).unwrap();
 //! });
+//! ```
+//!
+//! It needs no corpus. Each input takes milliseconds, so turn the sanitizer off:
+//!
+//! ```text
+//! cargo fuzz run -O -s none --no-trace-compares --codegen-units 256 TARGET
 //! ```
 //!
 //! # Faults
@@ -126,6 +133,8 @@
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
 //!
+//! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a crash.
+//!
 //! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
 //! log, but no file names. The nodes exchange datagrams and take [`Request`](crate::node::Request)s, so
 //! `Host`'s connections, threads and async calls don't run.
@@ -158,6 +167,7 @@ mod script;
 pub(crate) mod scripted;
 mod service;
 mod settings;
+mod shrinking;
 mod slots;
 mod subject;
 mod trail;
@@ -199,7 +209,8 @@ pub fn simulate<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + Debug>
 }
 
 /// Like [`simulate`], but `data` decides what happens: the first bytes choose the cluster and its settings,
-/// and each few further ones a request, a fault or a pause. Call it from a [fuzz target](self#fuzzing).
+/// and each few further ones a request, a fault or a pause. An input of less than 300 bytes is continued with
+/// random ones. Call it from a [fuzz target](self#fuzzing).
 ///
 /// # Errors
 /// Returns a [`Failure`] in the same cases as [`simulate`]. Any bytes are valid.
@@ -210,4 +221,18 @@ pub fn simulate_bytes<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + 
     view: impl Fn(&M::State) -> V,
 ) -> Result<Report, Failure> {
     Simulation::new(open, command, view).simulate_bytes(data)
+}
+
+/// Repeats the run of a [`Failure::plan`], with the same three functions as [`simulate`]. Like a seed, a plan may
+/// give another run in a later release.
+///
+/// # Errors
+/// Returns a [`Failure`] in the same cases as [`simulate`], and if the text isn't a plan.
+pub fn replay<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + Debug>(
+    plan: &str,
+    open: impl Fn(&Path) -> io::Result<M>,
+    command: impl Fn(&mut Rng) -> C,
+    view: impl Fn(&M::State) -> V,
+) -> Result<Report, Failure> {
+    Simulation::new(open, command, view).replay(plan)
 }

@@ -13,7 +13,7 @@ mod in_memory;
 
 use std::io;
 
-use raft_host::simulation::{Failure, Report, Rng, simulate, simulate_bytes};
+use raft_host::simulation::{Failure, Report, Rng, replay, simulate, simulate_bytes};
 
 use durable::{Behaviour, Database};
 use in_memory::{CORRECT, Chain, Counter, HIDDEN_STATE, LOSSY_CODEC, UNSTABLE_DIGEST};
@@ -149,10 +149,21 @@ fn bytes_choose_each_step() {
     let settings = [0; 8];
     // Each action begins with its node.
     let (wait, write, restart) = ([0, 0, 5], [0, 18, 0, 0], [0, 51, 1]);
-    let run = |data: &[u8]| simulate_bytes(data, Counter::in_file, |_| "+1", |it| it.count);
+    let text = |data: &[u8]| data.iter().map(|byte| format!("{byte:02x} ")).collect::<String>();
+    let run = |data: &[u8]| replay(&text(data), Counter::in_file, |_| "+1", |it| it.count);
     let ten = [&settings[..], &wait.repeat(5), &write.repeat(10), &wait].concat();
     assert!(run(&ten).is_ok());
     let failure = run(&[&ten[..], &restart].concat()).unwrap_err();
     assert!(failure.reason.starts_with("node 1 starts and has the state 10 at index 0"), "{failure}");
     assert!(failure.to_string().ends_with("with the same bytes."));
+}
+
+#[test]
+fn a_short_input_finds_a_mistake_whose_shrunk_plan_repeats_it() {
+    let run = |byte| simulate_bytes(&[byte], Counter::in_file, |_| "+1", |it| it.count);
+    let again = |plan: &str| replay(plan, Counter::in_file, |_| "+1", |it| it.count).unwrap_err();
+    let failure = (0..20).find_map(|byte| run(byte).err()).unwrap();
+    assert!(failure.plan.len() < 80 && failure.to_string().contains(&failure.plan), "{failure}");
+    assert_eq!(again(&failure.plan), failure);
+    assert!(["abc", "seed 7", "é1"].iter().all(|text| again(text).reason.contains("hexadecimal")));
 }

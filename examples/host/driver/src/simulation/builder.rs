@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_sim::choices::Choices;
+use raft_sim::choices::{Choices, padded};
+use raft_sim::{last_panic, quietly};
 
 use super::cluster::Cluster;
 use super::files::unusable;
@@ -17,6 +18,7 @@ use super::outcome::{Check, Failure, Report};
 use super::requests::Requests;
 use super::service::{self, Service, Turn};
 use super::settings::{Remedy, Settings, Setup};
+use super::shrinking::{Failed, decode, encode};
 use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
@@ -26,6 +28,9 @@ use crate::machine::Machine;
 
 /// The number of bytes that a seed stands for. They make several hundred requests and faults.
 const SEED_BYTES: usize = 1_500;
+
+/// The length to which a fuzzer's input is continued. It begins with a few bytes, which only choose settings.
+const MIN_BYTES: usize = 300;
 
 /// The number of requests and faults between two calm periods.
 const CALM_EVERY: usize = 200;
@@ -81,7 +86,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
 
     /// Runs your code around the machine, such as a leader's timer or a stream of changes. `service` gets a
     /// [`Turn`] in each [`TURN_INTERVAL`](super::TURN_INTERVAL), and panics if one of its own checks fails.
-    /// It keeps its state, so create a simulation for each run.
+    /// It keeps its state, so create a simulation for each run. Its failures aren't shrunk.
     ///
     /// The faults pause for `calm` a few times in a run, and at its end, so that you can check deadlines.
     pub fn service(mut self, calm: Duration, service: impl FnMut(&mut Turn<'_, M>) + 'a) -> Self {
@@ -112,28 +117,59 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
     /// # Errors
     /// Returns a [`Failure`] in the same cases as [`simulate`](super::simulate). Any bytes are valid.
     pub fn simulate_bytes(&self, data: &[u8]) -> Result<Report, Failure> {
-        let (_slot, mut trail) = (Slot::wait(), Trail::default());
-        let root = tempfile::tempdir().map_err(|error| Failure {
-            seed: None,
-            reason: unusable(error),
-            trail: Vec::new(),
-        })?;
-        let run = AssertUnwindSafe(|| self.run(data, root.path(), &mut trail));
-        let result = catch_unwind(run).unwrap_or_else(|panic| {
+        self.attempt(&padded(data, MIN_BYTES)).map_err(|failed| match self.service {
+            // It keeps the state of this run.
+            Some(_) => failed.failure,
+            None => failed.shrink(|data| self.attempt(data).err().map(|failed| *failed)),
+        })
+    }
+
+    /// Repeats the run of a [`Failure::plan`], like [`replay`](super::replay). Use the same settings.
+    ///
+    /// # Errors
+    /// Returns a [`Failure`] in the same cases as [`simulate`](super::simulate), and if the text isn't a plan.
+    pub fn replay(&self, plan: &str) -> Result<Report, Failure> {
+        let invalid =
+            || Failure::of("a plan has pairs of hexadecimal digits: copy it from a report".to_owned());
+        self.attempt(&decode(plan).ok_or_else(invalid)?).map_err(|failed| failed.failure)
+    }
+
+    fn attempt(&self, data: &[u8]) -> Result<Report, Box<Failed>> {
+        let (_slot, mut trail, mut actions) = (Slot::wait(), Trail::default(), Vec::new());
+        let failed = |failure, actions| Box::new(Failed { failure, data: data.to_vec(), actions });
+        let root = tempfile::tempdir().map_err(|error| failed(Failure::of(unusable(error)), Vec::new()))?;
+        let mut choices = Choices::new(data);
+        let result = quietly(|| self.run(&mut choices, root.path(), &mut trail, &mut actions));
+        if let Some(last) = actions.last_mut() {
+            last.end = data.len() - choices.rest().len();
+        }
+        let result = result.unwrap_or_else(|panic| {
             let message = panic.downcast_ref::<String>().map(String::as_str);
             let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
             Err(format!("a node panics: {}", message.unwrap_or("no message")))
         });
         // The directory has another name in each run.
         let repeatable = |text: String| text.replace(&*root.path().to_string_lossy(), ".");
-        let trail = trail.into_lines().into_iter().map(repeatable);
-        result.map_err(|reason| Failure { seed: None, reason: repeatable(reason), trail: trail.collect() })
+        let panic = Some(last_panic()).filter(|text| !text.is_empty());
+        let trail = trail.into_lines().into_iter().chain(panic).map(repeatable);
+        result.map_err(|reason| {
+            let failure =
+                Failure { trail: trail.collect(), plan: encode(data), ..Failure::of(repeatable(reason)) };
+            failed(failure, actions)
+        })
     }
 
-    fn run(&self, data: &[u8], root: &Path, trail: &mut Trail) -> Check<Report> {
-        let mut choices = Choices::new(data);
+    /// Notes the place of each action in the input, except for the end of the last.
+    fn run(
+        &self,
+        choices: &mut Choices<'_>,
+        root: &Path,
+        trail: &mut Trail,
+        actions: &mut Vec<Range<usize>>,
+    ) -> Check<Report> {
+        let length = choices.rest().len();
         let trial = self.setup.bad_machines.then(|| choices.below(trials::COUNT));
-        let settings = Settings::choose(self.setup, &mut choices);
+        let settings = Settings::choose(self.setup, choices);
         let _system = Guard::new(settings.seed.rotate_left(32));
         let service = self.service.as_deref();
         let mut requests = Requests::new(Cluster::new(&self.subject, settings, root, trail)?, service);
@@ -141,12 +177,14 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         if self.setup.bad_machines && settings.seed % 3 == 1 {
             trials::operator::stray_bootstrap(&mut requests)?;
         }
-        let mut actions = 0;
         while !choices.is_empty() {
-            script::act(&mut requests, &mut choices)?;
-            script::act_on_machine(&mut requests, &mut choices)?;
-            actions += 1;
-            if !self.calm.is_zero() && (actions % CALM_EVERY == 0 || choices.is_empty()) {
+            let start = length - choices.rest().len();
+            actions.last_mut().into_iter().for_each(|last| last.end = start);
+            actions.push(start..start);
+            requests.vary_commands(choices.clone());
+            script::act(&mut requests, choices)?;
+            script::act_on_machine(&mut requests, choices)?;
+            if !self.calm.is_zero() && (actions.len().is_multiple_of(CALM_EVERY) || choices.is_empty()) {
                 liveness::check(&mut requests)?;
                 service::run_for(&mut requests.cluster, service, self.calm.as_micros() as u64, true)?;
             }

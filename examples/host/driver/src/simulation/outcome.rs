@@ -164,6 +164,14 @@ pub struct Failure {
     pub reason: String,
     /// The last events before that, each with its simulated time.
     pub trail: Vec<String>,
+    /// The requests and faults that the failure needs, for [`replay`](super::replay).
+    pub plan: String,
+}
+
+impl Failure {
+    pub(super) fn of(reason: String) -> Failure {
+        Failure { seed: None, reason, trail: Vec::new(), plan: String::new() }
+    }
 }
 
 impl fmt::Display for Failure {
@@ -171,6 +179,10 @@ impl fmt::Display for Failure {
         writeln!(f, "{}\n", self.reason)?;
         if !self.trail.is_empty() {
             writeln!(f, "The last events:\n{}\n", self.trail.join("\n"))?;
+        }
+        if !self.plan.is_empty() {
+            writeln!(f, "To keep this case in a test, with your three functions or your `Simulation`:")?;
+            writeln!(f, "replay({:?}, open, command, view).unwrap();\n", self.plan)?;
         }
         match self.seed {
             Some(seed) => write!(f, "To repeat this run, call `simulate` with seed {seed}."),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::ReadMode;
 use raft_proto::Index;
+use raft_sim::choices::Choices;
 
 use super::clients::Ended;
 use super::cluster::{Cluster, Group};
@@ -40,8 +41,9 @@ struct Client {
 pub(super) struct Requests<'a, M: Machine, V> {
     pub(super) cluster: Cluster<'a, M, V>,
     service: Option<&'a Service<'a, M>>,
-    /// The random numbers for the user's commands.
     rng: Rng,
+    /// The random numbers for the user's commands.
+    commands: Rng,
     /// The clients of each group.
     clients: Vec<[Client; CLIENTS]>,
     pub(super) operator: Operator,
@@ -51,11 +53,17 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     pub(super) fn new(cluster: Cluster<'a, M, V>, service: Option<&'a Service<'a, M>>) -> Self {
         Requests {
             rng: Rng::with_seed(!cluster.settings.seed),
+            commands: Rng::with_seed(cluster.settings.seed),
             clients: cluster.settings.groups().map(|_| Default::default()).collect(),
             cluster,
             service,
             operator: Operator::default(),
         }
+    }
+
+    /// Lets the next commands depend only on the first bytes of their action, so that shrinking keeps them.
+    pub(super) fn vary_commands(&mut self, mut action: Choices<'_>) {
+        self.commands.seed(self.cluster.settings.seed << 16 | action.below(1 << 16) as u64);
     }
 
     /// Writes new commands on a node, in one batch. `variant` lets a fuzzer vary them.
@@ -144,7 +152,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
 
     /// Returns a command that the replica's `check` and version allow, or `None` if its node is down.
     pub(super) fn command(&mut self, at: Place, variant: u64) -> Check<Option<Bytes>> {
-        let (subject, mut rng) = (self.cluster.subject, Rng::with_seed(self.rng.u64(..) ^ variant));
+        let (subject, mut rng) = (self.cluster.subject, Rng::with_seed(self.commands.u64(..) ^ variant));
         let Some(machine) = self.cluster.replica(at).map(|it| &it.machine) else { return Ok(None) };
         let version = machine.command_version().min(self.cluster.node(at.id).commands);
         let mut commands = std::iter::repeat_with(|| (subject.command)(&mut rng)).take(REFUSALS);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 /// The number of events that are kept.
-const LINES: usize = 40;
+const LINES: usize = 25;
 
 /// The last events, as text.
 #[derive(Default)]

@@ -33,10 +33,10 @@ fn database(seed: u64) -> Simulation<'static, impl Machine<Output: Debug>, impl 
     bad(Simulation::new(move |directory| Database::open(directory, behaviour), number, Database::state))
 }
 
-/// Returns this many random bytes, after the one that chooses the lasting fault.
-fn input(lasting: u8, seed: u64, len: usize) -> Vec<u8> {
+/// Returns a plan of this many random bytes, after the one that chooses the lasting fault.
+fn input(lasting: u8, seed: u64, len: usize) -> String {
     let mut rng = Rng::with_seed(seed);
-    [lasting].into_iter().chain((0..len).map(|_| rng.u8(..))).collect()
+    [lasting].into_iter().chain((0..len).map(|_| rng.u8(..))).map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
     for &mark in Mark::ALL {
         while reports.iter().all(|report| report.count(mark) == 0) {
             let next = more.next().unwrap_or_else(|| panic!("never reached: {mark:?}"));
-            reports.push(chain().simulate_bytes(&input(next, next.into(), 400)).unwrap());
+            reports.push(chain().replay(&input(next, next.into(), 400)).unwrap());
         }
     }
     assert!(reports.iter().any(|it| it.changes > 0 && it.installed > 0 && it.count(Mark::Repaired) > 0));
@@ -56,7 +56,7 @@ fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
 #[test]
 fn a_wiped_node_bootstraps_no_group_again() {
     for seed in 0..4 {
-        let report = chain().groups(2).simulate_bytes(&input(7, seed, 100)).unwrap();
+        let report = chain().groups(2).replay(&input(7, seed, 100)).unwrap();
         assert!(report.count(Mark::WipedDisk) > 0);
     }
 }
@@ -64,10 +64,10 @@ fn a_wiped_node_bootstraps_no_group_again() {
 #[test]
 fn a_deleted_group_stays_deleted() {
     for seed in 0..3 {
-        let report = chain().groups(2).simulate_bytes(&input(16, seed, 100)).unwrap();
+        let report = chain().groups(2).replay(&input(16, seed, 100)).unwrap();
         assert!(report.count(Mark::DeletedGroup) > 0);
         // Its machine keeps its files, which fit no log any more.
-        database(seed).groups(2).simulate_bytes(&input(16, seed, 100)).unwrap();
+        database(seed).groups(2).replay(&input(16, seed, 100)).unwrap();
     }
 }
 
@@ -90,13 +90,10 @@ fn the_checks_fail_without_each_remedy() {
         (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
         (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
     ] {
-        let fails = |data: &Vec<u8>| {
-            chain().without(remedy).simulate_bytes(data).is_err_and(|it| it.reason.contains(words))
-        };
+        let fails =
+            |data: &String| chain().without(remedy).replay(data).is_err_and(|it| it.reason.contains(words));
         let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
-        chain()
-            .simulate_bytes(&data.unwrap_or_else(|| panic!("not found without {remedy:?}: {words}")))
-            .unwrap();
+        chain().replay(&data.unwrap_or_else(|| panic!("not found without {remedy:?}: {words}"))).unwrap();
     }
 }
 
@@ -110,7 +107,7 @@ fn the_calls_keep_their_promises() {
         (15, 600, Mark::ForgottenClient),
         (15, 600, Mark::ReusedId),
     ] {
-        let reports = (0..100).map(|seed| chain().simulate_bytes(&input(lasting, seed, len)).unwrap());
+        let reports = (0..100).map(|seed| chain().replay(&input(lasting, seed, len)).unwrap());
         assert_eq!(reports.filter(|report| report.count(mark) > 0).take(4).count(), 4, "{mark:?}");
     }
 }
