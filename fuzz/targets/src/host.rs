@@ -2,10 +2,11 @@
 
 use std::io::{self, Read};
 
-use raft_host::simulation::simulate_bytes;
-use raft_host::{Bytes, Codec, Index, StateMachine, WriteSnapshot};
+use raft_driver::simulation::simulate_bytes;
+use raft_driver::{Bytes, Codec, Index, StateMachine, WriteSnapshot};
 
 /// Checks that raft-host applies each write once and reports its outcome truthfully, whatever happens.
+#[inline] // The other targets then don't compile its generic code.
 pub fn host_machine(data: &[u8]) {
     simulate_bytes(data, |_| Ok(Hash(0)), |rng| rng.u64(..).to_string(), |hash| hash.0).unwrap();
 }

@@ -7,7 +7,7 @@ use raft_core::{
     AppendEntries, AppendEntriesReply, Body, ConfChange, ConfChangeV2, ConfState, Entry, HardState, Index,
     LogPosition, Message, Payload, Propose, Snapshot, Term,
 };
-use raft_host::node::Datagram;
+use raft_driver::node::Datagram;
 use raft_proto::wire::{self, DecodeError};
 
 use super::any::{self, Near};
