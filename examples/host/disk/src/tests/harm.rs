@@ -37,7 +37,9 @@ impl Harm {
 
 pub(super) fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
-    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    // On Windows, a locked file can't be read.
+    let read = |path: &Path| if path.ends_with("LOCK") { Vec::new() } else { fs::read(path).unwrap() };
+    paths.map(|path| (path.clone(), read(&path))).collect()
 }
 
 /// Returns the length without the zeros at the end, rounded up by less than 64 bytes.

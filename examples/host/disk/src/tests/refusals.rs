@@ -32,8 +32,9 @@ fn any_text_can_name_a_cluster() {
 fn a_directory_is_locked_until_all_parts_are_dropped() {
     let (dir, disk) = written(&[]);
     let in_use = open(dir.path()).unwrap_err();
-    let me = std::process::id();
-    assert!(matches!(in_use, DiskError::Locked { holder: Some(pid), .. } if pid == me), "{in_use}");
+    // On Windows, a locked file can't be read.
+    let me = std::fs::read(dir.path().join("LOCK")).is_ok().then(std::process::id);
+    assert!(matches!(in_use, DiskError::Locked { holder, .. } if holder == me), "{in_use}");
     let reader = disk.reader.clone();
     drop(disk);
     assert!(matches!(open(dir.path()), Err(DiskError::Locked { .. })));

@@ -118,9 +118,15 @@ pub(super) fn back_up<M: Machine<Output: Debug>, V: Comparable>(
         return Ok(());
     }
     cluster.note(format_args!("the disk of node {id} is copied"));
+    // On Windows, a machine may have locked a file.
+    let must_stop = cluster.node(id).files.back_up().is_err();
+    if must_stop {
+        cluster.crash(id)?;
+        cluster.node(id).files.back_up().map_err(unusable)?;
+    }
     let node = cluster.node_mut(id);
     node.copied = Some(node.histories.clone());
-    node.files.back_up().map_err(unusable)
+    if must_stop { cluster.start(id) } else { Ok(()) }
 }
 
 /// Stops a node and replaces its files by their last copy. Returns whether there is one.

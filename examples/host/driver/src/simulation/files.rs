@@ -42,7 +42,10 @@ impl Files {
     /// Drops the owner of the machines, and undoes what their destructors wrote, as `kill -9` would.
     pub(super) fn kill<T>(&self, owner: T) -> io::Result<()> {
         let kept = self.0.join("killed");
-        copy(&self.machines(), &kept)?;
+        if copy(&self.machines(), &kept).is_err() {
+            // On Windows, the machine may have locked a file.
+            return remove(&kept);
+        }
         drop(owner);
         remove(&self.machines())?;
         fs::rename(kept, self.machines())

@@ -56,7 +56,10 @@ impl DataDir {
         let copied = empty()?;
         for file in fs::read_dir(&self.dir)? {
             let file = file?;
-            fs::copy(file.path(), copied.path().join(file.file_name()))?;
+            // On Windows, a locked file can't be read.
+            if file.file_name() != "LOCK" {
+                fs::copy(file.path(), copied.path().join(file.file_name()))?;
+            }
         }
         Ok(copied)
     }
