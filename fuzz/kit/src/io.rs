@@ -6,7 +6,9 @@ use std::sync::MutexGuard;
 use bytes::Bytes;
 use raft_core::{Message, NodeId};
 
+use crate::contents::Loss;
 use crate::file::File;
+use crate::files::Files;
 use crate::recorder::{DiskFault, Effect, Recorder, Reply, SharedRecorder};
 use crate::store::Store;
 
@@ -173,5 +175,24 @@ impl Io {
     /// Makes the creation, renaming and removal of files durable.
     pub fn sync_directory(&self) -> io::Result<()> {
         self.recorder().sync_directory()
+    }
+}
+
+/// A directory outside the kit's runs, for raft-disk. It has no faults, and records nothing.
+#[doc(hidden)]
+impl Io {
+    pub fn empty_directory(id: NodeId, seed: u64) -> Io {
+        Io::directory(Files::default(), id, seed)
+    }
+
+    /// Returns what a power failure leaves. Later changes through earlier handles don't reach that.
+    pub fn after_crash(&self, seed: u64) -> Io {
+        Io::directory(self.recorder().files.after(Loss::Some(seed)), self.id, seed)
+    }
+
+    fn directory(files: Files, id: NodeId, seed: u64) -> Io {
+        let recorder = SharedRecorder::new(files, seed);
+        recorder.lock().is_copy = true;
+        Io { id, seed, is_new_cluster: false, limit: u64::MAX, recorder }
     }
 }

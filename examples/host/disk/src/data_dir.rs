@@ -51,13 +51,13 @@ pub(crate) enum Age {
 
 impl DataDir {
     fn new(dir: &Path, lock: File, owner: Option<Identity>) -> DataDir {
-        DataDir::on(Volume::Real(dir.to_path_buf()), dir, Some(lock), owner)
+        DataDir::on(Volume::Real(dir.to_path_buf()), Some(lock), owner)
     }
 
-    fn on(volume: Volume, dir: &Path, lock: Option<File>, owner: Option<Identity>) -> DataDir {
+    fn on(volume: Volume, lock: Option<File>, owner: Option<Identity>) -> DataDir {
         let lock_id = lock.as_ref().and_then(|lock| platform::id_of(lock).ok());
         DataDir {
-            dir: dir.to_path_buf(),
+            dir: volume.dir().to_path_buf(),
             uid: Uid(volume.random(IDENTITY)),
             volume,
             lock,
@@ -86,12 +86,10 @@ impl DataDir {
         DataDir::new(dir, lock(dir)?, Some(identity.clone())).with_age(identity)
     }
 
-    /// Opens the directory of the test kit. Its path is only for messages, so repairs, the verifier and the
-    /// reserve must not use it.
+    /// Opens the directory of the test kit.
     #[cfg(feature = "simulation")]
     pub(crate) fn simulated(io: raft_kit::Io, identity: &Identity) -> Result<(DataDir, Age), DiskError> {
-        DataDir::on(Volume::Simulated(io), Path::new("<simulated>"), None, Some(identity.clone()))
-            .with_age(identity)
+        DataDir::on(Volume::Simulated(io), None, Some(identity.clone())).with_age(identity)
     }
 
     /// Checks the owner, and adopts the identity of an existing directory.
@@ -105,8 +103,8 @@ impl DataDir {
     }
 
     /// Locks a directory without reading it.
-    pub(crate) fn lock(dir: &Path) -> Result<DataDir, DiskError> {
-        Ok(DataDir::new(dir, lock(dir)?, None))
+    pub(crate) fn lock(volume: &Volume) -> Result<DataDir, DiskError> {
+        Ok(DataDir::on(volume.clone(), volume.is_real().then(|| lock(volume.dir())).transpose()?, None))
     }
 
     /// Locks the directory of a node that has run before, and returns its owner.
@@ -277,6 +275,9 @@ impl DataDir {
 
     /// Occupies this many bytes of the disk, unless they are occupied already.
     pub(crate) fn fill_reserve(&self, bytes: u64) -> io::Result<()> {
+        if !self.volume.is_real() {
+            return Ok(());
+        }
         reserve::fill(&self.path(RESERVE), &self.path(&format!("{RESERVE}{TEMPORARY}")), bytes)
     }
 
@@ -415,8 +416,8 @@ fn parse(text: &[u8]) -> Option<Parsed> {
 }
 
 /// Returns the identity of a directory if `IDENTITY` is intact, except perhaps for the number of its format.
-pub(crate) fn stored_uid(dir: &Path) -> Option<Uid> {
-    let text = fs::read_to_string(dir.join(IDENTITY)).ok()?;
+pub(crate) fn stored_uid(volume: &Volume) -> Option<Uid> {
+    let text = String::from_utf8(volume.read(IDENTITY).ok()?).ok()?;
     match parse(format!("{TITLE}\nformat {FORMAT}\n{}", text.splitn(3, '\n').nth(2)?).as_bytes())? {
         Parsed::Known { uid, .. } => Some(uid),
         Parsed::OtherFormat(_) => None,

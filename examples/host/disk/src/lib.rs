@@ -23,6 +23,31 @@
 //!
 //! All groups of a node share the directory, the log files and their flushes. The handles start with the
 //! first group; [`LogReader::group`] and [`SnapshotStore::group`] lead to the others.
+//!
+//! # Print the log
+//!
+//! An error such as "entry 5 panicked" names an entry by its index. Stop the node, and pass this function its
+//! data directory. raft-host and raft-driver export this crate as `disk`.
+//!
+//! ```
+//! use raft_disk::{Disk, GroupId};
+//!
+//! fn print_log(dir: &std::path::Path, group: GroupId) -> Result<(), Box<dyn std::error::Error>> {
+//!     let (disk, _owner) = Disk::open_existing(dir)?;
+//!     let (log, mut entries) = (disk.reader.group(group, &Default::default()), Vec::new());
+//!     log.entries(log.first_index()..log.last_index().next(), u64::MAX, &mut entries)?;
+//!     for entry in entries {
+//!         println!("{} in term {}: {:?}", entry.index, entry.term, entry.data());
+//!     }
+//!     Ok(())
+//! }
+//! # let dir = tempfile::tempdir()?;
+//! # let owner = raft_disk::Identity { node: "1".parse()?, cluster: "raft".to_owned() };
+//! # drop(Disk::open(&dir, &owner, Default::default())?);
+//! # print_log(dir.path(), GroupId::FIRST)
+//! ```
+//!
+//! Entries without a command print `None`. The command of a `write_once` follows a header with its id.
 
 mod address_book;
 mod blocking;
@@ -35,6 +60,8 @@ mod inventory;
 mod log;
 mod manifest;
 mod markers;
+#[cfg(feature = "simulation")]
+mod memory;
 mod options;
 #[doc(hidden)]
 pub mod platform;
@@ -75,6 +102,8 @@ pub use log::reader::LogReader;
 pub use log::writer::{LogWriter, Need};
 pub use markers::diverged::Quarantine;
 pub use markers::repair::{Marks, SetAside, Unusable};
+#[cfg(feature = "simulation")]
+pub use memory::MemoryDisk;
 pub use options::Options;
 pub use recovery::inspect::Remains;
 pub use recovery::merge::{MergeError, Merged};

@@ -63,7 +63,7 @@ impl SnapshotStore {
 
     /// Returns the marks of the whole data directory.
     pub fn marks(&self) -> Marks {
-        Marks::of(self.data_dir.dir())
+        Marks::on(self.data_dir.volume.clone())
     }
 
     /// Returns the snapshot files of another group in the same directory.
@@ -87,6 +87,9 @@ impl SnapshotStore {
 
     /// Returns whether the complete file exists.
     pub fn has(&self, descriptor: &SnapshotDescriptor) -> bool {
+        if !self.data_dir.volume.is_real() {
+            return self.file(descriptor).is_ok();
+        }
         fs::metadata(self.path(descriptor)).is_ok_and(|metadata| metadata.len() == descriptor.size)
     }
 

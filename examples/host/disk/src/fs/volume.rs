@@ -12,7 +12,7 @@ use crate::platform::restrict;
 pub(crate) use file::File;
 
 /// A flat directory. No change is durable without a sync.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Volume {
     Real(PathBuf),
     #[cfg(feature = "simulation")]
@@ -22,6 +22,15 @@ pub(crate) enum Volume {
 impl Volume {
     pub(crate) fn is_real(&self) -> bool {
         matches!(self, Volume::Real(_))
+    }
+
+    /// Returns the directory. That of a simulated volume is only for messages.
+    pub(crate) fn dir(&self) -> &Path {
+        match self {
+            Volume::Real(dir) => dir,
+            #[cfg(feature = "simulation")]
+            Volume::Simulated(_) => Path::new("<simulated>"),
+        }
     }
 
     /// Returns the names of all files, in ascending order.

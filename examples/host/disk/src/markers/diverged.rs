@@ -29,7 +29,8 @@ impl Quarantine {
     /// Checks that the directory has no mark.
     #[doc(hidden)]
     pub fn check(&self) -> Result<(), DiskError> {
-        match self.0.path(DIVERGED).try_exists() {
+        let volume = &self.0.volume;
+        match if volume.is_real() { self.0.path(DIVERGED).try_exists() } else { Ok(volume.has(DIVERGED)) } {
             Ok(false) => Ok(()),
             Ok(true) => Err(DiskError::Diverged { dir: self.0.dir().to_path_buf() }),
             Err(error) => Err(self.0.failed("examining", DIVERGED, error)),

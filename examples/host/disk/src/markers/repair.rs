@@ -1,6 +1,6 @@
 //! The files of a repair: its marks, and the data that it sets aside.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::fs::names::{
     SETTING_ASIDE, SNAPSHOT_PREFIX, TEMPORARY, UNSTARTED, number_of,
 };
 use crate::fs::space::{Space, entries, size};
-use crate::fs::system;
+use crate::fs::volume::Volume;
 use crate::manifest::Manifest;
-use crate::platform::{self, restrict};
+use crate::platform;
 
 /// The files of earlier repairs in a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,17 +33,21 @@ pub struct SetAside {
 /// The small files of a data directory that control a repair. They are usable even if the log isn't. Change
 /// them only while you have the directory open or [locked](Marks::lock).
 #[derive(Clone, Debug)]
-pub struct Marks(PathBuf);
+pub struct Marks(Volume);
 
 impl Marks {
     /// Returns the marks of a data directory, which needn't exist.
     pub fn of(dir: &Path) -> Marks {
-        Marks(dir.to_path_buf())
+        Marks(Volume::Real(dir.to_path_buf()))
+    }
+
+    pub(crate) fn on(volume: Volume) -> Marks {
+        Marks(volume)
     }
 
     /// Returns the manifest, which is empty if its file is missing or damaged.
     pub fn manifest(&self) -> Manifest {
-        fs::read(self.0.join(MANIFEST)).ok().and_then(|bytes| Manifest::decode(&bytes)).unwrap_or_default()
+        self.0.read(MANIFEST).ok().and_then(|bytes| Manifest::decode(&bytes)).unwrap_or_default()
     }
 
     /// Replaces the manifest, durably.
@@ -72,8 +76,8 @@ impl Marks {
 
     /// Returns the reason if a repair was requested.
     pub fn damage(&self) -> Option<String> {
-        let mark = [RETIRED, DAMAGED].map(|name| self.0.join(name)).into_iter().find(|path| path.exists())?;
-        Some(String::from_utf8_lossy(&fs::read(mark).unwrap_or_default()).into_owned())
+        let mark = [RETIRED, DAMAGED].into_iter().find(|name| self.0.has(name))?;
+        Some(String::from_utf8_lossy(&self.0.read(mark).unwrap_or_default()).into_owned())
     }
 
     /// Declares the directory a restored copy, until its files are set aside.
@@ -86,7 +90,7 @@ impl Marks {
 
     /// Returns whether the directory was declared a restored copy. No node may start from it.
     pub fn is_restored(&self) -> bool {
-        self.0.join(RESTORED).exists()
+        self.0.has(RESTORED)
     }
 
     /// Withdraws a mistaken declaration from the directory of a stopped node. Returns false if it has none,
@@ -112,7 +116,7 @@ impl Marks {
 
     /// Returns whether [`establish`](Marks::establish) was called.
     pub fn is_established(&self) -> bool {
-        self.0.join(ESTABLISHED).exists()
+        self.0.has(ESTABLISHED)
     }
 
     #[doc(hidden)]
@@ -123,7 +127,7 @@ impl Marks {
     /// Returns whether the directory begins a new cluster, and its first start must be
     /// checked.
     pub fn is_unstarted(&self) -> bool {
-        self.0.join(UNSTARTED).exists()
+        self.0.has(UNSTARTED)
     }
 
     /// Notes that the first start has passed that check.
@@ -135,21 +139,21 @@ impl Marks {
     }
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {
-        let path = self.0.join(name);
-        let removed = fs::remove_file(&path).and_then(|()| directory::sync(&self.0));
+        let path = self.0.dir().join(name);
+        let removed = self.0.remove(name).and_then(|()| self.0.sync());
         removed.map_err(|source| DiskError::Io { doing: "removing", path, source })
     }
 
     /// Measures the files of earlier repairs.
     pub fn set_aside(&self) -> SetAside {
         let is_set = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(SET_ASIDE_PREFIX);
-        let sizes: Vec<u64> = entries(&self.0).filter(is_set).map(size).collect();
+        let sizes: Vec<u64> = entries(self.0.dir()).filter(is_set).map(size).collect();
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
     }
 
     #[doc(hidden)]
     pub fn space(&self, machine_files: &[PathBuf]) -> Vec<Space> {
-        Space::measure(&self.0, machine_files)
+        Space::measure(self.0.dir(), machine_files)
     }
 
     /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
@@ -173,13 +177,12 @@ impl Marks {
     }
 
     fn write(&self, name: &str, content: &[u8]) -> Result<(), DiskError> {
-        let (temporary, path) = (self.0.join(format!("{name}{TEMPORARY}")), self.0.join(name));
-        let written = File::create(&temporary).and_then(|mut file| {
-            restrict(&file)?;
+        let (temporary, path) = (format!("{name}{TEMPORARY}"), self.0.dir().join(name));
+        let written = self.0.create(&temporary).and_then(|mut file| {
             file.write_all(content)?;
-            system::sync_all(&file)?;
-            fs::rename(&temporary, &path)?;
-            directory::sync(&self.0)
+            file.sync_all()?;
+            self.0.rename(&temporary, name)?;
+            self.0.sync()
         });
         written.map_err(|source| DiskError::Io { doing: "writing", path, source })
     }
@@ -193,7 +196,7 @@ impl Unusable {
     /// Returns the identity of the directory, if it is readable. Returns `None` for a declared copy, because
     /// the cluster may have recorded a later directory since.
     pub fn uid(&self) -> Option<Uid> {
-        data_dir::stored_uid(self.0.dir()).filter(|_| !Marks::of(self.0.dir()).is_restored())
+        data_dir::stored_uid(&self.0.volume).filter(|_| !self.0.volume.has(RESTORED))
     }
 
     /// Returns whether a crash has interrupted [`set_aside`](Unusable::set_aside). Call that again at once,
@@ -213,7 +216,17 @@ impl Unusable {
     pub fn set_aside(self, manifest: &Manifest, machine: &[PathBuf]) -> Result<PathBuf, DiskError> {
         let (dir, unfinished) = (&self.0, self.0.path(SETTING_ASIDE));
         let failed = |error| dir.failed("moving files to", SETTING_ASIDE, error);
-        Marks::of(dir.dir()).store(manifest)?;
+        Marks(dir.volume.clone()).store(manifest)?;
+        if !dir.volume.is_real() {
+            // A simulated directory is flat, and nobody examines its old files.
+            let names = dir.names().map_err(failed)?;
+            names
+                .iter()
+                .filter(|name| is_data(name))
+                .try_for_each(|name| dir.remove(name))
+                .map_err(failed)?;
+            return dir.sync().map(|()| dir.dir().to_path_buf()).map_err(failed);
+        }
         directory::create(&unfinished).map_err(failed)?;
         for name in dir.names().map_err(failed)?.iter().filter(|name| is_data(name)) {
             fs::rename(dir.path(name), unfinished.join(name)).map_err(failed)?;
@@ -236,7 +249,9 @@ impl DiskError {
         match self {
             DiskError::Corrupt { .. } => true,
             DiskError::Io { source, .. } => platform::storage_fault(source).is_some(),
-            DiskError::UnknownFormat { dir, .. } => data_dir::stored_uid(dir).is_some(),
+            DiskError::UnknownFormat { dir, .. } => {
+                data_dir::stored_uid(&Volume::Real(dir.clone())).is_some()
+            }
             _ => false,
         }
     }

@@ -1,4 +1,4 @@
-//! Times the commands of a batch.
+//! Times commands and syncs, unless the node must be deterministic.
 
 use std::time::{Duration, Instant};
 

@@ -6,7 +6,6 @@ use raft_proto::{ConfState, NodeId};
 
 use super::error::StartError;
 use super::settings::NodeSettings;
-use crate::disk::internal::new_uid;
 use crate::disk::{Disk, LogReader};
 use crate::handshake::{FirstStart, Identity};
 
@@ -58,7 +57,7 @@ impl Bootstrap {
         settings: &NodeSettings,
         open: impl FnOnce() -> Result<Disk, StartError>,
     ) -> Result<Bootstrap, StartError> {
-        let (voters, own) = (settings.initial_voters()?, settings.identity(new_uid(), 0)?);
+        let (voters, own) = (settings.initial_voters()?, settings.identity(settings.new_uid(), 0)?);
         if settings.restored_copy.is_some() || settings.hosted.is_unlabelled_copy {
             return refused("a new directory is no restored copy: remove that setting".to_owned());
         }

@@ -9,16 +9,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_proto::{AppendEntriesReply, Body, Entry, Index, Message, Snapshot};
 use slog::{Logger, debug, error, info, warn};
 
+use super::settings::NodeSettings;
 use crate::applier::StoredSnapshot;
 use crate::disk::internal::Trim;
 use crate::disk::{DiskError, GroupId, LogWriter, Need, SnapshotStore, WriteBatch, WriteRefusal};
 use crate::driver::DiskWrite;
 use crate::fatal::Fatal;
+use crate::machine::Stopwatch;
 
 /// The maximum number of batches in one write, and the number of bytes after which no more are added.
 const MAX_BATCHES: usize = 1024;
@@ -156,8 +158,17 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl LogQueue {
-    pub(super) fn new(files: LogWriter, snapshots: SnapshotStore, log: Logger) -> LogQueue {
-        let writer = Writer { files, snapshots, current: None, is_full: false, lacks_reserve: true, log };
+    pub(super) fn new(files: LogWriter, snapshots: SnapshotStore, settings: &NodeSettings) -> LogQueue {
+        let (log, simulated_cost) = (settings.log.clone(), settings.tuning.command_cost);
+        let writer = Writer {
+            files,
+            snapshots,
+            current: None,
+            is_full: false,
+            lacks_reserve: true,
+            simulated_cost,
+            log,
+        };
         let waiting = Waiting { tasks: VecDeque::new(), is_due: false, postponed: 0, is_stalled: false };
         LogQueue { waiting: Mutex::new(waiting), writer: Mutex::new(Some(writer)) }
     }
@@ -239,6 +250,7 @@ struct Writer {
     current: Option<LogTask<Joined>>,
     is_full: bool,
     lacks_reserve: bool,
+    simulated_cost: Option<Duration>,
     log: Logger,
 }
 
@@ -278,9 +290,9 @@ impl Writer {
 
     fn write(&mut self, joined: &mut Joined, written: &mut Written) -> Result<(), DiskError> {
         if !joined.batches.is_empty() && !joined.is_stored {
-            let start = Instant::now();
+            let start = Stopwatch::start(self.simulated_cost);
             self.files.write(&joined.batches, joined.sync)?;
-            (joined.is_stored, written.sync_time) = (true, joined.sync.then(|| start.elapsed()));
+            (joined.is_stored, written.sync_time) = (true, joined.sync.then(|| start.elapsed(0)));
             self.trace(&joined.batches);
         }
         // Once it is open, a received snapshot stays readable even if a later one replaces it.

@@ -10,7 +10,7 @@ use slog::{Level, Logger, o};
 
 use super::error::StartError;
 use crate::disk::internal::new_uid;
-use crate::disk::{self, Disk, GroupId, Uid};
+use crate::disk::{self, Disk, GroupId, Marks, Uid};
 use crate::driver::{LeaderPolicy, PROTOCOL};
 use crate::handshake::Identity;
 use crate::logging;
@@ -68,6 +68,8 @@ pub struct NodeSettings {
     #[doc(hidden)]
     pub hosted: HostedSettings,
     pub(crate) tuning: Tuning,
+    #[cfg(feature = "simulation")]
+    pub(super) memory: Option<disk::MemoryDisk>,
 }
 
 /// The settings that only raft-host offers. Its `Settings` documents them.
@@ -114,7 +116,7 @@ pub(crate) struct Tuning {
     pub(crate) disk: Option<disk::Options>,
     /// The ceiling of the log in bytes, whatever the volume.
     pub(crate) log_ceiling: Option<u64>,
-    /// The time of each command, whatever the clock says.
+    /// The time of each command, whatever the clock says. Syncs then take none.
     pub(crate) command_cost: Option<Duration>,
     pub(crate) leases: bool,
     pub(crate) max_committed_bytes: u64,
@@ -182,7 +184,44 @@ impl NodeSettings {
                 heals: true,
                 checks_peers: true,
             },
+            #[cfg(feature = "simulation")]
+            memory: None,
         }
+    }
+
+    /// Makes the node [deterministic](super#testing-your-loop): it keeps its files on this disk instead of in
+    /// `data_dir`, draws its random numbers from the disk's seed, and reads no clock. Requires the feature
+    /// `simulation`. **Use this only in tests**, because nothing is durable.
+    #[cfg(feature = "simulation")]
+    #[must_use]
+    pub fn in_memory(mut self, disk: disk::MemoryDisk) -> NodeSettings {
+        (self.tuning.command_cost, self.tuning.heals) = (Some(Duration::ZERO), false);
+        NodeSettings { memory: Some(disk), ..self }
+    }
+
+    pub(super) fn new_uid(&self) -> Uid {
+        #[cfg(feature = "simulation")]
+        if let Some(memory) = &self.memory {
+            return memory.new_uid(self.id);
+        }
+        new_uid()
+    }
+
+    pub(super) fn marks(&self) -> Marks {
+        #[cfg(feature = "simulation")]
+        if let Some((memory, node)) = self.memory.as_ref().zip(NodeId::new(self.id)) {
+            return memory.marks(node);
+        }
+        Marks::of(&self.data_dir)
+    }
+
+    fn open_files(&self, identity: &disk::Identity, options: disk::Options) -> Result<Disk, disk::DiskError> {
+        #[cfg(feature = "simulation")]
+        if let Some(memory) = &self.memory {
+            return memory.open(identity, &options);
+        }
+        let open = if self.tuning.heals { Disk::open_healing } else { Disk::open };
+        open(&self.data_dir, identity, options)
     }
 
     /// Opens the data directory, or creates an empty one. Damage in data that the node doesn't need is no
@@ -195,8 +234,7 @@ impl NodeSettings {
         let keep_entries = (self.snapshot_every / 2).min(1_000);
         let options =
             self.tuning.disk.clone().unwrap_or(disk::Options { keep_entries, ..Default::default() });
-        let open = if self.tuning.heals { Disk::open_healing } else { Disk::open };
-        let mut disk = open(&self.data_dir, &identity, options).map_err(StartError::Disk)?;
+        let mut disk = self.open_files(&identity, options).map_err(StartError::Disk)?;
         disk.writer.allow_keeping_fewer();
         Ok(disk)
     }
@@ -250,7 +288,7 @@ impl NodeSettings {
             your_directory: None,
             id,
             directory,
-            process: new_uid(),
+            process: self.new_uid(),
             addr: addr.clone(),
             service_addr: self.hosted.service_addr.clone(),
             commands: commands.min(self.tuning.max_commands),
@@ -282,7 +320,7 @@ impl NodeSettings {
             max_uncommitted_bytes: self.tuning.max_uncommitted_bytes,
             max_committed_bytes: self.tuning.max_committed_bytes,
             snapshot_retry_ticks: u32::try_from(retry).unwrap_or(u32::MAX).max(1),
-            ..Config::new(node, new_uid().0)
+            ..Config::new(node, self.new_uid().0)
         }
     }
 }

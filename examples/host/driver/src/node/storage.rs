@@ -61,7 +61,7 @@ impl Storage {
         now: Duration,
     ) -> Storage {
         let verifier = directory.settings.tuning.heals.then(|| Box::new(writer.verifier()));
-        let queue = LogQueue::new(writer, directory.snapshots.clone(), directory.settings.log.clone());
+        let queue = LogQueue::new(writer, directory.snapshots.clone(), &directory.settings);
         Storage {
             directory,
             queue: Arc::new(queue),
@@ -199,8 +199,9 @@ impl Storage {
 
     /// Returns whether the removed files are closed, so that their space is free.
     pub(super) fn has_closed_files(&self) -> bool {
-        let verifies = self.directory.settings.tuning.heals;
-        !self.verifier.as_ref().map_or(verifies, |it| it.holds_replaced_file()) && !is_closing()
+        // A node that doesn't verify its files is simulated, and closes them at once.
+        let has_closed = self.verifier.as_ref().is_some_and(|it| !it.holds_replaced_file()) && !is_closing();
+        has_closed || !self.directory.settings.tuning.heals
     }
 
     pub(super) fn on_manifest_stored(

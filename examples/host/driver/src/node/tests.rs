@@ -4,6 +4,7 @@ mod duplicates;
 mod first_start;
 mod late_jobs;
 mod members;
+mod memory;
 mod options;
 mod overload;
 mod space;

@@ -8,7 +8,6 @@ use slog::{error, warn};
 
 use super::error::StartError;
 use super::settings::NodeSettings;
-use crate::disk::internal::new_uid;
 use crate::disk::{Disk, GroupId, Marks, Unusable};
 use crate::driver::Relay;
 use crate::handshake::hello::{Hello, Purpose};
@@ -48,7 +47,7 @@ impl Start {
         if opened.as_ref().is_err_and(|error| !error.is_damage()) {
             return opened.map(Ok);
         }
-        let marks = Marks::of(&self.settings.data_dir);
+        let marks = self.settings.marks();
         if self.declares_copy(&marks) || marks.is_restored() {
             return Ok(Err(StartError::Options(RESTORED.to_owned())));
         }
@@ -103,7 +102,7 @@ impl Waiting {
         is_empty: bool,
         commands: u32,
     ) -> Result<Waiting, StartError> {
-        let (settings, marks) = (&start.settings, Marks::of(&start.settings.data_dir));
+        let (settings, marks) = (&start.settings, start.settings.marks());
         if start.is_repaired {
             return Err(cause);
         }
@@ -121,9 +120,9 @@ impl Waiting {
             marks.declare_restored().map_err(StartError::Disk)?;
         }
         let directory = unusable.uid().filter(|_| !is_empty);
-        let own = settings.identity(directory.unwrap_or_else(new_uid), commands)?;
+        let own = settings.identity(directory.unwrap_or_else(|| settings.new_uid()), commands)?;
         let own = Identity { cluster_uid: manifest.cluster(), ..own };
-        let repair = Repair::new(own.id, directory, manifest, marks.set_aside().count, new_uid().0);
+        let repair = Repair::new(own.id, directory, manifest, marks.set_aside().count, settings.new_uid().0);
         Ok(Waiting { own, cause, start, unusable, repair, verdict })
     }
 
@@ -135,7 +134,7 @@ impl Waiting {
     /// Returns the identity with which to tell a peer this node's address. It opens no connection for
     /// messages. The real directory may be retired, and the peer would then never learn the address.
     pub fn announcement(&self) -> Identity {
-        Identity { directory: new_uid(), ..self.own.clone() }
+        Identity { directory: self.start.settings.new_uid(), ..self.own.clone() }
     }
 
     /// Returns the identity to tell a node that connects, or the reason for refusing it.
