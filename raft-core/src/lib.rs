@@ -5,6 +5,9 @@
 //! core therefore runs under tokio, in an epoll loop, on plain threads or in a browser, and a whole cluster
 //! runs deterministically inside one test. It needs `alloc`, but not `std`.
 //!
+//! To start a node, you also need a [`Config`] and a [`Storage`], such as [`MemoryStorage`]. [`Pending`]
+//! matches your clients' requests with their results.
+//!
 //! This page explains the event loop, and the [`guide`] continues from there. In a clone of the repository,
 //! `cargo run --example three` runs a cluster.
 //!

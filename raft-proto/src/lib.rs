@@ -1,5 +1,8 @@
 //! Raft's messages and persistent types, with their protobuf encoding.
 //!
+//! A transport carries [`Message`]s between [`NodeId`]s. A storage keeps each [`Entry`], the [`HardState`]
+//! and a [`Snapshot`].
+//!
 //! The crate has two layers:
 //!
 //! * Plain Rust types, with a variant of [`Body`] for each of Raft's messages. They rule out many invalid

@@ -1,8 +1,8 @@
 //! Turns a state machine into a durable, replicated service.
 //!
-//! Implement one trait, and start a [`Host`] on each machine. It elects a leader, stores and replicates
-//! commands, takes snapshots, and catches up nodes that were down or are new. This is a counter on three
-//! nodes, which would normally be three processes:
+//! Implement [`StateMachine`], and use [`Settings`] to start a [`Host`] on each machine. It elects a leader,
+//! stores and replicates commands, takes snapshots, and catches up nodes that were down or are new. This is a
+//! counter on three nodes, which would normally be three processes:
 //!
 //! ```
 //! use std::io::{self, Read};

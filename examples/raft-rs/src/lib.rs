@@ -3,6 +3,8 @@
 //! A program that was written for that crate changes its dependency, and keeps its code, its stored data and
 //! its messages. The README of this package says what is covered, and what behaves differently.
 //!
+//! As there, you start a [`RawNode`] with a [`Config`] and a [`Storage`], and handle each [`Ready`].
+//!
 //! ```
 //! use raft::prelude::*;
 //! use raft::storage::MemStorage;

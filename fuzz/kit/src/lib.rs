@@ -1,9 +1,9 @@
 //! Tests and fuzzes your event loop around a `RawNode`.
 //!
-//! Implement [`EventLoop`] for your server. The kit lends it files and a network ([`Io`]), runs a [`Plan`] of
-//! requests and faults, and names each [`Duty`] that the loop neglects. `raft_core::guide::fuzzing`
-//! has the instructions, and `examples/counter` is the template to copy. This is the README's loop, which has
-//! no files, snapshots or clients:
+//! Implement [`EventLoop`] for your server, and call [`test()`] or [`fuzz()`]. The kit lends the server files
+//! and a network ([`Io`]), runs a [`Plan`] of requests and faults, and names each [`Duty`] that the loop
+//! neglects. `raft_core::guide::fuzzing` has the instructions, and `raft_core::guide::durable_loop` the
+//! template to copy. This is the README's loop, which has no files, snapshots or clients:
 //!
 //! ```
 //! use std::error::Error;

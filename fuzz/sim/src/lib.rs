@@ -1,5 +1,8 @@
 //! Tests your [`EventLoop`](program::EventLoop), storage or state machine in simulated clusters.
 //!
+//! Start with [`run_with`] and [`Parts`](parts::Parts) for a state machine, [`storage_suite::check`] for a
+//! storage, or [`program::test`] for an event loop.
+//!
 //! # Test your event loop
 //!
 //! Implement [`EventLoop`](program::EventLoop) for your server. [`program::test`] then runs it through random

@@ -1,6 +1,7 @@
 //! A node's data directory: a write-ahead log with the entries and the hard state, and snapshots.
 //!
-//! For your own loop around a `RawNode`, start with [`DiskStorage`].
+//! For your own loop around a `RawNode`, open a [`DiskStorage`] with an [`Identity`] and [`Options`].
+//! raft-driver's example `journal` is the template to copy.
 //!
 //! ```text
 //! IDENTITY        the node and cluster that own the directory; written last when it is created

@@ -1,5 +1,9 @@
 //! The sans-IO node and the write-ahead log of raft-host, for use with your own threads, timers and network.
 //!
+//! Implement [`StateMachine`], and start a [`Node`] with [`NodeSettings`]. Your loop passes it each
+//! [`node::Input`], such as a client's [`node::Request`], and performs each [`node::Action`]. The example
+//! `sockets` is the template to copy.
+//!
 //! | to … | use |
 //! |---|---|
 //! | run a durable, replicated service in your own event loop | [`node`] |
