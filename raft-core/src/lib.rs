@@ -43,9 +43,9 @@
 //! [`ready()`]: crate::RawNode::ready
 //! [`step`]: crate::RawNode::step
 //! [`tick`]: crate::RawNode::tick
-//! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [fuzzer]: crate::guide::fuzzing
 //! [lost its disk]: crate::guide::membership#a-lost-disk
+//! [needs all its voters]: crate::guide::membership#a-new-cluster-elects-no-leader
 //!
 #![cfg_attr(any(doc, doctest), doc = include_str!("../guide/the_loop.md"))]
 //!

@@ -14,5 +14,6 @@
 //! [resumes after that index]: super::storage#restarting
 //! [storage]: super::storage
 //! [the loop]: crate#the-loop
+//! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
 //!
 #![doc = include_str!("../../guide/first_service.md")]

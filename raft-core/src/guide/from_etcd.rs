@@ -70,5 +70,6 @@
 //! [nodes that lost their disk]: super::membership#a-lost-disk
 //! [provisional]: super::glossary#provisional
 //! [roll call]: super::glossary#roll-call
+//! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
 //!
 #![doc = include_str!("../../guide/from_etcd.md")]

@@ -59,9 +59,9 @@
 //! [`skip_commit_broadcast`]: crate::Config::skip_commit_broadcast
 //! [`storage_mut()`]: crate::RawNode::storage_mut
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
-//! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
 //! [catches up]: super::membership#a-lost-disk
 //! [first service]: super::first_service
 //! [full standing]: super::glossary#full-standing
+//! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
 //!
 #![doc = include_str!("../../guide/from_raft_rs.md")]
