@@ -64,7 +64,6 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [`vouch_for_peers`]: crate::Interop::vouch_for_peers
 //! [`vouch_for_storage`]: crate::RawNode::vouch_for_storage
-//! [full standing]: super::glossary#full-standing
 //! [more assumptions]: super::network#mixed-clusters
 //! [no progress]: super::network#gray-failures
 //! [nodes that lost their disk]: super::membership#a-lost-disk

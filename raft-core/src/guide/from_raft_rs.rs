@@ -61,7 +61,6 @@
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
 //! [catches up]: super::membership#a-lost-disk
 //! [first service]: super::first_service
-//! [full standing]: super::glossary#full-standing
 //! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
 //!
 #![doc = include_str!("../../guide/from_raft_rs.md")]

@@ -26,5 +26,6 @@
 //! [lost disks]: super::membership#a-lost-disk
 //! [many groups]: super::many_groups
 //! [roll calls]: super::glossary#roll-call
+//! [order of succession]: super::glossary#order-of-succession
 //!
 #![doc = include_str!("../../guide/network.md")]
