@@ -27,8 +27,8 @@ const LIMITS: [u32; 3] = [1, 60, 200];
 impl Plan {
     /// Makes a plan from a fuzzer's input. Each of the first 40 bytes adds a few related steps, so a small
     /// change of the input is a small change of the run. The first byte is also the seed, and chooses the
-    /// settings. The first two vary the commands. An input that is empty, or whose last byte is at least 240, is
-    /// continued with random bytes.
+    /// settings. The first two vary the commands. An input that is empty, or whose last byte is at least 240,
+    /// is continued with random bytes.
     pub fn from_bytes(data: &[u8]) -> Plan {
         let Some(first) = data.first() else { return Plan::from_seed(0) };
         let amount = |byte: &u8| Rng::with_seed(u16::from_be_bytes([*first, *byte]).into()).u8(..);
@@ -39,8 +39,8 @@ impl Plan {
         plan((*first).into(), salt, size, episodes)
     }
 
-    /// Makes a long random plan, for tests without a fuzzer. An even seed mixes all faults, one after another. An
-    /// odd seed repeats a few kinds, which overlap in half of these plans.
+    /// Makes a long random plan, for tests without a fuzzer. An even seed mixes all faults, one after
+    /// another. An odd seed repeats a few kinds, which overlap in half of these plans.
     pub fn from_seed(seed: u64) -> Plan {
         let mut rng = Rng::with_seed(!seed);
         // Any 32 seeds in a row have all sizes.
@@ -52,8 +52,8 @@ impl Plan {
     }
 }
 
-/// Draws episodes from a few kinds and nodes (swarm testing). Some situations need one fault many times, without
-/// the others that undo its effect. Faults overlap if the steps that end them are often left out.
+/// Draws episodes from a few kinds and nodes (swarm testing). Some situations need one fault many times,
+/// without the others that undo its effect. Faults overlap if the steps that end them are often left out.
 fn swarm(mut rng: Rng, overlaps: bool) -> impl Iterator<Item = Vec<Step>> {
     let few = Vec::from_iter((0..rng.u8(2..=6)).map(|_| any_episode(&mut rng)));
     repeat_with(move || {

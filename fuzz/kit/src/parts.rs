@@ -106,8 +106,8 @@ thread_local! {
     static SALT: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Varies [`Command::rng`] on this thread until it is dropped. Programs construct commands, so those can't gain a
-/// field.
+/// Varies [`Command::rng`] on this thread until it is dropped. Programs construct commands, so those can't
+/// gain a field.
 #[derive(Debug)]
 pub struct Salt(u64);
 
@@ -142,8 +142,8 @@ impl Command {
         u64::from(self.client) << 32 | u64::from(self.sequence)
     }
 
-    /// Returns random numbers from which to make the command. They are the same whenever a run repeats it, and
-    /// vary with the seed or the fuzzer's input.
+    /// Returns random numbers from which to make the command. They are the same whenever a run repeats it,
+    /// and vary with the seed or the fuzzer's input.
     pub fn rng(self) -> Rng {
         Rng::with_seed(self.value() ^ SALT.get())
     }

@@ -11,9 +11,9 @@ use crate::{Disk, DiskError, Identity, Marks, Options, Uid};
 
 /// The files and the random numbers of one node, for a deterministic test. Requires the feature `simulation`.
 ///
-/// Pass it to `NodeSettings::in_memory`. Clones refer to the same disk, so keep one for the node's next start.
-/// **Each start finds what a power failure would leave**: all that was synced, and a random part of the rest. An
-/// earlier process of the node can't change the files afterwards.
+/// Pass it to `NodeSettings::in_memory`. Clones refer to the same disk, so keep one for the node's next
+/// start. **Each start finds what a power failure would leave**: all that was synced, and a random part of
+/// the rest. An earlier process of the node can't change the files afterwards.
 #[derive(Clone, Debug)]
 pub struct MemoryDisk(Arc<Mutex<State>>);
 

@@ -38,9 +38,9 @@
 //! # Ok::<(), raft_host::simulation::Failure>(())
 //! ```
 //!
-//! A seed determines its whole run, and you should run a hundred or more. A failure is shrunk to the requests and
-//! faults that it needs, and its report has a call of [`replay`] to paste into a test.
-//! [`Simulation`] adds several groups, a rolling upgrade, your own timers and [bad machines](#bad-machines).
+//! A seed determines its whole run, and you should run a hundred or more. A failure is shrunk to the requests
+//! and faults that it needs, and its report has a call of [`replay`] to paste into a test. [`Simulation`]
+//! adds several groups, a rolling upgrade, your own timers and [bad machines](#bad-machines).
 //!
 //! # Fuzzing
 //!
@@ -133,7 +133,8 @@
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
 //!
-//! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a crash.
+//! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a
+//! crash.
 //!
 //! Your machine's files are deleted and restored, but never corrupted. A power failure loses sectors of the
 //! log, but no file names. The nodes exchange datagrams and take [`Request`](crate::node::Request)s, so
@@ -223,8 +224,8 @@ pub fn simulate_bytes<M: Machine<Output: Debug>, C: Into<Bytes>, V: PartialEq + 
     Simulation::new(open, command, view).simulate_bytes(data)
 }
 
-/// Repeats the run of a [`Failure::plan`], with the same three functions as [`simulate`]. Like a seed, a plan may
-/// give another run in a later release.
+/// Repeats the run of a [`Failure::plan`], with the same three functions as [`simulate`]. Like a seed, a plan
+/// may give another run in a later release.
 ///
 /// # Errors
 /// Returns a [`Failure`] in the same cases as [`simulate`], and if the text isn't a plan.
