@@ -6,20 +6,21 @@ use super::{Meter, Node, Setup, Workload};
 /// Two of three nodes hold the entries. Node 3 was disconnected at the election.
 pub(crate) struct CatchUp<N: Node> {
     entries: usize,
+    max_bytes: u64,
     /// The state after the last round.
     last: Option<(Cluster<N>, Payloads)>,
 }
 
 impl<N: Node> CatchUp<N> {
-    /// Creates the workload with this many entries of 256 bytes.
-    pub(crate) fn new(entries: usize) -> CatchUp<N> {
-        CatchUp { entries, last: None }
+    /// Creates the workload with this many entries of 256 bytes, and this limit for a message.
+    pub(crate) fn new(entries: usize, max_bytes: u64) -> CatchUp<N> {
+        CatchUp { entries, max_bytes, last: None }
     }
 }
 
 impl<N: Node> Workload for CatchUp<N> {
     fn round(&mut self, meter: &mut dyn Meter) -> u64 {
-        let setup = Setup { max_bytes: 64 << 10, compacts: false, ..Setup::of(3) };
+        let setup = Setup { max_bytes: self.max_bytes, compacts: false, ..Setup::of(3) };
         let mut cluster = Cluster::<N>::start(&setup);
         cluster.connected = 2;
         cluster.elect();

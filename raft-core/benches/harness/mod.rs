@@ -15,7 +15,7 @@
 use std::env;
 
 pub(crate) mod baseline;
-mod catch_up;
+pub(crate) mod catch_up;
 pub(crate) mod clock;
 mod cluster;
 pub(crate) mod codec;
@@ -229,7 +229,7 @@ pub(crate) fn all<N: Node + 'static>() -> Vec<Spec> {
         Spec::new("W7d", "node·tick", |scale| {
             Groups::<N>::boxed(scale.pick(10_000, 100), Part::AnsweredLeaders)
         }),
-        Spec::new("W9", "entry", |scale| Box::new(CatchUp::<N>::new(scale.pick(100_000, 20_000)))),
+        Spec::new("W9", "entry", |scale| Box::new(CatchUp::<N>::new(scale.pick(100_000, 20_000), 64 << 10))),
         Spec::new("W10", "read", |_| Box::new(Reads::<N>::new())),
         Spec::new("W12", "proposal", |_| Replicate::<N>::boxed(Setup::joint(), Load::batches(256))),
         Spec::new("W13a", "node·tick", |scale| Groups::<N>::boxed(scale.pick(100_000, 100), Part::Idle)),

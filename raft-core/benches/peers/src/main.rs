@@ -2,6 +2,7 @@
 //! of the results.
 
 mod allocator;
+mod encoded;
 #[path = "../../harness/mod.rs"]
 mod harness;
 #[cfg(not(feature = "layer"))]
@@ -43,11 +44,15 @@ const ROUNDS: usize = 14;
 const THEIRS: &str = "theirs:";
 
 fn ours() -> Vec<Spec> {
-    harness::all::<Ours>().into_iter().chain(codec::all::<OurCodec>()).collect()
+    encoded::all::<Ours>().into_iter().chain(harness::all::<Ours>()).chain(codec::all::<OurCodec>()).collect()
 }
 
 fn theirs() -> Vec<Spec> {
-    harness::all::<Theirs>().into_iter().chain(codec::all::<TheirCodec>()).collect()
+    encoded::all::<Theirs>()
+        .into_iter()
+        .chain(harness::all::<Theirs>())
+        .chain(codec::all::<TheirCodec>())
+        .collect()
 }
 
 /// Returns the nanoseconds of both cores and the ratio of theirs to ours, each as the median of alternating

@@ -6,6 +6,7 @@ use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 
 use super::raft;
+use crate::encoded::Wire;
 use crate::harness::codec::{Codec, ENTRIES};
 use crate::harness::weight::{Parts, Weighed};
 use crate::harness::{COMPACT_EVERY, COMPACT_KEEPS, Node, Replica, Setup, Tally};
@@ -169,7 +170,7 @@ impl Node for Theirs {
             ..Config::default()
         };
         // A page is larger than a message, so that the message limit decides.
-        let page = if setup.compacts { u64::MAX } else { 300 };
+        let page = if setup.compacts { u64::MAX } else { setup.max_bytes / 256 + 44 };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         Theirs {
             node: RawNode::new(&config, Log { memory, page }, &logger).unwrap(),
@@ -189,6 +190,16 @@ impl Node for Theirs {
 
     fn has_ready(&self) -> bool {
         self.node.has_ready()
+    }
+}
+
+impl Wire for Theirs {
+    fn encode(message: &Message) -> Bytes {
+        encoding::encode(message).into()
+    }
+
+    fn decode(bytes: Bytes) -> Message {
+        encoding::decode_shared(&bytes)
     }
 }
 
