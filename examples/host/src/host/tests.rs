@@ -57,7 +57,8 @@ fn id(id: u64) -> NodeId {
 }
 
 fn write(write: Write<()>) -> Input<Nothing> {
-    let (unchecked, forwards, is_urgent, claim) = Default::default();
+    // These tests fill the log without acknowledging anything, so they need room beyond the window.
+    let (unchecked, forwards, is_urgent, claim) = (None, false, true, Default::default());
     let attempt = raft_driver::internal::Attempt {
         write,
         unchecked,
@@ -237,13 +238,19 @@ fn writes_that_arrive_during_a_flush_share_the_next_one() {
 fn a_node_responds_while_it_applies_a_long_log() {
     let mut leader = Leader::elected();
     let first = leader.status().last;
-    for _ in 0..40 {
-        let (answer, _) = oneshot::channel();
-        leader.turn(vec![write(Write { number: 1, command: vec![0; 1 << 20].into(), answer })]);
-    }
-    while leader.status().durable < first + 40 {
+    for number in 0..40 {
+        // A follower's writes don't wait for admission on the leader.
+        let relay = raft_driver::driver::Relay::Propose {
+            id: number,
+            term: Term::new(1),
+            commands: vec![vec![0; 1 << 20].into()],
+        };
+        let packet = PeerEvent::Packet(id(2), Packet::Relay(GroupId::FIRST, relay));
+        leader.turn(vec![Input::Event(Event::Peer(packet))]);
+        leader.turn(vec![Input::Event(Event::Applied(GroupId::FIRST))]);
         leader.write();
     }
+    assert_eq!(leader.status().durable, first + 40);
     leader.acknowledge(2, first + 40);
     let mut turns = 0;
     while leader.status().applied < first + 40 {

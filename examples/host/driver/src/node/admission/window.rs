@@ -21,10 +21,12 @@ const COMMIT_TARGET: Duration = Duration::from_millis(1200);
 /// The machine's time that the writes of one node may take. This acts before the first of them is late.
 const OWN_WORK: Duration = Duration::from_millis(300);
 /// The limits without recent measurements.
-const INITIAL: Amount = Amount { writes: 24, bytes: 256 << 10 };
+const INITIAL: Amount = Amount { writes: 64, bytes: 256 << 10 };
 /// The time to a commit for which that many writes are allowed, because a longer link delays each
 /// measurement.
-const INITIAL_PER: Duration = Duration::from_millis(2);
+const INITIAL_PER: Duration = Duration::from_millis(5);
+/// The writes before the first measurement, when the machine may be slow and all nodes begin at once.
+const FIRST_WRITES: usize = 24;
 /// Each measurement adds this, which evens out the shares of the nodes and groups.
 const INCREASE: Amount = Amount { writes: 1, bytes: 8 << 10 };
 /// How many times larger a limit may be than the load that was measured.
@@ -198,7 +200,9 @@ impl Window {
     }
 
     fn initial_writes(&self) -> usize {
-        INITIAL.writes * (self.round_trip.unwrap_or_default().div_duration_f64(INITIAL_PER) as usize).max(1)
+        self.round_trip.map_or(FIRST_WRITES, |time| {
+            INITIAL.writes * (time.div_duration_f64(INITIAL_PER) as usize).max(1)
+        })
     }
 
     pub(super) fn limit(&self, pipeline: &Pipeline) -> Amount {
