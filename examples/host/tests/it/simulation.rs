@@ -25,12 +25,22 @@ fn number(rng: &mut Rng) -> Vec<u8> {
     rng.u64(..).to_be_bytes().to_vec()
 }
 
+fn hex(data: impl IntoIterator<Item = u8>) -> String {
+    data.into_iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns a random plan. Its replay spends no time on shrinking a failure.
+fn plan(seed: u64) -> String {
+    let mut rng = Rng::with_seed(seed);
+    hex((0..1_500).map(|_| rng.u8(..)))
+}
+
 fn chain<const BUG: u8>(seed: u64) -> Outcome {
-    simulate(seed, |_| Ok(Chain::<BUG>::default()), number, |chain| chain.hash)
+    replay(&plan(seed), |_| Ok(Chain::<BUG>::default()), number, |chain| chain.hash)
 }
 
 fn database(seed: u64, behaviour: Behaviour) -> Outcome {
-    simulate(seed, |directory| Database::open(directory, behaviour), number, Database::state)
+    replay(&plan(seed), |directory| Database::open(directory, behaviour), number, Database::state)
 }
 
 fn seeds(default: u64) -> u64 {
@@ -39,7 +49,9 @@ fn seeds(default: u64) -> u64 {
 
 /// Runs seeds that must pass, from `first` on. Returns a function that sums a count of their reports.
 fn pass(first: u64, run: impl Fn(u64) -> Outcome) -> impl Fn(fn(&Report) -> u64) -> u64 {
-    let reports: Vec<Report> = (first..first + seeds(30)).map(|seed| run(seed).unwrap()).collect();
+    let reports: Vec<Report> = (first..first + seeds(30))
+        .map(|seed| run(seed).unwrap_or_else(|it| panic!("seed {seed}: {it}")))
+        .collect();
     move |count| reports.iter().map(count).sum()
 }
 
@@ -52,9 +64,10 @@ fn assert_eventful(sum: &impl Fn(fn(&Report) -> u64) -> u64) {
 
 /// Returns the first failure. Asserts that it has these words, and that it can be repeated.
 fn find(words: &str, run: impl Fn(u64) -> Outcome) -> Failure {
-    let failure = (1..=40).find_map(|seed| run(seed).err()).unwrap_or_else(|| panic!("not found: {words}"));
+    let found = (1..=40).find_map(|seed| Some((seed, run(seed).err()?)));
+    let (seed, failure) = found.unwrap_or_else(|| panic!("not found: {words}"));
     assert!(failure.reason.contains(words), "expected \"{words}\": {failure}");
-    assert_eq!(run(failure.seed.unwrap()).as_ref(), Err(&failure));
+    assert_eq!(run(seed).as_ref(), Err(&failure));
     failure
 }
 

@@ -30,6 +30,8 @@ const WAIT_DIVISOR: u32 = 4;
 const MARGIN_DIVISOR: u32 = 5;
 /// The room for urgent writes beyond the window.
 const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
+/// A backlog below this is no reason to refuse a write.
+const LITTLE_WORK: Duration = Duration::from_millis(100);
 const QUICK_CHECK: Duration = Duration::from_millis(10);
 /// The time between two searches of the whole queue for writes without a caller.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
@@ -138,7 +140,9 @@ impl<T> Admission<T> {
                     true => (work, Duration::ZERO),
                     false => (observed.max(work), left / MARGIN_DIVISOR),
                 };
-                let has_time = is_probe || latency < left - margin;
+                // A caller who has spent its time elsewhere, as in an election, has met no overload.
+                let is_clear = waited.is_zero() && self.window.is_empty() && work < LITTLE_WORK;
+                let has_time = is_probe || is_clear || latency < left - margin;
                 let error = if !has_time && is_old && left <= latency {
                     self.futile_wait = self.futile_wait.max(waited);
                     Some(WriteError::Overloaded)
