@@ -1,5 +1,5 @@
-//! Workloads in which each message is encoded into a buffer of its own and decoded, as between machines. So the
-//! nodes share no entries. Their numbers are those of the unencoded ones.
+//! Workloads in which each message is encoded into a buffer of its own and decoded, as between machines. So
+//! the nodes share no entries. Their numbers are those of the unencoded ones.
 
 use bytes::Bytes;
 

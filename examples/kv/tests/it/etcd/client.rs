@@ -20,7 +20,9 @@ pub(super) struct Client {
 
 /// Repeats an attempt until its result is not a transient error.
 pub(super) fn retry<T>(what: &str, mut attempt: impl FnMut() -> Result<T, Status>) -> Result<T, Status> {
-    wait_for(what, || Some(attempt()).filter(|result| !result.as_ref().is_err_and(Status::is_transient)))
+    // On a busy machine, a write with a short timeout can run out of time in the queue.
+    let passes = |status: &Status| status.is_transient() || status.message().ends_with("too many requests");
+    wait_for(what, || Some(attempt()).filter(|result| !result.as_ref().is_err_and(passes)))
 }
 
 impl Client {
