@@ -52,12 +52,13 @@ impl Budget {
         Budget { fixed_ceiling, ..Budget::default() }
     }
 
-    /// Returns half of the room beside two snapshots, because the next one may have grown by the whole log.
-    /// The lower bound keeps a large state from writing snapshots all the time.
+    /// Returns less than half of the room beside two snapshots: the next one may have grown by the whole log,
+    /// which entries in flight take beyond its ceiling. The lower bound keeps a large state from writing
+    /// snapshots all the time.
     fn ceiling(&self) -> u64 {
         let room = self.volumes.first().map_or(u64::MAX, |space| space.room);
-        let half = room.saturating_sub(2 * self.state) / 2;
-        self.fixed_ceiling.unwrap_or(half.max(self.state / 2).max(MIN_CEILING))
+        let share = room.saturating_sub(2 * self.state) / 5 * 2;
+        self.fixed_ceiling.unwrap_or(share.max(self.state / 2).max(MIN_CEILING))
     }
 
     fn bytes(&self) -> u64 {
@@ -179,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_large_state_is_not_written_all_the_time_on_any_volume() {
-        for (volume, log) in [(100_000, 2_000), (8_256, 1_000), (4_100, 500)] {
+        for (volume, log) in [(100_000, 2_000), (8_256, 800), (4_100, 500)] {
             assert_eq!(review(volume, &[(2_000, log)]).1.snapshots, []);
             assert_eq!(review(volume, &[(2_000, log + 100)]).1.snapshots, [GroupId(0)]);
         }
@@ -187,9 +188,20 @@ mod tests {
 
     #[test]
     fn a_peer_keeps_its_entries_and_writes_continue_up_to_the_ceiling() {
-        let [below, above] = [450, 550].map(|log| review(1_000, &[(0, log)]).1);
+        let [below, above] = [350, 450].map(|log| review(1_000, &[(0, log)]).1);
         assert!(below.keeps_for_peers && !below.room.is_used_up);
         assert!(!above.keeps_for_peers && above.room.is_used_up);
+    }
+
+    #[test]
+    fn without_a_warning_a_snapshot_fits_even_if_the_state_has_grown_by_a_full_log() {
+        for volume in (400..20_000).step_by(997) {
+            for state in (0..volume).step_by(13) {
+                let (budget, _) = review(volume, &[(state, 0)]);
+                let log = budget.ceiling() / MIB + 16;
+                assert!(budget.shortage().is_some() || 2 * (state + log) <= volume, "{state} of {volume}");
+            }
+        }
     }
 
     #[test]
