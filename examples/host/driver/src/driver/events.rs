@@ -28,7 +28,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.raft.tick();
         self.ticks = self.ticks.saturating_add(1);
         let (now, applying) = (self.ticks, (self.delivery.applied(), self.delivery.handed().index));
-        if self.divergence.owes_term_id(&self.raft) {
+        if self.divergence.owes_term_id(&self.raft) || self.needs_pause() {
             self.stages.on_closed(now);
         }
         self.stages.tick(applying, self.forwarding.progress(), &self.raft, &self.peers, now);
