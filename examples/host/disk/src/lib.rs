@@ -45,7 +45,8 @@
 //! # let dir = tempfile::tempdir()?;
 //! # let owner = raft_disk::Identity { node: "1".parse()?, cluster: "raft".to_owned() };
 //! # drop(Disk::open(&dir, &owner, Default::default())?);
-//! # print_log(dir.path(), GroupId::FIRST)
+//! # print_log(dir.path(), GroupId::FIRST)?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
 //! Entries without a command print `None`. The command of a `write_once` follows a header with its id.
