@@ -245,9 +245,12 @@ impl<M: Machine> Applier<M> {
         {
             let Some((number, answer)) = caller else { continue };
             let outcome: Result<_, WriteError> = output.map(|output| Applied { term, index, output });
-            // A client that no longer waits was already told that the outcome is unknown.
-            let result = if answer.is_closed() { "client gone" } else { "applied" };
-            debug!(self.log, "write answered"; "write" => number, "index" => index.get(), "result" => result);
+            if let Some(number) = number {
+                // A client that no longer waits was already told that the outcome is unknown.
+                let result = if answer.is_closed() { "client gone" } else { "applied" };
+                debug!(self.log, "write answered"; "write" => number, "index" => index.get(),
+                    "result" => result);
+            }
             let _ = answer.send(outcome);
         }
         Ok(())

@@ -34,6 +34,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.upgrades.check(&self.roster, &self.peers)?;
             self.take_reports()?;
             if !self.pass_on()? {
+                self.forwarding.pass_on_outputs();
                 return Ok(());
             }
         }
@@ -84,9 +85,6 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             {
                 break;
             }
-            if self.forwarding.holds_back(next, self.raft.timeouts(1), &self.peers) {
-                break;
-            }
             let previous = self.delivery.handed();
             let Some(entry) = self.delivery.pop() else { break };
             let position = entry.position();
@@ -98,6 +96,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.snapshots.on_applied(entry.encoded_len());
             if let Payload::Normal(bytes) = entry.payload {
                 self.membership.applied(position, None);
+                let caller = match caller {
+                    Some((number, answer)) => Some((Some(number), answer)),
+                    None => self.forwarding.keep_output(position, &bytes).map(|answer| (None, answer)),
+                };
                 commands.push(Command { position, bytes, caller });
             } else {
                 self.apply_own(&entry)?;
@@ -201,6 +203,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         let waits = !self.delivery.committed().is_empty()
             || self.raft.commit_index() > handed.index
             || is_new_leader
+            || self.forwarding.awaits_outputs()
             || self.has_admin_requests();
         let index = if waits { Some(applied.next()) } else { self.callers.awaited_index() };
         index.filter(|_| self.delivery.is_applying())

@@ -18,8 +18,8 @@ use crate::request::write::{Answer, WriteError};
 pub(crate) struct Command<T> {
     pub(crate) position: LogPosition,
     pub(crate) bytes: Bytes,
-    /// The number of the write that waits for it on this node, and its caller.
-    pub(crate) caller: Option<(u64, Answer<T>)>,
+    /// The number of the write that waits for it on this node, if that is known yet, and its caller.
+    pub(crate) caller: Option<(Option<u64>, Answer<T>)>,
 }
 
 /// Committed commands for [`DurableMachine::apply`](crate::DurableMachine::apply). They have at most about

@@ -12,19 +12,20 @@
 //! command that isn't in the log before that entry will never be applied.
 //!
 //! A `Node` remembers its replies, so its followers repeat a batch that is lost or whose reply is: one that a
-//! later batch has overtaken, or the last. Meanwhile they don't apply an entry that may be the batch's,
-//! because its output would find no caller.
+//! later batch has overtaken, or the last. Meanwhile they keep the [outputs] that may be the batch's.
 
 mod backoff;
+mod outputs;
 pub(crate) mod screening;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{ProposeError, Storage};
-use raft_proto::{Entry, Index, LogPosition, NodeId, Payload, Term};
+use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 
 use self::backoff::Backoff;
+use self::outputs::Outputs;
 use crate::machine::Envelope;
 use crate::oneshot;
 use crate::parts::part::{Moment, Part};
@@ -32,7 +33,7 @@ use crate::parts::peers::Peers;
 use crate::protocol::relay::{Outbox, Refusal, Relay};
 use crate::protocol::report::TOLERANT;
 use crate::request::admin::AdminError;
-use crate::request::write::{Write, WriteError};
+use crate::request::write::{Answer, Write, WriteError};
 
 /// The number of bytes of commands that may wait for the leader's first reply. Further writes are refused.
 const UNANSWERED_BYTES: usize = 64 << 20;
@@ -116,6 +117,7 @@ pub(crate) struct Forwarding<T> {
     last_id: u64,
     unanswered: BTreeMap<u64, Unanswered<T>>,
     unanswered_bytes: usize,
+    outputs: Outputs<T>,
     /// Whether all drivers of the group belong to a `Node`.
     repeats: bool,
     /// The first batch that was answered since the last tick, and the last of all.
@@ -134,6 +136,7 @@ impl<T> Forwarding<T> {
             last_id: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1,
             unanswered: BTreeMap::new(),
             unanswered_bytes: 0,
+            outputs: Outputs::new(),
             repeats: false,
             first_answered: None,
             last_answered: 0,
@@ -206,6 +209,8 @@ impl<T> Forwarding<T> {
 
     /// Repeats the requests that seem lost. `timeout` is the election timeout in ticks.
     pub(crate) fn tick(&mut self, timeout: u64, peers: &Peers, out: &mut Outbox) {
+        let expected = self.unanswered.values().filter(|it| !it.backoff.is_late(REPLY_TIMEOUTS * timeout));
+        self.outputs.retain_after(expected.map(|batch| batch.after).min());
         if !self.repeats {
             return;
         }
@@ -236,16 +241,20 @@ impl<T> Forwarding<T> {
         }
     }
 
-    /// Returns whether a committed entry may begin a batch whose reply is still expected.
-    pub(crate) fn holds_back(&self, entry: &Entry, timeout: u64, peers: &Peers) -> bool {
-        let Payload::Normal(command) = &entry.payload else { return false };
-        self.unanswered.values().take_while(|batch| batch.after < entry.index).any(|batch| {
-            batch.term == entry.term
-                && batch.writes.first().is_some_and(|first| first.command == *command)
-                && batch.is_repeatable
-                && peers.is_connected(batch.leader)
-                && !batch.backoff.is_late(REPLY_TIMEOUTS * timeout)
-        })
+    /// Returns where the output of a committed entry without a caller must go, if a reply may yet claim it.
+    pub(crate) fn keep_output(&mut self, position: LogPosition, command: &Bytes) -> Option<Answer<T>> {
+        let earlier = self.unanswered.values().take_while(|batch| batch.after < position.index);
+        let begun = earlier.filter(|batch| batch.writes.first().is_some_and(|it| it.command == *command));
+        self.outputs.keep(position, begun.map(|batch| batch.writes.len()).max().unwrap_or(0))
+    }
+
+    /// Returns whether callers wait for [`pass_on_outputs`](Forwarding::pass_on_outputs).
+    pub(crate) fn awaits_outputs(&self) -> bool {
+        self.outputs.has_claims()
+    }
+
+    pub(crate) fn pass_on_outputs(&mut self) {
+        self.outputs.pass_on();
     }
 
     /// Handles the leader's reply to a batch, and passes on each write with its position. An entry up to
@@ -273,10 +282,11 @@ impl<T> Forwarding<T> {
                 let _ = write.answer.send(Err(WriteError::Refused(reason)));
                 continue;
             }
+            let position = LogPosition::new(batch.term, index);
             if index > handed {
-                appended(LogPosition::new(batch.term, index), write);
-            } else {
-                let _ = write.answer.send(Err(WriteError::Unknown(NO_REPLY)));
+                appended(position, write);
+            } else if let Err(answer) = self.outputs.claim(position, write.answer) {
+                let _ = answer.send(Err(WriteError::Unknown(NO_REPLY)));
             }
             index = index.next();
         }
@@ -430,7 +440,7 @@ fn commands_between(log: &impl Storage, after: Index, before: Index) -> Option<B
 
 impl<T> Part for Forwarding<T> {
     fn needs_ticks(&self, _: &Moment) -> bool {
-        self.len() > 0
+        self.len() > 0 || !self.outputs.is_empty()
     }
 }
 

@@ -67,6 +67,19 @@ fn a_forwarded_write_survives_the_loss_of_its_request_or_reply_and_late_copies()
 }
 
 #[test]
+fn a_write_without_a_reply_delays_no_read() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    world.loses = Box::new(|it| matches!(relay_in(it), Some(Relay::Propose { .. })));
+    let (start, written) = (world.now, world.begin(follower, |done| Request::write("a", done)));
+    world.step();
+    assert_eq!((world.write(leader, "a"), world.read(follower)), (Ok(1), Ok(1)));
+    assert!(world.now - start < Duration::from_millis(500));
+    world.loses = Box::new(|_| false);
+    assert_eq!(world.until(|_| written.try_recv().ok()), Ok(2));
+}
+
+#[test]
 fn a_write_with_an_id_is_not_copied_while_it_can_still_succeed() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();

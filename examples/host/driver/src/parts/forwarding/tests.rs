@@ -1,6 +1,7 @@
 //! A follower's batches, with replies that the tests choose.
 
 use raft_core::MemoryStorage;
+use raft_proto::Entry;
 
 use super::*;
 use crate::fixtures::id;
@@ -34,6 +35,25 @@ fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
     assert!(matches!(answered[0].try_recv(), Ok(Err(WriteError::Unknown(_)))), "it is applied already");
     assert!(matches!(answered[1].try_recv(), Ok(Err(WriteError::Refused(_)))));
     assert_eq!((placed, part.progress(), part.unanswered_bytes), (vec![(first.next(), b'f')], (2, 3), 3));
+}
+
+#[test]
+fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
+    let mut part = Forwarding::new(0);
+    let mut outcomes = forward(&mut part, b"ab");
+    let log = (1..).map(Index::new).zip(["b", "a", "b", "a", "b", "b"].map(Bytes::from));
+    let kept = log.filter_map(|(at, it)| Some((at, part.keep_output(LogPosition::new(TERM, at), &it)?)));
+    let kept = Vec::from_iter(kept);
+    assert!(kept.iter().map(|it| it.0.get()).eq(2..=5));
+    repeated(&mut part, 1);
+    part.on_appended(id(2), 1, Index::new(4), Vec::new(), Index::new(6), |_, _| unreachable!());
+    for (index, answer) in kept {
+        assert!(answer.send(Ok(Applied { term: TERM, index, output: () })).is_ok());
+        part.pass_on_outputs();
+    }
+    assert!(outcomes.iter_mut().map(|it| it.try_recv().unwrap().unwrap().index.get()).eq([4, 5]));
+    repeated(&mut part, 1);
+    assert!(part.outputs.is_empty());
 }
 
 #[test]
