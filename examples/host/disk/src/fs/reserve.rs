@@ -23,7 +23,7 @@ pub(crate) fn fill(path: &Path, temporary: &Path, bytes: u64) -> io::Result<()> 
         let file = File::create(temporary)?;
         restrict(&file)?;
         allocate(&file, bytes)?;
-        fs::rename(temporary, path)
+        platform::rename(temporary, path)
     };
     // A part of the reserve would only make the lack of space worse.
     fill().inspect_err(|_| drop(fs::remove_file(temporary)))

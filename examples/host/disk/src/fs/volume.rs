@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use super::directory;
 use crate::identity::new_uid;
-use crate::platform::restrict;
+use crate::platform::{self, restrict};
 
 pub(crate) use file::File;
 
@@ -90,7 +90,7 @@ impl Volume {
 
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         match self {
-            Volume::Real(dir) => fs::rename(dir.join(from), dir.join(to)),
+            Volume::Real(dir) => platform::rename(dir.join(from), dir.join(to)),
             #[cfg(feature = "simulation")]
             Volume::Simulated(io) => io.rename(from, to),
         }

@@ -229,7 +229,7 @@ impl Unusable {
         }
         directory::create(&unfinished).map_err(failed)?;
         for name in dir.names().map_err(failed)?.iter().filter(|name| is_data(name)) {
-            fs::rename(dir.path(name), unfinished.join(name)).map_err(failed)?;
+            platform::rename(dir.path(name), unfinished.join(name)).map_err(failed)?;
         }
         for path in machine {
             let failed = |source| DiskError::Io { doing: "setting aside", path: path.clone(), source };
@@ -237,7 +237,7 @@ impl Unusable {
         }
         directory::sync(&unfinished).and_then(|()| dir.sync()).map_err(failed)?;
         let finished = unused(dir.dir(), "");
-        fs::rename(&unfinished, &finished).and_then(|()| dir.sync()).map_err(failed)?;
+        platform::rename(&unfinished, &finished).and_then(|()| dir.sync()).map_err(failed)?;
         Ok(finished)
     }
 }

@@ -95,7 +95,7 @@ pub(crate) fn sync_directory(_dir: &File) -> io::Result<()> {
 /// Returns the error of the system.
 pub fn rename_directory(from: &Path, to: &Path, open_files: impl Sized) -> io::Result<()> {
     drop(open_files);
-    fs::rename(from, to)
+    super::rename(from, to)
 }
 
 /// Takes a shared lock on a file. A directory has no locks.

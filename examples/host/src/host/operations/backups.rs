@@ -197,7 +197,7 @@ impl Write for NewFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.sync_all()?;
-        fs::rename(&self.temporary, &self.path)?;
+        platform::rename(&self.temporary, &self.path)?;
         directory::sync(&self.path.with_file_name("."))
     }
 }
