@@ -1,5 +1,6 @@
 //! Opens a node's directory, port and state machine, and starts it.
 
+use std::net::SocketAddrV6;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::{io, thread};
@@ -8,7 +9,7 @@ use raft_driver::internal::Start;
 use raft_driver::node::{MachineSource, StartError, uptime};
 use raft_driver::{Machine, Node};
 use socket2::{SockRef, Socket};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::repair::run_round;
 use crate::host::handle::Host;
@@ -85,7 +86,7 @@ impl Settings {
             let why = format!("node {} has no address: add it to the members, or set `listen`", self.id);
             return Err(StartError::Options(why));
         }
-        let listener = TcpListener::bind(&self.listen).await.map_err(|error| self.not_listening(error))?;
+        let listener = listen(&self.listen).await.map_err(|error| self.not_listening(error))?;
         Ok(Port { owned: Some(OwnedPort(self.copy(&listener)?)), listener })
     }
 
@@ -95,6 +96,21 @@ impl Settings {
 
     pub(crate) fn not_listening(&self, error: io::Error) -> StartError {
         StartError::Listen(self.listen.clone(), error)
+    }
+}
+
+/// The connections that may wait to be accepted, as with [`TcpListener::bind`].
+const BACKLOG: u32 = 128;
+
+/// Binds an address. `[::]` also serves IPv4, which isn't the default on Windows.
+async fn listen(addr: &str) -> io::Result<TcpListener> {
+    match addr.parse::<SocketAddrV6>() {
+        Ok(addr) if cfg!(windows) && addr.ip().is_unspecified() => {
+            let socket = TcpSocket::new_v6()?;
+            SockRef::from(&socket).set_only_v6(false)?;
+            socket.bind(addr.into()).and_then(|()| socket.listen(BACKLOG))
+        }
+        _ => TcpListener::bind(addr).await,
     }
 }
 
