@@ -1,4 +1,6 @@
 //! A counter with its own loop and transport. In production, it would use tokio's sockets and clock.
+//!
+//! Its tasks are local ones. At a crash, tokio drops others in an order that differs between runs.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -9,6 +11,7 @@ use raft_driver::node::{Action, Datagram, Input, Lane, Request};
 use raft_driver::{Bytes, Codec, Index, Node, NodeSettings, RequestId, StateMachine, WriteSnapshot};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_local;
 use tokio::time::timeout;
 use turmoil::net::{TcpListener, TcpStream};
 
@@ -41,8 +44,8 @@ impl StateMachine for Counter {
 
 pub async fn serve(settings: NodeSettings) -> turmoil::Result {
     let ((inputs, mut inbox), now) = (mpsc::unbounded_channel(), turmoil::elapsed);
-    tokio::spawn(listen(PEER_PORT, inputs.clone(), receive));
-    tokio::spawn(listen(CLIENT_PORT, inputs, answer));
+    spawn_local(listen(PEER_PORT, inputs.clone(), receive));
+    spawn_local(listen(CLIENT_PORT, inputs, answer));
     let (mut node, mut lanes) = (Node::start(settings, Counter(0), now())?, BTreeMap::new());
     loop {
         while let Some(action) = node.poll(now())? {
@@ -64,18 +67,18 @@ pub async fn serve(settings: NodeSettings) -> turmoil::Result {
 
 async fn listen<F>(port: u16, inputs: Inputs, serve: fn(TcpStream, Inputs) -> F) -> io::Result<()>
 where
-    F: Future<Output = io::Result<()>> + Send + 'static,
+    F: Future<Output = io::Result<()>> + 'static,
 {
     let listener = TcpListener::bind(("0.0.0.0", port)).await?;
     loop {
-        tokio::spawn(serve(listener.accept().await?.0, inputs.clone()));
+        spawn_local(serve(listener.accept().await?.0, inputs.clone()));
     }
 }
 
 /// Returns the queue of a lane, whose connection is replaced when it fails.
 fn connect(addr: Arc<str>) -> mpsc::Sender<Bytes> {
     let (queue, mut queued) = mpsc::channel(1_024);
-    tokio::spawn(async move {
+    spawn_local(async move {
         while send(&addr, &mut queued).await.is_err() {
             tokio::time::sleep(LINK_TIMEOUT / 10).await;
         }
