@@ -84,6 +84,7 @@ pub mod internal {
     pub use crate::node::log_queue::{LogQueue, LogTask, Written};
     pub use crate::node::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
     pub use crate::node::settings::{HostedSettings, Protections};
+    pub use crate::node::share::{MAX_BYTES, OVERHEAD};
     pub use crate::node::waiting::{Start, Waiting};
     pub use crate::protocol::packet::{Packet, invalid};
     pub use crate::request::attempt::{Attempt, Claim};

@@ -41,7 +41,7 @@ mod request;
 #[doc(hidden)]
 pub(crate) mod runtime;
 pub(crate) mod settings;
-mod share;
+pub(crate) mod share;
 mod source;
 mod storage;
 #[cfg(test)]

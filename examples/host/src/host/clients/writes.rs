@@ -121,9 +121,13 @@ impl<M: Machine> Host<M> {
                 }
                 Err(error) => error,
             };
-            if !retries.may_retry(&error)
-                || !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await
-            {
+            if !retries.may_retry(&error) {
+                break Err(retries.give_up(error));
+            }
+            let Some(_reserved) = self.group.reserve_retry(&command) else {
+                break Err(retries.give_up(WriteError::Overloaded));
+            };
+            if !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await {
                 break Err(retries.give_up(error));
             }
         };

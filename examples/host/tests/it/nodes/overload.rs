@@ -38,6 +38,21 @@ async fn a_write_that_never_left_the_queue_is_refused_and_an_urgent_one_goes_fir
     assert_eq!(node.write("+1").await, Ok(20_003));
 }
 
+#[tokio::test]
+async fn the_writes_that_wait_for_a_leader_are_bounded_in_bytes() {
+    let site = Site::new(3).await;
+    let (node, command) = (site.start::<InMemory>(1).await, raft_host::Bytes::from(vec![b'1'; 1 << 20]));
+    let mut writes = JoinSet::new();
+    for (node, command) in vec![(node.clone(), command); 1_100] {
+        writes.spawn(async move { node.write_with(command, WriteOptions::new().deadline(deadline())).await });
+    }
+    for _ in 1_023..1_100 {
+        assert_eq!(soon(writes.join_next()).await.unwrap().unwrap().err(), Some(WriteError::Overloaded));
+    }
+    assert!(writes.try_join_next().is_none());
+    stop([node]).await;
+}
+
 async fn interrupt_backlog<M: Kind>() {
     let site = Site::new(3).await.with(|it| {
         steady(it);
