@@ -1,4 +1,4 @@
-//! Runs nodes in processes of their own, for the tests and the benchmark.
+//! Runs nodes in processes of their own, for the tests and the benchmarks.
 
 #[path = "../../../host/tests/addresses/mod.rs"]
 pub(crate) mod addresses;
@@ -14,19 +14,19 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// The response to a line that starts with `once`.
-struct Response {
+pub(crate) struct Response {
     process: u32,
     client: usize,
-    text: String,
+    pub(crate) text: String,
 }
 
 pub(crate) struct Node {
     pub(crate) process: Child,
-    responses: Receiver<String>,
+    pub(crate) responses: Receiver<String>,
 }
 
 impl Node {
-    fn send(&self, line: &str) {
+    pub(crate) fn send(&self, line: &str) {
         self.process.stdin.as_ref().unwrap().write_all(format!("{line}\n").as_bytes()).unwrap();
     }
 }
@@ -57,7 +57,7 @@ pub(crate) struct Cluster {
     patience: Duration,
     clients: Vec<Client>,
     sent: usize,
-    responses: (Sender<Response>, Receiver<Response>),
+    pub(crate) responses: (Sender<Response>, Receiver<Response>),
 }
 
 impl Cluster {
