@@ -31,8 +31,6 @@
 //! [`async_writes`]: crate::Config::async_writes
 //! [`take_write`]: Ready::take_write
 //! [`examples/async-writer`]: crate::guide#files-in-the-repository
-//! [`examples/counter`]: crate::guide#files-in-the-repository
-//! [`examples/database`]: crate::guide#files-in-the-repository
 //! [`has_ready`]: crate::RawNode::has_ready
 //! [`is_fatal`]: crate::StepError::is_fatal
 //! [`on_applied`]: crate::RawNode::on_applied

@@ -43,7 +43,6 @@
 //! [`max_uncommitted_bytes`]: crate::Config::max_uncommitted_bytes
 //! [`must_sync`]: crate::Ready::must_sync
 //! [`on_applied(index)`]: crate::RawNode::on_applied
-//! [`on_applied`]: crate::RawNode::on_applied
 //! [`on_persisted(ready.number)`]: crate::RawNode::on_persisted
 //! [`on_persisted`]: crate::RawNode::on_persisted
 //! [`persisted_messages`]: crate::Ready::persisted_messages

@@ -14,11 +14,9 @@
 //! [`report_snapshot`]: crate::RawNode::report_snapshot
 //! [`report_unreachable`]: crate::RawNode::report_unreachable
 //! [`snapshot_retry_ticks`]: crate::Config::snapshot_retry_ticks
-//! [`status`]: crate::RawNode::status
 //! [`step`]: crate::RawNode::step
 //! [`tick`]: crate::RawNode::tick
 //! [`ticks_until_due`]: crate::RawNode::ticks_until_due
-//! [`why_not_leader`]: crate::Inspect::why_not_leader
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [a mixed cluster with etcd]: super::from_etcd#a-mixed-cluster-with-etcd
 //! [commit group]: super::glossary#commit-group

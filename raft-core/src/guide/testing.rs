@@ -6,6 +6,5 @@
 //! [`fuzz/sim/testsuite/tests/it/ledger.rs`]: crate::guide#files-in-the-repository
 //! [fuzzing]: super::fuzzing
 //! [raft-host]: crate::guide#files-in-the-repository
-//! [your first service]: super::first_service
 //!
 #![doc = include_str!("../../guide/testing.md")]
