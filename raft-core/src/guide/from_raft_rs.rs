@@ -24,7 +24,6 @@
 //! [`cancel_snapshot_request()`]: crate::RawNode::cancel_snapshot_request
 //! [`election_ticks`]: crate::Config::election_ticks
 //! [`examples/raft-rs`]: crate::guide#files-in-the-repository
-//! [`forward_proposals`]: crate::Config::forward_proposals
 //! [`has_applied_in_term`]: crate::Inspect::has_applied_in_term
 //! [`has_committed_in_term`]: crate::Inspect::has_committed_in_term
 //! [`has_pending_conf_change`]: crate::Inspect::has_pending_conf_change
@@ -59,8 +58,8 @@
 //! [`skip_commit_broadcast`]: crate::Config::skip_commit_broadcast
 //! [`storage_mut()`]: crate::RawNode::storage_mut
 //! [`transfer_leader`]: crate::RawNode::transfer_leader
+//! [as they do from etcd]: super::from_etcd#differences-in-behaviour
 //! [catches up]: super::membership#a-lost-disk
 //! [first service]: super::first_service
-//! [needs all its voters]: super::membership#a-new-cluster-elects-no-leader
 //!
 #![doc = include_str!("../../guide/from_raft_rs.md")]

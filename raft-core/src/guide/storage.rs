@@ -24,6 +24,7 @@
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [a lost disk]: super::membership#a-lost-disk
 //! [a test with crashes]: super::fuzzing
+//! [rules for files]: super::fuzzing#rules-for-files
 //! [storage suite]: super::testing#test-a-storage
 //! [transfer the file separately]: super::network#snapshots
 //! [write in the background]: crate#writing-in-the-background
