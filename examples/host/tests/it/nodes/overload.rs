@@ -41,7 +41,7 @@ async fn a_write_that_never_left_the_queue_is_refused_and_an_urgent_one_goes_fir
 #[tokio::test]
 async fn the_writes_that_wait_for_a_leader_are_bounded_in_bytes() {
     let site = Site::new(3).await;
-    let (node, command) = (site.start::<InMemory>(1).await, raft_host::Bytes::from(vec![b'1'; 1 << 20]));
+    let (node, command) = (site.start::<InMemory>(1).await, raft_host::Bytes::from("+1  ".repeat(1 << 18)));
     let mut writes = JoinSet::new();
     for (node, command) in vec![(node.clone(), command); 1_100] {
         writes.spawn(async move { node.write_with(command, WriteOptions::new().deadline(deadline())).await });
