@@ -27,7 +27,7 @@ pub(crate) struct Pipeline {
     pub(crate) applied: Index,
     /// The machine's average time for a command.
     pub(crate) cost: Duration,
-    /// Whether the leader needs a pause.
+    /// Whether the leader or this node's log needs a pause.
     pub(crate) is_held: bool,
     /// The uncommitted bytes for which the log has room.
     pub(crate) max_bytes: usize,
@@ -53,10 +53,8 @@ impl Pipeline {
 impl<M: Machine, S: Storage> Driver<M, S> {
     pub(crate) fn pipeline(&self) -> Pipeline {
         let (answered, sent) = self.forwarding.progress();
-        let is_held = match self.raft.other_leader() {
-            Some(leader) => self.peers.report(leader).is_some_and(|report| report.needs_pause),
-            None => self.raft.leads() && self.disk.room().is_used_up,
-        };
+        let report = self.raft.other_leader().and_then(|leader| self.peers.report(leader));
+        let lacks_room = self.raft.leader().is_some() && self.disk.room().is_used_up;
         Pipeline {
             term: self.raft.term(),
             leader: self.raft.leader(),
@@ -68,13 +66,13 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
             cost: self.machine.cost(),
-            is_held,
+            is_held: lacks_room || report.is_some_and(|report| report.needs_pause),
             max_bytes: self.disk.room().max_in_flight,
         }
     }
 
     /// Returns whether this leader's followers must hold their writes. They judge by their own machines, and
-    /// could leave the leader's ever further behind. One that is stuck stops nobody, and is replaced.
+    /// could leave the leader's ever further behind. A stuck leader asks for no pause, and is replaced.
     pub(super) fn needs_pause(&self) -> bool {
         let (now, period) = (self.ticks, self.leadership.period());
         let backlog =

@@ -26,6 +26,8 @@ pub(super) struct Plan {
     pub(super) room: Room,
     pub(super) trim: Option<Trim>,
     pub(super) keeps_for_peers: bool,
+    /// Whether the log nears its ceiling, so that snapshots must no longer yield to it.
+    pub(super) is_pressing: bool,
 }
 
 #[derive(Default)]
@@ -45,6 +47,8 @@ pub(crate) struct Budget {
     cleaned: u64,
     /// The last cleanup that the writer's present task includes.
     trimming: Option<u64>,
+    /// Whether a trim beyond the ceiling has kept the peers' entries, since the last snapshot.
+    has_spared_peers: bool,
 }
 
 impl Budget {
@@ -99,7 +103,7 @@ impl Budget {
     }
 
     pub(super) fn on_snapshot_ended(&mut self) {
-        self.snapshot_jobs -= 1;
+        (self.snapshot_jobs, self.has_spared_peers) = (self.snapshot_jobs - 1, false);
         self.is_due |= self.snapshot_jobs == 0;
     }
 
@@ -134,7 +138,10 @@ impl Budget {
             self.trimming = Some(self.requested);
             Trim { recent_bytes: aim / 2, needed_after: BTreeMap::new(), max_bytes: aim + aim / 2 }
         });
-        Plan { snapshots, room, trim, keeps_for_peers: !is_over }
+        // The log may be long only because a snapshot was slow, which is no reason to give up on a peer.
+        let keeps_for_peers = !(is_over && self.has_spared_peers);
+        self.has_spared_peers = is_over && (self.has_spared_peers || trim.is_some());
+        Plan { snapshots, room, trim, keeps_for_peers, is_pressing: self.log > self.ceiling() / 8 * 5 }
     }
 }
 
@@ -187,10 +194,23 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_keeps_its_entries_and_writes_continue_up_to_the_ceiling() {
-        let [below, above] = [350, 450].map(|log| review(1_000, &[(0, log)]).1);
-        assert!(below.keeps_for_peers && !below.room.is_used_up);
-        assert!(!above.keeps_for_peers && above.room.is_used_up);
+    fn snapshots_hurry_before_writes_wait_at_the_ceiling() {
+        let plans = [220, 350, 450].map(|log| review(1_000, &[(0, log)]).1);
+        let states = plans.map(|plan| (plan.is_pressing, plan.room.is_used_up));
+        assert_eq!(states, [(false, false), (true, false), (true, true)]);
+    }
+
+    #[test]
+    fn a_peer_loses_its_entries_only_if_the_log_stays_above_the_ceiling() {
+        let (mut budget, first) = review(1_000, &[(0, 450)]);
+        let keeps = |budget: &mut Budget, log| {
+            budget.on_written(log * MIB, Some(false));
+            budget.review(Vec::new(), 1).keeps_for_peers
+        };
+        budget.on_snapshot_begun();
+        assert!(first.keeps_for_peers && !keeps(&mut budget, 450));
+        budget.on_snapshot_ended();
+        assert_eq!([450, 450, 350, 350].map(|log| keeps(&mut budget, log)), [true, false, true, true]);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::fmt;
 use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use raft_proto::{NodeId, Snapshot};
@@ -99,15 +101,22 @@ pub trait Pace {
 
 impl Pace for () {}
 
-struct Paced<'a>(&'a mut dyn Pace, &'a mut dyn Write);
+struct Paced<'a> {
+    pace: &'a mut dyn Pace,
+    to: &'a mut dyn Write,
+    is_pressing: &'a AtomicBool,
+}
 
 impl Write for Paced<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(self.1, bytes)
+        if self.is_pressing.load(Ordering::Relaxed) && !self.pace.is_cancelled() {
+            return self.to.write(bytes);
+        }
+        self.pace.write(self.to, bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.1.flush()
+        self.to.flush()
     }
 }
 
@@ -138,11 +147,16 @@ impl Job {
         Job { kind, group, process: Uid(0), work: Box::new(work), lock: None }
     }
 
-    pub(super) fn snapshot(group: GroupId, job: SnapshotJob, store: SnapshotStore) -> Job {
+    pub(super) fn snapshot(
+        group: GroupId,
+        job: SnapshotJob,
+        store: SnapshotStore,
+        is_pressing: Arc<AtomicBool>,
+    ) -> Job {
         Job::new(JobKind::Snapshot, group, move |pace| {
             let make = || -> Result<Snapshot, SnapshotError> {
                 let mut file = store.create(job.metadata, job.book.encode())?;
-                (job.write)(&mut Paced(pace, &mut file))?;
+                (job.write)(&mut Paced { pace, to: &mut file, is_pressing: &is_pressing })?;
                 file.finish()
             };
             Outcome::Snapshot(caught(|| make().map_err(|error| error.to_string())))

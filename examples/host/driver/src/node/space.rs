@@ -1,5 +1,7 @@
 //! Carries out the decisions of the log's [budget](super::budget), and warns of a full disk.
 
+use std::sync::atomic::Ordering;
+
 use slog::warn;
 
 use super::Node;
@@ -13,6 +15,7 @@ impl<M: Machine> Node<M> {
         let groups = &mut self.groups;
         let footprints = groups.all.values().map(|it| (it.id, it.driver.footprint())).collect();
         let plan = self.budget.review(footprints, groups.awake.len());
+        storage.is_pressing.store(plan.is_pressing, Ordering::Relaxed);
         groups.all.values_mut().for_each(|group| group.driver.set_room(plan.room));
         plan.snapshots.into_iter().for_each(|id| groups.with(id, |group| group.driver.request_snapshot()));
         if let Some(mut trim) = plan.trim {

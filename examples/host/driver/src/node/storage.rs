@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use raft_proto::ConfState;
@@ -33,6 +34,8 @@ const PAUSE_PER_GROUP: Duration = Duration::from_micros(50);
 pub(super) struct Storage {
     pub(super) directory: Directory,
     pub(super) queue: Arc<LogQueue>,
+    /// Tells the snapshots in progress that the log needs their room soon.
+    pub(super) is_pressing: Arc<AtomicBool>,
     /// The tasks that the queue hasn't got yet, in order.
     held: Vec<LogTask>,
     /// Whether anything waits for them. The commit index alone can wait for the next tick, because a node
@@ -65,6 +68,7 @@ impl Storage {
         Storage {
             directory,
             queue: Arc::new(queue),
+            is_pressing: Arc::default(),
             held: vec![LogTask::Maintain],
             is_urgent: true,
             is_full: false,

@@ -150,7 +150,8 @@ impl<M: Machine> Node<M> {
         effects.extend(group.driver.due_digest().map(|job| Effect::Run(Job::digest(id, job))));
         if let Some(job) = group.driver.due_snapshot() {
             self.budget.on_snapshot_begun();
-            effects.push_back(Effect::Run(Job::snapshot(id, job, storage.directory.snapshots.group(id))));
+            let store = storage.directory.snapshots.group(id);
+            effects.push_back(Effect::Run(Job::snapshot(id, job, store, storage.is_pressing.clone())));
         }
         if group.driver.uses_applier() || group.admission.len() > 0 {
             if group.mailbox.await_applied(group.awaited(applied)) {
