@@ -14,6 +14,10 @@ use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
 use crate::request::write::WriteError;
 
+/// The credit that the check of a forwarded command takes, and that an applied command earns.
+const CHECK_CREDIT: usize = 5;
+const APPLY_CREDIT: usize = 4;
+
 /// A snapshot to write to a file, before [`Driver::snapshot_made`](crate::driver::Driver::snapshot_made).
 pub struct SnapshotJob {
     /// The position and the configuration.
@@ -48,7 +52,7 @@ impl<T> Task<T> {
     /// Returns the credit that this takes, if it is a check. Admission bounds a node's own commands already.
     fn checks(&self) -> Option<usize> {
         match self {
-            Task::Check(commands) => Some(commands.len() + commands.len().div_ceil(4)),
+            Task::Check(commands) => Some(commands.len() * CHECK_CREDIT),
             Task::CheckOwn(_) => Some(1),
             _ => None,
         }
@@ -173,7 +177,8 @@ impl<T> Mailbox<T> {
     /// Notes that a batch has applied this many commands, and takes back the `rest` of its task.
     pub(super) fn on_batch(&self, applied: usize, mut rest: Vec<Command<T>>) {
         let mut contents = self.contents();
-        contents.credit = contents.credit.min(applied as isize) + applied as isize;
+        let earned = (applied * APPLY_CREDIT) as isize;
+        contents.credit = contents.credit.min(earned) + earned;
         if rest.is_empty() || contents.is_closed {
             return;
         }

@@ -207,6 +207,9 @@ impl Window {
 
     pub(super) fn limit(&self, pipeline: &Pipeline) -> Amount {
         let affordable = (OWN_WORK + self.round_trip.unwrap_or_default()).div_duration_f64(pipeline.cost);
+        // Each node yields to half of the others' backlog, so their sum hardly grows with their number.
+        let others = (pipeline.commit.since(pipeline.applied) as usize).saturating_sub(self.load.writes);
+        let affordable = (affordable - others as f64 / 2.0).max(affordable / 3.0);
         Amount {
             writes: self.writes.get(self.initial_writes()).min(affordable.ceil() as usize),
             bytes: self.bytes.get(INITIAL.bytes).min(pipeline.max_bytes),

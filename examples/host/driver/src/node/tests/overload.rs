@@ -143,6 +143,13 @@ fn a_slow_link_keeps_its_rate() {
 }
 
 #[test]
+fn urgent_writes_stay_quick_and_the_shares_even_if_all_nodes_are_overloaded() {
+    let tally = offer(&mut Plant::new(slow_machines()), (30, 100), 8, &[0, 1, 2]);
+    assert!(tally.urgent.iter().all(|time| *time <= ms(800)), "{tally:?}");
+    assert!(tally.in_time.iter().all(|count| *count > 200), "{tally:?}");
+}
+
+#[test]
 fn a_burst_that_fits_into_its_timeout_succeeds() {
     for nodes in [&[0][..], &[1], &[0, 1, 2]] {
         let tally = offer(&mut Plant::new(slow_machines()), (950, 1), 8, nodes);
