@@ -67,7 +67,7 @@ func run(ctx context.Context, o options, s server, r row) (_ result, err error) 
 		}
 		clients = append(clients, client)
 	}
-	if err := fill(ctx, clients[0]); err != nil {
+	if err := fill(ctx, clients[0], o.storedKeys()); err != nil {
 		return result{}, err
 	}
 	watches, err := watch(ctx, clients, r.watches)

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	comparisons  = 32
+	comparedKeys = 8000
+	comparisons  = 8
 	leaseCount   = 20
 	leaseSeconds = 5
 	// Longer than the servers' own timeouts.
@@ -27,6 +28,14 @@ const (
 )
 
 var loads = []float64{0.5, 1.2, 2, 10}
+
+// storedKeys returns the number of keys with which each run begins.
+func (o options) storedKeys() int {
+	if o.overload > 0 {
+		return comparedKeys
+	}
+	return keyCount
+}
 
 func comparer(kv clientv3.KV, index int) request {
 	all := make([]clientv3.Cmp, comparisons)
@@ -78,7 +87,8 @@ func offer(ctx context.Context, o options, s server, capacity, load float64) (ce
 		defer clients[i].Close()
 	}
 	var lost, succeeded, refused, unknown atomic.Int64
-	if err := errors.Join(awaitNodes(ctx, clients[0]), fill(ctx, clients[0]), keepLeases(ctx, clients, &lost)); err != nil {
+	err = awaitNodes(ctx, clients[0])
+	if err := errors.Join(err, fill(ctx, clients[0], comparedKeys), keepLeases(ctx, clients, &lost)); err != nil {
 		return nil, err
 	}
 	var running sync.WaitGroup

@@ -13,6 +13,7 @@ import (
 const (
 	// The number of keys that puts and reads choose from.
 	keyCount   = 1000
+	keyFormat  = "/keys/%04d"
 	valueSize  = 128
 	objectSize = 2048
 	sharedKey  = "/shared"
@@ -56,7 +57,7 @@ var rows = []row{
 
 var keys = func() (keys [keyCount]string) {
 	for i := range keys {
-		keys[i] = fmt.Sprintf("/keys/%04d", i)
+		keys[i] = fmt.Sprintf(keyFormat, i)
 	}
 	return keys
 }()
@@ -139,11 +140,11 @@ func swapper(kv clientv3.KV, index int) request {
 }
 
 // fill writes all keys, in transactions that stay below etcd's limit of 128 operations.
-func fill(ctx context.Context, kv clientv3.KV) error {
+func fill(ctx context.Context, kv clientv3.KV, count int) error {
 	var puts []clientv3.Op
-	for i, key := range keys {
-		puts = append(puts, clientv3.OpPut(key, randomValue(valueSize)))
-		if len(puts) == 100 || i == keyCount-1 {
+	for i := 0; i < count; i++ {
+		puts = append(puts, clientv3.OpPut(fmt.Sprintf(keyFormat, i), randomValue(valueSize)))
+		if len(puts) == 100 || i == count-1 {
 			if _, err := kv.Txn(ctx).Then(puts...).Commit(); err != nil {
 				return err
 			}
