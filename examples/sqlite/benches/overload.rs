@@ -21,7 +21,7 @@ use raft_host::WriteError;
 const USAGE: &str = "the arguments are [SECONDS [NODES]], with 1 to 3 nodes";
 const LOADS: [f64; 3] = [1.2, 2.0, 10.0];
 const CLIENTS: usize = 12;
-const WRITE: &str = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 8000) \
+const WRITE: &str = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) \
                      SELECT max(i) FROM n";
 const COUNT: &str = "query SELECT count(*) FROM t";
 const PATIENCE: Duration = Duration::from_secs(60);

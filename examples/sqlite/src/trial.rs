@@ -23,7 +23,7 @@ pub(crate) const PASSED: &str = "passed";
 /// Precedes the error if the child finds the database corrupt.
 pub(crate) const DAMAGED: &str = "damaged: ";
 /// The longest wait for other trials. raft-host can't see this queue, so it needs a limit of its own.
-const MAX_WAIT: Duration = Duration::from_secs(9);
+const MAX_WAIT: Duration = Duration::from_secs(8);
 
 /// The child, which serves trials until one fails. It is killed when this is dropped.
 pub(crate) struct Process(Child);
