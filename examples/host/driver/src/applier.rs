@@ -206,7 +206,7 @@ impl<M: Machine> Applier<M> {
                 self.mailbox.reports(|reports| reports.checked.push(refused));
             }
             Task::CheckOwn(commands) => {
-                let results = (self.check_own)(&self.machine, &commands, self.speed.cost);
+                let results = (self.check_own)(&self.machine, &commands, self.speed.cost());
                 self.mailbox.reports(|reports| reports.own_checked = Some(results));
             }
         }
@@ -296,7 +296,7 @@ impl<M: Machine> Applier<M> {
         (self.bookmark, self.is_foreign) = (bookmark, false);
         drop(machine);
         self.speed.on_batch(outputs.len(), spent, stopwatch.elapsed(outputs.len()));
-        self.machine.set_cost(self.speed.cost);
+        self.machine.set_cost(self.speed.cost());
         Ok(outputs)
     }
 
