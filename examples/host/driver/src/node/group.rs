@@ -140,17 +140,18 @@ impl<M: Machine> Group<M> {
 
     fn admit(&mut self, now: Duration) {
         self.current();
-        self.admission.window.observe(&self.pipeline(), now);
+        let mut pipeline = self.pipeline();
+        self.admission.window.observe(&pipeline, now);
         if self.admission.is_checking()
             && let Some(results) = self.mailbox.reports(|reports| reports.own_checked.take())
         {
             let passed = self.admission.on_checked(results, now);
-            self.submit(passed, now);
+            self.submit(passed, &mut pipeline, now);
         }
         let was_checking = self.admission.awaits_quick_check(now);
         while self.admission.queued() > 0 {
-            match self.admission.admit(&self.pipeline(), now) {
-                Some(Admitted::Submit(attempts)) => self.submit(attempts, now),
+            match self.admission.admit(&pipeline, now) {
+                Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, now),
                 Some(Admitted::Check(commands)) => self.mailbox.push(Task::CheckOwn(commands)),
                 None => break,
             }
@@ -160,20 +161,21 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Submits the writes whose callers still wait.
-    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, now: Duration) {
+    /// Submits the writes whose callers still wait, and updates the `pipeline`.
+    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, pipeline: &mut Pipeline, now: Duration) {
         let mut rest = attempts.into_iter();
         while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
-            let (before, mut amount) = (self.driver.pipeline(), Amount::default());
+            let mut amount = Amount::default();
             let fitting = rest.as_slice().iter().take_while(|next| {
-                let fits = next.forwards == forwards && !self.admission.window.fills_flight(amount, &before);
+                let fits = next.forwards == forwards && !self.admission.window.fills_flight(amount, pipeline);
                 fits.then(|| amount.add(&next.write.command)).is_some()
             });
             let count = fitting.count();
             let mut writes = Vec::with_capacity(count);
             writes.extend(rest.by_ref().take(count).filter(|it| it.claim.take()).map(|it| it.write));
             self.driver.submit(writes, forwards);
-            self.admission.window.on_submitted(amount, &before, &self.driver.pipeline(), now);
+            let before = std::mem::replace(pipeline, self.pipeline());
+            self.admission.window.on_submitted(amount, &before, pipeline, now);
         }
     }
 
