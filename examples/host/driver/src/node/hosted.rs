@@ -95,8 +95,6 @@ pub struct Load {
     /// Whether the last turn has left work for the next.
     pub is_behind: bool,
     pub next_tick: Duration,
-    /// The time of the next turn if no input arrives.
-    pub next_turn: Duration,
 }
 
 #[doc(hidden)]
@@ -150,7 +148,6 @@ impl<M: Machine> Node<M> {
             is_checking: self.is_checking,
             is_behind: !self.groups.due.is_empty(),
             next_tick: self.ticks.next(),
-            next_turn: self.next_turn(),
         }
     }
 

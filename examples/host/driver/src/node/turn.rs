@@ -53,7 +53,8 @@ impl<M: Machine> Node<M> {
     }
 
     /// Returns the time of the next turn if no input arrives.
-    pub(super) fn next_turn(&self) -> Duration {
+    #[doc(hidden)]
+    pub fn next_turn(&self) -> Duration {
         let storage = match &self.state {
             State::Running(_) if self.budget.is_due() => Duration::ZERO,
             State::Running(storage) => storage.deadline(),

@@ -30,7 +30,7 @@ pub(crate) async fn run_round<M: Machine>(
                 report.0(&reason);
             }
         }
-        let pause = node.load().next_turn.saturating_sub(uptime());
+        let pause = node.next_turn().saturating_sub(uptime());
         let Some(waiting) = node.waiting_mut().filter(|waiting| !waiting.is_over()) else { return Ok(()) };
         tokio::select! {
             () = &mut connections => {}

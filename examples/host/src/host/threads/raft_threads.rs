@@ -52,7 +52,8 @@ pub(crate) struct Running<M: Machine> {
     has_polled: bool,
     events: Vec<PeerEvent>,
     inputs: Vec<Input<M>>,
-    next_turn: Instant,
+    /// The earliest time of the next turn, if the node is [paced](pace).
+    next_turn: Option<Instant>,
     timer: Pin<Box<Sleep>>,
 }
 
@@ -112,9 +113,9 @@ impl<M: Machine> Running<M> {
         disk: Arc<DiskThread<M>>,
         runtime: &Runtime,
     ) -> Box<Self> {
-        let (_entered, next_turn) = (runtime.enter(), Instant::now());
-        let timer = Box::pin(sleep_until(next_turn));
-        let (has_polled, events, inputs) = Default::default();
+        let _entered = runtime.enter();
+        let timer = Box::pin(sleep_until(Instant::now()));
+        let (has_polled, events, inputs, next_turn) = Default::default();
         Box::new(Running { event_loop, queues, disk, has_polled, events, inputs, next_turn, timer })
     }
 
@@ -137,7 +138,8 @@ impl<M: Machine> Running<M> {
             // The other nodes can write at the same time, so their messages leave first.
             event_loop.transport.flush();
             let load = event_loop.node.load();
-            self.next_turn = if load.is_checking { start } else { start + pace(load.waiting) };
+            self.next_turn =
+                Some(start + pace(load.waiting)).filter(|next| *next > start && !load.is_checking);
             event_loop.measured.turn(start.elapsed());
             if stop {
                 info!(event_loop.log, "node stopping");
@@ -178,9 +180,10 @@ impl<M: Machine> Running<M> {
     /// Serves the connections until the next turn is due.
     fn wait(&mut self, runtime: &Runtime) {
         let Running { event_loop: EventLoop { node, pool, .. }, queues, events, inputs, timer, .. } = self;
-        std::thread::sleep(self.next_turn.saturating_duration_since(Instant::now()));
-        let next_input =
-            node.load().next_turn.saturating_sub(uptime()).min(pool.grow().unwrap_or(Duration::MAX));
+        if let Some(next_turn) = self.next_turn {
+            std::thread::sleep(next_turn.saturating_duration_since(Instant::now()));
+        }
+        let next_input = node.next_turn().saturating_sub(uptime()).min(pool.grow().unwrap_or(Duration::MAX));
         // Setting the timer to an earlier time costs two system calls. One that ends too early only costs a
         // turn.
         let due = Instant::now() + next_input;
