@@ -17,6 +17,7 @@ pub(crate) struct Pipeline {
     pub(crate) term: Term,
     leader: Option<NodeId>,
     leads: bool,
+    pub(crate) voters: usize,
     /// The id of the last request to the leader, and the id up to which all writes have its reply.
     pub(crate) sent: u64,
     pub(crate) answered: u64,
@@ -59,6 +60,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             term: self.raft.term(),
             leader: self.raft.leader(),
             leads: self.raft.leads(),
+            voters: self.roster.conf_state().voters.len(),
             sent,
             answered,
             last_own: self.delivery.last_own().index,

@@ -6,10 +6,11 @@
 //!                └──► Overloaded
 //! ```
 //!
-//! Writes leave the queue in order, while the [window] has room and they can finish in time. So a burst is
+//! Writes leave the queue in order, while the [window] has room and they [can finish in time](forecast). So a burst is
 //! served for as long as its deadlines allow. Once a write has run out of time, the load is more than a
 //! burst. Until the queue is empty again, writes then wait only a part of their time.
 
+mod forecast;
 mod window;
 
 use std::collections::VecDeque;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::forecast::{Forecast, Prospect, WAIT_DIVISOR};
 use self::window::Window;
 use super::share::OVERHEAD;
 use crate::driver::Pipeline;
@@ -24,14 +26,8 @@ use crate::request::attempt::Attempt;
 use crate::request::write::WriteError;
 pub(crate) use window::Amount;
 
-/// Under overload, a write waits for its time divided by this.
-const WAIT_DIVISOR: u32 = 4;
-/// A write's remaining time divided by this allows for an error in the estimate of its latency.
-const MARGIN_DIVISOR: u32 = 5;
 /// The room for urgent writes beyond the window.
 const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
-/// A backlog below this is no reason to refuse a write.
-const LITTLE_WORK: Duration = Duration::from_millis(100);
 const QUICK_CHECK: Duration = Duration::from_millis(10);
 /// The time between two searches of the whole queue for writes without a caller.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,38 +118,23 @@ impl<T> Admission<T> {
             }
             let room = self.window.room(if is_urgent { URGENT } else { Amount::default() }, pipeline);
             let is_open = is_open && (is_urgent || !pipeline.is_held);
-            let (observed, mut work) =
-                (self.window.latency(now) + self.check_time, self.window.work(pipeline));
-            // The last few writes risk an unknown outcome, rather than be refused although they might
-            // succeed.
             let rest =
                 Amount { writes: queue.len(), bytes: self.bytes.saturating_sub(queue.len() * OVERHEAD) };
             let is_end_of_burst = self.futile_wait.is_zero() && rest.is_below(self.window.limit(pipeline));
+            let mut forecast = Forecast::new(&self.window, self.check_time, is_end_of_burst, pipeline, now);
             admitted.reserve(queue.len().min(room.writes));
             while let Some(Queued { attempt, arrived }) = queue.front() {
                 let (waited, left) = (now - *arrived, attempt.deadline.saturating_sub(now));
-                // A write on an idle group always begins, because only that corrects the estimate.
-                let is_probe = waited.is_zero() && admitted.is_empty() && pipeline.is_idle();
-                // The estimate may yet fall, so it refuses only a write that has used most of its time.
-                let is_old = left <= waited / (WAIT_DIVISOR - 1);
-                let (latency, margin) = match is_old && is_end_of_burst {
-                    true => (work, Duration::ZERO),
-                    false => (observed.max(work), left / MARGIN_DIVISOR),
-                };
-                // A caller who has spent its time elsewhere, as in an election, has met no overload.
-                let is_clear = waited.is_zero() && self.window.is_empty() && work < LITTLE_WORK;
-                let has_time = is_probe || is_clear || latency < left - margin;
-                let error = if !has_time && is_old && left <= latency {
+                let prospect = forecast.judge(waited, left);
+                let error = if prospect == Prospect::Futile || is_shed(waited, left, self.futile_wait) {
                     self.futile_wait = self.futile_wait.max(waited);
                     Some(WriteError::Overloaded)
-                } else if is_shed(waited, left, self.futile_wait)
-                    || (!waited.is_zero() && attempt.write.answer.is_closed())
-                {
+                } else if !waited.is_zero() && attempt.write.answer.is_closed() {
                     Some(WriteError::Overloaded)
                 } else {
                     pipeline.refusal(attempt)
                 };
-                if error.is_none() && !(is_open && has_time && amount.is_below(room)) {
+                if error.is_none() && !(is_open && prospect == Prospect::InTime && amount.is_below(room)) {
                     break;
                 }
                 let Some(Queued { attempt, .. }) = queue.pop_front() else { break };
@@ -162,7 +143,7 @@ impl<T> Admission<T> {
                     refuse(attempt, error);
                 } else {
                     amount.add(&attempt.write.command);
-                    work = work.saturating_add(pipeline.cost);
+                    forecast.add();
                     admitted.push(attempt);
                 }
             }

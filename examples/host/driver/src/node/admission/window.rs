@@ -199,6 +199,10 @@ impl Window {
         }
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip.unwrap_or_default()
+    }
+
     fn initial_writes(&self) -> usize {
         self.round_trip.map_or(FIRST_WRITES, |time| {
             INITIAL.writes * (time.div_duration_f64(INITIAL_PER) as usize).max(1)
@@ -206,7 +210,7 @@ impl Window {
     }
 
     pub(super) fn limit(&self, pipeline: &Pipeline) -> Amount {
-        let affordable = (OWN_WORK + self.round_trip.unwrap_or_default()).div_duration_f64(pipeline.cost);
+        let affordable = (OWN_WORK + self.round_trip()).div_duration_f64(pipeline.cost);
         // Each node yields to half of the others' backlog, so their sum hardly grows with their number.
         let others = (pipeline.commit.since(pipeline.applied) as usize).saturating_sub(self.load.writes);
         let affordable = (affordable - others as f64 / 2.0).max(affordable / 3.0);
@@ -237,7 +241,12 @@ impl Window {
     /// Returns the least time that a further write takes, judged by the log and the machine's speed.
     pub(super) fn work(&self, pipeline: &Pipeline) -> Duration {
         let entries = pipeline.last.since(pipeline.applied) + 1;
-        pipeline.cost.mul_f64(entries as f64) + self.round_trip.unwrap_or_default()
+        pipeline.cost.mul_f64(entries as f64) + self.round_trip()
+    }
+
+    /// Returns the number of writes that this node's log may not show yet.
+    pub(super) fn unanswered(&self) -> usize {
+        self.forwarded.iter().map(|flight| flight.amount.writes).sum()
     }
 
     /// Returns whether this is enough for one flight. With several, all links and disks work at the same

@@ -52,7 +52,9 @@ fn offer(plant: &mut Plant, (writes, steps): (usize, u32), bytes: usize, nodes: 
         };
         for node in nodes.by_ref().take(if now < end { writes } else { 0 }) {
             let done = report(node);
-            plant.ask(node, Request::write(command.clone(), move |result| done(Ended::Write(result))));
+            let write = Request::write(command.clone(), move |result| done(Ended::Write(result)));
+            plant.timeouts.rotate_left(1);
+            plant.ask(node, write.deadline(now + plant.timeouts[0]));
         }
         for node in (0..3).filter(|_| now < end && step % 20 == 10) {
             let [read, urgent, other] = [(); 3].map(|()| report(node));
@@ -147,6 +149,34 @@ fn urgent_writes_stay_quick_and_the_shares_even_if_all_nodes_are_overloaded() {
     let tally = offer(&mut Plant::new(slow_machines()), (30, 100), 8, &[0, 1, 2]);
     assert!(tally.urgent.iter().all(|time| *time <= ms(800)), "{tally:?}");
     assert!(tally.in_time.iter().all(|count| *count > 200), "{tally:?}");
+}
+
+#[test]
+fn writes_with_short_deadlines_succeed_or_are_refused() {
+    for (timeout, writes) in [(300, 30), (500, 12), (500, 30), (1_000, 30)] {
+        let mut plant = Plant::new(slow_machines());
+        plant.timeouts = vec![ms(timeout)];
+        let tally = offer(&mut plant, (writes, 200), 8, &[0, 1, 2]);
+        println!("{timeout} {writes}: {tally:?}");
+        assert!(tally.succeeded > 1_700 && tally.unknown < writes * 2);
+    }
+}
+
+#[test]
+fn a_deadline_just_above_the_round_trip_is_enough_without_overload() {
+    let mut plant = Plant::new(Costs { delay: ms(70), ..Costs::default() });
+    plant.timeouts = vec![ms(310)];
+    offer(&mut plant, (1, 1), 8, &[1]);
+    let tally = offer(&mut plant, (10, 30), 8, &[1]);
+    assert_eq!(tally.succeeded, 300, "{tally:?}");
+}
+
+#[test]
+fn hasty_callers_do_not_lengthen_the_queue() {
+    let mut plant = Plant::new(slow_machines());
+    plant.timeouts = [10_000, 10_000, 10_000, 1_000].map(ms).into();
+    let tally = offer(&mut plant, (30, 200), 8, &[0, 1, 2]);
+    assert!(tally.recovery < ms(4_000) && tally.unknown < 20, "{tally:?}");
 }
 
 #[test]

@@ -52,6 +52,8 @@ pub(super) struct Costs {
 pub(super) struct Plant {
     pub(super) nodes: Vec<Node<Count>>,
     pub(super) now: Duration,
+    /// The timeouts of the writes, in turn.
+    pub(super) timeouts: Vec<Duration>,
     costs: Costs,
     inputs: BTreeMap<(Duration, u64), (usize, Input<Count>)>,
     scheduled: u64,
@@ -77,7 +79,8 @@ impl Plant {
         };
         let (nodes, (now, inputs, scheduled, calls, lanes)) =
             ((1..).zip(costs.apply).map(start).collect(), Default::default());
-        let mut plant = Plant { nodes, now, costs, inputs, scheduled, calls, lanes, _files: files };
+        let timeouts = vec![ms(10_000)];
+        let mut plant = Plant { nodes, now, timeouts, costs, inputs, scheduled, calls, lanes, _files: files };
         for group in [FIRST, SECOND] {
             while plant.nodes[0].view(group).unwrap().leader != Some(id(1)) {
                 plant.ask(0, Request::transfer(Some(id(1)), drop).in_group(group));
