@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// The wait after which a read is overdue, and the pool's longest pause at first. Reads also try again at this
-/// interval, because not every holder of the lock notifies them.
+/// The wait after which a read is overdue, and the pool's longest pause at first. Reads also try again at
+/// this interval, because not every holder of the lock notifies them.
 const PERIOD: Duration = Duration::from_millis(10);
 /// A read asks for a pause of its wait divided by this, up to a limit.
 const WAIT_DIVISOR: u32 = 4;

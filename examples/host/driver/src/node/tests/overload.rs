@@ -182,8 +182,8 @@ fn hasty_callers_do_not_lengthen_the_queue() {
 #[test]
 fn a_burst_that_fits_into_its_timeout_succeeds() {
     for nodes in [&[0][..], &[1], &[0, 1, 2]] {
-        let tally = offer(&mut Plant::new(slow_machines()), (950, 1), 8, nodes);
-        assert_eq!(tally.succeeded, 950, "{tally:?}");
+        let tally = offer(&mut Plant::new(slow_machines()), (990, 1), 8, nodes);
+        assert_eq!(tally.succeeded, 990, "{tally:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Keeps the outputs of entries that may turn out to be this node's writes.
 //!
-//! Until the leader's reply, a follower can't tell its command from an equal one of another node. If it waited
-//! with such an entry, every read would wait too.
+//! Until the leader's reply, a follower can't tell its command from an equal one of another node. If it
+//! waited with such an entry, every read would wait too.
 
 use std::collections::VecDeque;
 
