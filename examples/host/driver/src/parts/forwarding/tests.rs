@@ -46,7 +46,7 @@ fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
     let kept = Vec::from_iter(kept);
     assert!(kept.iter().map(|it| it.0.get()).eq(2..=5));
     repeated(&mut part, 1);
-    part.on_appended(id(2), 1, Index::new(4), Vec::new(), Index::new(6), |_, _| unreachable!());
+    part.on_appended(id(2), 1, Index::new(4), Vec::new(), Index::new(6), |at, _| panic!("{at:?}"));
     for (index, answer) in kept {
         assert!(answer.send(Ok(Applied { term: TERM, index, output: () })).is_ok());
         part.pass_on_outputs();
