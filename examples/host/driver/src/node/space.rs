@@ -37,8 +37,9 @@ impl<M: Machine> Node<M> {
         }
         let (id, used, free) = (self.own.id, used >> 20, free >> 20);
         let detail = format!(
-            "node {id} has {used} MiB in snapshots and state files, and only {free} MiB for its growth, its log \
-             and its next snapshot: enlarge the volume or delete data, but never log-* or snapshot-*"
+            "the disk is nearly full: node {id} has {used} MiB in snapshots and state files, and only {free} \
+             MiB for its growth, its log and its next snapshot; enlarge the volume or delete data, but never \
+             log-* or snapshot-*"
         );
         self.problems.raise(ProblemKind::DiskNearlyFull, detail);
     }
