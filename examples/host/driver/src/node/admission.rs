@@ -6,7 +6,7 @@
 //!                └──► Overloaded
 //! ```
 //!
-//! Writes leave the queue in order, while the [window] has room and they [can finish in time](forecast). So a burst is
+//! Writes leave the queue in order, while the [window] has room and the [forecast] is good. So a burst is
 //! served for as long as its deadlines allow. Once a write has run out of time, the load is more than a
 //! burst. Until the queue is empty again, writes then wait only a part of their time.
 
