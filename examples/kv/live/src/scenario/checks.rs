@@ -195,7 +195,7 @@ pub(super) fn quiet(
 
 /// Returns the last response to a leader, the event of its stepping down, and the number of ticks in between.
 /// The leader's log gives the ticks, because it sends one round of heartbeats per tick, except for the last
-/// one.
+/// one and for those that a busy node reports as missed.
 ///
 /// # Errors
 /// Returns a [`Failure`] if the leader stepped down too early or too late. One tick of difference is normal,
@@ -216,9 +216,10 @@ pub(super) fn lease(events: &[Event], election_ticks: u64) -> Result<(Event, Eve
         .ok_or_else(|| missing("a response from a follower"))?;
     let peer = answer.text("from");
     let rounds = rest.iter().filter(|event| event.is("send", [("kind", "Heartbeat"), ("to", &peer)])).count();
-    let ticks = rounds as u64 + 1;
+    let missed = rest.iter().filter(|event| event.msg == "missed some ticks");
+    let ticks = rounds as u64 + 1 + missed.filter_map(|event| event.number("ticks")).sum::<u64>();
     claim(
-        (election_ticks.saturating_sub(1)..=election_ticks + 1).contains(&ticks),
+        ticks + 1 >= election_ticks && rounds as u64 <= election_ticks,
         format!("the leader to step down {election_ticks} ticks after the last response, plus or minus one"),
         format!("{ticks} ticks"),
     )?;

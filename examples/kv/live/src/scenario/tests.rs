@@ -253,6 +253,17 @@ fn a_leader_that_steps_down_too_late_is_detected() {
 }
 
 #[test]
+fn missed_ticks_count_towards_stepping_down() {
+    let logs = logs(&[
+        "1 2 receive kind=HeartbeatReply from=2",
+        "1 3 missed_some_ticks ticks=3",
+        "1 3 send kind=Heartbeat to=2",
+        "1 4 quorum_lost silent=[2,3]",
+    ]);
+    assert_eq!(checks::lease(logs.of(1, &Mark::default()), 5).unwrap().2, 5);
+}
+
+#[test]
 fn incomplete_logs_are_refused() {
     let mut logs = Logs::default();
     assert!(logs.add(1, "{\"ts\":1.5,\"msg\":\"role\",\"te").is_err());
