@@ -100,12 +100,14 @@ impl Entries {
         count: usize,
         fill: impl FnOnce(&mut [Entry]) -> Result<Sums, E>,
     ) -> Result<Entries, E> {
+        if count == 0 {
+            return Ok(Entries::default());
+        }
         let blank = |_| Entry { payload: Payload::TermStart, term: Term::ZERO, index: Index::ZERO };
         let mut entries: Arc<[Entry]> = (0..count).map(blank).collect();
         // The entries aren't shared yet, so `get_mut` succeeds.
         let sums = fill(Arc::get_mut(&mut entries).unwrap_or_default())?;
-        let filled = Entries { batch: Some(entries), part: Part::default() };
-        Ok(if count == 0 { Entries::default() } else { filled.with(sums) })
+        Ok(Entries { batch: Some(entries), part: Part::default() }.with(sums))
     }
 
     fn new(batch: Arc<[Entry]>, before: u32, after: u32) -> Entries {

@@ -38,7 +38,8 @@ const NESTED: u8 = DEPTH - 1;
 /// Returns a [`DecodeError`] if the input isn't a valid message. Malformed protobuf is reported before any
 /// other error.
 pub fn decode_message(bytes: Bytes) -> Result<Message> {
-    let mut raw = RawMessage::read(Reader::new(&bytes))?;
+    let mut raw = RawMessage::default();
+    raw.read(Reader::new(&bytes))?;
     let message = raw.message(&bytes);
     // Entries that weren't all decoded must still be valid protobuf.
     let all_read = message.as_ref().is_ok_and(|message| carries_entries(&message.body));
@@ -135,46 +136,47 @@ struct RawMessage<'a> {
 }
 
 impl<'a> RawMessage<'a> {
-    fn read(mut reader: Reader<'a>) -> Result<RawMessage<'a>, Flaw> {
-        let mut raw = RawMessage::default();
+    fn read(&mut self, mut reader: Reader<'a>) -> Result<(), Flaw> {
         loop {
             let here = reader;
             if reader.eat(message::ENTRIES) {
-                raw.entries.count(here, &mut reader)?;
+                self.entries.count(here, &mut reader)?;
                 continue;
             }
-            let Some(key) = reader.key()? else { return Ok(raw) };
+            let Some(key) = reader.key()? else { return Ok(()) };
             match key {
                 message::ENTRIES => {
                     reader.bytes()?;
-                    raw.entries.note(here);
+                    self.entries.note(here);
                 }
-                message::TYPE => raw.kind = reader.int32()?,
-                message::TO => raw.to = reader.varint()?,
-                message::FROM => raw.from = reader.varint()?,
-                message::TERM => raw.term = reader.varint()?,
-                message::LOG_TERM => raw.log_term = reader.varint()?,
-                message::INDEX => raw.index = reader.varint()?,
-                message::COMMIT => raw.commit = reader.varint()?,
-                message::SNAPSHOT => raw.snapshot.get_or_insert_default().merge(reader.message()?, NESTED)?,
-                message::REJECT => raw.reject = reader.bool()?,
-                message::REJECT_HINT => raw.reject_hint = reader.varint()?,
-                message::CONTEXT => raw.context = reader.bytes()?,
+                message::TYPE => self.kind = reader.int32()?,
+                message::TO => self.to = reader.varint()?,
+                message::FROM => self.from = reader.varint()?,
+                message::TERM => self.term = reader.varint()?,
+                message::LOG_TERM => self.log_term = reader.varint()?,
+                message::INDEX => self.index = reader.varint()?,
+                message::COMMIT => self.commit = reader.varint()?,
+                message::SNAPSHOT => {
+                    self.snapshot.get_or_insert_default().merge(reader.message()?, NESTED)?
+                }
+                message::REJECT => self.reject = reader.bool()?,
+                message::REJECT_HINT => self.reject_hint = reader.varint()?,
+                message::CONTEXT => self.context = reader.bytes()?,
                 // Used only inside an etcd node.
                 message::VOTE => drop(reader.varint()?),
                 message::RESPONSES => {
                     reader.bytes()?;
-                    raw.has_responses = true;
+                    self.has_responses = true;
                 }
-                message::READ_ID => raw.read_id = reader.varint()?,
-                message::LEASE_READ => raw.lease_read = reader.bool()?,
-                message::RELIED_MATCH => raw.relied_match = reader.varint()?,
-                message::PRIORITY => raw.priority = reader.sint64()?,
-                message::COMMIT_INDEX => raw.commit_index = reader.varint()?,
-                message::COMMIT_TERM => raw.commit_term = reader.varint()?,
-                message::RELIED_TERM => raw.relied_term = reader.varint()?,
-                message::SNAPSHOT_AT_LEAST => raw.snapshot_at_least = reader.varint()?,
-                message::PROVISIONAL => raw.provisional = reader.bool()?,
+                message::READ_ID => self.read_id = reader.varint()?,
+                message::LEASE_READ => self.lease_read = reader.bool()?,
+                message::RELIED_MATCH => self.relied_match = reader.varint()?,
+                message::PRIORITY => self.priority = reader.sint64()?,
+                message::COMMIT_INDEX => self.commit_index = reader.varint()?,
+                message::COMMIT_TERM => self.commit_term = reader.varint()?,
+                message::RELIED_TERM => self.relied_term = reader.varint()?,
+                message::SNAPSHOT_AT_LEAST => self.snapshot_at_least = reader.varint()?,
+                message::PROVISIONAL => self.provisional = reader.bool()?,
                 key => reader.other(key, message::has, DEPTH)?,
             }
         }

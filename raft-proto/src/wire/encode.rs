@@ -219,10 +219,18 @@ fn varint_len(number: u64) -> usize {
 
 /// Writes fields to the end of the buffer.
 impl Sink for BytesMut {
-    #[inline]
+    #[cfg_attr(not(target_os = "none"), inline(always))]
     fn number(&mut self, key: Key, number: u64) {
-        put_varint(self, u64::from(key.get()));
-        put_varint(self, number);
+        // Each write checks the capacity and stores the length, so the usual fields take only one.
+        let (low, middle, high) = (number as u8, (number >> 7) as u8, (number >> 14) as u8);
+        match (key.get(), number) {
+            (key @ 0..0x80, 0..0x80) => self.extend_from_slice(&[key as u8, low]),
+            (key @ 0..0x80, 0x80..0x4000) => self.extend_from_slice(&[key as u8, low | 0x80, middle]),
+            (key @ 0..0x80, 0x4000..0x20_0000) => {
+                self.extend_from_slice(&[key as u8, low | 0x80, middle | 0x80, high])
+            }
+            _ => Writer(self).number(key, number),
+        }
     }
 
     #[inline]
