@@ -1,7 +1,6 @@
-//! Compares the writes per second of raft-host's driver with those of openraft, in openraft's own benchmark
-//! set-up: three nodes in a tokio runtime with 16 threads, logs in memory, messages passed by function calls
-//! or channels. The clients are tasks of another runtime with one thread. Each sends an empty command to the
-//! leader, waits for the answer, and sends the next.
+//! Compares the writes per second of `Host` with those of openraft. Three nodes share tokio's default runtime,
+//! sync their logs to files in `TMPDIR`, and talk over TCP on loopback. Each client is a task that sends a
+//! command to the leader, waits for the answer, and sends the next.
 //!
 //! ```text
 //! cargo run --release --manifest-path examples/host/benches/openraft/Cargo.toml
@@ -12,59 +11,55 @@
 mod ours;
 mod theirs;
 
+use std::net::TcpListener;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tokio::runtime::{Builder, Runtime};
+use bytes::Bytes;
+use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 const ROUNDS: usize = 7;
-const TIME: Duration = Duration::from_secs(1);
+const TIME: Duration = Duration::from_secs(2);
 const CLIENTS: [usize; 4] = [1, 64, 256, 4096];
-/// Make a snapshot after this many entries, and then keep this many in the log. openraft's defaults.
-const SNAPSHOT_EVERY: u64 = 5_000;
-const KEEP: u64 = 1_000;
+const COMMAND_BYTES: usize = 256;
 
 /// A running cluster of three nodes. Clones are handles to the same one.
 trait Cluster: Clone + Send + 'static {
-    /// Starts the cluster and waits until it has a leader.
-    fn start() -> impl Future<Output = Self> + Send;
+    /// Starts a node on each listener, and waits until one leads.
+    async fn start(listeners: [TcpListener; 3], dir: &Path) -> Self;
 
     /// Writes a command, and returns the number of commands that the leader has applied so far.
-    fn write(&self) -> impl Future<Output = u64> + Send;
+    fn write(&self, command: Bytes) -> impl Future<Output = u64> + Send;
 
     /// Waits until every node has applied this many commands, then stops the cluster.
-    fn stop(self, applied: u64) -> impl Future<Output = ()> + Send;
+    async fn stop(self, applied: u64);
 }
 
-/// The threads of the nodes and those of the clients.
-struct Threads {
-    nodes: Runtime,
-    clients: Runtime,
+/// Returns the number of applied commands after the last write.
+async fn write_until(cluster: impl Cluster, end: Instant) -> u64 {
+    loop {
+        let applied = cluster.write(vec![1; COMMAND_BYTES].into()).await;
+        if Instant::now() >= end {
+            return applied;
+        }
+    }
 }
 
 /// Returns the writes per second.
-fn measure<C: Cluster>(threads: &Threads, clients: usize) -> f64 {
-    let cluster = threads.nodes.block_on(C::start());
-    let writing = cluster.clone();
-    let (applied, rate) = threads.clients.block_on(async move {
-        let before = writing.write().await;
+fn measure<C: Cluster>(clients: usize) -> f64 {
+    let dir = tempfile::tempdir().unwrap();
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    Runtime::new().unwrap().block_on(async {
+        let cluster = C::start(listeners, dir.path()).await;
+        let before = write_until(cluster.clone(), Instant::now()).await;
         let start = Instant::now();
-        let mut tasks = JoinSet::new();
-        for _ in 0..clients {
-            let cluster = writing.clone();
-            tasks.spawn(async move {
-                let mut last = 0;
-                while start.elapsed() < TIME {
-                    last = cluster.write().await;
-                }
-                last
-            });
-        }
+        let tasks: JoinSet<u64> = (0..clients).map(|_| write_until(cluster.clone(), start + TIME)).collect();
         let applied = tasks.join_all().await.into_iter().max().unwrap();
-        (applied, (applied - before) as f64 / start.elapsed().as_secs_f64())
-    });
-    threads.nodes.block_on(cluster.stop(applied));
-    rate
+        let rate = (applied - before) as f64 / start.elapsed().as_secs_f64();
+        cluster.stop(applied).await;
+        rate
+    })
 }
 
 fn median(mut all: Vec<f64>) -> f64 {
@@ -72,20 +67,12 @@ fn median(mut all: Vec<f64>) -> f64 {
     all[all.len() / 2]
 }
 
-fn threads(name: &str, number: usize) -> Runtime {
-    Builder::new_multi_thread().worker_threads(number).thread_name(name).enable_time().build().unwrap()
-}
-
 fn main() {
-    let threads = Threads { nodes: threads("nodes", 16), clients: threads("clients", 1) };
     println!("| clients | raft-host | openraft | ratio |\n|---|---|---|---|");
     for clients in CLIENTS {
-        let (mut ours, mut theirs, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            ours.push(measure::<ours::Cluster>(&threads, clients));
-            theirs.push(measure::<theirs::Cluster>(&threads, clients));
-            ratios.push(ours[ours.len() - 1] / theirs[theirs.len() - 1]);
-        }
-        println!("| {clients} | {:.0} | {:.0} | {:.1} |", median(ours), median(theirs), median(ratios));
+        let round = |_| (measure::<ours::Cluster>(clients), measure::<theirs::Cluster>(clients));
+        let (ours, theirs): (Vec<f64>, Vec<f64>) = (0..ROUNDS).map(round).unzip();
+        let ratio = median(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs).collect());
+        println!("| {clients} | {:.0} | {:.0} | {ratio:.2} |", median(ours), median(theirs));
     }
 }
