@@ -1,9 +1,18 @@
-//! The limits of the tests: how many random cases they try, and how many files they may open.
+//! The limits of the tests: how many cases they try, and how many files they may open.
 
-/// Returns a third of a number of cases or seeds, or all of them if `RAFT_ALL_CASES` is set, as in CI and for
-/// mutants.
+/// Returns whether the tests try all cases. `RAFT_ALL_CASES` asks for that, as CI and the mutants do.
+pub fn are_all() -> bool {
+    std::env::var_os("RAFT_ALL_CASES").is_some()
+}
+
+/// Returns a third of a number of cases or seeds, or [all](are_all).
 pub fn of(all: u64) -> u64 {
-    if std::env::var_os("RAFT_ALL_CASES").is_some() { all } else { all / 3 }
+    if are_all() { all } else { all / 3 }
+}
+
+/// Returns every third case, beginning with the first, or [all](are_all).
+pub fn among<T>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    all.into_iter().step_by(if are_all() { 1 } else { 3 })
 }
 
 /// Raises the soft limit on open files, which needs no privileges.

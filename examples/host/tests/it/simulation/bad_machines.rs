@@ -42,6 +42,10 @@ fn input(lasting: u8, seed: u64, len: usize) -> String {
 #[test]
 fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
     let mut reports: Vec<_> = (0..seeds(12)).map(|seed| mixed(seed).unwrap()).collect();
+    // Reaching every mark takes minutes.
+    if !cases::are_all() {
+        return;
+    }
     // Shorter runs try each lasting fault in turn, until all marks are reached.
     let mut more = 0..200;
     for &mark in Mark::ALL {
@@ -55,7 +59,7 @@ fn correct_machines_pass_and_each_fault_and_each_remedy_occurs() {
 
 #[test]
 fn a_wiped_node_bootstraps_no_group_again() {
-    for seed in 0..4 {
+    for seed in 0..cases::of(4) {
         let report = chain().groups(2).replay(&input(7, seed, 100)).unwrap();
         assert!(report.count(Mark::WipedDisk) > 0);
     }
@@ -63,7 +67,7 @@ fn a_wiped_node_bootstraps_no_group_again() {
 
 #[test]
 fn a_deleted_group_stays_deleted() {
-    for seed in 0..3 {
+    for seed in 0..cases::of(3) {
         let report = chain().groups(2).replay(&input(16, seed, 100)).unwrap();
         assert!(report.count(Mark::DeletedGroup) > 0);
         // Its machine keeps its files, which fit no log any more.
@@ -78,7 +82,7 @@ fn a_seed_determines_the_whole_run() {
 
 #[test]
 fn the_checks_fail_without_each_remedy() {
-    for (remedy, lasting, len, words) in [
+    for (remedy, lasting, len, words) in cases::among([
         (Remedy::Repair, 5, 500, "can't use its files"),
         (Remedy::Healing, 5, 300, "still has a damaged file"),
         (Remedy::Declaration, 5, 1_500, ""),
@@ -89,7 +93,7 @@ fn the_checks_fail_without_each_remedy() {
         (Remedy::Handshake, 7, 10, "a data directory that was replaced"),
         (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
         (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
-    ] {
+    ]) {
         let fails =
             |data: &String| chain().without(remedy).replay(data).is_err_and(|it| it.reason.contains(words));
         let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
@@ -99,14 +103,14 @@ fn the_checks_fail_without_each_remedy() {
 
 #[test]
 fn the_calls_keep_their_promises() {
-    for (lasting, len, mark) in [
+    for (lasting, len, mark) in cases::among([
         (12, 10, Mark::RetriedRead),
         (13, 10, Mark::RefusedForwarded),
         (14, 10, Mark::RefusedRollback),
         (15, 10, Mark::FailedApply),
         (15, 600, Mark::ForgottenClient),
         (15, 600, Mark::ReusedId),
-    ] {
+    ]) {
         let reports = (0..100).map(|seed| chain().replay(&input(lasting, seed, len)).unwrap());
         assert_eq!(reports.filter(|report| report.count(mark) > 0).take(4).count(), 4, "{mark:?}");
     }

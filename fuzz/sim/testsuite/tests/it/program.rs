@@ -176,7 +176,7 @@ fn a_correct_event_loop_passes() {
 
 #[test]
 fn mistakes_of_an_event_loop_are_found() {
-    for (mistake, invariant) in MISTAKES {
+    for (mistake, invariant) in cases::among(MISTAKES) {
         // A mistake can have several consequences.
         let failure =
             failures(Some(mistake), 40..240).find(|failure| failure.violation.invariant == invariant);
@@ -196,7 +196,7 @@ fn a_correct_event_loop_passes_with_any_bytes() {
 
 #[test]
 fn bytes_find_the_mistakes_of_an_event_loop() {
-    for (mistake, invariant) in MISTAKES {
+    for (mistake, invariant) in cases::among(MISTAKES) {
         let fails = |data: &[u8]| fuzz(Some(mistake), data).err();
         let found =
             inputs(1_000).find(|data| fails(data).is_some_and(|it| it.violation.invariant == invariant));

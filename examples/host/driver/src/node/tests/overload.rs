@@ -100,7 +100,8 @@ fn offer(plant: &mut Plant, (writes, steps): (usize, u32), bytes: usize, nodes: 
 
 /// Overloads a cluster that can take this many writes in a step.
 fn holds_up(costs: Costs, capacity: usize, bytes: usize) {
-    for (tenths, steps, nodes) in [(12, 600, &[0][..]), (20, 240, &[1]), (100, 240, &[0, 1, 2])] {
+    for (tenths, steps, nodes) in cases::among([(20, 240, &[1][..]), (12, 600, &[0]), (100, 240, &[0, 1, 2])])
+    {
         let mut plant = Plant::new(costs);
         let tally = offer(&mut plant, (capacity * tenths / 10, steps), bytes, nodes);
         let possible = capacity * steps as usize;
@@ -153,7 +154,7 @@ fn urgent_writes_stay_quick_and_the_shares_even_if_all_nodes_are_overloaded() {
 
 #[test]
 fn writes_with_short_deadlines_succeed_or_are_refused() {
-    for (timeout, writes) in [(300, 30), (500, 12), (500, 30), (1_000, 30)] {
+    for (timeout, writes) in cases::among([(300, 30), (500, 12), (500, 30), (1_000, 30)]) {
         let mut plant = Plant::new(slow_machines());
         plant.timeouts = vec![ms(timeout)];
         let tally = offer(&mut plant, (writes, 200), 8, &[0, 1, 2]);
