@@ -146,6 +146,9 @@ impl Marks {
 
     /// Measures the files of earlier repairs.
     pub fn set_aside(&self) -> SetAside {
+        if !self.0.is_real() {
+            return SetAside::default();
+        }
         let is_set = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(SET_ASIDE_PREFIX);
         let sizes: Vec<u64> = entries(self.0.dir()).filter(is_set).map(size).collect();
         SetAside { count: sizes.len(), bytes: sizes.iter().sum() }
@@ -153,7 +156,7 @@ impl Marks {
 
     #[doc(hidden)]
     pub fn space(&self, machine_files: &[PathBuf]) -> Vec<Space> {
-        Space::measure(self.0.dir(), machine_files)
+        if self.0.is_real() { Space::measure(self.0.dir(), machine_files) } else { Vec::new() }
     }
 
     /// Locks the directory for a repair. This consumes the request for one, so that a later start tries the
