@@ -44,8 +44,9 @@
 //!
 //! # Fuzzing
 //!
-//! With [`simulate_bytes`], a fuzzer chooses each request and each fault. This is a complete target for
-//! cargo-fuzz:
+//! With [`simulate_bytes`], a fuzzer chooses each request and each fault. Set up cargo-fuzz and its profile
+//! as in [the guide](raft_core::guide::fuzzing#search-for-longer), and let the new crate depend on yours and on
+//! this one, with the feature `simulation`. This is a complete target:
 //!
 //! ```text
 //! #![no_main]
@@ -55,7 +56,7 @@
 //! });
 //! ```
 //!
-//! It needs no corpus. Each input takes milliseconds, so turn the sanitizer off:
+//! It needs neither a corpus nor options for libFuzzer. An input takes about 0.1 s without a sanitizer:
 //!
 //! ```text
 //! cargo fuzz run -O -s none --no-trace-compares --codegen-units 256 TARGET
@@ -80,7 +81,8 @@
 //!
 //! # Checks
 //!
-//! One more machine, the reference, applies each committed command once and has no faults.
+//! One more machine, the reference, applies each committed command once and has no faults. After a run
+//! without a [service](Simulation::service), it tries up to 1,000 more alone, in case a rare one panics.
 //!
 //! - After each batch, snapshot and start, a node has the reference's state at the same index.
 //! - Each output is the reference's. Outputs are compared in their `Debug` form.
@@ -132,6 +134,10 @@
 //! the simulation finds neither a missing `fsync` nor a transaction that isn't atomic. It has a single
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
+//!
+//! A cluster commits only about a hundred commands for each input. So if a snapshot might lose a rare value,
+//! make that value frequent in `command`. A failure that depends on a clock or on the order of a `HashMap` may
+//! not repeat in every replay.
 //!
 //! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a
 //! crash.

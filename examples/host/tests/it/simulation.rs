@@ -16,7 +16,7 @@ use std::io;
 use raft_host::simulation::{Failure, Report, Rng, replay, simulate, simulate_bytes};
 
 use durable::{Behaviour, Database};
-use in_memory::{CORRECT, Chain, Counter, HIDDEN_STATE, LOSSY_CODEC, UNSTABLE_DIGEST};
+use in_memory::{BUG, Bug, Chain, Counter};
 
 type Outcome = Result<Report, Failure>;
 
@@ -35,8 +35,11 @@ fn plan(seed: u64) -> String {
     hex((0..1_500).map(|_| rng.u8(..)))
 }
 
-fn chain<const BUG: u8>(seed: u64) -> Outcome {
-    replay(&plan(seed), |_| Ok(Chain::<BUG>::default()), number, |chain| chain.hash)
+fn chain(seed: u64, bug: Option<Bug>) -> Outcome {
+    BUG.set(bug);
+    let outcome = replay(&plan(seed), |_| Ok(Chain::default()), number, |chain| chain.hash);
+    BUG.set(None);
+    outcome
 }
 
 fn database(seed: u64, behaviour: Behaviour) -> Outcome {
@@ -73,7 +76,7 @@ fn find(words: &str, run: impl Fn(u64) -> Outcome) -> Failure {
 
 #[test]
 fn a_machine_in_memory_passes() {
-    let sum = pass(0, chain::<CORRECT>);
+    let sum = pass(0, |seed| chain(seed, None));
     assert_eventful(&sum);
     assert!(sum(|it| it.repeated) > 10);
 }
@@ -112,14 +115,14 @@ fn a_count_in_a_file_is_found_with_the_remedy() {
 #[test]
 fn wrong_outputs_are_found() {
     // This bug can also show in a repeated write first.
-    let mut failures = (1..=40).filter_map(|seed| chain::<HIDDEN_STATE>(seed).err());
+    let mut failures = (1..=40).filter_map(|seed| chain(seed, Some(Bug::HiddenState)).err());
     assert!(failures.any(|failure| failure.reason.contains("and applying each command once gives")));
-    find("it repeats a `write_once` whose output was", chain::<LOSSY_CODEC>);
+    find("it repeats a `write_once` whose output was", |seed| chain(seed, Some(Bug::LossyCodec)));
 }
 
 #[test]
 fn a_wrong_digest_is_found_without_bad_machines() {
-    find("A `digest` must", chain::<UNSTABLE_DIGEST>);
+    find("A `digest` must", |seed| chain(seed, Some(Bug::UnstableDigest)));
 }
 
 #[test]
@@ -142,17 +145,18 @@ fn errors_and_panics_of_the_three_functions_are_failures() {
     let open = |_: &_| Ok(Counter::in_memory());
     let unopened = |_: &_| Err::<Counter, _>(io::Error::other("no licence"));
     find("can't be opened in an empty directory: no licence", |seed| {
-        simulate(seed, unopened, |_| "+1", |_| ())
+        simulate(seed, unopened, |_| "+1", |it| it.count)
     });
-    find("`check` refuses 1000 commands in a row", |seed| simulate(seed, open, |_| "-1", |_| ()));
-    find("panics: too many", |seed| simulate(seed, open, |_| "+1", |it| assert!(it.count < 3, "too many")));
+    find("`check` refuses 1000 commands in a row", |seed| simulate(seed, open, |_| "-1", |it| it.count));
+    find("panics: too many", |seed| {
+        simulate(seed, open, |_| "+1", |it| 2_u64.checked_sub(it.count).expect("too many"))
+    });
 }
 
 #[test]
 fn any_bytes_are_a_valid_run() {
     for data in [vec![], vec![0; 200], vec![255; 200], (0..=255).collect(), (0..=255).rev().collect()] {
-        let report =
-            simulate_bytes(&data, |_| Ok(Chain::<CORRECT>::default()), number, |it| it.hash).unwrap();
+        let report = simulate_bytes(&data, |_| Ok(Chain::default()), number, |it| it.hash).unwrap();
         assert!(report.acknowledged > 0 && report.reads > 0, "{report:?}");
     }
 }
@@ -179,4 +183,12 @@ fn a_short_input_finds_a_mistake_whose_shrunk_plan_repeats_it() {
     assert!(failure.plan.len() < 80 && failure.to_string().contains(&failure.plan), "{failure}");
     assert_eq!(again(&failure.plan), failure);
     assert!(["abc", "seed 7", "é1"].iter().all(|text| again(text).reason.contains("hexadecimal")));
+}
+
+#[test]
+fn a_rare_command_that_panics_is_found_and_named() {
+    let command = |rng: &mut Rng| if rng.u16(..2_500) == 0 { b"short".to_vec() } else { number(rng) };
+    let run = |seed| replay(&hex([seed, 1]), |_| Ok(Chain::default()), command, |it| it.hash);
+    let failure = (0..10).find_map(|seed| run(seed).err()).unwrap();
+    assert!(failure.reason.starts_with("the command b\"short\" at index"), "{failure}");
 }

@@ -14,7 +14,7 @@ use raft_sim::{last_panic, quietly};
 
 use super::cluster::Cluster;
 use super::files::unusable;
-use super::outcome::{Check, Failure, Report};
+use super::outcome::{Check, Failure, Report, panic_message};
 use super::requests::Requests;
 use super::service::{self, Service, Turn};
 use super::settings::{Remedy, Settings, Setup};
@@ -143,11 +143,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         if let Some(last) = actions.last_mut() {
             last.end = data.len() - choices.rest().len();
         }
-        let result = result.unwrap_or_else(|panic| {
-            let message = panic.downcast_ref::<String>().map(String::as_str);
-            let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
-            Err(format!("a node panics: {}", message.unwrap_or("no message")))
-        });
+        let result = result.unwrap_or_else(|panic| Err(format!("a node panics: {}", panic_message(&*panic))));
         // The directory has another name in each run.
         let repeatable = |text: String| text.replace(&*root.path().to_string_lossy(), ".");
         let panic = Some(last_panic()).filter(|text| !text.is_empty());
@@ -192,6 +188,11 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         liveness::check(&mut requests)?;
         healthy::check(&mut requests)?;
         trial.map_or(Ok(()), |trial| trials::run(&mut requests, trial))?;
+        // A service may compare the commands of its run.
+        if let (None, Some(group)) = (service, requests.cluster.groups.pop()) {
+            requests.cluster.note(format_args!("the reference continues alone"));
+            group.reference.continue_alone(Rng::with_seed(!settings.seed))?;
+        }
         Ok(requests.cluster.report)
     }
 }

@@ -186,6 +186,7 @@ impl fmt::Display for Failure {
         }
         match self.seed {
             Some(seed) => write!(f, "To repeat this run, call `simulate` with seed {seed}."),
+            None if self.plan.is_empty() => Ok(()),
             None => write!(f, "To repeat this run, call `simulate_bytes` with the same bytes."),
         }
     }
@@ -199,3 +200,8 @@ impl fmt::Debug for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+pub(super) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
+}

@@ -5,13 +5,19 @@ use std::fmt::Debug;
 use std::path::Path;
 
 use bytes::Bytes;
-use raft_proto::{Entry, Index, LogPosition, Payload};
+use fastrand::Rng;
+use raft_proto::{Entry, Index, LogPosition, Payload, Term};
+use raft_sim::quietly;
 
-use super::outcome::Check;
+use super::outcome::{Check, panic_message};
 use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Comparable, Subject};
 use crate::disk::{GroupId, Uid};
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
+
+/// The number of commands that the reference draws after a run, and the bytes after which it ends early.
+const MORE_COMMANDS: u64 = 1_000;
+const MORE_BYTES: usize = 1 << 20;
 
 /// A committed command.
 pub(super) struct Committed {
@@ -102,8 +108,38 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
         Ok(())
     }
 
-    /// Applies one command in a batch of its own. Returns its output.
+    /// Applies further commands without the cluster, which commits too few to meet a rare one.
+    pub(super) fn continue_alone(mut self, mut rng: Rng) -> Check {
+        let term = self.commands.values().next_back().map_or(Term::new(1), |last| last.position.term);
+        let mut bytes = 0;
+        for _ in 0..MORE_COMMANDS {
+            let command = (self.subject.command)(&mut rng);
+            bytes += command.len();
+            if bytes > MORE_BYTES {
+                break;
+            }
+            if self.accepts(&command) {
+                self.last = self.last.next();
+                self.execute(LogPosition { term, index: self.last }, command)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn accepts(&self, command: &Bytes) -> bool {
+        self.subject.version_of(command) <= M::KNOWN_COMMANDS
+            && M::check_command(&self.machine, command).is_ok()
+    }
+
+    /// Applies one command, and notes the state after it. Returns its output.
     fn apply(&mut self, position: LogPosition, bytes: Bytes) -> Check<String> {
+        let output = self.execute(position, bytes)?;
+        self.states.insert(position.index, self.subject.view_of(&self.machine));
+        Ok(format!("{output:?}"))
+    }
+
+    /// Applies one command in a batch of its own.
+    fn execute(&mut self, position: LogPosition, bytes: Bytes) -> Check<M::Output> {
         let (commands, mut sessions) = ([Command { position, bytes, caller: None }], Sessions::default());
         let bookmark = Bookmark { directory: Uid(0), group: GroupId::FIRST, position };
         let mut batch = Batch::new(&commands, &mut sessions, None, bookmark);
@@ -111,12 +147,11 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
             let (index, command) = (position.index, &commands[0].bytes);
             format!("the command {command:?} at index {index} fails without any fault: {}", why.to_string())
         };
-        M::apply_batch(&mut self.machine, &mut batch).map_err(|error| failed(&error))?;
-        let Some(Ok(output)) = batch.finish().and_then(|mut outputs| outputs.pop()) else {
-            return Err(failed(&"`apply` must call `Batch::run`, and return its error"));
-        };
-        self.states.insert(position.index, self.subject.view_of(&self.machine));
-        Ok(format!("{output:?}"))
+        quietly(|| M::apply_batch(&mut self.machine, &mut batch))
+            .map_err(|panic| failed(&format!("`apply` panics: {}", panic_message(&*panic))))?
+            .map_err(|error| failed(&error))?;
+        let output = batch.finish().and_then(|mut outputs| outputs.pop()?.ok());
+        output.ok_or_else(|| failed(&"`apply` must call `Batch::run`, and return its error"))
     }
 
     /// Checks the state of a machine that claims to include the log up to `applied`. The error continues a

@@ -6,7 +6,7 @@ use raft_host::Machine;
 use raft_host::simulation::{Mark, Remedy, Rng, Simulation};
 
 use super::durable::{Behaviour, Database};
-use super::in_memory::{CORRECT, Chain};
+use super::in_memory::Chain;
 use super::{Outcome, number, seeds};
 
 fn bad<M: Machine<Output: Debug>, V: PartialEq + Debug>(
@@ -15,8 +15,8 @@ fn bad<M: Machine<Output: Debug>, V: PartialEq + Debug>(
     simulation.bad_machines(true).command_versions(|command| 1 + u32::from(command[0] % 2))
 }
 
-fn chain() -> Simulation<'static, Chain<CORRECT>, u64> {
-    bad(Simulation::new(|_| Ok(Chain::default()), number, |chain: &Chain<CORRECT>| chain.hash))
+fn chain() -> Simulation<'static, Chain, u64> {
+    bad(Simulation::new(|_| Ok(Chain::default()), number, |chain: &Chain| chain.hash))
 }
 
 /// Runs either kind of machine, with one to three groups.

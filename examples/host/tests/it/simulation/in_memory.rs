@@ -1,5 +1,6 @@
 //! State machines that keep their state in memory, or should.
 
+use std::cell::Cell;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::{fs, mem};
@@ -59,37 +60,46 @@ impl StateMachine for Counter {
     }
 }
 
-pub(super) const CORRECT: u8 = 0;
-/// The output is the previous command, which snapshots lack.
-pub(super) const HIDDEN_STATE: u8 = 1;
-/// The codec keeps only half of an output.
-pub(super) const LOSSY_CODEC: u8 = 2;
-/// The digest differs between equal states.
-pub(super) const UNSTABLE_DIGEST: u8 = 3;
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Bug {
+    /// The output is the previous command, which snapshots lack.
+    HiddenState,
+    /// The codec keeps only half of an output.
+    LossyCodec,
+    /// The digest differs between equal states.
+    UnstableDigest,
+}
+
+thread_local! {
+    /// The bug of each `Chain`. A type for each bug would compile the whole node again.
+    pub(super) static BUG: Cell<Option<Bug>> = const { Cell::new(None) };
+}
+
+fn has(bug: Bug) -> bool {
+    BUG.get() == Some(bug)
+}
 
 /// Hashes its commands, so that its state depends on their order.
 #[derive(Default)]
-pub(super) struct Chain<const BUG: u8> {
+pub(super) struct Chain {
     pub(super) hash: u64,
     previous: u64,
 }
 
-impl<const BUG: u8> StateMachine for Chain<BUG> {
+impl StateMachine for Chain {
     type Output = u64;
 
     const COMMAND_VERSION: u32 = 2;
 
-    const OUTPUT_CODEC: Option<Codec<u64>> = Some(match BUG {
-        LOSSY_CODEC => {
-            Codec::new(|hash| hash.to_be_bytes()[4..].to_vec(), |mut half| Some(half.get_u32().into()))
-        }
-        _ => Codec::JSON,
-    });
+    const OUTPUT_CODEC: Option<Codec<u64>> = Some(Codec::new(
+        |hash| if has(Bug::LossyCodec) { hash >> 32 } else { *hash }.to_string().into_bytes(),
+        |text| str::from_utf8(text).ok()?.parse().ok(),
+    ));
 
     fn apply(&mut self, _: Index, command: &Bytes) -> u64 {
         let number = command.clone().get_u64();
         self.hash = mix(self.hash, number);
-        if BUG == HIDDEN_STATE { mem::replace(&mut self.previous, number) } else { self.hash }
+        if has(Bug::HiddenState) { mem::replace(&mut self.previous, number) } else { self.hash }
     }
 
     fn snapshot(&mut self) -> WriteSnapshot {
@@ -97,7 +107,7 @@ impl<const BUG: u8> StateMachine for Chain<BUG> {
     }
 
     fn digest(&mut self) -> Option<WriteSnapshot> {
-        if BUG == UNSTABLE_DIGEST {
+        if has(Bug::UnstableDigest) {
             return Some(write_number(fastrand::u64(..)));
         }
         Some(write_number(self.hash))
