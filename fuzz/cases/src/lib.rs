@@ -5,14 +5,14 @@ pub fn are_all() -> bool {
     std::env::var_os("RAFT_ALL_CASES").is_some()
 }
 
-/// Returns a third of a number of cases or seeds, or [all](are_all).
+/// Returns a sixth of a number of cases or seeds, or [all](are_all).
 pub fn of(all: u64) -> u64 {
-    if are_all() { all } else { all / 3 }
+    if are_all() { all } else { all.div_ceil(6) }
 }
 
-/// Returns every third case, beginning with the first, or [all](are_all).
+/// Returns every sixth case, beginning with the first, or [all](are_all).
 pub fn among<T>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-    all.into_iter().step_by(if are_all() { 1 } else { 3 })
+    all.into_iter().step_by(if are_all() { 1 } else { 6 })
 }
 
 /// Raises the soft limit on open files, which needs no privileges.

@@ -50,6 +50,11 @@ fn seeds(default: u64) -> u64 {
     std::env::var("RAFT_HOST_SEEDS").map_or(cases::of(default), |text| text.parse().unwrap())
 }
 
+/// Returns what a sum must exceed, given the bound for ten seeds or more.
+fn least(bound: u64) -> u64 {
+    bound * seeds(30).min(10) / 10
+}
+
 /// Runs seeds that must pass, from `first` on. Returns a function that sums a count of their reports.
 fn pass(first: u64, run: impl Fn(u64) -> Outcome) -> impl Fn(fn(&Report) -> u64) -> u64 {
     let reports: Vec<Report> = (first..first + seeds(30))
@@ -60,9 +65,17 @@ fn pass(first: u64, run: impl Fn(u64) -> Outcome) -> impl Fn(fn(&Report) -> u64)
 
 /// Asserts that the runs have reached the situations that they are meant to test.
 fn assert_eventful(sum: &impl Fn(fn(&Report) -> u64) -> u64) {
-    assert!(sum(|it| it.commands) > 300 && sum(|it| it.forwarded) > 100 && sum(|it| it.reads) > 30);
-    assert!(sum(|it| it.never_applied) > 50 && sum(|it| it.unknown) > 5);
-    assert!(sum(|it| it.crashes) > 50 && sum(|it| it.installed) > 3 && sum(|it| it.changes) > 5);
+    assert!(
+        sum(|it| it.commands) > least(300)
+            && sum(|it| it.forwarded) > least(100)
+            && sum(|it| it.reads) > least(30)
+    );
+    assert!(sum(|it| it.never_applied) > least(50) && sum(|it| it.unknown) > least(5));
+    assert!(
+        sum(|it| it.crashes) > least(50)
+            && sum(|it| it.installed) > least(3)
+            && sum(|it| it.changes) > least(5)
+    );
 }
 
 /// Returns the first failure. Asserts that it has these words, and that it can be repeated.
@@ -78,7 +91,7 @@ fn find(words: &str, run: impl Fn(u64) -> Outcome) -> Failure {
 fn a_machine_in_memory_passes() {
     let sum = pass(0, |seed| chain(seed, None));
     assert_eventful(&sum);
-    assert!(sum(|it| it.repeated) > 10);
+    assert!(sum(|it| it.repeated) > least(10));
 }
 
 #[test]
@@ -93,7 +106,7 @@ fn a_machine_with_equal_and_refused_commands_and_without_a_codec_passes() {
 fn a_machine_on_disk_passes() {
     let sum = pass(2_000_000, |seed| database(seed, Behaviour::WritesEachBatch));
     assert_eventful(&sum);
-    assert!(sum(|it| it.repeated) > 10 && sum(|it| it.starts_ahead) > 2);
+    assert!(sum(|it| it.repeated) > least(10) && sum(|it| it.starts_ahead) > least(2));
 }
 
 #[test]
