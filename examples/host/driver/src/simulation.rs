@@ -45,7 +45,7 @@
 //! # Fuzzing
 //!
 //! With [`simulate_bytes`], a fuzzer chooses each request and each fault. Set up cargo-fuzz and its profile
-//! as in [the guide](raft_core::guide::fuzzing#search-for-longer), and let the new crate depend on yours and on
+//! as in `raft_core::guide::fuzzing`, and let the new crate depend on yours and on
 //! this one, with the feature `simulation`. This is a complete target:
 //!
 //! ```text

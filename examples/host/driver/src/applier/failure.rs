@@ -46,7 +46,7 @@ pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
     format!("the node panicked: {}", message_of(panic))
 }
 
-fn message_of(panic: &(dyn Any + Send)) -> &str {
+pub(crate) fn message_of(panic: &(dyn Any + Send)) -> &str {
     let why = panic.downcast_ref::<String>().map(String::as_str);
     why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the reason is unknown")
 }

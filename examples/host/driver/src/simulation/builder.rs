@@ -14,7 +14,7 @@ use raft_sim::{last_panic, quietly};
 
 use super::cluster::Cluster;
 use super::files::unusable;
-use super::outcome::{Check, Failure, Report, panic_message};
+use super::outcome::{Check, Failure, Report};
 use super::requests::Requests;
 use super::service::{self, Service, Turn};
 use super::settings::{Remedy, Settings, Setup};
@@ -23,6 +23,7 @@ use super::slots::Slot;
 use super::subject::Subject;
 use super::trail::Trail;
 use super::{healthy, liveness, script, trials};
+use crate::applier::message_of;
 use crate::disk::internal::simulated::Guard;
 use crate::machine::Machine;
 
@@ -143,7 +144,7 @@ impl<'a, M: Machine<Output: Debug>, V: PartialEq + Debug> Simulation<'a, M, V> {
         if let Some(last) = actions.last_mut() {
             last.end = data.len() - choices.rest().len();
         }
-        let result = result.unwrap_or_else(|panic| Err(format!("a node panics: {}", panic_message(&*panic))));
+        let result = result.unwrap_or_else(|panic| Err(format!("a node panics: {}", message_of(&*panic))));
         // The directory has another name in each run.
         let repeatable = |text: String| text.replace(&*root.path().to_string_lossy(), ".");
         let panic = Some(last_panic()).filter(|text| !text.is_empty());

@@ -9,9 +9,10 @@ use fastrand::Rng;
 use raft_proto::{Entry, Index, LogPosition, Payload, Term};
 use raft_sim::quietly;
 
-use super::outcome::{Check, panic_message};
+use super::outcome::Check;
 use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Comparable, Subject};
+use crate::applier::message_of;
 use crate::disk::{GroupId, Uid};
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 
@@ -148,7 +149,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
             format!("the command {command:?} at index {index} fails without any fault: {}", why.to_string())
         };
         quietly(|| M::apply_batch(&mut self.machine, &mut batch))
-            .map_err(|panic| failed(&format!("`apply` panics: {}", panic_message(&*panic))))?
+            .map_err(|panic| failed(&format!("`apply` panics: {}", message_of(&*panic))))?
             .map_err(|error| failed(&error))?;
         let output = batch.finish().and_then(|mut outputs| outputs.pop()?.ok());
         output.ok_or_else(|| failed(&"`apply` must call `Batch::run`, and return its error"))
