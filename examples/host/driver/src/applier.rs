@@ -34,7 +34,7 @@ use crate::request::write::{Applied, WriteError};
 pub use digest::DigestJob;
 pub use error::OpenError;
 pub(crate) use failure::describe_panic;
-#[cfg(any(test, feature = "simulation"))]
+#[cfg(feature = "simulation")]
 pub(crate) use failure::message_of;
 use failure::{APPLYING, Failure, guard_check};
 pub(crate) use mailbox::{Activity, Task};
