@@ -49,8 +49,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Entries without a command print `None`. The command of a `write_once` follows a header with its id. An unknown
-//! group prints nothing, and neither do entries that a snapshot has replaced.
+//! Entries without a command print `None`. The command of a `write_once` follows a header with its id. An
+//! unknown group prints nothing, and neither do entries that a snapshot has replaced.
 
 mod address_book;
 mod blocking;

@@ -136,8 +136,8 @@
 //! function that writes a snapshot.
 //!
 //! A cluster commits only about a hundred commands for each input. So if a snapshot might lose a rare value,
-//! make that value frequent in `command`. A failure that depends on a clock or on the order of a `HashMap` may
-//! not repeat in every replay.
+//! make that value frequent in `command`. A failure that depends on a clock or on the order of a `HashMap`
+//! may not repeat in every replay.
 //!
 //! On Windows, a locked file can't be copied. A machine that locks one is therefore always dropped at a
 //! crash.

@@ -1,6 +1,6 @@
-//! Compares the writes per second of `Host` with those of openraft. Three nodes share tokio's default runtime,
-//! sync their logs to files in `TMPDIR`, and talk over TCP on loopback. Each client is a task that sends a
-//! command to the leader, waits for the answer, and sends the next.
+//! Compares the writes per second of `Host` with those of openraft. Three nodes share tokio's default
+//! runtime, sync their logs to files in `TMPDIR`, and talk over TCP on loopback. Each client is a task that
+//! sends a command to the leader, waits for the answer, and sends the next.
 //!
 //! ```text
 //! cargo run --release --manifest-path examples/host/benches/openraft/Cargo.toml
