@@ -135,7 +135,7 @@
 //! thread, so your machine must not change its files in the background, and only `install` may wait for the
 //! function that writes a snapshot.
 //!
-//! A cluster commits only about a hundred commands for each input. So if a snapshot might lose a rare value,
+//! The further commands of the reference reach no snapshot. So if a snapshot might lose a rare value,
 //! make that value frequent in `command`. A failure that depends on a clock or on the order of a `HashMap`
 //! may not repeat in every replay.
 //!
