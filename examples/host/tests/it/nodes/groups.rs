@@ -159,6 +159,8 @@ async fn no_node_is_ready_while_a_wiped_one_lacks_a_further_group() {
     places.iter().for_each(|place| place.sending.set_closed(true));
     fs::remove_dir_all(site.data_dir(3)).unwrap();
     nodes.push(soon(site.settings(3).start(Durable::source(&Place::default()))).await.unwrap());
+    // A node receives one snapshot at a time, so the stalled one must come second.
+    until("the first snapshot", async || status(&nodes[2]).await.applied > 0).await;
     let wiped = open(&nodes[2..], 7, &[1, 2, 3]).await;
     until("the first group", async || nodes[2].health().await.fault().is_some_and(|it| it.group == Some(7)))
         .await;
