@@ -188,7 +188,7 @@ fn a_failure_of_a_state_machine_is_reduced_to_a_short_schedule() {
 #[test]
 fn a_state_machine_without_a_fault_passes_with_any_bytes() {
     let mut sum = Report::default();
-    for data in inputs(cases::of(60)) {
+    for data in inputs(60) {
         sum.add(&run_bytes_with(&data, &Registers(None)).unwrap_or_else(|failure| panic!("{failure}")));
     }
     assert!(sum.committed > 100 && sum.crashes > 10, "{sum:?}");
