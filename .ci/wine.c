@@ -21,7 +21,21 @@ static BOOL on_linux(INT64 call, LPCWSTR first, LPCWSTR second) {
     return call == 0;
 }
 
+// Returns whether a file is open without shared deletion. Windows neither renames nor replaces it.
+static BOOL is_in_use(LPCWSTR path) {
+    DWORD shared = FILE_SHARE_READ | FILE_SHARE_WRITE | FILE_SHARE_DELETE;
+    HANDLE file = CreateFileW(path, DELETE, shared, 0, OPEN_EXISTING, 0, 0);
+    if (file == INVALID_HANDLE_VALUE) return GetLastError() == ERROR_SHARING_VIOLATION;
+    CloseHandle(file);
+    return FALSE;
+}
+
 static BOOL move_file(LPCWSTR from, LPCWSTR to, DWORD flags) {
+    DWORD error = is_in_use(from) ? ERROR_SHARING_VIOLATION : is_in_use(to) ? ERROR_ACCESS_DENIED : 0;
+    if (error) {
+        SetLastError(error);
+        return FALSE;
+    }
     return (flags & MOVEFILE_REPLACE_EXISTING && on_linux(LINUX_RENAME, from, to)) || MoveFileExW(from, to, flags);
 }
 
@@ -36,7 +50,7 @@ static BOOL set_information(HANDLE file, int class, void *information, DWORD siz
     return (removes && on_linux(LINUX_UNLINK, path, path)) || SetFileInformationByHandle(file, class, information, size);
 }
 
-// Puts the three functions above into the program's table of imports.
+// Puts the three replacements above into the program's table of imports.
 BOOL DllMain(HINSTANCE, DWORD reason, void *) {
     if (reason != DLL_PROCESS_ATTACH) return TRUE;
     BYTE *program = (BYTE *)GetModuleHandleA(0);
