@@ -11,6 +11,8 @@ mod model;
 mod recorded;
 mod records;
 mod refusals;
+#[cfg(windows)]
+mod scanner;
 mod snapshots;
 mod writes;
 

@@ -280,8 +280,8 @@ fn move_machine(path: &Path, to: &Path) -> io::Result<()> {
         return Ok(());
     }
     directory::create(to)?;
-    if to.join(name).exists() || fs::rename(&path, to.join(name)).is_err() {
-        fs::rename(&path, unused(parent, &format!("{}.", name.display())))?;
+    if to.join(name).exists() || platform::rename(&path, to.join(name)).is_err() {
+        platform::rename(&path, unused(parent, &format!("{}.", name.display())))?;
     }
     directory::sync(to).and_then(|()| directory::sync(parent))
 }

@@ -7,7 +7,7 @@ use fastrand::Rng;
 use raft_sim::random::AnyIndex;
 
 use crate::disk::internal::simulated;
-use crate::disk::{Disk, Marks};
+use crate::disk::{Disk, Marks, platform};
 
 /// The data directory and the machines' directories of a node. They outlive its crashes.
 pub(super) struct Files(pub(super) PathBuf);
@@ -48,7 +48,7 @@ impl Files {
         }
         drop(owner);
         remove(&self.machines())?;
-        fs::rename(kept, self.machines())
+        platform::rename(kept, self.machines())
     }
 
     /// Copies all files at one instant, like a snapshot of a volume.
