@@ -153,6 +153,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 warn!(self.log, "transferring leadership because the state machine is stuck"; "to" => to,
                     "applied" => own.applied.get());
             }
+            Reason::Lagging | Reason::SlowMachine => {
+                warn!(self.log, "transferring leadership because the state machine is behind"; "to" => to,
+                    "applied" => own.applied.get(), "commit" => own.commit.get());
+            }
             Reason::Full | Reason::Stalled | Reason::Unreadable | Reason::Slow => {
                 warn!(self.log, "transferring leadership because of the disk"; "to" => to,
                     "full" => own.disk_full, "reason" => ?reason, "sync" => ?own.sync.typical());

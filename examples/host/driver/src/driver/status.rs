@@ -96,6 +96,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             groups: self.listing.digest(),
             has_unlisted_groups: self.listing.has_unlisted(),
             lagging: self.machine_health.is_lagging(now, period),
+            command_cost: Some(self.machine.cost()).filter(|cost| !cost.is_zero()),
             needs_pause: self.needs_pause(),
             priority: self.leadership.priority(),
             requested_term: self.transfers.requested_term(),

@@ -32,8 +32,10 @@ const MIN_PAUSE: u64 = 10;
 const MAX_PAUSE: u64 = 640;
 /// The time without a request after which the pause is the shortest again.
 const RESET_PAUSE_AFTER: u64 = 3_600;
-/// How many times faster a follower's disk must be than a slow leader's.
+/// How many times faster a follower's disk or state machine must be than a slow leader's.
 const SPEEDUP: u32 = 4;
+/// The committed work from which a state machine is too busy to add no delay of its own.
+const BUSY: Duration = Duration::from_millis(100);
 
 /// A reason to transfer leadership, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,12 +44,22 @@ pub(crate) enum Reason {
     Stalled,
     Stuck,
     Unreadable,
+    Lagging,
+    SlowMachine,
     Slow,
     Priority,
 }
 
-const REASONS: [Reason; 6] =
-    [Reason::Full, Reason::Stalled, Reason::Stuck, Reason::Unreadable, Reason::Slow, Reason::Priority];
+const REASONS: [Reason; 8] = [
+    Reason::Full,
+    Reason::Stalled,
+    Reason::Stuck,
+    Reason::Unreadable,
+    Reason::Lagging,
+    Reason::SlowMachine,
+    Reason::Slow,
+    Reason::Priority,
+];
 
 /// How well a node would lead, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +84,11 @@ fn fitness(report: Option<&Report>) -> Fitness {
         Some(it) if it.sync.typical() >= SLOW_SYNC => Fitness::Slow,
         Some(_) => Fitness::Healthy,
     }
+}
+
+fn is_busy(report: &Report) -> bool {
+    let unapplied = u32::try_from(report.commit.since(report.applied)).unwrap_or(u32::MAX);
+    report.command_cost.is_some_and(|cost| cost.saturating_mul(unapplied) >= BUSY)
 }
 
 fn priority(report: Option<&Report>) -> i32 {
@@ -125,6 +142,17 @@ impl Situation<'_> {
                 own.machine_wait > 0 && works && report.is_some_and(|it| it.applied >= self.applying)
             }
             Reason::Unreadable => own.unreadable && fitness < Fitness::Unreadable,
+            // The report is up to a period old, so an equally slow follower doesn't stay ahead of the leader.
+            Reason::Lagging => {
+                let is_ahead = report.is_some_and(|it| it.applied > own.applied);
+                own.lagging && own.machine_wait == 0 && fitness <= Fitness::Slow && is_ahead
+            }
+            // Admission keeps the backlog of a slow leader short, so it may never lag.
+            Reason::SlowMachine => {
+                let costs = report.and_then(|it| it.command_cost).zip(own.command_cost);
+                let is_faster = costs.is_some_and(|(theirs, own)| theirs.saturating_mul(SPEEDUP) <= own);
+                is_busy(own) && fitness <= Fitness::Slow && is_faster
+            }
             // When all disks slow down, the typical time rises before the least. When they recover, it falls
             // later.
             Reason::Slow => {
@@ -218,7 +246,9 @@ impl Leadership {
             (self.term, self.better) = ((own.term, self.now), Vec::new());
         }
         let is_in_doubt = leads
-            && (fitness(Some(own)) != Fitness::Healthy || others.any(|it| rank(Some(it)) < rank(Some(own))));
+            && (fitness(Some(own)) != Fitness::Healthy
+                || is_busy(own)
+                || others.any(|it| rank(Some(it)) < rank(Some(own))));
         if !is_in_doubt {
             self.better.clear();
         }
@@ -292,7 +322,9 @@ impl Leadership {
             Reason::Full => Some(0),
             Reason::Stalled => Some(half(situation.own.disk_wait)),
             Reason::Stuck => Some(half(situation.own.machine_wait)),
-            Reason::Unreadable | Reason::Slow => Some(MIN_HOLD * self.period),
+            Reason::Unreadable | Reason::Lagging | Reason::SlowMachine | Reason::Slow => {
+                Some(MIN_HOLD * self.period)
+            }
             Reason::Priority => {
                 let is_recent = self.now - self.term.1 < self.ticks(policy.respect_transfer_for);
                 let waits = situation.is_occupied || (is_recent && situation.was_requested());

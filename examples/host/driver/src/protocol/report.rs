@@ -1,6 +1,7 @@
 //! The report by which the members of a group tell each other their condition.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use raft_proto::{ConfState, Index, NodeId, Term};
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,9 @@ pub struct Report {
     /// Whether entries that were committed more than a period ago aren't applied yet.
     #[serde(skip_serializing_if = "is_default")]
     pub lagging: bool,
+    /// The state machine's average time for a command, once it has measured one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) command_cost: Option<Duration>,
     /// From a leader: whether the followers must hold their writes, because its machine or its log is behind.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) needs_pause: bool,

@@ -72,8 +72,12 @@ impl Forecast {
         // On a long link, the machine works while the unknown writes travel.
         let feared = expected.max(self.shared_work.saturating_sub(self.round_trip));
         let backlog = feared.saturating_sub(self.round_trip);
-        // Such a write meets no overload, however little time it has. It also corrects an outdated estimate.
+        // Such a write meets no overload, however little time it has.
         if waited.is_zero() && (self.is_group_idle || backlog < LITTLE_WORK) {
+            return Prospect::InTime;
+        }
+        // Only applying a command corrects the estimate of its cost, so an idle group must not rely on it.
+        if self.is_group_idle && left > self.round_trip {
             return Prospect::InTime;
         }
         let is_old = left <= waited / (WAIT_DIVISOR - 1);

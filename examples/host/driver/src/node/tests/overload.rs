@@ -206,8 +206,84 @@ fn a_slow_follower_refuses_only_its_own_clients() {
 }
 
 #[test]
-fn followers_do_not_leave_a_slow_leader_behind() {
+fn an_idle_group_takes_writes_again_after_a_slow_command() {
+    for node in [0, 1] {
+        let mut plant = Plant::new(Costs { apply: [ms(3_000); 3], ..slow_machines() });
+        plant.ask(node, Request::write("", drop));
+        plant.run(ms(1_000));
+        plant.set_apply_costs([ms(1); 3]);
+        // These writes queue up behind the slow command, and the queue is never empty afterwards.
+        let (sender, results) = channel();
+        for step in 0..600 {
+            let sender = sender.clone();
+            let write = Request::write("", move |result| drop(sender.send((step, result))));
+            plant.ask(node, write.deadline(plant.now + ms(1_000)));
+            plant.run(ms(17));
+        }
+        plant.run(ms(1_000));
+        let last_failure =
+            results.try_iter().filter(|(_, result)| result.is_err()).map(|(step, _)| step).max();
+        assert!(last_failure.is_some_and(|step| step * 17 < 2_500), "{last_failure:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_replays_a_long_log_transfers_its_leadership() {
+    let mut plant = Plant::new(Costs { apply: [20, 0, 0].map(ms), ..slow_machines() });
+    plant.ask(1, Request::transfer(Some(id(2)), drop));
+    plant.run(ms(1_000));
+    (0..2_000).for_each(|_| plant.ask(1, Request::write("", drop)));
+    plant.run(ms(2_000));
+    // The machines are equal, but node 1 has 38 s of commands to apply, as after a restart.
+    plant.set_apply_costs([ms(20); 3]);
+    plant.ask(1, Request::write("", drop));
+    plant.ask(1, Request::transfer(Some(id(1)), drop));
+    plant.run(ms(500));
+    assert_eq!(plant.leader(), Some(id(1)));
+    let (sender, results) = channel();
+    for _ in 0..50 {
+        let sender = sender.clone();
+        plant.ask(2, Request::write("", move |result| drop(sender.send(result))));
+        plant.run(STEP);
+    }
+    assert_eq!(results.try_iter().filter(Result::is_ok).count(), 50);
+}
+
+#[test]
+fn a_slow_leader_is_replaced_by_a_voter_that_keeps_up() {
+    for (cost, writes) in cases::among([(20, 15), (10, 12), (100, 2)]) {
+        let mut plant = Plant::new(Costs { apply: [cost, 1, 1].map(ms), ..slow_machines() });
+        let (sender, results) = channel();
+        for step in 0..120 {
+            for _ in 0..writes {
+                let sender = sender.clone();
+                plant.ask(2, Request::write("", move |result| drop(sender.send((step, result)))));
+            }
+            plant.run(STEP);
+        }
+        let late = results.try_iter().filter(|(step, result)| *step >= 100 && result.is_ok());
+        assert_eq!(late.count(), 20 * writes, "{cost} ms");
+        assert_ne!(plant.leader(), Some(id(1)));
+    }
+}
+
+#[test]
+fn leadership_stays_if_all_nodes_are_equally_slow() {
+    // The leader also checks the commands that it gets from its followers.
+    for (apply, check, writes) in cases::among([([300; 3], 0, 2), ([24, 20, 20], 20, 6), ([700; 3], 0, 1)]) {
+        let mut plant = Plant::new(Costs { apply: apply.map(ms), check: ms(check), ..slow_machines() });
+        offer(&mut plant, (writes, 300), 8, &[1, 2]);
+        assert_eq!(plant.leader(), Some(id(1)));
+    }
+}
+
+#[test]
+fn followers_do_not_leave_a_slow_leader_behind_that_none_can_replace() {
     let mut plant = Plant::new(Costs { apply: [10, 2, 2].map(ms), ..slow_machines() });
+    for learner in [2, 3] {
+        plant.ask(0, Request::set_member(Member::new(id(learner), false), drop));
+        plant.run(ms(1_000));
+    }
     plant.nodes[0].groups.with(FIRST, |group| group.driver.trust_command_versions());
     let tally = offer(&mut plant, (20, 400), 8, &[1, 2]);
     assert!(tally.succeeded > 3_400 && tally.read[0] < ms(6_000), "{tally:?}");

@@ -19,6 +19,8 @@ pub(crate) struct MachineHealth {
     applying: Index,
     /// A commit index that the machine hasn't reached yet, and its time.
     chased: (Index, u64),
+    /// The time that the machine has needed for the previous such index, unless it has caught up since.
+    last_chase: u64,
 }
 
 impl MachineHealth {
@@ -29,6 +31,7 @@ impl MachineHealth {
             (self.moved, self.applying) = (now, handed);
         }
         if activity.applied >= self.chased.0 {
+            self.last_chase = if activity.applied < commit { now.saturating_sub(self.chased.1) } else { 0 };
             self.chased = (commit, now);
         }
     }
@@ -43,8 +46,9 @@ impl MachineHealth {
         (now.saturating_sub(self.moved) / period).saturating_sub(allowed)
     }
 
+    /// Returns whether the machine is more than a period behind the commit index.
     pub(crate) fn is_lagging(&self, now: u64, period: u64) -> bool {
-        now.saturating_sub(self.chased.1) > period
+        now.saturating_sub(self.chased.1).max(self.last_chase) > period
     }
 }
 

@@ -12,10 +12,12 @@ use std::time::Duration;
 /// | a full disk | has space | one tick |
 /// | an unreadable log | can read its own | 2 s |
 /// | a disk or state machine that hangs | finished the same work in half the time, or 10 s ago | 3 s |
+/// | a state machine that is over a second behind | has applied more, and is less than a second behind | 3 s |
+/// | a state machine that always has 100 ms of work | applies commands four times as fast | 3 s |
 /// | syncs of 40 ms or more, in five seconds with writes | syncs four times as fast | 7 s |
 /// | a lower [priority](LeaderPolicy::priority) | has none of these problems | 10 s |
 ///
-/// That voter must reach a majority. In the last two cases the leader still works, so the voter must also
+/// That voter must reach a majority. In the last four cases the leader still works, so the voter must also
 /// reach every member that the leader reaches.
 ///
 /// Leadership stays if all nodes are equally slow. The same order picks the successor in a transfer

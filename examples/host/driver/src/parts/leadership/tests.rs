@@ -56,6 +56,7 @@ impl Model {
         let (Node { report, sync_ms, .. }, fault) = (&mut self.nodes[at], rng.u32(0..12));
         *sync_ms = [1, 1, 1, 9, 39, 41, 170, 800][rng.usize(..8)];
         (report.disk_full, report.unreadable, report.lagging) = (fault == 0, fault == 1, fault == 2);
+        report.applied = Index::new((!report.lagging).into());
         (report.disk_wait, report.machine_wait) = ((fault == 3).into(), (fault == 4).into());
     }
 

@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 
+use raft_proto::NodeId;
+
 use super::*;
 use crate::disk::internal::simulated::Guard;
 use crate::node::job::Outcome;
@@ -89,6 +91,20 @@ impl Plant {
         }
         plant.run(ms(2_000));
         plant
+    }
+
+    /// Changes the time that each node needs to apply a command.
+    pub(super) fn set_apply_costs(&mut self, apply: [Duration; 3]) {
+        self.costs.apply = apply;
+        for (node, cost) in self.nodes.iter().zip(apply) {
+            for group in node.groups.all.values() {
+                group.applier.lock().unwrap().simulated_cost = Some(cost + self.costs.check);
+            }
+        }
+    }
+
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        self.nodes[0].view(FIRST)?.leader
     }
 
     pub(super) fn ask(&mut self, node: usize, request: Request<Count>) {
