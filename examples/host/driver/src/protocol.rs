@@ -1,5 +1,6 @@
 //! The messages that drivers exchange in addition to those of Raft.
 
+pub(crate) mod call;
 pub(crate) mod comparison;
 #[doc(hidden)]
 pub(crate) mod packet;

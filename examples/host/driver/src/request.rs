@@ -1,6 +1,7 @@
 //! The requests of callers, and their outcomes.
 
 pub(crate) mod admin;
+pub(crate) mod admin_retries;
 #[doc(hidden)]
 pub(crate) mod attempt;
 #[cfg(not(feature = "tokio"))]

@@ -85,6 +85,7 @@
 //! without a [service](Simulation::service), it tries up to 1,000 more alone, in case a rare one panics.
 //!
 //! - After each batch, snapshot and start, a node has the reference's state at the same index.
+//! - A change of the members whose error promises no effect has none in any group, also later.
 //! - Each output is the reference's. Outputs are compared in their `Debug` form.
 //! - An acknowledged write is in the log once, and its node shows it. A write that was reported as never
 //!   applied isn't in the log. A `write_once` takes effect once, and repeats its output.
@@ -150,6 +151,7 @@
 //! are queued if the process may open fewer than 64 files for each.
 
 mod builder;
+mod changes;
 mod clients;
 mod cluster;
 mod damage;

@@ -47,6 +47,9 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
+    /// Takes a [snapshot](crate::Host::take_snapshot) on this node, which frees the disk space of its log and
+    /// of deleted data. Needs no leader, and has no timeout.
+    Snapshot,
     /// Lists the [groups](crate::Host::groups) of the cluster.
     Groups,
     /// [Deletes](crate::Host::delete_group) the group with this number, and its data on all nodes.
@@ -61,7 +64,8 @@ impl Request {
     /// The forms that [`str::parse`] accepts, for your help text.
     pub const USAGE: &str = "status, health, cluster-health, can-stop ID, ready, metrics, members, \
         add ID ADDRESS, add-learner ID ADDRESS, replace OLD NEW ADDRESS, remove ID [force], transfer [ID], \
-        backup [FILE], stale-backup [FILE], groups, delete-group ID, hold-upgrade, confirm-upgrade";
+        backup [FILE], stale-backup [FILE], snapshot, groups, delete-group ID, hold-upgrade, \
+        confirm-upgrade";
 
     /// Returns whether the request changes nothing, and reveals none of the state machine's data.
     pub fn is_monitoring(&self) -> bool {
@@ -99,6 +103,7 @@ impl FromStr for Request {
                 let file = line.trim().split_once(char::is_whitespace).map(|(_, file)| file.trim().into());
                 Request::Backup { file, stale: verb != "backup" }
             }
+            ["snapshot"] => Request::Snapshot,
             ["groups"] => Request::Groups,
             ["delete-group", id] => {
                 let invalid = |_| AdminError::Refused(format!("`{id}` isn't the number of a group"));

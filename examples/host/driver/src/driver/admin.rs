@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{PeerState, PeerStatus, Storage};
-use raft_proto::{ConfChangeKind, ConfChangeSingle, Index, NodeId};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, Index, NodeId};
 use slog::{info, warn};
 
 use super::{AdminError, Change, Changed, Driver, Formats, Report, SetMember, Transfer};
@@ -14,7 +14,7 @@ use crate::oneshot::Sender;
 use crate::parts::leadership::followers::{Follower, followers};
 use crate::parts::leadership::succession::removed_leader;
 use crate::parts::leadership::{Reason, Situation};
-use crate::parts::membership::{add_addresses, add_identities};
+use crate::parts::membership::{add_addresses, add_identities, checks};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 
@@ -33,6 +33,31 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// otherwise the cluster would stop, and new members must know the commands that the others write.
     pub fn change(&mut self, change: Change) {
         self.membership.propose(change, &mut self.raft, &self.roster, &self.peers, self.ticks);
+    }
+
+    /// Explains why this leader would refuse these changes. It can't tell while another is in progress.
+    pub(crate) fn objection_to(&mut self, changes: &[ConfChangeSingle]) -> Option<String> {
+        if self.is_change_pending() {
+            return None;
+        }
+        let change = ConfChangeV2 { changes: changes.to_vec(), ..ConfChangeV2::default() };
+        let why = match self.raft.membership().apply(&change) {
+            Ok(_) => checks::objection(changes, &self.raft, &self.roster, &self.peers, self.ticks)?,
+            Err(error) => error.to_string(),
+        };
+        // A sleeping leader doesn't notice that a member responds again.
+        self.wake();
+        Some(why)
+    }
+
+    /// Returns whether one of these nodes is a member, or may become one by an entry in the log. Returns
+    /// `None` if this node is no member itself, and so may have missed any change.
+    pub(crate) fn lists_any(&self, nodes: &[NodeId]) -> Option<bool> {
+        if !self.roster.contains(self.raft.id()) {
+            return None;
+        }
+        let is_member = nodes.iter().any(|id| self.roster.contains(*id));
+        Some(is_member || checks::may_add(nodes, self.delivery.applied(), &self.raft))
     }
 
     pub(super) fn is_change_pending(&self) -> bool {
@@ -110,14 +135,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     /// transfer waits for two heartbeats after it. It waits up to an election timeout for a change in
     /// progress.
     pub fn transfer(&mut self, transfer: Transfer) {
+        self.transfer_for(self.raft.id(), transfer);
+    }
+
+    /// Starts a transfer that the node `asker` has requested.
+    pub(crate) fn transfer_for(&mut self, asker: NodeId, transfer: Transfer) {
         let heartbeats = u64::from(self.raft.inspect().config().heartbeat_ticks.saturating_mul(2));
         let pause = if self.is_change_pending() { self.raft.timeouts(1) } else { heartbeats };
         if self.membership.proposed_at() > Index::ZERO && self.membership.stable_for(self.ticks) <= pause {
-            self.transfers.delay(transfer);
+            self.transfers.delay(asker, transfer);
         } else {
-            let best =
-                || self.leadership.best(self.followers(&self.raft.inspect().progress(), &self.peers).iter());
-            let to = transfer.to.or_else(best);
+            let followers = self.followers(&self.raft.inspect().progress(), &self.peers);
+            let to = transfer.to.or_else(|| self.leadership.successor(&followers, asker));
             self.transfers.start(Transfer { to, ..transfer }, &mut self.raft);
         }
     }

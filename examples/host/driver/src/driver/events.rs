@@ -56,7 +56,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.maintain_list();
         self.notice_disuse();
         self.compare_late_snapshot();
-        self.transfers.take_delayed().into_iter().for_each(|transfer| self.transfer(transfer));
+        for (asker, transfer) in self.transfers.take_delayed() {
+            self.transfer_for(asker, transfer);
+        }
     }
 
     /// Counts the ticks that have passed. They are several if the process was suspended.

@@ -3,12 +3,15 @@
 //! ```text
 //! on the caller's node                                     on a leader
 //! Administering ─► Joining ─► Errand ── Call ────────────► Serving ─► Errand ─► Local ─► the driver
+//!              ├─► Survey ───────────── MemberCall ──────► Serving ─► Findings
 //!              └─► Departure ────────── MemberCall ──────► Serving ─► Leaving ─► an Errand for each group
 //! ```
 //!
 //! Each step follows from the present members, so a repeated request continues where the last one stopped.
+//! [`AdminRetries`] decides what the caller learns if it ends halfway.
 
 mod address;
+mod broadcast;
 pub(crate) mod catch_up;
 mod departure;
 mod errand;
@@ -17,28 +20,31 @@ mod leaving;
 mod local;
 pub(crate) mod operation;
 pub(super) mod serving;
+mod survey;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::task::{Poll, ready};
 
 use bytes::Bytes;
-use raft_proto::{ConfChangeKind, NodeId};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, NodeId};
 
 use self::catch_up::CatchUp;
 use self::departure::{Departure, Listing};
 use self::errand::Errand;
 use self::joining::Joining;
-use self::operation::Operation;
+use self::operation::{Operation, Question};
+use self::survey::Survey;
 use super::calls::context::{Call, Class, Context, Next, Scope};
 use crate::disk::GroupId;
 use crate::driver::{AdminError, Member, WriteError};
 use crate::machine::Machine;
+use crate::request::admin_retries::AdminRetries;
 
 pub struct Task {
     pub operation: Operation,
     /// Whether a node that leaves the first group leaves all others before.
     pub covers_groups: bool,
-    /// Whether to retry after [`AdminError::NotDone`].
+    /// Whether to retry after an error that may pass.
     pub persists: bool,
 }
 
@@ -69,6 +75,8 @@ enum Stage {
     Start,
     /// Brings the voters up to date before a replacement.
     Listing(Listing, Member, NodeId),
+    /// Checks all groups before the first step. A replacement continues by adding this member.
+    Surveying(Box<Survey>, Option<Member>),
     /// Makes the replacing node a member of the first group.
     Adding(Errand),
     Departing(Departure),
@@ -81,12 +89,22 @@ pub(super) struct Administering {
     stage: Stage,
     /// The nodes that still have to leave the further groups, each with the one that replaces it.
     departures: VecDeque<(NodeId, Option<NodeId>)>,
+    /// The groups that the survey has found without those nodes.
+    unrelated: BTreeSet<u64>,
+    retries: AdminRetries,
     caller: Option<Box<dyn Caller>>,
 }
 
 impl Administering {
     pub(super) fn new(task: Task, caller: Box<dyn Caller>) -> Administering {
-        Administering { task, stage: Stage::Start, departures: VecDeque::new(), caller: Some(caller) }
+        Administering {
+            task,
+            stage: Stage::Start,
+            departures: VecDeque::new(),
+            unrelated: BTreeSet::new(),
+            retries: AdminRetries::default(),
+            caller: Some(caller),
+        }
     }
 
     fn poll<M: Machine>(
@@ -105,9 +123,16 @@ impl Administering {
                         self.departures.push_back((*old, Some(member.id)));
                         let added =
                             Member { votes: voters.contains(&member.id), replaces: None, ..member.clone() };
-                        Stage::Adding(Errand::new(cx, scope, Operation::SetMember(added), self.task.persists))
+                        Stage::Surveying(self.survey(cx, scope, None), Some(added))
                     } else {
                         self.next(cx, scope)
+                    }
+                }
+                Stage::Surveying(survey, added) => {
+                    self.unrelated = ready!(survey.poll(cx))?;
+                    match added.take().map(Operation::SetMember) {
+                        Some(add) => Stage::Adding(Errand::new(cx, scope, add, self.task.persists)),
+                        None => self.next(cx, scope),
                     }
                 }
                 Stage::Adding(errand) => {
@@ -141,15 +166,29 @@ impl Administering {
             Operation::Change { changes, force: false, .. } => {
                 let removals = changes.iter().filter(|change| change.kind == ConfChangeKind::Remove);
                 self.departures.extend(removals.filter_map(|change| Some((change.node?, None))));
+                if !self.departures.is_empty() {
+                    return Ok(Stage::Surveying(self.survey(cx, scope, Some(changes.clone())), None));
+                }
             }
             _ => {}
         }
         Ok(self.next(cx, scope))
     }
 
+    fn survey<M: Machine>(
+        &self,
+        cx: &Context<'_, M>,
+        scope: &Scope,
+        change: Option<Vec<ConfChangeSingle>>,
+    ) -> Box<Survey> {
+        let old = self.departures.iter().map(|(old, _)| *old).collect();
+        Box::new(Survey::new(cx, Question { old, change, groups: BTreeSet::new() }, scope.deadline))
+    }
+
     fn next<M: Machine>(&mut self, cx: &Context<'_, M>, scope: &Scope) -> Stage {
         if let Some((old, new)) = self.departures.pop_front() {
-            return Stage::Departing(Departure::new(cx, old, new, scope.deadline));
+            self.retries.on_step();
+            return Stage::Departing(Departure::new(cx, old, new, self.unrelated.clone(), scope.deadline));
         }
         let errand = Errand::new(cx, scope, self.task.operation.clone(), self.task.persists);
         match &self.task.operation {
@@ -162,7 +201,7 @@ impl Administering {
 
     fn finish(&mut self, result: Result<Bytes, AdminError>) {
         if let Some(caller) = self.caller.take() {
-            caller.finish(result);
+            caller.finish(result.map_err(|error| self.retries.give_up(error)));
         }
     }
 }

@@ -92,8 +92,9 @@ impl<M: Machine> Request<M> {
 
     /// Removes a member, through any node. You can stop it once this succeeds.
     ///
-    /// A node that leaves the first group leaves all others before. Each needs a leader and another voter. An
-    /// error names the group that lacks them, and the node may have left others by then.
+    /// A node that leaves the first group leaves all others before. Each group that has it needs a leader and
+    /// another voter, and any other group needs one member that responds. All groups are checked before the
+    /// first one changes. If one fails later, the error is [`AdminError::NotDone`]: repeat the request.
     pub fn remove(id: NodeId, done: impl FnOnce(Result<Changed, AdminError>) + Send + 'static) -> Self {
         Request::change(ConfChangeV2::remove(id).changes, AddressBook::default(), false, done)
     }
@@ -113,8 +114,11 @@ impl<M: Machine> Request<M> {
         Request::admin(Operation::Change { changes, book, force }, done)
     }
 
-    /// Transfers leadership to a voter, or with `None` to the best one, through any node. Before you stop a
-    /// node, ask it [`without_forwarding`](Request::without_forwarding).
+    /// Transfers leadership to a voter, or with `None` to the best one, through any node. The node that you
+    /// ask is chosen only if no other voter is fit.
+    ///
+    /// Before you stop a node, ask it [`without_forwarding`](Request::without_forwarding), so that leadership
+    /// moves only if that node leads.
     pub fn transfer(to: Option<NodeId>, done: impl FnOnce(Result<(), AdminError>) + Send + 'static) -> Self {
         Request::admin(Operation::Transfer(to), done)
     }

@@ -274,6 +274,13 @@ impl Leadership {
             .map(|it| it.id)
     }
 
+    /// Returns the target of a requested transfer that names none. A node often asks because it is about to
+    /// stop, so the `asker` is chosen only if no other voter is fit.
+    pub(crate) fn successor(&self, followers: &[Follower<'_>], asker: NodeId) -> Option<NodeId> {
+        let others = followers.iter().filter(|it| it.id != asker && it.fitness() <= Fitness::Slow);
+        self.best(others).or_else(|| self.best(followers.iter()))
+    }
+
     /// Writes pause during a transfer, until its target has the whole log.
     fn keeps_up(&self, follower: &Follower<'_>) -> bool {
         follower.matched >= self.commits[0]

@@ -72,8 +72,7 @@ impl Membership {
         now: u64,
     ) {
         if !change.force
-            && let Some(why) = checks::missing_majority(&change, raft, roster, peers, now)
-                .or_else(|| checks::outdated(&change, roster, peers))
+            && let Some(why) = checks::objection(&change.changes, raft, roster, peers, now)
         {
             return drop(change.answer.send(Err(AdminError::Refused(why))));
         }

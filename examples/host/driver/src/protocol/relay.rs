@@ -22,6 +22,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_proto::{Index, NodeId, Term};
 
+use super::call::{CallHeader, CallKind};
 use super::comparison::{Comparison, Step};
 use super::report::Report;
 use crate::disk::GroupList;
@@ -149,8 +150,9 @@ impl Relay {
     /// Returns the id of a request that is repeated until its reply arrives. The calls of a service aren't,
     /// because their replies are too large to remember.
     pub(crate) fn repeatable(&self) -> Option<u64> {
+        let kind = |mut request: &[u8]| CallHeader::decode(&mut request).map(|header| header.kind);
         match self {
-            Relay::Call { request, .. } if request.get(4) == Some(&0) => None,
+            Relay::Call { request, .. } if kind(request) == Some(CallKind::Service) => None,
             Relay::Propose { id, .. } | Relay::Call { id, .. } | Relay::MemberCall { id, .. } => Some(*id),
             _ => None,
         }

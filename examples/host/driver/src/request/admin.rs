@@ -49,12 +49,12 @@ pub enum AdminError {
     /// The request was refused for this reason. Nothing was done.
     Refused(String),
     /// The request can't be carried out now. Nothing was done, and it can be retried. Only a removal or a
-    /// replacement that covers several groups may have taken some of its steps.
+    /// replacement that covers several groups may have taken some of its steps, and the text then says so.
     NotDone(String),
     /// The node to add can't be reached, for this reason. Nothing was done.
     Unreachable(String),
-    /// The node is a learner, and hasn't caught up in time. It becomes a voter only if the request is
-    /// repeated.
+    /// The node is a learner, and hasn't caught up in time or can't become a voter for another reason. It
+    /// becomes a voter only if the request is repeated.
     StillLearner {
         /// The node.
         id: NodeId,

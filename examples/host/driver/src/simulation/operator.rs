@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft_proto::NodeId;
 
+use super::changes::{self, Asked};
 use super::cluster::Cluster;
 use super::outcome::Check;
 use super::place::Place;
@@ -13,15 +14,18 @@ use super::subject::Comparable;
 use crate::driver::{AdminError, Changed, Member};
 use crate::machine::Machine;
 use crate::node::{Input, Request};
-use crate::oneshot::{self, Receiver};
+use crate::oneshot;
 
 /// The time after which most requests give up.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Operator {
-    /// The voter or learner that the last request takes out of the cluster, and the request's outcome.
-    departure: Option<(NodeId, Receiver<Result<Changed, AdminError>>)>,
+    /// All requests to change the members.
+    asked: Vec<Asked>,
+    /// The node that the last request takes out of the cluster, and the further groups in which all members
+    /// know of that node. Another group may be skipped on the word of a member that is behind.
+    departure: Option<(NodeId, Vec<usize>)>,
 }
 
 impl Operator {
@@ -47,9 +51,11 @@ impl Operator {
             member.replaces.filter(|old| cluster.settled_voters(0).is_some_and(|it| it.contains(old)));
         let role = if member.votes { "voter" } else { "learner" };
         let place = member.replaces.map(|old| format!(" in place of node {old}")).unwrap_or_default();
+        let what = format!("make node {id} a {role}{place}");
+        let done = self.watch(cluster, &what, group, Some(id), member.replaces);
+        self.watch_departure(cluster, leaving.filter(|_| group == 0));
         let member = Member { addr: Some(address(id)), may_be_down, ..member };
-        let request = Request::set_member(member, self.watch(leaving.filter(|_| group == 0)));
-        ask(cluster, group, request, &format!("make node {id} a {role}{place}"))
+        ask(cluster, group, Request::set_member(member, done), &what)
     }
 
     /// Removes a node from a further group, or from the cluster.
@@ -61,31 +67,66 @@ impl Operator {
         if !self.may_change(cluster, group, Some(id), None)? {
             return Ok(());
         }
-        let request = Request::remove(id, self.watch((group == 0).then_some(id)));
-        ask(cluster, group, request, &format!("remove node {id}"))
+        let what = format!("remove node {id}");
+        let done = self.watch(cluster, &what, group, None, Some(id));
+        self.watch_departure(cluster, (group == 0).then_some(id));
+        ask(cluster, group, Request::remove(id, done), &what)
     }
 
-    fn watch(&mut self, leaving: Option<NodeId>) -> impl FnOnce(Result<Changed, AdminError>) + use<> {
-        let (answer, outcome) = oneshot::channel();
-        self.departure = leaving.map(|id| (id, outcome));
-        |result| drop(answer.send(result))
+    /// Notes a request, and returns its callback.
+    fn watch<M: Machine<Output: Debug>, V: Comparable>(
+        &mut self,
+        cluster: &Cluster<'_, M, V>,
+        what: &str,
+        group: usize,
+        adds: Option<NodeId>,
+        removes: Option<NodeId>,
+    ) -> Box<dyn FnOnce(Result<Changed, AdminError>) + Send> {
+        let (sender, answer) = oneshot::channel();
+        let after = cluster.groups.iter().map(|it| it.reference.last()).collect();
+        self.asked.push(Asked { what: what.to_owned(), group, adds, removes, after, answer, outcome: None });
+        Box::new(|result| drop(sender.send(result)))
     }
 
-    /// Checks that a node which has left the cluster is in no further group.
+    fn watch_departure<M: Machine<Output: Debug>, V: Comparable>(
+        &mut self,
+        cluster: &Cluster<'_, M, V>,
+        leaving: Option<NodeId>,
+    ) {
+        self.departure = leaving.map(|old| {
+            let is_known = |group: &usize| {
+                cluster.settings.ids().all(|id| {
+                    let replica = cluster.replica(Place { id, group: *group });
+                    replica.is_some_and(|it| it.has_member(old) || !it.has_member(id))
+                })
+            };
+            (old, cluster.settings.groups().skip(1).filter(is_known).collect())
+        });
+    }
+
+    /// Checks that refused requests have had no effect, and that a node which has left the cluster is in no
+    /// further group.
     pub(super) fn check<M: Machine<Output: Debug>, V: Comparable>(
         &mut self,
         cluster: &Cluster<'_, M, V>,
     ) -> Check {
-        let Some((id, Ok(outcome))) = self.departure.as_mut().map(|(id, it)| (*id, it.try_recv())) else {
+        for asked in self.asked.iter_mut().filter(|it| it.outcome.is_none()) {
+            asked.outcome = asked.answer.try_recv().ok();
+        }
+        if cluster.may_diverge() {
             return Ok(());
+        }
+        for (number, group) in cluster.groups.iter().enumerate() {
+            changes::check(&self.asked, number, &group.reference.changes)?;
+        }
+        let Some(outcome) = self.asked.last().and_then(|it| it.outcome.as_ref()) else { return Ok(()) };
+        let Some((id, groups)) = self.departure.take().filter(|_| outcome.is_ok()) else { return Ok(()) };
+        let is_left = |at: &Place| {
+            at.id == id && groups.contains(&at.group) && cluster.settled_voters(at.group).is_some()
         };
-        self.departure = None;
-        let is_left = |at: &Place| at.id == id && at.group > 0 && cluster.settled_voters(at.group).is_some();
         match cluster.members().into_iter().find(is_left) {
-            Some(at) if outcome.is_ok() && !cluster.may_diverge() => {
-                Err(format!("node {id} has left the cluster, but not group {}", at.group))
-            }
-            _ => Ok(()),
+            Some(at) => Err(format!("node {id} has left the cluster, but not group {}", at.group)),
+            None => Ok(()),
         }
     }
 

@@ -6,13 +6,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_proto::{Entry, Index, LogPosition, Payload, Term};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, Entry, Index, LogPosition, Payload, Term};
 use raft_sim::quietly;
 
 use super::outcome::Check;
 use super::remembered::{Effect, LastWrite, Remembered};
 use super::subject::{Comparable, Subject};
 use crate::applier::message_of;
+use crate::disk::internal::change_of;
 use crate::disk::{GroupId, Uid};
 use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions};
 
@@ -37,6 +38,8 @@ pub(super) struct Reference<'a, M: Machine, V> {
     /// The last entry that is known to be committed.
     last: Index,
     commands: BTreeMap<Index, Committed>,
+    /// The changes of the voters and the learners.
+    pub(super) changes: Vec<(Index, ConfChangeSingle)>,
     /// The state before the first command, and after each one that took effect.
     first_state: V,
     states: BTreeMap<Index, V>,
@@ -55,6 +58,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
             is_binding: true,
             last: Index::ZERO,
             commands: BTreeMap::new(),
+            changes: Vec::new(),
             states: BTreeMap::new(),
             clients: Remembered::default(),
         })
@@ -87,6 +91,10 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Reference<'a, M, V> {
     /// Applies the next committed entry.
     pub(super) fn commit(&mut self, entry: &Entry) -> Check {
         self.last = entry.index;
+        let changes = change_of(entry).map(|change| change.changes).unwrap_or_default();
+        self.changes.extend(
+            changes.into_iter().filter(|it| it.kind != ConfChangeKind::Update).map(|it| (entry.index, it)),
+        );
         let Payload::Normal(bytes) = &entry.payload else { return Ok(()) };
         let position = entry.position();
         let effect = match Envelope::open(bytes).filter(|_| M::OUTPUTS.is_some()) {

@@ -4,25 +4,21 @@ use std::fmt;
 use std::io::Write;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::time::Duration;
 
+use bytes::Bytes;
 use prometheus_client::encoding::prometheus_text;
-use raft_core::ReadMode;
 use raft_driver::backup::{Progress, Summary};
 use raft_driver::driver::{AdminError, Member, Members};
-use raft_driver::internal::{Operation, Task, from_json};
+use raft_driver::internal::{CatchUp, Operation, Task, from_json};
 use raft_driver::{GroupId, Machine};
 use raft_proto::NodeId;
 use slog::info;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::operators::removal;
 use crate::admin::{MemberChange, Request, Response};
-use crate::host::clients::call_options::Consistency;
+use crate::host::clients::call_options::{Consistency, ReadOptions};
 use crate::host::handle::{Forwarding, Host};
-
-/// The longest pause between two attempts.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// # Administration
 impl<M: Machine> Host<M> {
@@ -73,11 +69,11 @@ impl<M: Machine> IntoFuture for Administration<M> {
     fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
             if self.request.is_monitoring() {
-                return self.attempt().await;
+                return self.run().await;
             }
             let log = self.host.node.settings.log.clone();
             info!(log, "administration requested"; "task" => ?self.request);
-            self.retry().await.inspect_err(|error| {
+            self.run().await.inspect_err(|error| {
                 info!(log, "administration failed"; "task" => ?self.request, "reason" => %error);
             })
         })
@@ -104,33 +100,7 @@ impl<M: Machine> Administration<M> {
         Administration { output: Some(Box::new(to)), ..self }
     }
 
-    /// Makes attempts until the outcome is known, or the time is up.
-    async fn retry(&mut self) -> Result<Response, AdminError> {
-        let deadline = self.deadline.unwrap_or_else(|| self.host.deadline());
-        // Its steps follow from the configuration, so the next leader can do the rest.
-        let is_repeatable = matches!(self.request, Request::SetMember(_));
-        // A failed attempt says nothing about an earlier one whose outcome is unknown.
-        let mut doubt = None;
-        loop {
-            let before = self.host.view();
-            let error = match self.attempt().await {
-                Err(error @ AdminError::Unknown(_)) if is_repeatable => doubt.insert(error).clone(),
-                Err(error @ (AdminError::Refused(_) | AdminError::Unreachable(_))) if doubt.is_some() => {
-                    error
-                }
-                Err(error @ (AdminError::NoLeader(_) | AdminError::NotDone(_))) => error,
-                Err(AdminError::NotLeader) => no_leader("no leader can be reached from this node"),
-                outcome => return outcome,
-            };
-            let is_out = self.host.is_removed() || self.host.node.inputs.is_closed();
-            if is_out || Instant::now() + 2 * RETRY_INTERVAL >= deadline {
-                return Err(doubt.unwrap_or(error));
-            }
-            let _ = timeout(RETRY_INTERVAL, self.host.when(|now| now.view != before)).await;
-        }
-    }
-
-    async fn attempt(&mut self) -> Result<Response, AdminError> {
+    async fn run(&mut self) -> Result<Response, AdminError> {
         let host = &self.host;
         let deadline = self.deadline.unwrap_or_else(|| host.deadline());
         Ok(match self.request.clone() {
@@ -162,25 +132,30 @@ impl<M: Machine> Administration<M> {
                 let others = host.groups().await?;
                 Response::Groups([GroupId::FIRST].into_iter().chain(others.iter()).map(|id| id.0).collect())
             }
-            _ if host.is_removed() => return Err(no_leader("this node is not a member of the cluster")),
-            _ if host.view().leader.is_none() => return Err(no_leader("no leader is known")),
+            Request::Snapshot => {
+                let index = host.take_snapshot().await?;
+                Response::Done(format!("node {} has a snapshot at entry {index}", host.node.directory.id))
+            }
             Request::SetMember(member) => Response::Changed(self.set_member(member, deadline).await?),
             Request::Remove { id, force } => Response::Changed(remove(host, id, force, self.deadline).await?),
             Request::DeleteGroup(id) => {
-                let late = Err(AdminError::Unknown("the deletion did not finish in time"));
-                timeout_at(deadline, host.delete_group(GroupId(id))).await.unwrap_or(late)?;
+                await_leader(host, deadline).await?;
+                change(&host.first(), Operation::DeleteGroup(GroupId(id)), Some(deadline), |_| ()).await?;
                 Response::Done(format!("group {id} is deleted"))
             }
             Request::HoldUpgrade => {
-                host.hold_upgrade(deadline).await?;
+                await_leader(host, deadline).await?;
+                change(host, Operation::Upgrade { hold: true }, Some(deadline), |_| ()).await?;
                 Response::Done("new commands are held back until the upgrade is confirmed".to_owned())
             }
             Request::ConfirmUpgrade => {
-                host.confirm_upgrade(deadline).await?;
+                await_leader(host, deadline).await?;
+                change(host, Operation::Upgrade { hold: false }, Some(deadline), |_| ()).await?;
                 Response::Done("the upgrade is confirmed".to_owned())
             }
             Request::Transfer(to) => {
-                host.transfer(to, deadline).await?;
+                await_leader(host, deadline).await?;
+                change(host, Operation::Transfer(to), Some(deadline), |_| ()).await?;
                 let to = to.map(|to| format!(" to node {to}")).unwrap_or_default();
                 Response::Done(format!("leadership was transferred{to}"))
             }
@@ -204,8 +179,9 @@ impl<M: Machine> Administration<M> {
         let (host, report) = (&self.host, &mut self.report);
         let happened = describe(&member, &confirmed_members(host, deadline).await?);
         let (id, votes) = (member.id, member.votes);
-        let task = Task { covers_groups: true, ..host.task(Operation::SetMember(member)) };
-        let changed = from_json(&host.carry_out(task, self.deadline, |now| report(&now.to_string())).await?)?;
+        let reply =
+            change(host, Operation::SetMember(member), self.deadline, |now| report(&now.to_string())).await?;
+        let changed = from_json(&reply)?;
         let deadline = self.deadline.unwrap_or_else(|| host.deadline());
         let health = if votes { timeout_at(deadline, host.cluster_health()).await.ok() } else { None };
         let warning = health.and_then(|health| health.warning_for_new_voter(id, None));
@@ -223,15 +199,42 @@ async fn remove<M: Machine>(
     if ![now.voters, now.learners, now.voters_outgoing].concat().contains(&id.get()) {
         return Err(AdminError::Refused(format!("node {id} is not a member")));
     }
-    let task = Task { covers_groups: true, ..host.task(removal(id, force)) };
-    let changed = from_json(&host.carry_out(task, limit, |_| ()).await?)?;
+    let changed = from_json(&change(host, removal(id, force), limit, |_| ()).await?)?;
     Ok(MemberChange { happened: format!("node {id} is removed"), changed, warning: None })
+}
+
+/// Passes an operation to the node, which retries it and decides what its outcome is.
+async fn change<M: Machine>(
+    host: &Host<M>,
+    operation: Operation,
+    deadline: Option<Instant>,
+    report: impl FnMut(&CatchUp),
+) -> Result<Bytes, AdminError> {
+    match host.carry_out(Task { operation, covers_groups: true, persists: true }, deadline, report).await {
+        Err(AdminError::NotLeader) => Err(no_leader("no leader can be reached from this node")),
+        outcome => outcome,
+    }
+}
+
+/// Waits until this node knows a leader. A node that was removed or has stopped never will.
+async fn await_leader<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<(), AdminError> {
+    let own = host.node.directory.id;
+    let waited = timeout_at(deadline, host.when(|now| now.view.leader.is_some() || now.excludes(own))).await;
+    if waited.is_ok_and(|view| view.is_none()) {
+        return Err(no_leader("this node has stopped"));
+    }
+    if host.is_removed() {
+        return Err(no_leader("this node is not a member of the cluster"));
+    }
+    host.view().leader.map(drop).ok_or_else(|| no_leader("no leader is known"))
 }
 
 /// Returns the members, with every change that was acknowledged before.
 async fn confirmed_members<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<Members, AdminError> {
-    host.confirm_once(ReadMode::Quorum, deadline).await.map_err(|error| no_leader(&error.to_string()))?;
-    Ok(host.group_status().await.ok_or(AdminError::NotLeader)?.conf_state)
+    await_leader(host, deadline).await?;
+    let confirmed = host.confirm_with(ReadOptions::new(Consistency::Linearizable).deadline(deadline)).await;
+    confirmed.map_err(|error| no_leader(&error.to_string()))?;
+    Ok(host.group_status().await.ok_or_else(|| no_leader("this node has stopped"))?.conf_state)
 }
 
 /// Describes the change from the members `before` to this member.

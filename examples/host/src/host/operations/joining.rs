@@ -48,8 +48,8 @@ impl<M: Machine> Host<M> {
     ///
     /// # Errors
     /// Returns an [`AdminError`], which may name a group. Nothing has changed, except after
-    /// [`AdminError::StillLearner`] and [`AdminError::Unknown`], and in the other groups. Repeat the request
-    /// then: it continues where it stopped, on any leader.
+    /// [`AdminError::StillLearner`] and [`AdminError::Unknown`], and after [`AdminError::NotDone`] for a
+    /// replacement in several groups. Repeat the request then: it continues where it stopped, on any leader.
     pub async fn set_member_with(
         &self,
         member: Member,

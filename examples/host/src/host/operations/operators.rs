@@ -21,9 +21,10 @@ impl<M: Machine> Host<M> {
     /// up to [`Settings::timeout`](crate::Settings::timeout).
     ///
     /// A node that leaves the first group leaves all others before, however long that takes while there is
-    /// progress. Each needs a leader and another voter. An error names the group that lacks them, and the
-    /// node may have left others by then. Use [`set_member_with`](Host::set_member_with) to keep the number
-    /// of voters.
+    /// progress. Each group that has it needs a leader and another voter, and any other group needs one
+    /// member that responds. All groups are checked before the first one changes. If one fails later, the
+    /// error is [`AdminError::NotDone`]: repeat the request. Use [`set_member_with`](Host::set_member_with)
+    /// to keep the number of voters.
     ///
     /// # Errors
     /// Returns an [`AdminError`], for example if this node doesn't lead.

@@ -1,29 +1,30 @@
 //! Takes a node out of all other groups, before it leaves the first one.
 //!
 //! No node need run all groups. So the caller asks each node to change those that it leads, in rounds, until
-//! each group's leader has confirmed that the node is no member.
+//! each group's leader has confirmed that the node is no member. For a group without a leader, the word of
+//! its members in the [survey](super::survey) is enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::ReadMode;
 use raft_proto::NodeId;
 use slog::info;
 
+use super::broadcast::Broadcast;
 use super::catch_up::{CatchUp, Furthest};
-use super::errand::LONG_PAUSE;
 use super::leaving::{Leaving, Outcome};
-use super::operation::{Leave, Operation, decode_reply, from_json};
+use super::operation::{Leave, Operation};
 use crate::disk::GroupId;
 use crate::driver::AdminError;
 use crate::machine::Machine;
-use crate::node::calls::context::{Context, Pending};
+use crate::node::calls::context::Context;
 use crate::node::calls::reading::Confirmation;
+use crate::request::admin_retries::LONG_PAUSE;
 
-const NO_LEADER: &str =
-    "no reachable node of this release leads it: start or upgrade its nodes, or delete it";
+pub(super) const NO_LEADER: &str =
+    "no reachable node of this release leads it: start or upgrade its nodes, or force the removal";
 
 /// Brings the first group's members and its list of groups up to date.
 pub(super) struct Listing {
@@ -48,9 +49,7 @@ impl Listing {
 /// The requests to all nodes. The groups of a node that doesn't reply get no outcome.
 struct Round {
     own: Option<Leaving>,
-    calls: Vec<Pending<Result<Bytes, AdminError>>>,
-    deadline: Duration,
-    outcomes: Vec<(u64, Outcome)>,
+    others: Broadcast<Vec<(u64, Outcome)>>,
 }
 
 impl Round {
@@ -61,32 +60,19 @@ impl Round {
     ) -> Result<Round, AdminError> {
         let time = cx.time_until(deadline) / 2;
         let own = Some(Leaving::new(cx, &leave, cx.now + time));
-        let request = Operation::Leave(leave).encode(time);
-        let mut calls = Vec::new();
-        for id in cx.driver(GroupId::FIRST)?.raft().membership().members() {
-            if id != cx.own.id && !cx.runtime.ignores_calls(id) {
-                let driver = cx.driver(GroupId::FIRST)?;
-                calls.push(Pending::begin(|answer| driver.call_member(id, request.clone(), answer)));
-            }
-        }
-        Ok(Round { own, calls, deadline, outcomes: Vec::new() })
+        let others = Broadcast::begin(cx, &Operation::Leave(leave).encode(time), deadline)?;
+        Ok(Round { own, others })
     }
 
     fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Vec<(u64, Outcome)>> {
         if let Some(Poll::Ready(outcomes)) = self.own.as_mut().map(|own| own.poll(cx)) {
             self.own = None;
-            self.outcomes.extend(outcomes);
+            self.others.replies.push(outcomes);
         }
-        self.calls.retain_mut(|call| {
-            let Poll::Ready(reply) = call.poll_until(cx, self.deadline) else { return true };
-            let outcomes = reply.and_then(decode_reply).and_then(|reply| from_json::<Vec<_>>(&reply));
-            self.outcomes.extend(outcomes.unwrap_or_default());
-            false
-        });
-        if self.own.is_some() || !self.calls.is_empty() {
+        if self.others.poll(cx).is_pending() || self.own.is_some() {
             return Poll::Pending;
         }
-        Poll::Ready(std::mem::take(&mut self.outcomes))
+        Poll::Ready(self.others.replies.drain(..).flatten().collect())
     }
 }
 
@@ -103,6 +89,8 @@ pub(super) struct Departure {
     deadline: Option<Duration>,
     stalls_at: Duration,
     step: Step,
+    /// The groups of which no member in the survey has listed the node.
+    unrelated: BTreeSet<u64>,
     done: BTreeSet<u64>,
     /// The other listed groups, each with the last reason and the progress of the new node.
     left: BTreeMap<u64, (Option<String>, Furthest)>,
@@ -113,6 +101,7 @@ impl Departure {
         cx: &Context<'_, M>,
         old: NodeId,
         new: Option<NodeId>,
+        unrelated: BTreeSet<u64>,
         deadline: Option<Duration>,
     ) -> Departure {
         let step = Step::PausedUntil(Duration::ZERO);
@@ -122,6 +111,7 @@ impl Departure {
             deadline,
             stalls_at: cx.timeout(),
             step,
+            unrelated,
             done: BTreeSet::new(),
             left: BTreeMap::new(),
         }
@@ -148,7 +138,15 @@ impl Departure {
                 Step::Asking(round) => {
                     let outcomes = ready!(round.poll(cx));
                     let before = self.done.len();
+                    let led = BTreeSet::from_iter(outcomes.iter().map(|(group, _)| *group));
                     self.record(cx, outcomes, report);
+                    // While there is progress, a group may only be waiting for its leader's next batch.
+                    if self.done.len() == before {
+                        for group in self.unrelated.difference(&led) {
+                            self.left.remove(group);
+                            self.done.insert(*group);
+                        }
+                    }
                     self.check_time(cx.now)?;
                     Step::PausedUntil(if self.done.len() == before { cx.now + LONG_PAUSE } else { cx.now })
                 }

@@ -12,10 +12,7 @@ use crate::disk::GroupId;
 use crate::driver::AdminError;
 use crate::machine::Machine;
 use crate::node::calls::context::{Context, Pending, Scope};
-
-/// The pause before the next attempt to find the leader, and while another change is in progress.
-const SHORT_PAUSE: Duration = Duration::from_millis(20);
-pub(super) const LONG_PAUSE: Duration = Duration::from_millis(100);
+use crate::request::admin_retries::{AdminRetries, SHORT_PAUSE};
 
 enum State {
     PausedUntil(Duration),
@@ -29,9 +26,7 @@ pub(super) struct Errand {
     /// The node that has asked for it.
     pub(super) from: NodeId,
     deadline: Duration,
-    forwards: bool,
-    /// Whether it retries after [`AdminError::NotDone`].
-    persists: bool,
+    retries: AdminRetries,
     state: State,
 }
 
@@ -42,18 +37,21 @@ impl Errand {
         operation: Operation,
         persists: bool,
     ) -> Errand {
+        let forwards = scope.forwards && !matches!(operation, Operation::DeleteGroup(_));
+        let persists = persists || matches!(operation, Operation::Upgrade { .. });
+        // Each of its steps follows from the present members.
+        let idempotent = matches!(operation, Operation::SetMember(_));
         Errand {
             group: scope.group,
             from: cx.own.id,
             deadline: scope.deadline.unwrap_or(cx.timeout()),
-            forwards: scope.forwards && !matches!(operation, Operation::DeleteGroup(_)),
-            persists: persists || matches!(operation, Operation::Upgrade { .. }),
+            retries: AdminRetries::new(forwards, persists, idempotent),
             operation: Box::new(operation),
             state: State::PausedUntil(Duration::ZERO),
         }
     }
 
-    /// Begins again after its end.
+    /// Begins again after its end. A later error still accounts for the earlier attempts.
     pub(super) fn repeat(&mut self, now: Duration, deadline: Duration) {
         self.deadline = deadline;
         self.state = State::PausedUntil(now + SHORT_PAUSE);
@@ -61,16 +59,13 @@ impl Errand {
 
     pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<Bytes, AdminError>> {
         loop {
-            let result = ready!(self.attempt(cx));
-            let pause = match result {
-                Err(AdminError::NotLeader) if self.forwards => SHORT_PAUSE,
-                Err(AdminError::NotDone(_)) if self.persists => LONG_PAUSE,
-                _ => return Poll::Ready(result),
+            let error = match ready!(self.attempt(cx)) {
+                Ok(reply) => return Poll::Ready(Ok(reply)),
+                Err(error) => error,
             };
-            // A timeout of the last attempt would turn a refusal into an unknown outcome.
-            if cx.time_until(self.deadline) < 2 * pause {
-                return Poll::Ready(result);
-            }
+            let Some(pause) = self.retries.pause_after(&error, cx.time_until(self.deadline)) else {
+                return Poll::Ready(Err(self.retries.give_up(error)));
+            };
             self.state = State::PausedUntil(cx.now + pause);
         }
     }
@@ -89,9 +84,9 @@ impl Errand {
     fn begin<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Result<State, AdminError> {
         let leader = cx.driver(self.group)?.view().leader;
         if leader.is_some_and(|leader| cx.runtime.ignores_calls(leader)) {
-            self.forwards = false;
+            self.retries.forwards = false;
         }
-        if leader == Some(cx.own.id) || !self.forwards {
+        if leader == Some(cx.own.id) || !self.retries.forwards {
             let local = Local::begin(cx, self.group, self.from, (*self.operation).clone(), self.deadline)?;
             return Ok(State::Here(Box::new(local)));
         }

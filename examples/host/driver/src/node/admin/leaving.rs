@@ -20,6 +20,8 @@ use crate::node::calls::reading::Confirmation;
 /// The maximum number of groups that a node changes in one round.
 const MAX_BATCH: usize = 128;
 
+pub(super) const NO_OTHER_VOTER: &str = "it has no other voter: give it one, or replace the node";
+
 /// A leader's result for one group.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Outcome {
@@ -104,8 +106,7 @@ impl Leaving {
             return Ok(Some(Operation::SetMember(member)));
         }
         if now.voters == [self.old] {
-            let why = "it has no other voter: replace the node, or delete the group";
-            return Err(AdminError::Refused(why.to_owned()));
+            return Err(AdminError::Refused(NO_OTHER_VOTER.to_owned()));
         }
         let changes = ConfChangeV2::remove(self.old).changes;
         Ok(Some(Operation::Change { changes, book: AddressBook::default(), force: false }))

@@ -57,15 +57,15 @@ impl Local {
                 Local::Upgrading(Pending::begin(|it| driver.confirm_upgrade(it)))
             }
             Operation::Transfer(to) => {
-                Local::Waiting(Pending::begin(|answer| driver.transfer(Transfer { to, answer })))
+                Local::Waiting(Pending::begin(|answer| driver.transfer_for(from, Transfer { to, answer })))
             }
             Operation::DeleteGroup(id) => Local::Waiting(Pending::begin(|it| driver.delete_group(id, it))),
             Operation::Service(request) => Local::Serving(Pending::begin(|answer| {
                 cx.runtime.call_service(ServiceCall { group, from, request, answer });
             })),
             Operation::CatchUp(id) => Local::Measuring(id),
-            // It is a request to a node, not to one of its groups.
-            Operation::Leave(_) => return Err(unknown()),
+            // These are requests to a node, not to one of its groups.
+            Operation::Leave(_) | Operation::Survey(_) => return Err(unknown()),
         })
     }
 

@@ -1,7 +1,7 @@
 //! The encoding of calls to the leader, and of their replies.
 //!
 //! ```text
-//! request   timeout in milliseconds (4 bytes, big-endian), then 0 and the service's bytes, or 1 and JSON
+//! request   a `CallHeader`, then the service's bytes or JSON
 //! reply     0 and the service's bytes or JSON, or 1 and an error in JSON
 //! ```
 
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{AdminError, Member};
+use crate::protocol::call::{CallHeader, CallKind};
 
 /// A request that only the leader can carry out.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,6 +33,7 @@ pub enum Operation {
     Transfer(Option<NodeId>),
     CatchUp(NodeId),
     Leave(Leave),
+    Survey(Question),
     /// A request of the service itself.
     #[serde(skip)]
     Service(Bytes),
@@ -48,22 +50,30 @@ pub struct Leave {
     pub(crate) groups: BTreeSet<u64>,
 }
 
+/// Asks a node what stands in the way of taking members out of the cluster. It changes nothing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Question {
+    pub(crate) old: Vec<NodeId>,
+    /// The change of the first group, or `None` for a replacement, which costs no group a voter.
+    pub(crate) change: Option<Vec<ConfChangeSingle>>,
+    /// The further groups.
+    pub(crate) groups: BTreeSet<u64>,
+}
+
 impl Operation {
     pub(crate) fn encode(&self, timeout: Duration) -> Bytes {
-        let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).to_be_bytes();
         match self {
-            Operation::Service(request) => [&millis[..], &[0], request].concat().into(),
-            _ => [&millis[..], &[1], &to_json(self)].concat().into(),
+            Operation::Service(request) => CallHeader { timeout, kind: CallKind::Service }.encode(request),
+            _ => CallHeader { timeout, kind: CallKind::Administration }.encode(&to_json(self)),
         }
     }
 
     /// Returns the operation and its timeout, or `None` if this version doesn't know it.
     pub(crate) fn decode(mut request: Bytes) -> Option<(Operation, Duration)> {
-        let timeout = Duration::from_millis(request.try_get_u32().ok()?.into());
-        match request.try_get_u8().ok()? {
-            0 => Some((Operation::Service(request), timeout)),
-            1 => Some((serde_json::from_slice(&request).ok()?, timeout)),
-            _ => None,
+        let CallHeader { timeout, kind } = CallHeader::decode(&mut request)?;
+        match kind {
+            CallKind::Service => Some((Operation::Service(request), timeout)),
+            CallKind::Administration => Some((serde_json::from_slice(&request).ok()?, timeout)),
         }
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::errand::Errand;
 use super::leaving::Leaving;
 use super::operation::{Operation, encode_reply, to_json, unknown};
+use super::survey::Findings;
 use crate::driver::{AdminError, ReceivedCall};
 use crate::machine::Machine;
 use crate::node::calls::context::{Call, Class, Context, Next, Scope};
@@ -14,6 +15,7 @@ use crate::node::calls::context::{Call, Class, Context, Next, Scope};
 enum Work {
     Errand(Errand),
     Leaving(Leaving),
+    Done(Bytes),
 }
 
 pub(crate) struct Serving {
@@ -26,11 +28,13 @@ impl Serving {
         Serving { call, work: None }
     }
 
-    fn begin<M: Machine>(&self, cx: &Context<'_, M>, scope: &Scope) -> Result<Work, AdminError> {
+    fn begin<M: Machine>(&self, cx: &mut Context<'_, M>, scope: &Scope) -> Result<Work, AdminError> {
         let (operation, timeout) = Operation::decode(self.call.request.clone()).ok_or_else(unknown)?;
         let deadline = cx.now + timeout;
-        if let Operation::Leave(leave) = &operation {
-            return Ok(Work::Leaving(Leaving::new(cx, leave, deadline)));
+        match &operation {
+            Operation::Leave(leave) => return Ok(Work::Leaving(Leaving::new(cx, leave, deadline))),
+            Operation::Survey(question) => return Ok(Work::Done(to_json(&Findings::of(cx, question)))),
+            _ => {}
         }
         let mut errand = Errand::new(cx, &Scope { deadline: Some(deadline), ..*scope }, operation, false);
         errand.from = self.call.from;
@@ -46,6 +50,7 @@ impl Serving {
         match self.work.insert(work) {
             Work::Errand(errand) => errand.poll(cx),
             Work::Leaving(leaving) => leaving.poll(cx).map(|outcomes| Ok(to_json(&outcomes))),
+            Work::Done(reply) => Poll::Ready(Ok(reply.clone())),
         }
     }
 }

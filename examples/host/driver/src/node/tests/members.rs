@@ -136,6 +136,7 @@ fn a_removed_node_leaves_all_groups_or_the_error_names_one() {
     world.add_group(8, &[3], &[3]);
     let refusal = world.remove(1, 3).unwrap_err().to_string();
     assert!(refusal.contains("group 8 (it has no other voter"), "{refusal}");
+    assert_eq!(world.members(2, 7), [vec![2, 3], vec![]]);
     world.ask(1, |done| Request::delete_group(GroupId(8), done)).unwrap();
     world.remove(1, 3).unwrap();
     assert_eq!(world.members(2, 7), [vec![2], vec![]]);
@@ -203,4 +204,87 @@ fn a_replacement_names_the_group_that_the_new_node_does_not_run() {
     for error in [patient, hasty].map(|it| it.unwrap_err().to_string()) {
         assert!(error.contains("group 8 (node 4 is a learner"), "{error}");
     }
+}
+
+#[test]
+fn a_leader_that_is_partitioned_amid_an_addition_does_not_claim_that_nothing_was_done() {
+    for is_voter in [false, true] {
+        let mut world = World::new(3);
+        let (leader, follower) = world.settle();
+        world.start(4, 4);
+        let result = world.begin(leader, |done| Request::set_member(replacing(follower, 4), done));
+        world.until(|it| {
+            let now = it.nodes[&leader].status(FIRST)?.conf_state;
+            if is_voter { now.voters } else { now.learners }.contains(&4).then_some(())
+        });
+        world.loses = Box::new(move |it| [it.from(), it.to()].contains(&id(leader)));
+        let error = world.until(|_| result.try_recv().ok()).unwrap_err();
+        assert!(matches!(error, AdminError::Unknown(_) | AdminError::StillLearner { .. }), "{error:?}");
+    }
+}
+
+#[test]
+fn an_addition_outlasts_its_leader() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    world.start(4, 4);
+    let deadline = world.now + Duration::from_secs(10);
+    let result =
+        world.begin(follower, |done| Request::set_member(member(4, "node:4"), done).deadline(deadline));
+    world.until(|it| it.nodes[&leader].status(FIRST)?.conf_state.learners.contains(&4).then_some(()));
+    world.nodes.remove(&leader);
+    assert_eq!(world.until(|_| result.try_recv().ok()).unwrap().now.voters.len(), 4);
+}
+
+#[test]
+fn a_removal_that_any_group_would_refuse_changes_no_group() {
+    let mut world = World::new(5);
+    world.add_group(7, &[1, 2, 3], &[1, 2, 3]);
+    world.add_group(8, &[2, 3, 5], &[2, 3, 5]);
+    world.nodes.remove(&5);
+    world.run(5);
+    let error = world.remove(1, 3).unwrap_err().to_string();
+    assert!(
+        error.contains("group 8 (the cluster would stop") && error.ends_with("nothing was changed"),
+        "{error}"
+    );
+    world.nodes.remove(&4);
+    world.run(5);
+    assert!(matches!(world.remove(1, 3), Err(AdminError::Refused(why)) if why.contains("would stop")));
+    assert_eq!(world.members(1, 7), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn a_group_without_a_leader_prevents_only_the_removal_of_its_possible_members() {
+    let mut world = World::new(7);
+    world.add_group(7, &[1, 2, 6, 7], &[1, 2, 6, 7]);
+    world.add_group(8, &[3, 6], &[3, 6]);
+    world.nodes.retain(|node, _| *node < 7);
+    world.add_group(9, &[5], &[5]);
+    world.nodes.retain(|node, _| *node < 5);
+    world.run(5);
+    for (node, words) in
+        [(6, "node 6 hasn't left group 7 (no reachable"), (5, "whether node 5 is in group 9")]
+    {
+        let error = world.remove(1, node).unwrap_err().to_string();
+        assert!(error.contains(words) && !error.contains("delete"), "{error}");
+    }
+    world.ask(1, |done| Request::delete_group(GroupId(9), done)).unwrap();
+    assert_eq!(world.remove(1, 5).unwrap().now.voters.len(), 6);
+}
+
+#[test]
+fn a_follower_that_asks_for_a_transfer_is_chosen_last() {
+    let mut world = World::new(3);
+    for offset in [1, 2] {
+        let leader = world.settle().0;
+        let asker = (leader + offset - 1) % 3 + 1;
+        world.ask(asker, |done| Request::transfer(None, done)).unwrap();
+        assert_eq!(world.settle().0, 6 - leader - asker);
+    }
+    let (leader, asker) = world.settle();
+    world.nodes.remove(&(6 - leader - asker));
+    world.run(3);
+    world.ask(asker, |done| Request::transfer(None, done)).unwrap();
+    assert_eq!(world.nodes[&leader].view(FIRST).unwrap().leader, Some(id(asker)));
 }

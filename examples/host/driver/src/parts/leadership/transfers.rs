@@ -18,8 +18,8 @@ pub(crate) struct Transfers {
     started: Vec<Waiting>,
     /// Transfers for which this node has stepped down, but the new leader isn't known yet.
     handed_over: Vec<Waiting>,
-    /// Transfers that wait until the other nodes have applied the last change.
-    delayed: Vec<Transfer>,
+    /// Transfers that wait until the other nodes have applied the last change, each with its requesting node.
+    delayed: Vec<(NodeId, Transfer)>,
     requested_term: Term,
 }
 
@@ -34,15 +34,15 @@ impl Transfers {
         self.requested_term
     }
 
-    pub(crate) fn delay(&mut self, transfer: Transfer) {
-        self.delayed.push(transfer);
+    pub(crate) fn delay(&mut self, asker: NodeId, transfer: Transfer) {
+        self.delayed.push((asker, transfer));
     }
 
     pub(crate) fn has_delayed(&self) -> bool {
         !self.delayed.is_empty()
     }
 
-    pub(crate) fn take_delayed(&mut self) -> Vec<Transfer> {
+    pub(crate) fn take_delayed(&mut self) -> Vec<(NodeId, Transfer)> {
         std::mem::take(&mut self.delayed)
     }
 

@@ -1,24 +1,52 @@
 //! Checks the membership changes that operators request, before the core gets them.
 
 use raft_core::{RawNode, Storage};
-use raft_proto::{ConfChangeKind, ConfChangeV2, NodeId};
+use raft_proto::{ConfChangeKind, ConfChangeSingle, ConfChangeV2, Index, NodeId};
 
+use crate::disk::internal::change_of;
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 use crate::parts::roster::Roster;
-use crate::request::admin::Change;
+
+/// The most bytes of unapplied entries that are searched for a membership change.
+const SEARCHED_BYTES: u64 = 1 << 20;
+
+/// Explains why a leader refuses these changes unless they are forced.
+pub(crate) fn objection(
+    changes: &[ConfChangeSingle],
+    raft: &RawNode<impl Storage>,
+    roster: &Roster,
+    peers: &Peers,
+    now: u64,
+) -> Option<String> {
+    missing_majority(changes, raft, roster, peers, now).or_else(|| outdated(changes, roster, peers))
+}
+
+/// Returns whether an entry after `applied` may add one of these nodes.
+pub(crate) fn may_add(nodes: &[NodeId], applied: Index, raft: &RawNode<impl Storage>) -> bool {
+    let last = raft.inspect().last_index();
+    if applied >= last {
+        return false;
+    }
+    let entries = raft.storage().entries(applied.next()..last.next(), SEARCHED_BYTES);
+    let Some(entries) = entries.ok().filter(|it| it.last().is_some_and(|entry| entry.index == last)) else {
+        return true;
+    };
+    let mut changes = entries.iter().filter_map(change_of).flat_map(|change| change.changes);
+    changes.any(|it| it.kind != ConfChangeKind::Remove && it.node.is_some_and(|id| nodes.contains(&id)))
+}
 
 /// Explains why the voters after this change would be no majority. `None` if they would be one, or if
 /// this node can't tell.
-pub(super) fn missing_majority(
-    change: &Change,
+fn missing_majority(
+    changes: &[ConfChangeSingle],
     raft: &RawNode<impl Storage>,
     roster: &Roster,
     peers: &Peers,
     now: u64,
 ) -> Option<String> {
     let me = raft.id();
-    let next = ConfChangeV2 { changes: change.changes.clone(), ..ConfChangeV2::default() };
+    let next = ConfChangeV2 { changes: changes.to_vec(), ..ConfChangeV2::default() };
     let next = raft.membership().apply(&next).ok().filter(|_| raft.leader() == Some(me))?;
     let since = now.saturating_sub(raft.timeouts(2));
     let is_alive = |id: NodeId| {
@@ -40,9 +68,9 @@ pub(super) fn missing_majority(
 }
 
 /// Explains why a node that this change adds would stop: it doesn't know the commands of the others.
-pub(super) fn outdated(change: &Change, roster: &Roster, peers: &Peers) -> Option<String> {
+fn outdated(changes: &[ConfChangeSingle], roster: &Roster, peers: &Peers) -> Option<String> {
     let version = roster.book().command_version();
-    let added = change.changes.iter().filter(|single| single.kind != ConfChangeKind::Remove);
+    let added = changes.iter().filter(|single| single.kind != ConfChangeKind::Remove);
     let outdated = added.filter_map(|single| single.node).find(|id| peers.lacks(*id, version));
     outdated.map(|id| {
         format!(

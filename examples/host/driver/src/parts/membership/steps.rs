@@ -271,13 +271,17 @@ impl Unfinished {
     /// Returns the reason why the request ends early. Says what it leaves behind.
     fn stopped(&self, error: AdminError, now: &Situation) -> AdminError {
         let (id, learns) = (self.member.id, now.state.learners.contains(&self.member.id));
+        let responds = now.peer.as_ref().is_some_and(|peer| peer.recently_active);
         match error {
+            AdminError::Refused(why) if learns && self.changed.is_some() => {
+                let changed = Changed { index: self.changed.unwrap_or(now.applied), now: now.state.clone() };
+                AdminError::StillLearner { id, changed: Box::new(changed), responds, why }
+            }
             AdminError::Refused(why) if learns => {
                 AdminError::Refused(format!("node {id} stays a learner: {why}"))
             }
             AdminError::NotDone(delayed) if learns && self.member.votes => {
                 let changed = Changed { index: self.changed.unwrap_or(now.applied), now: now.state.clone() };
-                let responds = now.peer.as_ref().is_some_and(|peer| peer.recently_active);
                 let why = match &now.peer {
                     _ if !responds => "it doesn't respond".to_owned(),
                     Some(PeerStatus { state: PeerState::Snapshot { .. }, .. }) => {
@@ -292,6 +296,9 @@ impl Unfinished {
             }
             AdminError::NotLeader | AdminError::NotDone(_) if self.changed.is_some() => {
                 AdminError::Unknown("the leader changed, or the last change didn't finish in time")
+            }
+            AdminError::Refused(_) if self.changed.is_some() => {
+                AdminError::Unknown("a change was made, and the next one was refused")
             }
             error => error,
         }

@@ -2,10 +2,9 @@
 
 use std::fmt::Debug;
 
-use raft_proto::{ConfChangeKind, Entry, Index, Payload};
+use raft_proto::{Index, Payload};
 
 use super::{Cluster, Group};
-use crate::disk::internal::change_of;
 use crate::machine::Machine;
 use crate::simulation::clients::Ended;
 use crate::simulation::outcome::{Check, Mark};
@@ -38,9 +37,9 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             if let Payload::Normal(command) = &entry.payload {
                 self.check_version(at, self.subject.version_of(command))?;
             }
-            self.report.changes += u64::from(changes_members(entry));
             let Group { clients, reference } = &mut self.groups[at.group];
             reference.commit(entry)?;
+            self.report.changes += u64::from(reference.changes.last().is_some_and(|it| it.0 == entry.index));
             if let Some(Committed { bytes, effect: Effect::Applied(_), .. }) =
                 reference.command_at(entry.index)
             {
@@ -101,10 +100,4 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         }
         Ok(())
     }
-}
-
-/// Returns whether an entry changes the voters or the learners, and not only the address book.
-fn changes_members(entry: &Entry) -> bool {
-    let changes = change_of(entry).map(|change| change.changes).unwrap_or_default();
-    changes.iter().any(|change| change.kind != ConfChangeKind::Update)
 }
