@@ -152,6 +152,11 @@ impl Repair {
         }
     }
 
+    /// Returns whether the node has had entries.
+    pub(crate) fn has_had_data(&self) -> bool {
+        self.directory.is_some()
+    }
+
     /// Updates the number of earlier repairs whose files the node keeps.
     pub fn set_sets_aside(&mut self, count: usize) {
         self.sets_aside = count;

@@ -37,9 +37,10 @@ impl Transport {
         let dialled = timeout(time, dial(self, &stranger, Purpose::Snapshot, &target)).await;
         match dialled.unwrap_or_else(|late| Err(late.into())) {
             Ok((_, other)) => Found::Process(other.process),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                Found::of_refusal(error.to_string(), id, &self.own)
-            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => match error.downcast::<Refusal>() {
+                Ok(refusal) => Found::of_refusal(&refusal, id, &self.own),
+                Err(other) => Found::Refusal(other.to_string()),
+            },
             Err(error) => Found::Nothing(error.to_string()),
         }
     }

@@ -94,6 +94,10 @@ async fn serve(
             debug!(log, "peer connected"; "addr" => %addr, "lane" => ?hello.purpose);
             // Sending fails only if the node has stopped.
             let _ = transport.events.send(PeerEvent::connected(&hello.from)).await;
+            if let Some(event) = hello.dialled.as_ref().and_then(|it| PeerEvent::reached(&transport.own, it))
+            {
+                let _ = transport.events.send(event).await;
+            }
             let signs = Signs::agreed(transport.own.silence_ms, hello.from.silence_ms);
             let (reader, mut writer) = tokio::io::split(stream);
             tokio::select! {
@@ -134,7 +138,9 @@ async fn handshake(
         None => (Box::new(stream), None),
     };
     let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    let checked = hello::decode(frame).and_then(|hello: Hello| {
+    let decoded = hello::decode::<Hello>(frame);
+    let reads_codes = decoded.as_ref().is_ok_and(|hello| hello.from.reads_codes);
+    let checked = decoded.and_then(|hello| {
         if cert.is_some_and(|cert| !tls::belongs_to(&cert, hello.from.id)) {
             return Err(Refusal::OtherCertificate(hello.from.id));
         }
@@ -147,7 +153,7 @@ async fn handshake(
     if !matches!(checked, Err(Refusal::NotThisProtocol)) {
         let welcome = match &checked {
             Ok((_, hello)) => Welcome::Accepted(transport.identity(hello.from.id)),
-            Err(refusal) => Welcome::Refused(refusal.to_string()),
+            Err(refusal) => Welcome::Refused(refusal.rejection(transport.own.id, reads_codes)),
         };
         let mut buffer = BytesMut::new();
         put_frame(&mut buffer, |buffer| hello::encode(&welcome, buffer))
@@ -272,7 +278,8 @@ mod tests {
     async fn a_transfer_ends_when_the_node_joins_another_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let (transport, mut sender, _received) = start(dir.path()).await;
-        let hello = Hello { purpose: Purpose::Snapshot, from: identity(2), to: transport.own.id };
+        let hello =
+            Hello { purpose: Purpose::Snapshot, from: identity(2), to: transport.own.id, dialled: None };
         let mut buffer = BytesMut::new();
         put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer)).unwrap();
         sender.write_all(&buffer).await.unwrap();

@@ -35,6 +35,7 @@ type Question = Box<dyn FnOnce(&mut Waiting) + Send>;
 
 /// Passes the peers' handshakes and packets to the node, and sends its responses.
 pub(crate) struct Observer {
+    pub(crate) id: NodeId,
     pub(crate) tls: Option<Tls>,
     /// The addresses of the other nodes in the settings.
     pub(crate) peers: BTreeMap<NodeId, String>,
@@ -60,7 +61,7 @@ impl Observer {
             // This tells the peer the node's address, and makes it connect at once.
             tasks.spawn(async move {
                 let Ok(from) = this.ask(|node| node.announcement()).await else { return };
-                let hello = Hello { purpose: Purpose::Snapshot, from, to: id };
+                let hello = Hello { purpose: Purpose::Snapshot, from, to: id, dialled: None };
                 this.trace(this.dial(&hello, &addr).await.map(drop));
             });
         }
@@ -88,7 +89,7 @@ impl Observer {
         let signs = Signs::agreed(own.silence_ms, peer.silence_ms);
         let (reader, mut writer) = split(incoming);
         let respond = async {
-            let hello = Hello { purpose: Purpose::Control, from: own, to: peer.id };
+            let hello = Hello { purpose: Purpose::Control, from: own, to: peer.id, dialled: None };
             let mut outgoing = match (self.dial(&hello, &peer.addr).await, self.peers.get(&peer.id)) {
                 (Err(_), Some(addr)) => self.dial(&hello, addr).await?,
                 (dialled, _) => dialled?,
@@ -122,16 +123,17 @@ impl Observer {
         let hello: Hello = hello::decode(frame)?;
         let from = hello.from.clone();
         let own = match cert {
-            Some(cert) if !tls::belongs_to(&cert, from.id) => {
-                Err(Refusal::OtherCertificate(from.id).to_string())
-            }
+            Some(cert) if !tls::belongs_to(&cert, from.id) => Err(Refusal::OtherCertificate(from.id)),
             _ => self.ask(move |node| node.accept(&hello)).await?,
         };
         // This node echoes the peer's keepalives, so they must be frequent enough for both.
         let own = own.map(|own| Identity { silence_ms: from.silence_ms, ..own });
-        let welcome = own.clone().map_or_else(Welcome::Refused, Welcome::Accepted);
+        let welcome = match &own {
+            Ok(own) => Welcome::Accepted(own.clone()),
+            Err(refusal) => Welcome::Refused(refusal.rejection(self.id, from.reads_codes)),
+        };
         send(&mut stream, |out| hello::encode(&welcome, out)).await?;
-        Ok((stream, from, own.map_err(invalid)?))
+        Ok((stream, from, own?))
     }
 
     async fn dial(&self, hello: &Hello, addr: &str) -> io::Result<Stream> {
@@ -146,7 +148,7 @@ pub(crate) async fn identify(
     to: NodeId,
     addr: &str,
 ) -> io::Result<Identity> {
-    Ok(dial(&Hello { purpose: Purpose::Snapshot, from: own.clone(), to }, tls, addr).await?.1)
+    Ok(dial(&Hello { purpose: Purpose::Snapshot, from: own.clone(), to, dialled: None }, tls, addr).await?.1)
 }
 
 async fn dial(hello: &Hello, tls: Option<&Tls>, addr: &str) -> io::Result<(Stream, Identity)> {
@@ -161,7 +163,7 @@ async fn dial(hello: &Hello, tls: Option<&Tls>, addr: &str) -> io::Result<(Strea
         let frame = read_frame(&mut stream, MAX_HELLO).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         match hello::decode(frame)? {
             Welcome::Accepted(peer) => Ok((stream, peer)),
-            Welcome::Refused(reason) => Err(invalid(reason)),
+            Welcome::Refused(rejection) => Err(invalid(rejection.reason())),
         }
     };
     timeout(TIMEOUT, handshake).await?

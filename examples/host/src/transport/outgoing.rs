@@ -49,6 +49,10 @@ pub(super) async fn run(transport: Arc<Transport>, peer: Arc<Peer>, purpose: Pur
                 if other.is_connected() {
                     peer.outage().on_connected(peer.id, &transport.log);
                 }
+                if let Some(event) = target.as_ref().and_then(|it| PeerEvent::reached(&identity, &it.addr)) {
+                    // Sending fails only if the node has stopped.
+                    let _ = transport.events.send(event).await;
+                }
                 peer.addresses().set_current(target);
                 info!(log, "connected to a peer"; "addr" => peer.addresses().current(), "lane" => ?purpose);
                 let signs = Signs::agreed(transport.own.silence_ms, identity.silence_ms);
@@ -137,7 +141,12 @@ pub(super) async fn dial(
             Some(tls) => tls.connect(stream, peer.id).await?,
             None => Box::new(stream),
         };
-        let hello = Hello { purpose, from: transport.identity(peer.id), to: peer.id };
+        let hello = Hello {
+            purpose,
+            from: transport.identity(peer.id),
+            to: peer.id,
+            dialled: Some(target.addr.clone()),
+        };
         let mut buffer = BytesMut::new();
         put_frame(&mut buffer, |buffer| hello::encode(&hello, buffer))
             .map_err(|_| io::ErrorKind::InvalidData)?;

@@ -14,7 +14,7 @@ use crate::oneshot::Sender;
 use crate::parts::leadership::followers::{Follower, followers};
 use crate::parts::leadership::succession::removed_leader;
 use crate::parts::leadership::{Reason, Situation};
-use crate::parts::membership::{add_addresses, add_identities, checks};
+use crate::parts::membership::{add_identities, checks};
 use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 
@@ -78,7 +78,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
         let mut missing = AddressBook::default();
         add_identities(&mut missing, self.raft.id(), &self.roster, &self.peers);
-        add_addresses(&mut missing, self.raft.id(), &self.roster, &self.peers);
+        missing.addrs = self.peers.unrecorded_addresses(self.raft.id(), &self.roster);
         self.upgrades.add_formats(&mut missing, &self.roster, &self.peers);
         self.membership.complete_book(&missing, &mut self.raft, self.ticks);
     }

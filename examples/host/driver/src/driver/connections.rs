@@ -19,6 +19,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.membership.review_book();
         }
         if is_new {
+            // The address of a node counts only while it is connected.
+            if self.peers.address(id).is_some_and(|addr| self.roster.book().addr(id) != Some(addr)) {
+                self.membership.review_book();
+            }
             self.digests.hurry();
             self.wake();
         }
@@ -41,14 +45,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.reporting.send_soon();
     }
 
-    /// Handles that a node responds at this address, which a leader records for all members. Returns whether
-    /// that is new.
-    pub(crate) fn knows_address(&mut self, id: NodeId, addr: &str) -> bool {
-        let is_new = self.peers.set_address(id, addr);
-        if is_new {
+    /// Handles that a node responds at this address, which a leader records for all members.
+    pub(crate) fn knows_address(&mut self, id: NodeId, addr: &str) {
+        if self.peers.set_address(id, addr) {
             self.membership.review_book();
         }
-        is_new
     }
 
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | has a cluster | stops | takes no part in electing an empty node while that member is connected |
 //! | is such a lone voter, too | stops if that one has the lower id, and otherwise waits for its decision | as above |
+//! | was bootstrapped with other voters, and waits for them | stops | begins |
 //! | is empty or absent | begins | begins |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use std::time::Duration;
 use raft_proto::{Body, NodeId};
 
 use super::identity::Identity;
-use super::refusal::{OTHER_DATA, OWN_HISTORY, Refusal};
+use super::refusal::{Code, Rejection};
 
 /// A member is absent after this many ticks and this time without a response.
 const ABSENT_TICKS: u64 = 20;
@@ -26,6 +27,8 @@ const ABSENT_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     Empty,
+    /// It is one of several initial voters, and has no entries yet.
+    Bootstrapped,
     /// It is a lone voter that still greets its members.
     Undecided,
     HasCluster,
@@ -33,18 +36,20 @@ pub enum Finding {
 
 impl Finding {
     pub(crate) fn of_accepting(peer: &Identity) -> Finding {
-        if peer.cluster_uid.is_some() || peer.founding { Finding::HasCluster } else { Finding::Empty }
+        if peer.cluster_uid.is_some() || peer.founding {
+            Finding::HasCluster
+        } else if peer.initial_voters.is_empty() {
+            Finding::Empty
+        } else {
+            Finding::Bootstrapped
+        }
     }
 
-    /// Reads the words of a refusal, because that is all that earlier releases send.
-    pub(crate) fn of_refusing(peer: NodeId, reason: &str) -> Option<Finding> {
-        if reason == Refusal::Undecided(peer).to_string() {
+    pub(crate) fn of_refusing(peer: NodeId, rejection: &Rejection) -> Option<Finding> {
+        if rejection.says(Code::Undecided, peer) {
             return Some(Finding::Undecided);
         }
-        let has_data = reason.contains(&format!("node {peer} {OTHER_DATA}"))
-            || reason.contains(&format!("node {peer} {OWN_HISTORY}"))
-            || reason == Refusal::InRepair(peer).to_string();
-        has_data.then_some(Finding::HasCluster)
+        rejection.says(Code::HasCluster, peer).then_some(Finding::HasCluster)
     }
 }
 
@@ -95,7 +100,7 @@ impl FirstStart {
             return false;
         }
         match (finding, self.lone_voter) {
-            (Finding::Empty, _) => {
+            (Finding::Empty, _) | (Finding::Bootstrapped, None) => {
                 self.awaited.remove(&peer);
                 self.with_data.remove(&peer);
             }
@@ -107,7 +112,7 @@ impl FirstStart {
             (Finding::Undecided, Some(own)) if own < peer => {
                 self.awaited.insert(peer, self.timeout);
             }
-            (Finding::Undecided | Finding::HasCluster, Some(_)) => return true,
+            (Finding::Bootstrapped | Finding::Undecided | Finding::HasCluster, Some(_)) => return true,
         }
         false
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::first_start::Finding;
 use super::identity::Identity;
 use super::known::Known;
-use super::refusal::{Refusal, VERSION};
+use super::refusal::{Code, Refusal, Rejection, VERSION};
 
 const MAGIC: &[u8; 8] = b"rafthost";
 /// The maximum size of a hello or welcome.
@@ -37,14 +37,16 @@ pub struct Hello {
     pub purpose: Purpose,
     pub from: Identity,
     pub to: NodeId,
+    /// The address to which the node has connected. Releases up to 0.1.4 don't say.
+    #[serde(default)]
+    pub dialled: Option<String>,
 }
 
 /// The response to a [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Welcome {
     Accepted(Identity),
-    /// The reason for refusing the connection.
-    Refused(String),
+    Refused(Rejection),
 }
 
 /// A refused handshake that calls a node's data into question. It recurs with each attempt to connect.
@@ -63,11 +65,10 @@ pub enum Dispute {
 impl Dispute {
     /// Returns what a peer's refusal says about the data of the node `own`.
     pub fn of_refused(refusal: &Refusal, own: NodeId) -> Option<Dispute> {
-        let Refusal::ByPeer(reason) = refusal else { return None };
-        if reason.starts_with(&Refusal::OtherDirectory(own).to_string()) {
+        if refusal.peer_says(Code::Retired, own) {
             return Some(Dispute::Retired);
         }
-        reason.starts_with(&Refusal::Cloned(own).to_string()).then_some(Dispute::Cloned)
+        refusal.peer_says(Code::Cloned, own).then_some(Dispute::Cloned)
     }
 }
 
@@ -139,7 +140,7 @@ impl Welcome {
     pub fn finding(&self, dialled: NodeId) -> Option<Finding> {
         match self {
             Welcome::Accepted(peer) => (peer.id == dialled).then(|| Finding::of_accepting(peer)),
-            Welcome::Refused(reason) => Finding::of_refusing(dialled, reason),
+            Welcome::Refused(rejection) => Finding::of_refusing(dialled, rejection),
         }
     }
 
@@ -149,7 +150,7 @@ impl Welcome {
     /// Returns the reason if either side refuses the connection.
     pub fn check(self, own: &Identity, known: &Known, dialled: NodeId) -> Result<Identity, Refusal> {
         match self {
-            Welcome::Refused(reason) => Err(Refusal::ByPeer(reason)),
+            Welcome::Refused(rejection) => Err(Refusal::ByPeer(rejection)),
             Welcome::Accepted(identity) => {
                 if identity.id != dialled {
                     return Err(Refusal::WrongNode { wanted: dialled, found: identity.id });
@@ -189,6 +190,7 @@ mod tests {
             uptime_ms: 0,
             initial_voters: Vec::new(),
             relays: true,
+            reads_codes: true,
             protocol: 0,
         }
     }
@@ -209,7 +211,7 @@ mod tests {
     }
 
     fn hello(from: u64, to: u64) -> Hello {
-        Hello { purpose: Purpose::Snapshot, from: identity(from), to: node(to) }
+        Hello { purpose: Purpose::Snapshot, from: identity(from), to: node(to), dialled: None }
     }
 
     fn encoded(message: &impl Serialize) -> Bytes {
@@ -309,7 +311,8 @@ mod tests {
         assert_eq!(accepted(identity(3)), Ok(identity(3)));
         assert_eq!(accepted(identity(2)), Err(Refusal::WrongNode { wanted: node(3), found: node(2) }));
         assert!(matches!(accepted(in_other_cluster(3)), Err(Refusal::OtherCluster { .. })));
-        let told = Welcome::Refused("why".to_owned()).check(&identity(1), &known(), node(3));
-        assert_eq!(told, Err(Refusal::ByPeer("why".to_owned())));
+        let released: Welcome = serde_json::from_str(r#"{"Refused":"why"}"#).unwrap();
+        let told = released.check(&identity(1), &known(), node(3));
+        assert_eq!(told, Err(Refusal::ByPeer(Rejection::Words("why".to_owned()))));
     }
 }

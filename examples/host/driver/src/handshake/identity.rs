@@ -44,6 +44,9 @@ pub struct Identity {
     /// The node's [`PROTOCOL`](crate::driver::PROTOCOL). It gets no packet of a later one.
     #[serde(default)]
     pub protocol: u32,
+    /// Whether the node can read a refusal that has a [code](super::Code).
+    #[serde(default)]
+    pub reads_codes: bool,
     /// The time in milliseconds for which the node has been running.
     #[serde(default)]
     pub uptime_ms: u64,

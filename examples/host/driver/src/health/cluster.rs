@@ -45,7 +45,7 @@ pub struct MemberHealth {
     /// Its problems, one of each kind, and the most fundamental one first.
     pub problems: Vec<Problem>,
     /// The lowest group in which it votes, and that has no [healthy majority](ClusterHealth::tolerance)
-    /// without it. `None` if the node can be stopped now.
+    /// without it. [`ClusterHealth::can_stop`] checks this and more.
     pub needed_by: Option<u64>,
 }
 
@@ -111,6 +111,11 @@ impl ClusterHealth {
                     Problem::new(ProblemKind::Isolated, format!("node {id} has no link with node {other}"));
                 problem::insert(&mut member.problems, Problem { is_fault: false, ..found });
             }
+            if let Some(moved) = outdated_address(*id, nodes) {
+                let detail = format!("node {id} hasn't stored the new address of node {moved} yet");
+                let found = Problem::new(ProblemKind::Lagging, detail);
+                problem::insert(&mut member.problems, Problem { is_fault: false, ..found });
+            }
         }
         let (tolerance, weakest_group) = weakest.unwrap_or_default();
         ClusterHealth { members: members.into_values().collect(), tolerance, weakest_group }
@@ -122,7 +127,7 @@ impl ClusterHealth {
     }
 
     /// Checks that each group in which this node votes keeps a majority of healthy voters that all reach each
-    /// other.
+    /// other, and that the node has stored the address of each member that has moved.
     ///
     /// # Errors
     /// Returns the reason why the node must keep running. An unknown id is an error too, because it may be a
@@ -130,7 +135,10 @@ impl ClusterHealth {
     pub fn can_stop(&self, id: NodeId) -> Result<(), String> {
         let member =
             self.member(id).ok_or_else(|| format!("node {id} isn't a known member: check its id"))?;
-        let Some(group) = member.needed_by else { return Ok(()) };
+        let Some(group) = member.needed_by else {
+            let outdated = member.problems.iter().find(|it| it.kind == ProblemKind::Lagging && !it.is_fault);
+            return outdated.map_or(Ok(()), |problem| Err(problem.to_string()));
+        };
         let is_cause = |problem: &&Problem| problem.is_fault || problem.kind == ProblemKind::Isolated;
         let causes = self.other_voters(id).filter_map(|voter| voter.problems.iter().find(is_cause));
         let faults: String = causes.map(|cause| format!("; {cause}")).collect();
@@ -171,6 +179,15 @@ impl fmt::Display for ClusterHealth {
 
 fn name(group: u64) -> String {
     if group == 0 { "the cluster".to_owned() } else { format!("group {group}") }
+}
+
+/// Returns a member that this node would look for at an earlier address after a restart.
+fn outdated_address(id: NodeId, nodes: &[NodeHealth]) -> Option<u64> {
+    let own = nodes.iter().find(|node| node.id == id)?;
+    let leader = nodes.iter().find(|node| Some(node.id) == own.leader)?;
+    let latest = |member| leader.new_addresses.get(member).or(leader.addresses.get(member));
+    let outdated = own.addresses.iter().find(|(member, addr)| latest(member).is_some_and(|it| it != *addr));
+    outdated.map(|(member, _)| *member)
 }
 
 /// Returns the best view of each group, and the nodes that know of no fault of their own in it.

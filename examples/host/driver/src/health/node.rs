@@ -28,6 +28,12 @@ pub struct NodeHealth {
     /// The other members that aren't connected to it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) disconnected: BTreeSet<NodeId>,
+    /// The members' addresses that the node would have after a restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) addresses: BTreeMap<u64, String>,
+    /// From the leader of the first group: the new addresses that it hasn't recorded yet.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) new_addresses: BTreeMap<u64, String>,
 }
 
 /// A node's view of a group. Of several views of the same group, the greatest is the best informed.
@@ -64,8 +70,18 @@ impl NodeHealth {
     /// Describes a node that can't report on its groups, because it isn't running or has an earlier release.
     /// Without a problem, it counts as healthy in each group whose leader doesn't object.
     pub fn new(id: NodeId, problem: Option<Problem>) -> NodeHealth {
-        let (problems, (groups, peers, disconnected)) = (problem.into_iter().collect(), Default::default());
-        NodeHealth { id, version: None, leader: None, unapplied: 0, problems, groups, peers, disconnected }
+        NodeHealth {
+            id,
+            version: None,
+            leader: None,
+            unapplied: 0,
+            problems: problem.into_iter().collect(),
+            groups: Vec::new(),
+            peers: BTreeMap::new(),
+            disconnected: BTreeSet::new(),
+            addresses: BTreeMap::new(),
+            new_addresses: BTreeMap::new(),
+        }
     }
 
     /// Returns whether the node does its part in all of its groups. It may still have warnings.
@@ -113,6 +129,8 @@ impl NodeHealth {
             }
         }
         self.disconnected.extend(other.disconnected);
+        self.addresses.extend(other.addresses);
+        self.new_addresses.extend(other.new_addresses);
         for (id, peer) in other.peers {
             let known = self.peers.entry(id).or_default();
             *known = known.merge(peer);

@@ -52,7 +52,8 @@ kinds! {
     Isolated = "isolated",
     /// The node is new or has lost data, and doesn't count for a majority yet.
     CatchingUp = "catching_up",
-    /// The node lacks entries that were committed more than three election timeouts ago.
+    /// The node lacks entries that were committed more than three election timeouts ago. As a warning: it
+    /// hasn't stored the new address of a member yet.
     Lagging = "lagging",
     /// The node knows of no commit in the current term, or a commit takes more than three election timeouts.
     NoCommit = "no_commit",
@@ -72,7 +73,7 @@ kinds! {
     SnapshotFailed = "snapshot_failed",
     /// A warning: this node is the only voter of its cluster, and another cluster claims it as its member.
     Claimed = "claimed",
-    /// A warning: the node's files, with those of its machine, take two thirds of their space on a volume.
+    /// A warning: a volume has too little room for the next snapshot, or for catching up from one.
     DiskNearlyFull = "disk_nearly_full",
     /// A warning: a second process has the id of another member, and takes its place if that one stops.
     Duplicate = "duplicate",

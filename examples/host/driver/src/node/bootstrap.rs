@@ -7,7 +7,7 @@ use raft_proto::{ConfState, NodeId};
 use super::error::StartError;
 use super::settings::NodeSettings;
 use crate::disk::{Disk, LogReader};
-use crate::handshake::{FirstStart, Identity};
+use crate::handshake::{Finding, FirstStart, Identity};
 
 impl NodeSettings {
     /// Prepares the data directory for a new cluster whose voters are the `members`. Call this **once on each
@@ -82,7 +82,7 @@ impl Bootstrap {
         response: Result<Identity, String>,
     ) -> Result<(), StartError> {
         match response {
-            Ok(peer) if peer.cluster_uid.is_none() => Ok(()),
+            Ok(peer) if Finding::of_accepting(&peer) != Finding::HasCluster => Ok(()),
             Ok(_) => refused(format!("node {id} at {addr} has one already. Just start this node")),
             Err(why) => refused(format!("node {id} at {addr} may have one already, and responds: {why}")),
         }

@@ -35,6 +35,7 @@ pub(crate) struct Budget {
     /// The ceiling in a simulation, which ignores the volume.
     fixed_ceiling: Option<u64>,
     volumes: Vec<Space>,
+    is_full: bool,
     /// The bytes of all snapshots.
     state: u64,
     /// The size of the log's files, now and at the last review.
@@ -60,7 +61,9 @@ impl Budget {
     /// which entries in flight take beyond its ceiling. The lower bound keeps a large state from writing
     /// snapshots all the time.
     fn ceiling(&self) -> u64 {
-        let room = self.volumes.first().map_or(u64::MAX, |space| space.room);
+        let measured = self.volumes.first().map_or(u64::MAX, |space| space.room);
+        // The measurement doesn't show a quota.
+        let room = if self.is_full { measured.min(self.log + self.state) } else { measured };
         let share = room.saturating_sub(2 * self.state) / 5 * 2;
         self.fixed_ceiling.unwrap_or(share.max(self.state / 2).max(MIN_CEILING))
     }
@@ -70,12 +73,30 @@ impl Budget {
     }
 
     /// Returns the bytes of data on a volume that is nearly full, and the bytes that are left beside them.
+    ///
+    /// A node needs room for three copies of its state. In memory, those are its snapshot, its next one and a
+    /// received one. On disk, they are the machine's files, a received snapshot and the files made from it.
     pub(super) fn shortage(&self) -> Option<(u64, u64)> {
+        let on_disk: u64 = self.volumes.iter().map(|space| space.machine).sum();
+        let snapshots = if on_disk > 0 { on_disk } else { 3 * self.state };
         self.volumes.iter().enumerate().find_map(|(at, &Space { room, machine })| {
-            let (state, used) = if at == 0 { (self.state, self.log + self.state + machine) } else { (0, 0) };
-            let needed = 3 * state + machine / 2 + MIN_CEILING.min(3 * used);
-            (room < needed).then_some((state + machine, room.saturating_sub(state)))
+            // The first volume is that of the data directory.
+            if at > 0 {
+                return (room < machine).then_some((machine, room));
+            }
+            let log = MIN_CEILING.min(3 * (self.log + self.state + machine));
+            (room < snapshots + machine + log)
+                .then_some((self.state + on_disk, room.saturating_sub(self.state)))
         })
+    }
+
+    /// Notes whether the last write has failed for lack of space.
+    pub(super) fn set_full(&mut self, is_full: bool) {
+        if is_full && !self.is_full {
+            self.clean_up();
+        }
+        self.is_due |= is_full != self.is_full;
+        self.is_full = is_full;
     }
 
     pub(super) fn on_measured(&mut self, volumes: Vec<Space>) {
@@ -198,6 +219,36 @@ mod tests {
         let plans = [220, 350, 450].map(|log| review(1_000, &[(0, log)]).1);
         let states = plans.map(|plan| (plan.is_pressing, plan.room.is_used_up));
         assert_eq!(states, [(false, false), (true, false), (true, true)]);
+    }
+
+    #[test]
+    fn a_write_that_fails_for_space_shrinks_the_log_whatever_the_volume_reports() {
+        let (mut budget, before) = review(100_000, &[(0, 3); 100]);
+        assert!(before.trim.is_none() && before.snapshots.is_empty());
+        budget.set_full(true);
+        assert!(budget.is_due());
+        let footprint = Footprint { log: 3 * MIB, ..Footprint::default() };
+        let plan = budget.review((0..100).map(|id| (GroupId(id), footprint)).collect(), 1);
+        assert_eq!((plan.trim.map(|it| it.recent_bytes), plan.snapshots.len()), (Some(0), MAX_SNAPSHOTS));
+        budget.set_full(false);
+        assert_eq!(budget.bytes(), BYTES);
+    }
+
+    #[test]
+    fn without_a_warning_a_machine_on_disk_has_room_to_catch_up() {
+        // Each volume has these MiB in all, and these in the machine's files.
+        let warns = |volumes: &[(u64, u64)]| {
+            let mut budget = Budget::new(None);
+            let space = |&(size, machine): &(u64, u64)| Space {
+                room: (size - machine) * MIB,
+                machine: machine * MIB,
+            };
+            budget.on_measured(volumes.iter().map(space).collect());
+            budget.shortage().is_some()
+        };
+        assert!(warns(&[(480, 180)]) && warns(&[(30_000, 10_000)]) && !warns(&[(30_000, 9_900)]));
+        assert!(!warns(&[(1_100, 0), (2_000, 1_000)]));
+        assert!(warns(&[(990, 0), (2_000, 1_000)]) && warns(&[(1_100, 0), (1_900, 1_000)]));
     }
 
     #[test]

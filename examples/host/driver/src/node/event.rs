@@ -23,6 +23,8 @@ pub enum PeerEvent {
     Dispute(Dispute),
     /// This peer has accepted or refused a handshake.
     Responded(NodeId, Finding),
+    /// A peer, or this node, is reachable at the address that it announces.
+    Reached(NodeId, String),
     /// The connection to this peer failed.
     Unreachable(NodeId),
     /// A node has connected.
@@ -55,6 +57,14 @@ pub enum PeerEvent {
 impl PeerEvent {
     pub fn connected(&Identity { id, directory, process, commands, protocol, .. }: &Identity) -> PeerEvent {
         PeerEvent::Connected { id, directory, process, commands, protocol }
+    }
+
+    /// Returns the event for an accepted handshake that has reached `node` at the address `dialled`.
+    ///
+    /// An address is recorded for all members only if the node announces it and it works. Another one may
+    /// work only from one place, and behind a NAT the announced one may not work at all.
+    pub fn reached(node: &Identity, dialled: &str) -> Option<PeerEvent> {
+        (node.addr == dialled).then(|| PeerEvent::Reached(node.id, node.addr.clone()))
     }
 
     /// Returns the event for a received snapshot that couldn't be stored, if the node must know.

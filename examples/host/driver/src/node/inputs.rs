@@ -109,6 +109,9 @@ impl<M: Machine> Node<M> {
                 );
                 self.too_large = Some(group);
             }
+            PeerEvent::Reached(id, addr) => {
+                groups.with(GroupId::FIRST, |first| first.driver.knows_address(id, &addr))
+            }
             PeerEvent::Dispute(dispute) => self.on_dispute(dispute),
             PeerEvent::Responded(peer, finding) => self.on_response(peer, finding),
         }
@@ -166,6 +169,7 @@ impl<M: Machine> Node<M> {
         if storage.is_full() != written.is_full {
             self.groups.with_all(|group| group.driver.disk_full(written.is_full));
         }
+        self.budget.set_full(written.is_full);
         self.budget.on_written(written.log_bytes, written.may_free_more);
         for need in storage.on_written(&written, self.now) {
             if let Some(Err(failure)) = self.groups.touch(need.group()).map(|group| group.driver.heal(need)) {

@@ -14,13 +14,12 @@ use self::sessions::Sessions;
 use self::transfers::{Incoming, Outgoing, Output};
 use super::effect::Effect;
 use super::event::PeerEvent;
-use super::groups::mark;
 use super::runtime::{Found, Link, Probe, Runtime, Transfers};
 use super::{Node, NodeSettings};
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{Relay, SnapshotJob};
 use crate::handshake::hello::{Dispute, Hello, Purpose};
-use crate::handshake::{Finding, Identity, Outage, Refusal, Refusals};
+use crate::handshake::{Code, Finding, Identity, Outage, Refusal, Refusals, Rejection};
 use crate::machine::Machine;
 use crate::protocol::packet::Packet;
 
@@ -97,13 +96,6 @@ impl<M: Machine> Node<M> {
             self.network.outgoing.tick(self.now, is_connected, &storage.directory.snapshots);
             self.network.incoming.tick(self.now);
         }
-        if let Some(first) = self.groups.all.get_mut(&GroupId::FIRST) {
-            for (id, addr) in self.network.sessions.addresses().chain([(self.own.id, &*self.own.addr)]) {
-                if first.driver.knows_address(id, addr) {
-                    mark(first, &mut self.groups.due);
-                }
-            }
-        }
     }
 
     pub(crate) fn greet(&mut self, id: NodeId) {
@@ -132,7 +124,7 @@ impl<M: Machine> Node<M> {
             (Content::Greeting(greeting), _) if is_for_me || greeting.answers.is_none() => {
                 self.on_greeting(*greeting, to)
             }
-            (Content::Refusal(reason), _) if is_for_me => self.on_refusal(from, reason),
+            (Content::Refusal(rejection), _) if is_for_me => self.on_refusal(from, rejection),
             _ if !is_admitted => {}
             (Content::Packet(packet), Some(_)) | (Content::Packet(packet @ Packet::Alive), None) => {
                 self.on_peer(PeerEvent::Packet(from, packet));
@@ -157,7 +149,8 @@ impl<M: Machine> Node<M> {
     }
 
     fn on_greeting(&mut self, greeting: Greeting, to: NodeId) {
-        let hello = Hello { purpose: Purpose::Control, from: greeting.identity.clone(), to };
+        let dialled = greeting.asks.as_ref().map(|it| it.addr.clone());
+        let hello = Hello { purpose: Purpose::Control, from: greeting.identity.clone(), to, dialled };
         let peer = &hello.from;
         if greeting.answers.is_some() {
             self.on_peer(PeerEvent::Responded(peer.id, Finding::of_accepting(peer)));
@@ -165,21 +158,33 @@ impl<M: Machine> Node<M> {
         let admitted = self.admit(&hello);
         self.network.probes.end(|probe| match &admitted {
             _ if probe.id != peer.id || greeting.answers.as_ref()?.addr != probe.addr => None,
-            Err(reason) if !probe.is_member => reason.clone().map(Found::Refusal),
+            Err(refusal) if !probe.is_member => refusal.as_ref().map(|it| Found::Refusal(it.to_string())),
             _ => Some(Found::Process(peer.process)),
         });
         let own = match admitted {
             Ok(own) => own,
             Err(None) => return,
-            Err(Some(reason)) => {
-                self.network.refusals.on_refusing(&peer.addr, &reason, self.now, &self.settings.log);
-                return self.network.sessions.refuse(peer, reason);
+            Err(Some(refusal)) => {
+                self.network.refusals.on_refusing(
+                    &peer.addr,
+                    &refusal.to_string(),
+                    self.now,
+                    &self.settings.log,
+                );
+                return self.network.sessions.refuse(peer, &refusal);
             }
         };
+        if let Some(event) = hello.dialled.as_ref().and_then(|addr| PeerEvent::reached(&self.own, addr)) {
+            self.on_peer(event);
+        }
+        let reached = greeting.answers.as_ref().and_then(|it| PeerEvent::reached(peer, &it.addr));
         let is_new = self.network.sessions.get(peer.id).is_none_or(|known| known.process != peer.process);
         if self.network.sessions.on_greeting(greeting, own) {
             if is_new {
                 self.on_peer(PeerEvent::connected(peer));
+            }
+            if let Some(event) = reached {
+                self.on_peer(event);
             }
             let first = self.waiting_mut().map_or_else(|| vec![Packet::Alive], |it| it.on_connected(peer));
             self.send_packets(peer.id, first);
@@ -187,10 +192,10 @@ impl<M: Machine> Node<M> {
     }
 
     /// Returns the identity to tell a node that greets this one, or else the reason to tell it, if any.
-    fn admit(&mut self, hello: &Hello) -> Result<Identity, Option<String>> {
+    fn admit(&mut self, hello: &Hello) -> Result<Identity, Option<Refusal>> {
         let peer = &hello.from;
         if !self.network.sessions.has_room(peer.id) {
-            return Err(Some(Refusal::TooManyGuests.to_string()));
+            return Err(Some(Refusal::TooManyGuests));
         }
         if let Some(waiting) = self.waiting() {
             return waiting.accept(hello).map_err(Some);
@@ -207,21 +212,20 @@ impl<M: Machine> Node<M> {
                 if let Some(dispute) = hello.dispute(&refusal, self.own.id) {
                     self.on_peer(PeerEvent::Dispute(dispute));
                 }
-                Err(Some(refusal.to_string()))
+                Err(Some(refusal))
             }
             Ok(()) | Err(_) => Ok(self.introduce(peer.id)),
         }
     }
 
-    fn on_refusal(&mut self, from: NodeId, reason: String) {
-        if let Some(finding) = Finding::of_refusing(from, &reason) {
+    fn on_refusal(&mut self, from: NodeId, rejection: Rejection) {
+        if let Some(finding) = Finding::of_refusing(from, &rejection) {
             self.on_peer(PeerEvent::Responded(from, finding));
         }
-        let refusal = Refusal::ByPeer(reason);
+        let refusal = Refusal::ByPeer(rejection);
         self.network.probes.end(|probe| {
-            let other_node = Refusal::WrongNode { wanted: probe.id, found: from };
-            let is_meant = probe.id == from || refusal == Refusal::ByPeer(other_node.to_string());
-            is_meant.then(|| Found::of_refusal(refusal.to_string(), probe.id, &self.own))
+            let is_meant = probe.id == from || refusal.peer_says(Code::WrongNode, probe.id);
+            is_meant.then(|| Found::of_refusal(&refusal, probe.id, &self.own))
         });
         if !self.neighbours.is_present(from) {
             self.network.sessions.on_refused(from, &refusal.to_string());

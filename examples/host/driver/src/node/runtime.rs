@@ -7,7 +7,7 @@ use raft_proto::NodeId;
 
 use crate::disk::{GroupId, Uid};
 use crate::driver::AdminError;
-use crate::handshake::{Identity, Refusal};
+use crate::handshake::{Code, Identity, Refusal};
 use crate::oneshot::Sender;
 
 /// None of the methods may block.
@@ -82,14 +82,13 @@ pub enum Found {
 
 impl Found {
     /// Returns the finding of a handshake for the node `id` that has failed for this reason.
-    pub fn of_refusal(reason: String, id: NodeId, own: &Identity) -> Found {
-        let is = |refusal: Refusal| reason == Refusal::ByPeer(refusal.to_string()).to_string();
-        if is(Refusal::Itself(id)) {
+    pub fn of_refusal(refusal: &Refusal, id: NodeId, own: &Identity) -> Found {
+        if refusal.peer_says(Code::Itself, id) {
             Found::Process(own.process)
-        } else if is(Refusal::SameId(id)) {
+        } else if refusal.peer_says(Code::SameId, id) {
             Found::Twin
         } else {
-            Found::Refusal(reason)
+            Found::Refusal(refusal.to_string())
         }
     }
 

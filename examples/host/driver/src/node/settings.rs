@@ -296,6 +296,7 @@ impl NodeSettings {
             uptime_ms: 0,
             initial_voters: Vec::new(),
             relays: true,
+            reads_codes: self.tuning.protocol == PROTOCOL,
             protocol: self.tuning.protocol,
         })
     }

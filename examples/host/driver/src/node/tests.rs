@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::driver::{AdminError, Member};
 use crate::fixtures::{id, scratch};
-use crate::health::ProblemKind;
+use crate::health::{ClusterHealth, ProblemKind};
 use crate::{Codec, MAX_COMMAND, RequestId, StateMachine, WriteError, WriteSnapshot, logging};
 
 const FIRST: GroupId = GroupId::FIRST;
@@ -211,6 +211,10 @@ impl World {
 
     fn read(&mut self, node: u64) -> Result<usize, ReadError> {
         self.ask(node, |done| Request::<Text>::read(ReadMode::Quorum, |text| done(text.map(|it| it.0.len()))))
+    }
+
+    fn health(&self) -> ClusterHealth {
+        ClusterHealth::of(&Vec::from_iter(self.nodes.values().map(Node::health)))
     }
 
     fn lines_of(&self, node: u64) -> Vec<String> {

@@ -126,6 +126,11 @@ impl Waiting {
         Ok(Waiting { own, cause, start, unusable, repair, verdict })
     }
 
+    /// Returns the node's id.
+    pub fn id(&self) -> NodeId {
+        self.own.id
+    }
+
     /// Returns whether the round is over, so that the node must start again.
     pub fn is_over(&self) -> bool {
         self.verdict.is_some()
@@ -138,14 +143,18 @@ impl Waiting {
     }
 
     /// Returns the identity to tell a node that connects, or the reason for refusing it.
-    pub fn accept(&self, Hello { purpose, from, to }: &Hello) -> Result<Identity, String> {
+    pub fn accept(&self, Hello { purpose, from, to, .. }: &Hello) -> Result<Identity, Refusal> {
         if (*purpose, *to, &from.cluster) != (Purpose::Control, self.own.id, &self.own.cluster)
             || !self.repair.admits(from.cluster_uid, from.your_directory)
         {
-            return Err(Refusal::InRepair(self.own.id).to_string());
+            return Err(Refusal::InRepair(self.own.id));
         }
         // With another directory, the leader would retire the one that is still in place.
-        Ok(Identity { directory: from.your_directory.unwrap_or(self.own.directory), ..self.own.clone() })
+        let directory = from.your_directory.unwrap_or(self.own.directory);
+        // Without its manifest, the node would otherwise look empty to a stranger.
+        let founding =
+            self.own.cluster_uid.is_none() && from.your_directory.is_none() && self.repair.has_had_data();
+        Ok(Identity { directory, founding, ..self.own.clone() })
     }
 
     /// Returns the requests for a peer that has connected.

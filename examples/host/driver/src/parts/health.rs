@@ -65,6 +65,12 @@ impl<S: Storage> Diagnosis<'_, S> {
         health.leader = self.raft.active_leader().filter(|_| is_first);
         health.unapplied = commit.since(self.applied);
         health.disconnected = self.disconnected();
+        if is_first {
+            health.addresses = self.roster.book().addrs.clone();
+            if self.raft.leads() {
+                health.new_addresses = self.peers.unrecorded_addresses(id, self.roster);
+            }
+        }
         let mut view = GroupView {
             leads: self.raft.leads(),
             is_healthy: health.is_healthy(),

@@ -249,15 +249,6 @@ pub(crate) fn add_identities(change: &mut AddressBook, me: NodeId, roster: &Rost
     }
 }
 
-/// Adds the addresses of the connected members to a change, if the address book has none or another.
-pub(crate) fn add_addresses(change: &mut AddressBook, me: NodeId, roster: &Roster, peers: &Peers) {
-    for member in roster.members().filter(|id| *id == me || peers.is_connected(*id)) {
-        if let Some(addr) = peers.address(member).filter(|addr| roster.book().addr(member) != Some(addr)) {
-            change.addrs.insert(member.get(), addr.to_owned());
-        }
-    }
-}
-
 fn refused(reason: ConfChangeRefusal) -> AdminError {
     match reason {
         // This will pass, so a retry can succeed.

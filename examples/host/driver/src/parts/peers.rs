@@ -7,6 +7,7 @@ use raft_proto::NodeId;
 use crate::disk::Uid;
 use crate::health::Links;
 use crate::parts::part::{Moment, Part};
+use crate::parts::roster::Roster;
 use crate::protocol::report::Report;
 
 /// The other nodes, as this one has seen them since its start. Times are in ticks. Each setter returns
@@ -96,6 +97,18 @@ impl Peers {
 
     pub(crate) fn address(&self, id: NodeId) -> Option<&str> {
         self.addresses.get(&id).map(String::as_str)
+    }
+
+    /// Returns the addresses of this node and of the connected members, if the address book has none or
+    /// another.
+    pub(crate) fn unrecorded_addresses(&self, me: NodeId, roster: &Roster) -> BTreeMap<u64, String> {
+        let mut unrecorded = BTreeMap::new();
+        for member in roster.members().filter(|id| *id == me || self.is_connected(*id)) {
+            if let Some(addr) = self.address(member).filter(|addr| roster.book().addr(member) != Some(addr)) {
+                unrecorded.insert(member.get(), addr.to_owned());
+            }
+        }
+        unrecorded
     }
 
     pub(crate) fn directory(&self, id: NodeId) -> Option<Uid> {

@@ -19,9 +19,10 @@ pub(crate) async fn run_round<M: Machine>(
     settings: &Settings,
     listener: &TcpListener,
 ) -> Result<(), StartError> {
+    let Some(id) = node.waiting_mut().map(|waiting| waiting.id()) else { return Ok(()) };
     let (questions, mut asked) = mpsc::channel(1);
     let (tls, peers, log) = (settings.load_tls()?, settings.for_node().peers(), settings.log.clone());
-    let observer = Arc::new(Observer { tls, peers, questions, log });
+    let observer = Arc::new(Observer { id, tls, peers, questions, log });
     let mut connections = pin!(observer.run(listener));
     loop {
         node.turn(uptime(), None).map_err(|failure| StartError::Options(failure.to_string()))?;

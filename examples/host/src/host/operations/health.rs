@@ -6,7 +6,7 @@ use raft_driver::Machine;
 use raft_driver::disk::Quarantine;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
 use raft_driver::internal::Query;
-use raft_driver::internal::handshake::Refusal;
+use raft_driver::internal::handshake::{Refusal, Rejection};
 use raft_proto::NodeId;
 use slog::warn;
 use tokio::sync::oneshot;
@@ -50,7 +50,7 @@ impl<M: Machine> Host<M> {
     fn with_refusal(&self, mut health: NodeHealth) -> NodeHealth {
         let kinds = [ProblemKind::NoLeader, ProblemKind::Bootstrapping];
         if let Some(problem) = health.problems.iter_mut().find(|it| kinds.contains(&it.kind)) {
-            let prefix = Refusal::ByPeer(String::new()).to_string();
+            let prefix = Refusal::ByPeer(Rejection::Words(String::new())).to_string();
             let refusal = self.node.transport.links().into_iter().find_map(|link| {
                 let error = link.error?;
                 if error == Refusal::RolledBack(NodeId::new(link.id)?).to_string() {

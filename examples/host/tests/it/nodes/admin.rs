@@ -29,6 +29,7 @@ async fn a_follower_that_does_not_forward_administers_the_cluster() {
         ("cluster-health", "the cluster survives 1 more failure"),
         ("can-stop 3", "node 3 can be stopped"),
         ("ready", "the cluster can lose a node"),
+        ("snapshot", "node 2 has a snapshot at entry "),
         ("metrics", "\nraft_healthy 1\n"),
         ("members", &format!("node 1 leads; voter 1 at {}; voter 2 at {};", site.addr(1), site.addr(2))),
     ] {

@@ -125,3 +125,23 @@ async fn a_removed_node_leaves_no_round_trips_in_the_metrics() {
     remove_voter(&nodes[0], 3).await;
     until("its end", async || !is_measured().await).await;
 }
+
+#[tokio::test]
+async fn nodes_that_move_in_turn_find_each_other_with_outdated_settings() {
+    let (site, mut nodes) = cluster::<InMemory>(3).await;
+    for (number, place) in [(2, 4), (3, 5)] {
+        until("the node can be stopped", async || {
+            nodes[0].cluster_health().await.can_stop(id(number)).is_ok()
+        })
+        .await;
+        nodes[number - 1].stop().await.unwrap();
+        let moved = |it: &mut Settings| {
+            it.listen = site.addr(place).to_owned();
+            it.members.insert(number as u64, it.listen.clone());
+        };
+        nodes[number - 1] = site.start_with(number, moved).await;
+        until("the node is healthy", async || nodes[number - 1].health().await.is_healthy()).await;
+    }
+    until("all nodes have links", async || nodes[0].cluster_health().await.can_stop(id(1)).is_ok()).await;
+    stop(nodes).await;
+}

@@ -4,7 +4,7 @@
 //! version (1 byte), the ids of sender and receiver, their processes (8 bytes each), kind (1 byte), body
 //! ```
 //!
-//! Numbers are big-endian. A later version may add kinds for peers that announce its protocol.
+//! Numbers are big-endian. A later version may add kinds for peers that announce that they know them.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use raft_proto::{Body, Message, NodeId, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::disk::{GroupId, Uid};
-use crate::handshake::Identity;
+use crate::handshake::{Identity, Rejection};
 use crate::protocol::packet::{Packet, invalid};
 use crate::protocol::relay::Relay;
 
@@ -24,6 +24,7 @@ const GREETING: u8 = 1;
 const REFUSAL: u8 = 2;
 const CHUNK: u8 = 3;
 const RECEIPT: u8 = 4;
+const CODED_REFUSAL: u8 = 5;
 
 /// A message from one [`Node`](crate::Node) to another. It names its sender, so your transport needs no
 /// handshake. Within a process, you can pass it on without encoding it.
@@ -55,7 +56,7 @@ pub(crate) enum Content {
     Packet(Packet),
     Greeting(Box<Greeting>),
     /// The reason for refusing a greeting.
-    Refusal(String),
+    Refusal(Rejection),
     Chunk(Box<Chunk>),
     /// The number of a transfer, and the bytes that the receiver has stored. `None` ends the transfer.
     Receipt(u64, Option<u64>),
@@ -130,7 +131,11 @@ impl Datagram {
                 // Numbers and strings can always be encoded.
                 out.put_slice(&serde_json::to_vec(greeting).unwrap_or_default());
             }
-            Content::Refusal(reason) => {
+            Content::Refusal(coded @ Rejection::Coded { .. }) => {
+                out.put_u8(CODED_REFUSAL);
+                out.put_slice(&serde_json::to_vec(coded).unwrap_or_default());
+            }
+            Content::Refusal(Rejection::Words(reason)) => {
                 out.put_u8(REFUSAL);
                 out.put_slice(reason.as_bytes());
             }
@@ -171,7 +176,8 @@ fn decode(mut rest: Bytes) -> io::Result<Datagram> {
     let content = match rest.try_get_u8().map_err(truncated)? {
         PACKET => Content::Packet(Packet::decode(rest)?.sent_by(from)?),
         GREETING => Content::Greeting(serde_json::from_slice(&rest).map_err(invalid)?),
-        REFUSAL => Content::Refusal(String::from_utf8_lossy(&rest).into_owned()),
+        REFUSAL => Content::Refusal(Rejection::Words(String::from_utf8_lossy(&rest).into_owned())),
+        CODED_REFUSAL => Content::Refusal(serde_json::from_slice(&rest).map_err(invalid)?),
         CHUNK => {
             let (group, transfer, offset) =
                 (GroupId(number(&mut rest)?), number(&mut rest)?, number(&mut rest)?);

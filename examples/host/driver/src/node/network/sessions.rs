@@ -13,7 +13,7 @@ use slog::Logger;
 use super::datagram::{Challenge, Content, Datagram, Greeting};
 use crate::disk::internal::members;
 use crate::disk::{AddressBook, Uid};
-use crate::handshake::{Identity, MAX_GUESTS, Outage};
+use crate::handshake::{Identity, MAX_GUESTS, Outage, Refusal};
 use crate::node::runtime::Link;
 use crate::protocol::report::TOLERANT;
 
@@ -80,11 +80,6 @@ impl Sessions {
     /// Returns the admitted process of a peer.
     pub(super) fn get(&self, id: NodeId) -> Option<&Identity> {
         self.peers.get(&id)?.session.as_ref().map(|(identity, _)| identity)
-    }
-
-    /// Returns the address at which each admitted process has replied.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        self.peers.iter().filter_map(|(id, peer)| Some((*id, &*peer.session.as_ref()?.1)))
     }
 
     pub(super) fn is_tolerant(&self, id: NodeId) -> bool {
@@ -186,8 +181,9 @@ impl Sessions {
         is_complete
     }
 
-    pub(super) fn refuse(&mut self, other: &Identity, reason: String) {
-        self.push(other.addr.as_str().into(), other.id, other.process, Content::Refusal(reason));
+    pub(super) fn refuse(&mut self, other: &Identity, refusal: &Refusal) {
+        let rejection = refusal.rejection(self.id, other.reads_codes);
+        self.push(other.addr.as_str().into(), other.id, other.process, Content::Refusal(rejection));
     }
 
     /// Logs why a peer has refused this node.

@@ -54,6 +54,49 @@ fn a_lone_voter_takes_no_write_beside_a_member_with_a_cluster() {
 }
 
 #[test]
+fn a_lone_voter_stops_beside_a_member_that_was_bootstrapped_into_another_cluster() {
+    // The others wait for each other, for the lone voter, or for a node that is down.
+    for (voters, running) in [(2, 2), (3, 2), (2, 1)] {
+        let mut world = World::empty();
+        for node in 1..=running {
+            world.settings(node, voters).bootstrap().unwrap();
+            world.start(node, 3);
+        }
+        world.start_alone(3, 3);
+        assert!(matches!(world.write(3, "a"), Err(WriteError::NotProposed(_))), "{voters}, {running}");
+        assert!(matches!(world.failed.remove(&3), Some(Fatal::ClusterExists { .. })));
+    }
+}
+
+#[test]
+fn a_lone_voter_stops_beside_a_damaged_member_that_has_lost_its_manifest() {
+    let mut world = World::new(3);
+    world.nodes.clear();
+    for file in ["2/log-1", "2/MANIFEST"] {
+        std::fs::remove_file(world.dir.path().join(file)).unwrap();
+    }
+    world.start(2, 3);
+    world.start_alone(4, 4);
+    world.run(5);
+    assert_eq!(world.failed.remove(&4), Some(Fatal::ClusterExists { member: id(2) }));
+}
+
+#[test]
+fn a_bootstrap_is_refused_as_soon_as_a_member_has_an_entry() {
+    let mut world = World::empty();
+    for node in 1..=3 {
+        world.settings(node, 3).bootstrap().unwrap();
+        world.start(node, 3);
+    }
+    while world.nodes[&1].status(FIRST).unwrap().applied < 2 {
+        let identity = world.nodes[&1].known.introduce(&world.nodes[&1].own, id(2));
+        let is_empty = world.nodes[&1].status(FIRST).unwrap().last == 0;
+        assert_eq!(bootstrap::Bootstrap::check_member(id(1), "", Ok(identity)).is_ok(), is_empty);
+        world.step();
+    }
+}
+
+#[test]
 fn of_several_lone_voters_one_begins() {
     for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1]] {
         for pause in [0, 300, 1_000, 1_900, 2_000, 2_100] {

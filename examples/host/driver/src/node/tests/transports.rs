@@ -160,15 +160,49 @@ fn a_transfer_resumes_after_a_break_and_after_its_senders_restart() {
 
 #[test]
 fn all_nodes_move_in_turn_and_each_knows_only_its_own_address() {
-    let mut world = World::new(3);
-    for node in 1..=3 {
-        let mut settings = world.settings(node, 3);
-        settings.members.insert(node, format!("node:{}", 10 + node));
-        world.nodes.remove(&node);
-        world.start_with(10 + node, settings);
-        world.run(5);
-        assert_eq!(world.write(10 + node, "a"), Ok(node as usize));
+    for order in [[1, 2, 3], [2, 3, 1], [3, 1, 2]] {
+        let mut world = World::new(3);
+        for (count, node) in (1..).zip(order) {
+            world.until(|it| it.health().can_stop(id(node)).ok());
+            let mut settings = world.settings(node, 3);
+            settings.members.insert(node, format!("node:{}", 10 + node));
+            world.nodes.remove(&node);
+            world.start_with(10 + node, settings);
+            world.until(|it| it.nodes[&(10 + node)].health().is_healthy().then_some(()));
+            if count == 3 {
+                assert_eq!(world.write(10 + node, "a"), Ok(1));
+            }
+        }
+        world.until(|it| (it.health().tolerance == Some(1)).then_some(()));
     }
+}
+
+#[test]
+fn a_node_that_lacks_a_new_address_cannot_be_stopped() {
+    let mut world = World::new(5);
+    let leader = world.settle().0;
+    let (moved, late) = (leader % 5 + 1, (leader + 1) % 5 + 1);
+    world.loses = Box::new(move |it| it.to() == id(late) && it.lane() == Lane::Log);
+    let mut settings = world.settings(moved, 5);
+    settings.members.insert(moved, "node:10".to_owned());
+    world.nodes.remove(&moved);
+    world.start_with(10, settings);
+    world.until(|it| it.nodes[&10].health().is_healthy().then_some(()));
+    let reason = format!("node {late} hasn't stored the new address of node {moved} yet");
+    assert_eq!(world.health().can_stop(id(late)), Err(reason));
+}
+
+#[test]
+fn an_announced_address_that_does_not_work_replaces_none() {
+    let mut world = World::new(1);
+    let mut settings = world.settings(2, 2);
+    settings.members.insert(2, "node:99".to_owned());
+    world.start_with(2, settings);
+    let member = Member { addr: Some("node:2".to_owned()), ..Member::new(id(2), true) };
+    world.ask(1, |done| Request::set_member(member, done)).unwrap();
+    world.ask(1, |done| Request::transfer(None, done)).unwrap();
+    world.run(2);
+    assert_eq!(world.nodes[&1].health().addresses[&2], "node:2");
 }
 
 #[test]
