@@ -26,6 +26,7 @@ use crate::{Input, QUEUE, TICK};
 
 /// The longest time to wait for a peer's reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether this node knows nothing that a running cluster has done. `None` until it has read its file.
 pub(crate) type IsNew = Arc<Mutex<Option<bool>>>;
@@ -111,12 +112,22 @@ fn receive(mut stream: TcpStream, inputs: &SyncSender<Input>, is_new: &IsNew) ->
     }
 }
 
+/// Opens a connection that fails soon during an outage. TCP itself doubles its pauses, and would resume up to
+/// a minute after the outage has ended.
+fn connect(address: &SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(address, CONNECT_TIMEOUT)?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(3 * CONNECT_TIMEOUT))?;
+    Ok(stream)
+}
+
 fn send((id, own): (NodeId, SocketAddr), address: SocketAddr, queue: &Receiver<Message>) {
     let mut connection = None;
     for message in queue {
         let mut bytes = BytesMut::new();
         if connection.is_none() {
-            connection = TcpStream::connect(address).ok();
+            connection = connect(&address).ok();
             let text = format!("{id} {own}");
             bytes.put_u32(text.len() as u32);
             bytes.put(text.as_bytes());

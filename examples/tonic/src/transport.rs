@@ -23,8 +23,14 @@ use generated::peer_server::{Peer, PeerServer};
 /// that the leader sends it.
 const MAX_MESSAGE: usize = 64 << 20;
 
-/// The time after which a silent connection is pinged, and then given up.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+// TCP doubles its pauses during an outage, and would resume up to a minute after its end. These limits make
+// the client start over instead.
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a silent connection is pinged.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for the reply. A ping can wait behind 1 MiB of messages, so raise this below 3 Mbit/s.
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The code of `proto/peer.proto`. The function `service` in `raft-proto/generate` generates it.
 #[allow(unreachable_pub)]
@@ -69,7 +75,9 @@ pub(crate) async fn serve(
     let service = PeerServer::new(Inbox { cluster, messages: inbox }).max_decoding_message_size(MAX_MESSAGE);
     // Disable Nagle's algorithm, which would delay the small responses.
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    Server::builder().add_service(service).serve_with_incoming(incoming).await?;
+    // Without pings of its own, the server would keep each stream whose end it has missed.
+    let mut server = Server::builder().http2_keepalive_interval(Some(10 * PING_INTERVAL));
+    server.add_service(service).serve_with_incoming(incoming).await?;
     Ok(())
 }
 
@@ -83,8 +91,9 @@ pub(crate) fn connect(
     tasks.spawn(async move {
         // Connects when the first message is sent, and reconnects after a failure.
         let channel = Endpoint::from_shared(format!("http://{address}"))?
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
             .connect_lazy();
         send(cluster, PeerClient::new(channel), messages).await;
         Ok(())
@@ -134,6 +143,27 @@ async fn no_message_waits_for_the_one_before() {
         let arrived = tokio::time::timeout(Duration::from_secs(60), messages.recv()).await.unwrap();
         assert_eq!(arrived.unwrap().term, term);
     }
+}
+
+#[tokio::test]
+async fn an_attempt_to_connect_ends_long_before_the_system_gives_up() {
+    use raft_core::{Body, NodeId, Term};
+    use tokio::time::timeout;
+
+    // Once the queue of a listener is full, Linux drops further requests, as a partition would.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(1).unwrap();
+    let (address, mut queued, mut tasks) = (listener.local_addr().unwrap(), Vec::new(), JoinSet::new());
+    while let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT / 5, tokio::net::TcpStream::connect(address)).await {
+        queued.push(stream);
+    }
+    let (outbox, [from, to]) = (connect(7, address, &mut tasks), [1, 2].map(|id| NodeId::new(id).unwrap()));
+    // The first attempt takes fewer messages than these, and only the next one takes the rest.
+    for _ in 0..20 {
+        outbox.send(Message { from, to, term: Term::new(1), body: Body::TimeoutNow }).await.unwrap();
+    }
+    assert!(timeout(Duration::from_secs(60), outbox.reserve_many(outbox.max_capacity())).await.is_ok());
 }
 
 #[tokio::test]
