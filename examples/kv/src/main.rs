@@ -79,6 +79,7 @@ fn run(command: Command) -> Result<(), Exit> {
         Command::WithdrawCopy { data_dir } => recover::withdraw_copy(&data_dir),
         Command::Member(command) => admin::member(&command),
         Command::Transfer(options) => admin::transfer(&options),
+        Command::Snapshot { server } => admin::snapshot(&server),
         Command::Upgrade { step, server } => admin::upgrade(&server, &step),
         Command::Limit(options) => admin::limit(&options),
         Command::Status(options) => status::status(&options),

@@ -114,6 +114,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         server: Server,
     },
+    /// Take a snapshot on each node in --url, which frees the disk space of its log and of deleted keys.
+    Snapshot {
+        #[command(flatten)]
+        server: Server,
+    },
     /// Show or change the cluster's quota for keys and values.
     Limit(LimitOptions),
     /// Show the status of every node, one line each.

@@ -15,6 +15,7 @@ mod http;
 mod live;
 mod narrator;
 mod peers;
+mod secret_files;
 mod service;
 mod waiting;
 
@@ -176,10 +177,8 @@ fn exposed(options: &ServeOptions) -> Vec<&Path> {
 
 /// Returns the files that begin with a byte order mark.
 fn marked(options: &ServeOptions) -> Vec<&Path> {
-    let files = [&options.raft_ca, &options.raft_cert, &options.raft_key, &options.tokens];
-    let files = files.into_iter().chain([&options.etcd_cert, &options.etcd_key, &options.etcd_client_ca]);
     let is_marked = |path: &&Path| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"\xef\xbb\xbf"));
-    files.flatten().map(PathBuf::as_path).filter(is_marked).collect()
+    secret_files::paths(options).filter(is_marked).collect()
 }
 
 async fn serve(

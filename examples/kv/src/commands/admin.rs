@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Exit;
-use crate::commands::requests::{OWN_HEALTH, answer, ask_json, exchange, number, refused, run, text};
+use crate::commands::requests::{OWN_HEALTH, answer, ask_json, exchange, hosts, number, refused, run, text};
 use crate::commands::status::or_dash;
 use crate::faults::Fault;
 use crate::options::{
@@ -27,6 +27,8 @@ pub(crate) use limit::limit;
 
 /// Timeout for removals and transfers.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a snapshot on one node.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The time after which the cluster says what a new member waits for.
 const STEP: Duration = Duration::from_secs(4);
 /// Pause before repeating a request.
@@ -86,6 +88,31 @@ pub(crate) fn transfer(options: &TransferOptions) -> Result<(), Exit> {
 /// Returns an error if no node can be reached, or if it refuses the request.
 pub(crate) fn upgrade(server: &Server, step: &str) -> Result<(), Exit> {
     change(server, Method::POST, "/upgrade", Some(&json!({ "do": step }))).map_err(explain_missing_route)
+}
+
+/// Runs `raft-kv snapshot`. The nodes take turns, so that the disks of the others stay fast.
+///
+/// # Errors
+/// Returns the error of the first node that has failed, after it has tried all of them.
+pub(crate) fn snapshot(server: &Server) -> Result<(), Exit> {
+    let (mut answers, mut failure) = (Vec::new(), None);
+    for host in hosts(&server.url)? {
+        remark(format_args!("raft-kv: taking a snapshot on {host}"));
+        let node = Urls { hosts: vec![host], https: server.url.https };
+        match run(ask_json(&node, Method::POST, "/snapshot", Some(&json!({})), SNAPSHOT_TIMEOUT)) {
+            Ok(answer) => answers.push(answer),
+            Err(exit) if failure.is_none() => failure = Some(explain_missing_route(exit)),
+            Err(exit) => remark(format_args!("raft-kv: {}", explain_missing_route(exit).message())),
+        }
+    }
+    let lines = answers.iter().map(describe).collect::<Vec<_>>();
+    let Some(exit) = failure else {
+        return show(server.json, &json!({ "nodes": answers }), &lines.join("\n"));
+    };
+    for line in lines {
+        remark(format_args!("raft-kv: {line}"));
+    }
+    Err(exit)
 }
 
 fn explain_missing_route(exit: Exit) -> Exit {

@@ -111,6 +111,10 @@ pub(crate) struct ServeOptions {
     /// `admin`), a space and a token of at least 16 characters.
     #[arg(long, value_name = "FILE")]
     pub(crate) tokens: Option<PathBuf>,
+    /// Load the certificates and tokens again whenever their files change. Without it, the node logs such a
+    /// change, and loads the files at the next SIGHUP.
+    #[arg(long)]
+    pub(crate) reload_credentials: bool,
     /// Another host name that clients use for this server, for example that of a load balancer (repeatable).
     /// IP addresses, `localhost` and the advertised name are always allowed.
     #[arg(long, value_name = "HOST")]
@@ -274,7 +278,12 @@ impl ServeOptions {
         let tuning = Tuning { log_level: LogLevel::Info, ..self.tuning.clone() };
         let (raft_ca, raft_cert, raft_key, tokens) = (None, None, None, None);
         let (etcd_cert, etcd_key, etcd_client_ca) = (None, None, None);
-        let rest = ServeOptions { etcd_client: Vec::new(), etcd_require_cert: false, ..self.clone() };
+        let rest = ServeOptions {
+            etcd_client: Vec::new(),
+            etcd_require_cert: false,
+            reload_credentials: false,
+            ..self.clone()
+        };
         ServeOptions {
             raft_ca,
             raft_cert,

@@ -9,6 +9,7 @@ use rustls::pki_types::UnixTime;
 use slog::{Logger, warn};
 use tokio_rustls::TlsAcceptor;
 
+use super::secret_files::Contents;
 use crate::access::tls::Flaw;
 use crate::access::{Authority, Certificate, Denied, Identity, Right, Tokens, Trust, tls};
 use crate::options::{ServeOptions, Tuning};
@@ -44,6 +45,8 @@ pub(super) struct Credentials {
     pub(super) flaw: Option<Flaw>,
     /// The ports at which any client has all rights, although encryption suggests otherwise, and the remedy.
     pub(super) unguarded: Option<String>,
+    /// The files as they were just before they were loaded, so that no later change is missed.
+    pub(super) files: Contents,
 }
 
 impl Credentials {
@@ -52,6 +55,7 @@ impl Credentials {
     /// # Errors
     /// Returns the file that can't be used, and the reason.
     pub(super) fn load(options: &ServeOptions) -> Result<Credentials, String> {
+        let files = Contents::read(options);
         let own = options.raft_cert.as_ref().zip(options.raft_key.as_ref());
         // The certificate is checked even if only the other nodes see it.
         let tls = own.map(|(cert, key)| tls::acceptor(cert, key)).transpose()?;
@@ -78,6 +82,7 @@ impl Credentials {
             flaw: for_etcd.zip(options.etcd_host()).and_then(|((cert, _), host)| tls::flaw(cert, &host)),
             unguarded: unguarded(options, authority.as_ref()),
             authority,
+            files,
         })
     }
 

@@ -59,6 +59,7 @@ pub(super) fn router(api: &Arc<Api>) -> Router {
         .route("/members/{id}", delete(bind(api, members::remove)))
         .route("/transfer", post(bind(api, members::transfer)))
         .route("/upgrade", post(bind(api, members::upgrade)))
+        .route("/snapshot", post(bind(api, members::snapshot)))
         .route("/limit", get(bind(api, limit::get)).put(bind(api, limit::put)))
         .route("/log-level", get(bind(api, log_level::get)).put(bind(api, log_level::put)))
         .route("/etcd/url", get(bind(api, members::etcd_url)))

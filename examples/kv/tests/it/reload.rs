@@ -66,3 +66,39 @@ fn certificates_tokens_and_the_log_level_change_without_a_restart() {
     wait_until("the change is logged", || node.logged("log level changed") > 0);
     assert_eq!(node.logged("write received"), traced);
 }
+
+#[test]
+fn changed_files_are_reported_and_loaded_only_with_the_option() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
+    let (certificates, ca) = (path("certificates"), path("certificates/ca.pem"));
+    certify(&certificates, "1");
+    write("old", "0123456789abcdef");
+    write("new", "fedcba9876543210-0123");
+    write("tokens", "admin 0123456789abcdef\n");
+    write("node.toml", "https = true");
+    let mut cluster = Cluster::new(1, &[]);
+    let node = &mut cluster.nodes[0];
+    node.use_certificates(&certificates);
+    node.set_argument("--tokens", path("tokens"));
+    node.set_argument("--config", path("node.toml"));
+    node.start();
+    let node = &cluster.nodes[0];
+    let writes = |token| run(node, &ca, &path(token), &["put", "k", "v"]) == 0;
+    wait_until("a write succeeds", || writes("old"));
+
+    write("tokens", "admin fedcba9876543210-0123\n");
+    wait_until("the change is logged", || node.logged("take effect at the next reload") > 0);
+    assert!(writes("old") && !writes("new"));
+    write("node.toml", "https = true\nreload-credentials = true");
+    reload(node, "settings reloaded");
+
+    write("tokens", "admin 0123456789abcdef");
+    wait_until("the file is refused", || node.logged("may be half-written") > 0);
+    assert!(writes("new"));
+    std::fs::remove_dir_all(&certificates).unwrap();
+    certify(&certificates, "1");
+    write("tokens", "admin 0123456789abcdef\n");
+    wait_until("the new certificates and the token work", || writes("old"));
+}

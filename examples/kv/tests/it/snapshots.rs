@@ -1,6 +1,7 @@
 //! The snapshots of the store, with `--snapshot-every` and `--verify-rate`.
 
-use crate::harness::{Cluster, Node, request, wait_until};
+use crate::harness::{Cluster, Node, program, request, wait_until};
+use crate::output::Run;
 
 /// One bit of the leader's snapshot file has flipped on disk.
 #[test]
@@ -38,4 +39,21 @@ fn a_damaged_snapshot_is_replaced_by_a_new_one() {
     let status =
         cluster.nodes[leader].wait_status("the transfer counts", |it| total(it, "snapshots_sent") > 0);
     assert!((1..=3).contains(&total(&status, "snapshots_failed")) && status["sessions"] == 1, "{status}");
+}
+
+#[test]
+fn the_command_frees_the_space_of_deleted_keys_on_each_node() {
+    let mut cluster = Cluster::start(2, &[]);
+    let leader = cluster.leader();
+    let node = &cluster.nodes[leader];
+    node.write("/kv/large", &"v".repeat(500_000));
+    assert_eq!(request(node.http, "DELETE", "/kv/large", &[], b"").unwrap().status, 204);
+    let urls: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
+    let printed = program().args(["snapshot", "--url", &urls.join(",")]).run().text();
+    for (id, node) in (1..).zip(&cluster.nodes) {
+        assert!(printed.contains(&format!("node {id} has a snapshot at entry")), "{printed}");
+        let files = std::fs::read_dir(&node.dir).unwrap().map(|file| file.unwrap().path());
+        let mut contents = files.filter_map(|path| std::fs::read(path).ok());
+        assert!(!contents.any(|bytes| bytes.windows(64).any(|part| part == [b'v'; 64])));
+    }
 }

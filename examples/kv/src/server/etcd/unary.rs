@@ -168,11 +168,7 @@ fn authenticate(api: &Api, request: AuthenticateRequest) -> Result<AuthenticateR
 
 /// Frees the disk space of the keys and revisions that were removed before.
 async fn defragment(api: &Api) -> Result<DefragmentResponse, Error> {
-    let service = &api.service;
-    if service.node.view().leader.is_some() {
-        // This node may not have applied the deletion yet. Without a majority, it takes its state as it is.
-        let _ = service.confirm(service.deadline()).await;
-    }
-    service.node.take_snapshot().await.map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+    api.service.catch_up_for_snapshot().await;
+    api.service.node.take_snapshot().await.map_err(|error| Error::new(Code::Internal, error.to_string()))?;
     Ok(DefragmentResponse { header: api.header() })
 }

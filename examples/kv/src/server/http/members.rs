@@ -1,4 +1,4 @@
-//! Membership changes, leadership transfers and upgrades.
+//! Membership changes, leadership transfers, upgrades and snapshots.
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -104,6 +104,14 @@ pub(super) async fn upgrade(State(api): Shared, head: Head, body: Body) -> Resul
         _ => return Err(Failure::bad_request(r#"expected {"do": "hold"} or {"do": "confirm"}"#)),
     };
     administer(&api, &head, request).await
+}
+
+/// Handles `POST /snapshot`.
+pub(super) async fn snapshot(State(api): Shared, head: Head) -> Result<Response, Failure> {
+    // A form on another site can't send this type.
+    check_json(head.content_type.as_ref())?;
+    api.service.catch_up_for_snapshot().await;
+    administer(&api, &head, Request::Snapshot).await
 }
 
 fn node_id(id: u64) -> Result<NodeId, Failure> {

@@ -64,6 +64,14 @@ impl Service {
         self.confirm_as(Consistency::Linearizable, deadline).await
     }
 
+    /// Waits for the deletions whose space a snapshot must free. Without a majority, the node takes its state
+    /// as it is.
+    pub(in crate::server) async fn catch_up_for_snapshot(&self) {
+        if self.node.view().leader.is_some() {
+            let _ = self.confirm(self.deadline()).await;
+        }
+    }
+
     /// Waits until a read of this node's state has this consistency.
     pub(in crate::server) async fn confirm_as(
         &self,
