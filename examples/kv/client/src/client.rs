@@ -232,11 +232,13 @@ impl Client {
         server: &str,
         ask: &Ask,
     ) -> impl Future<Output = Result<Response<Incoming>, Trouble>> + Send + use<> {
+        // A server accepts no longer timeout. A request that may take longer has none on the server.
+        let millis = ask.timeout.as_millis().min(60_000);
         let mut request = Request::builder()
             .method(ask.method.clone())
             .uri(format!("{}://{server}{}", self.scheme, ask.target))
             .header("content-type", "application/json")
-            .header("x-raft-timeout-ms", ask.timeout.as_millis().to_string());
+            .header("x-raft-timeout-ms", millis.to_string());
         if let Some((client, serial)) = &ask.session {
             request = request.header("x-client-id", client).header("x-serial", *serial);
         }

@@ -89,13 +89,13 @@ fn changed_files_are_reported_and_loaded_only_with_the_option() {
     wait_until("a write succeeds", || writes("old"));
 
     write("tokens", "admin fedcba9876543210-0123\n");
-    wait_until("the change is logged", || node.logged("take effect at the next reload") > 0);
+    node.wait_log(&["have changed, and take effect at the next reload", "tokens"]);
     assert!(writes("old") && !writes("new"));
     write("node.toml", "https = true\nreload-credentials = true");
     reload(node, "settings reloaded");
 
     write("tokens", "admin 0123456789abcdef");
-    wait_until("the file is refused", || node.logged("may be half-written") > 0);
+    node.wait_log(&["the old ones stay", "may be half-written"]);
     assert!(writes("new"));
     std::fs::remove_dir_all(&certificates).unwrap();
     certify(&certificates, "1");

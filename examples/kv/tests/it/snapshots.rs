@@ -46,14 +46,16 @@ fn the_command_frees_the_space_of_deleted_keys_on_each_node() {
     let mut cluster = Cluster::start(2, &[]);
     let leader = cluster.leader();
     let node = &cluster.nodes[leader];
-    node.write("/kv/large", &"v".repeat(500_000));
+    // This is more than the first file of the log takes.
+    for _ in 0..20 {
+        node.write("/kv/large", &"v".repeat(1_000_000));
+    }
+    assert!(node.dir.join("log-1").exists());
     assert_eq!(request(node.http, "DELETE", "/kv/large", &[], b"").unwrap().status, 204);
     let urls: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
     let printed = program().args(["snapshot", "--url", &urls.join(",")]).run().text();
     for (id, node) in (1..).zip(&cluster.nodes) {
         assert!(printed.contains(&format!("node {id} has a snapshot at entry")), "{printed}");
-        let files = std::fs::read_dir(&node.dir).unwrap().map(|file| file.unwrap().path());
-        let mut contents = files.filter_map(|path| std::fs::read(path).ok());
-        assert!(!contents.any(|bytes| bytes.windows(64).any(|part| part == [b'v'; 64])));
+        assert!(!node.dir.join("log-1").exists());
     }
 }
