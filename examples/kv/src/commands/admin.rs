@@ -22,7 +22,7 @@ use crate::options::{
     TransferOptions, Urls,
 };
 use crate::output::{print, remark, show};
-use adding::{Adding, Unfinished};
+use adding::{Adding, Effect, Unfinished};
 pub(crate) use limit::limit;
 
 /// Timeout for removals and transfers.
@@ -231,16 +231,18 @@ async fn add(urls: &Urls, member: &Value) -> Result<Value, Exit> {
                 let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let why = text(&answer, "happened").or_else(|| text(&answer, "error")).unwrap_or_default();
                 let responds = answer.get("responds") != Some(&Value::Bool(false));
-                let begun = match head.status {
+                let effect = match head.status {
                     StatusCode::OK => return Ok(answer),
-                    StatusCode::ACCEPTED | StatusCode::GATEWAY_TIMEOUT => true,
-                    StatusCode::SERVICE_UNAVAILABLE => false,
+                    StatusCode::ACCEPTED => Effect::Learner,
+                    StatusCode::GATEWAY_TIMEOUT => Effect::Unknown,
+                    StatusCode::SERVICE_UNAVAILABLE => Effect::None,
                     status => return Err(refused(status, &body)),
                 };
-                Unfinished { why: why.to_owned(), begun, responds: begun && responds }
+                Unfinished { why: why.to_owned(), effect, responds: effect != Effect::None && responds }
             }
             // The request can be repeated.
-            Err(Exit::Unknown(why)) => Unfinished { why, begun: true, responds: false },
+            Err(Exit::Unknown(why)) => Unfinished { why, effect: Effect::Unknown, responds: false },
+            Err(Exit::Unavailable(why)) => return Err(adding.give_up(why)),
             Err(exit) => return Err(exit),
         };
         if let Some(why) = adding.after(unfinished, start.elapsed())? {
