@@ -48,7 +48,7 @@ fn the_command_frees_the_space_of_deleted_keys_on_each_node() {
     let node = &cluster.nodes[leader];
     // This is more than the first file of the log takes.
     for _ in 0..20 {
-        node.write("/kv/large", &"v".repeat(1_000_000));
+        node.write("/kv/large", "v".repeat(1_000_000));
     }
     assert!(node.dir.join("log-1").exists());
     assert_eq!(request(node.http, "DELETE", "/kv/large", &[], b"").unwrap().status, 204);

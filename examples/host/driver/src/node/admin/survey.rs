@@ -74,7 +74,8 @@ impl Findings {
         self.unlisted.contains(&group) && !self.listed.contains(&group)
     }
 
-    /// Explains why the nodes can't leave now. The leader of a group may be a member that is too old to reply.
+    /// Explains why the nodes can't leave now. The leader of a group may be a member that is too old to
+    /// reply.
     fn obstacle(&self, question: &Question, has_outdated_member: bool) -> Option<String> {
         let old = question.old.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" or ");
         if let Some((group, why)) = &self.objection {
