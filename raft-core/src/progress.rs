@@ -51,7 +51,27 @@ pub(crate) enum ProgressState {
     },
 }
 
+/// The last snapshot that was sent to a peer, as long as it keeps the next one from being sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum SnapshotTransfer {
+    None,
+    /// It was sent at this tick.
+    InFlight(u64),
+    /// Its transfer ended at this tick, and the next one has to wait.
+    Ended(u64, SnapshotStatus),
+}
+
 /// The leader's view of a peer.
+///
+/// These invariants hold:
+///
+/// - `match_index < next_index`. The match index only grows, unless the peer has lost its log.
+/// - In `Replicate`, the appends in flight end between those two, and the last one just before `next_index`.
+///   They exceed the window only while `draining`.
+/// - `is_probe_lost` holds only in `Probe`. `is_presumed` and `draining` hold only in `Replicate`.
+/// - In `Snapshot`, the `transfer` is in flight, and no append is sent. A snapshot that the peer has
+///   requested can be in flight in any state.
+/// - `recovery` knows of no append from before the present state began.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
     /// The last index up to which the peer's log is known to agree and to be durable.
@@ -79,20 +99,18 @@ pub(crate) struct Progress {
     /// The limits of the pipeline. They aren't a [`Window`], which would take more memory.
     max_messages: u32,
     max_bytes: u64,
-    /// One more than the tick at which a snapshot was sent. Zero if no snapshot is in flight.
-    snapshot_since: u64,
+    transfer: SnapshotTransfer,
     promises: Promises,
     /// Whether the window was lowered below the number of messages in flight, and is still exceeded.
     draining: bool,
+    /// Whether the peer has missed a heartbeat, and has shown no sign of any append since.
+    was_away: bool,
     /// Whether the match index has grown since the last survey began.
     pub(crate) has_advanced: bool,
     /// Whether the storage was still taking a snapshot for the peer since then.
     pub(crate) lacks_snapshot: bool,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
-    /// How the last transfer of a snapshot ended, while the next one has to wait.
-    /// `snapshot_since` then counts from that end.
-    snapshot_end: Option<SnapshotStatus>,
     /// The number of transfers that have failed since the last one that has finished, to any peer.
     pub(crate) snapshot_failures: u8,
     /// The number of snapshots that have replaced entries for this peer, unless they were reported as failed.
@@ -148,7 +166,7 @@ impl Progress {
             is_presumed: false,
             sent_commit: Index::ZERO,
             recently_active: false,
-            snapshot_since: 0,
+            transfer: SnapshotTransfer::None,
             last_active: 0,
             acked_round: 0,
             acked_provisionally: false,
@@ -156,10 +174,10 @@ impl Progress {
             max_bytes: window.bytes,
             promises: Promises::Unknown,
             draining: false,
+            was_away: false,
             has_advanced: false,
             lacks_snapshot: false,
             has_retried: false,
-            snapshot_end: None,
             snapshot_failures: 0,
             snapshots_sent: 0,
             log_reads: LogReads::Succeed,
@@ -338,35 +356,42 @@ impl Progress {
 
     /// Returns whether a snapshot is in flight and its end wasn't reported.
     pub(crate) fn awaits_snapshot(&self) -> bool {
-        self.snapshot_since > 0
+        self.transfer != SnapshotTransfer::None
     }
 
-    /// Returns whether a snapshot has been in flight for `ticks` or longer.
+    /// Returns whether a snapshot has been in flight for more than `ticks`.
     #[inline]
     pub(crate) fn is_snapshot_overdue(&self, now: u64, ticks: u32) -> bool {
-        self.snapshot_since > 0 && now >= self.snapshot_since.saturating_add(u64::from(ticks))
+        match self.transfer {
+            SnapshotTransfer::None => false,
+            SnapshotTransfer::InFlight(since) | SnapshotTransfer::Ended(since, _) => {
+                now > since.saturating_add(u64::from(ticks))
+            }
+        }
     }
 
     /// Notes that a snapshot was sent. A peer that requested it may have the whole log, and still receives
     /// entries as before.
     pub(crate) fn on_snapshot_sent(&mut self, now: u64) {
-        self.snapshot_since = now.saturating_add(1);
-        self.snapshot_end = None;
+        self.transfer = SnapshotTransfer::InFlight(now);
     }
 
     /// Notes the end of a snapshot's transfer. The snapshot counts as in flight a little longer.
     pub(crate) fn hold_snapshot_requests(&mut self, now: u64, end: SnapshotStatus) {
-        self.on_snapshot_sent(now);
-        self.snapshot_end = Some(end);
+        self.transfer = SnapshotTransfer::Ended(now, end);
     }
 
+    /// Returns how the last transfer of a snapshot ended, while the next one has to wait.
     pub(crate) fn snapshot_end(&self) -> Option<SnapshotStatus> {
-        self.snapshot_end
+        match self.transfer {
+            SnapshotTransfer::Ended(_, end) => Some(end),
+            SnapshotTransfer::None | SnapshotTransfer::InFlight(_) => None,
+        }
     }
 
     /// Notes that the transfer of a snapshot has ended.
     pub(crate) fn on_snapshot_ended(&mut self) {
-        self.snapshot_since = 0;
+        self.transfer = SnapshotTransfer::None;
     }
 
     /// Notes that the snapshot in flight didn't arrive, so that the entries which it covers are sent again.
@@ -381,7 +406,7 @@ impl Progress {
             self.on_snapshot_ended();
         }
         self.recovery.iter_mut().for_each(|recovery| recovery.restart());
-        self.is_probe_lost = false;
+        (self.is_probe_lost, self.was_away) = (false, false);
         self.state = state;
         self.paused = false;
         self.is_presumed = false;
@@ -395,7 +420,7 @@ impl Progress {
         let advanced = index > self.match_index;
         if advanced {
             self.match_index = index;
-            self.has_advanced = true;
+            (self.has_advanced, self.was_away) = (true, false);
             self.is_presumed = false;
             self.paused = false;
             self.recovery.iter_mut().for_each(|recovery| recovery.on_match(index));

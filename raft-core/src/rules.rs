@@ -23,22 +23,18 @@ pub(crate) struct Rules {
     /// Voters replace a leader in the order of succession. Its short timeouts need pre-votes and
     /// check-quorum, which protect a leader that works.
     pub(crate) orders_successors: bool,
-    /// A new leader sends entries to its voters without waiting for a probe.
-    pub(crate) skips_first_probe: bool,
     /// A stalled leader gives way.
     pub(crate) gives_way: bool,
-    /// Elections wait for slow disks, but not for a candidate that can't win.
-    pub(crate) backs_off: bool,
-    /// A leadership transfer waits until its target responds, and is repeated.
-    pub(crate) watches_transfers: bool,
+    /// Elections wait for slow disks, but not for a candidate that can't win. A leadership transfer waits
+    /// until its target responds, and is repeated.
+    pub(crate) judges_progress: bool,
     /// A snapshot replaces entries that the leader can't read.
     pub(crate) replaces_unreadable: bool,
     /// A follower holds early appends, and a leader repeats only lost ones, in few and full messages.
     pub(crate) retransmits: bool,
-    /// A leader leaves out the repetitions that etcd sends.
+    /// A leader leaves out the first probe of its voters, and the repetitions that etcd sends. The reads of a
+    /// follower share their requests.
     pub(crate) saves_messages: bool,
-    /// The reads of a follower share their requests.
-    pub(crate) shares_reads: bool,
     /// A follower doesn't reply to an append that only commits.
     pub(crate) skips_commit_replies: bool,
 }
@@ -52,13 +48,10 @@ impl Rules {
             doubts_peers: !switches.vouch_for_peers,
             syncs_changes: switches.sync_changes.unwrap_or(!config.is_like_etcd()),
             orders_successors: judges_progress && config.check_quorum && config.pre_vote,
-            skips_first_probe: config.batch_messages && !imitates,
             gives_way: judges_progress && config.check_quorum,
-            backs_off: judges_progress,
-            watches_transfers: judges_progress,
+            judges_progress,
             replaces_unreadable: !imitates,
             retransmits: config.batch_messages,
-            shares_reads: config.batch_messages && !imitates,
             saves_messages: config.batch_messages && !imitates,
             skips_commit_replies: switches.skip_commit_replies,
         }

@@ -30,6 +30,29 @@ impl Progress {
             .is_some_and(|(recovery, mut pipeline)| recovery.on_gap(gap, &mut pipeline, now))
     }
 
+    /// Notes a reply that shows no progress.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, config: &Config, now: u64) {
+        // The replies to two heartbeats in a row can be a tick further apart than these.
+        self.was_away |=
+            now.saturating_sub(self.last_active) > u64::from(config.heartbeat_ticks).saturating_add(1);
+        self.mark_active(now);
+    }
+
+    /// Starts the pipeline again if the peer has missed a heartbeat, and an empty append then shows that none
+    /// of it has arrived. On a link that reorders, it may merely be slow. Returns whether it has.
+    pub(crate) fn starts_over(&mut self, gap: Gap) -> bool {
+        self.was_away &= !gap.is_held && gap.end_of_log == self.match_index;
+        let is_lost = self.was_away
+            && matches!(self.state, ProgressState::Replicate(_))
+            && !self.is_presumed
+            && self.recovery.as_ref().is_none_or(|recovery| recovery.keeps_order());
+        if is_lost {
+            self.become_replicate();
+        }
+        is_lost
+    }
+
     /// Returns the next entries to retransmit, and counts them as sent.
     #[inline]
     pub(crate) fn next_retransmission(&mut self, max_message_bytes: u64, now: u64) -> Option<Range<Index>> {

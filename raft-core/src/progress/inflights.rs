@@ -70,6 +70,11 @@ impl Inflights {
         self.messages.get(self.count_up_to(index)).map(|it| (it.last, it.bytes.into()))
     }
 
+    /// Returns whether a message ends at `index`.
+    pub(crate) fn ends_at(&self, index: Index) -> bool {
+        self.after(index.prev()).is_some_and(|(last, _)| last == index)
+    }
+
     /// Returns the number of messages that end at `index` or before it.
     pub(crate) fn count_up_to(&self, index: Index) -> usize {
         self.messages.partition_point(|it| it.last <= index)

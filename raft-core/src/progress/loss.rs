@@ -7,7 +7,7 @@
 //! - **An overtaken append is lost.** If the link has reordered messages lately, it must be overtaken by
 //!   enough others, or for two ticks.
 //! - **If no missing append arrives for a timeout, the largest is overdue.** Its retransmission overtakes
-//!   those that are lost. The timeout grows with its size, and doubles each time.
+//!   those that are lost. The timeout grows with its size up to a limit, and doubles each time.
 
 use raft_proto::Index;
 
@@ -21,6 +21,9 @@ const FRAME_BYTES: u64 = 16 << 10;
 
 /// The size for which the first timeout grows by a tick.
 const BYTES_PER_TICK: u64 = 256 << 10;
+
+/// The longest first timeout, in ticks. A message must cross the link well within an election timeout.
+const MAX_TIMEOUT: u64 = 5;
 
 /// The number of timeouts in a row after which retransmissions are futile.
 const MAX_TIMEOUTS: u32 = 5;
@@ -112,7 +115,8 @@ impl LossDetector {
         let in_flight = board.missing.iter_mut().filter(|it| it.is_in_flight());
         let largest = in_flight.max_by_key(|it| (it.bytes / PACKET_BYTES, it.number));
         let Some(largest) = largest.filter(|it| it.sent <= arrived.prev) else { return false };
-        let timeout = (largest.bytes / BYTES_PER_TICK).saturating_add(1).wrapping_shl(self.timeouts);
+        let timeout =
+            (largest.bytes / BYTES_PER_TICK).saturating_add(1).min(MAX_TIMEOUT).wrapping_shl(self.timeouts);
         if waited > timeout {
             self.timeouts = self.timeouts.saturating_add(1);
         } else if !(self.keeps_order() && largest.bytes <= FRAME_BYTES && largest.precedes(arrived)) {

@@ -6,6 +6,7 @@
 //! - **A full queue halves the window**, once in a round trip. It shows as a report of the caller, or as a
 //!   burst of losses on a link that keeps the order. The window then doubles in each round trip. If the
 //!   queue is full again, it grows by only an eighth.
+//! - **If nothing has arrived after a missed heartbeat, the pipeline starts over**, unless the link reorders.
 //! - **If retransmissions lead nowhere, the leader probes**, as etcd's does at once.
 
 #[cfg(test)]
@@ -62,8 +63,8 @@ impl Recovery {
     /// Handles a gap. Returns false if retransmissions can't close it: the peer drops early appends, or they
     /// keep failing.
     pub(crate) fn on_gap(&mut self, gap: Gap, pipeline: &mut Pipeline, now: u64) -> bool {
-        if gap.prev > pipeline.sent {
-            // It belongs to an earlier pipeline.
+        if gap.prev > pipeline.matched && !pipeline.appends.ends_at(gap.prev) {
+            // It belongs to an earlier pipeline, whose appends had other bounds.
             return true;
         }
         self.last_gap = now;
@@ -141,6 +142,11 @@ impl Recovery {
             let half = self.window().min(pipeline.appends.count()) / 2;
             self.window = Some(half.max(MIN_WINDOW).saturating_mul(ACKS_PER_MESSAGE));
         }
+    }
+
+    /// Returns whether the link hasn't reordered appends lately.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.detector.keeps_order()
     }
 
     /// Returns how many appends may be in flight, and how many retransmissions.

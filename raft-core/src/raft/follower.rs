@@ -281,7 +281,7 @@ impl Follower {
             // term is the leader's own.
             if reads.len() < waiting
                 && reply.index > common.log.committed()
-                && common.rules().shares_reads
+                && common.rules().saves_messages
                 && common.log.term(reply.index).is_ok_and(|term| term == common.term())
             {
                 common.log.commit_to(reply.index);

@@ -74,7 +74,7 @@ impl ForwardedReads {
             request.id
         } else {
             let id = common.next_read_id();
-            let context = if common.rules().shares_reads {
+            let context = if common.rules().saves_messages {
                 SharedRead { id, term }.encode()
             } else {
                 self.alone.insert((context.clone(), id));

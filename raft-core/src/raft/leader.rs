@@ -18,6 +18,7 @@ use super::common::{Common, Next, Timer};
 use super::election::Vote;
 use super::outbox;
 use super::self_acks::SelfReply;
+use super::succession;
 use crate::config::Config;
 use crate::error::ProposeError;
 use crate::membership::PendingChange;
@@ -111,7 +112,7 @@ impl Leader {
             }
             let mut progress = Progress::new(last.next(), window);
             match vote_of(id) {
-                Some(Vote::Granted) if common.rules().skips_first_probe => progress.presume_agreement(),
+                Some(Vote::Granted) if common.rules().saves_messages => progress.presume_agreement(),
                 Some(Vote::Provisional) => progress.must_catch_up(),
                 Some(Vote::Granted | Vote::Refused) | None => {}
             }
@@ -263,7 +264,7 @@ impl Leader {
             let has_worked =
                 self.has_committed_in_term(common) && led >= common.clock.election_ticks().into();
             let timer =
-                if has_worked && common.rules().orders_successors { Timer::End } else { Timer::Restart };
+                if succession::returns_at_once(common) && has_worked { Timer::End } else { Timer::Restart };
             return Next::Follow { term: common.term(), leader: None, timer };
         }
         if period_over {

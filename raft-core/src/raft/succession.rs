@@ -12,8 +12,9 @@
 //! receive votes. If a campaign fails, the next timeout is the paper's.
 //!
 //! After a short outage, no node waits for another timeout. A leader that steps down without a successor asks
-//! for pre-votes at once, and its followers don't ignore it. A pre-candidate repeats unanswered requests in
-//! each heartbeat interval, for [`EAGER_CAMPAIGNS`].
+//! for pre-votes at once, and its followers don't ignore it. If it loses its quorum again soon, it may be the
+//! cause, and lets the others go first. A pre-candidate repeats unanswered requests in each heartbeat
+//! interval, for [`EAGER_CAMPAIGNS`].
 
 use raft_proto::{Body, LogPosition, NodeId, RequestVote, Term};
 
@@ -24,6 +25,9 @@ use crate::storage::Storage;
 /// The number of campaigns in a row in which a pre-candidate repeats its requests. In a longer outage, the
 /// traffic of many groups matters more than one timeout.
 pub(crate) const EAGER_CAMPAIGNS: u8 = 8;
+
+/// The number of election timeouts after a lost quorum within which another loss is no coincidence.
+const RECURRENCE_TIMEOUTS: u64 = 30;
 
 /// A pre-candidate's place in the order of succession. The fields are compared from top to bottom, and the
 /// higher rank goes first.
@@ -56,6 +60,17 @@ pub(crate) fn on_leader_found<S: Storage>(common: &mut Common<S>) {
         let count = fifth(common).saturating_mul(2);
         common.clock.draw(&mut common.rng, count);
     }
+}
+
+/// Notes that this leader has lost its quorum. Returns whether it may ask for pre-votes at once. It would
+/// always win, even if it is the only node that can't receive.
+#[cold]
+pub(crate) fn returns_at_once<S: Storage>(common: &mut Common<S>) -> bool {
+    let now = common.clock.now();
+    let is_rare = now >= common.election.returns_from;
+    let pause = u64::from(common.clock.election_ticks()).saturating_mul(RECURRENCE_TIMEOUTS);
+    common.election.returns_from = now.saturating_add(pause);
+    is_rare && common.rules().orders_successors
 }
 
 /// Returns whether a message of this node's leader shows that it has stepped down. A delayed request from

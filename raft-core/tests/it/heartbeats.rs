@@ -21,6 +21,17 @@ fn ticks_between_two_readys_share_one_heartbeat_round() {
 }
 
 #[test]
+fn a_heartbeat_names_a_match_position_of_the_present_term_without_the_storage() {
+    let mut cluster = Cluster::elected(3, |_| {});
+    cluster.isolate(3);
+    cluster.propose_and_settle(1, "a");
+    cluster.compact(1);
+    cluster.sent.clear();
+    cluster.tick(1);
+    assert!(cluster.sent.contains(&message(1, 3, 1, heartbeat_with_match(1, at(1, 1)))));
+}
+
+#[test]
 fn a_heartbeat_has_the_commit_index_of_the_moment_it_is_sent() {
     let mut cluster = Cluster::elected(3, |_| {});
     cluster.propose(1, "a").unwrap();

@@ -9,11 +9,26 @@ use crate::helpers::*;
 fn after_lost_replies(configure: fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::elected(3, configure);
     cluster.rounds(30);
+    lose_replies(&mut cluster);
+    cluster
+}
+
+fn lose_replies(cluster: &mut Cluster) {
     while cluster.role(1) == RoleKind::Leader {
         (1..=3).for_each(|n| cluster.tick(n));
         cluster.settle_without(|message| message.to == id(1));
     }
-    cluster
+}
+
+#[test]
+fn a_leader_that_loses_its_quorum_again_soon_lets_the_others_go_first() {
+    for (ticks, leader) in [(50, None), (300, Some(1))] {
+        let mut cluster = after_lost_replies(|_| {});
+        cluster.rounds(ticks);
+        lose_replies(&mut cluster);
+        cluster.round();
+        assert_eq!(cluster.leader(), leader, "after {ticks} ticks");
+    }
 }
 
 #[test]

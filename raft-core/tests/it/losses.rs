@@ -316,6 +316,41 @@ fn a_report_means_a_full_queue_until_the_peer_misses_a_heartbeat() {
 }
 
 #[test]
+fn a_lost_append_of_any_size_is_repeated_within_an_election_timeout() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    cluster.node_mut(1).propose(vec![7; 8 << 20].into()).unwrap();
+    cluster.pump(1);
+    cluster.take_all();
+    cluster.rounds(8);
+    assert_all_committed(&cluster);
+}
+
+#[test]
+fn a_gap_in_an_earlier_pipeline_causes_no_copy() {
+    let mut cluster = Cluster::elected(2, |_| {});
+    let early = appends(&mut cluster, 6).remove(3);
+    cluster.deliver(early);
+    let rejections = cluster.take_all();
+    cluster.node_mut(1).report_unreachable(id(2));
+    cluster.step(message(2, 1, 1, heartbeat_reply())).unwrap();
+    assert_eq!(cluster.take_if(has_entries).len(), 1, "one append has all the entries");
+    rejections.into_iter().for_each(|message| cluster.deliver(message));
+    assert_eq!(entries_sent(&cluster), 12);
+}
+
+#[test]
+fn a_follower_that_has_missed_a_heartbeat_gets_all_lost_appends_at_once() {
+    let mut cluster = with_small_messages(|_| {});
+    appends(&mut cluster, 20);
+    cluster.ticks(1, 2);
+    cluster.take_all();
+    cluster.tick(1);
+    // The heartbeat, an empty append and the entries, each with its reply.
+    (0..6).for_each(|_| hop(&mut cluster));
+    assert_all_committed(&cluster);
+}
+
+#[test]
 fn a_snapshot_frees_the_appends_that_a_follower_holds() {
     let data = raft_core::bytes::Bytes::from(vec![7; 100]);
     let early = raft_core::Entry { payload: raft_core::Payload::Normal(data.clone()), ..entry(1, 3) };

@@ -562,6 +562,19 @@ fn voters_are_added_in_a_row_only_while_those_with_standing_stay_a_majority() {
 }
 
 #[test]
+fn a_new_voter_does_not_count_as_dead_while_it_may_be_restoring_its_snapshot() {
+    let mut pair = Cluster::with_spares(&[1, 2], &[3, 4], |_| {});
+    pair.elect(1);
+    pair.wipe(3, MemoryStorage::joining());
+    assert!(adds_voter(&mut pair, 1, 3));
+    pair.isolate(3);
+    pair.rounds(15);
+    assert!(!adds_voter(&mut pair, 1, 4));
+    pair.rounds(100);
+    assert!(adds_voter(&mut pair, 1, 4));
+}
+
+#[test]
 fn a_voter_is_added_in_place_of_a_dead_one_that_the_leader_has_never_seen() {
     let mut cluster = Cluster::with_spares(&[1, 2, 3], &[4], |_| {});
     cluster.elect(1);

@@ -43,7 +43,8 @@ impl<S: Storage> Common<S> {
     /// Doubles the factor, at most once per term.
     #[cold]
     pub(crate) fn back_off(&mut self) {
-        if self.rules().backs_off && self.current_backoff().is_none_or(|backoff| backoff.term != self.term())
+        if self.rules().judges_progress
+            && self.current_backoff().is_none_or(|backoff| backoff.term != self.term())
         {
             let factor = self.backoff_factor().saturating_mul(2).min(MAX_FACTOR);
             let (term, commit) = (self.term(), self.log.committed());
@@ -99,7 +100,10 @@ impl<S: Storage> Common<S> {
     /// Returns whether the node is still writing its vote. It then neither begins nor supports another
     /// campaign, which would end the present one before the vote has counted.
     pub(crate) fn is_casting_vote(&self) -> bool {
-        !self.is_term_durable() && self.vote().is_some() && self.log.is_writing() && self.rules().backs_off
+        !self.is_term_durable()
+            && self.vote().is_some()
+            && self.log.is_writing()
+            && self.rules().judges_progress
     }
 
     /// Returns whether another node's campaign defers this node's own. It doesn't forever: a candidate with a
@@ -117,7 +121,7 @@ impl<S: Storage> Common<S> {
     pub(crate) fn defer_campaign(&mut self) {
         if self.may_defer() {
             self.clock.restart_election();
-        } else if !self.rules().backs_off {
+        } else if !self.rules().judges_progress {
             // As in etcd, the node gets its turn by drawing a shorter timeout than the candidate.
             self.clock.restart(&mut self.rng);
         }

@@ -30,6 +30,8 @@ pub(crate) struct ElectionState {
     /// The tick until which the campaigns of others defer this node's own. Zero if there was none since the
     /// node last campaigned or had a leader.
     pub(crate) defers_until: u64,
+    /// The tick from which this node may ask for pre-votes at once if it loses its quorum as leader.
+    pub(crate) returns_from: u64,
     /// A bit for each voter on whose pre-vote request this node has acted, since its term began or it last
     /// had a leader.
     rivals: u32,
@@ -39,8 +41,17 @@ pub(crate) struct ElectionState {
 /// Leaves out `changed`, which depends on the caller and not on the node.
 impl Hash for ElectionState {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let ElectionState { term, vote, standing, provenance, defers_until, rivals, changed: _ } = self;
-        (term, vote, standing, provenance, defers_until, rivals).hash(state);
+        let ElectionState {
+            term,
+            vote,
+            standing,
+            provenance,
+            defers_until,
+            returns_from,
+            rivals,
+            changed: _,
+        } = self;
+        (term, vote, standing, provenance, defers_until, returns_from, rivals).hash(state);
     }
 }
 
@@ -53,6 +64,7 @@ impl ElectionState {
             standing,
             provenance: Provenance::Unknown,
             defers_until: 0,
+            returns_from: 0,
             rivals: 0,
             changed: false,
         }

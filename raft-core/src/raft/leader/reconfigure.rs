@@ -80,8 +80,16 @@ fn check_caught_up<S: Storage>(
     // A restart forgets the previous voters, unless the configuration tells them. So they only stand in for
     // voters that are down, and not for a row of new ones.
     let lags = |id: &NodeId| progress.get(*id).is_some_and(|peer| peer.promises() == Promises::Provisional);
-    let is_down =
-        |id| progress.get(id).is_some_and(|it| it.last_active() == 0 || !leader.is_active(common, id));
+    // A new voter's loop may be blocked by its snapshot, for as long as the leader waits for that.
+    let may_restore = |peer: &Progress| {
+        let silence = common.clock.now().saturating_sub(peer.last_active());
+        let has_responded = !peer.match_index().is_zero() || peer.snapshots_sent > 0;
+        has_responded && silence <= common.config.snapshot_retry_ticks.into()
+    };
+    let is_down = |id| {
+        let is_silent = |peer: &Progress| peer.last_active() == 0 || !leader.is_active(common, id);
+        progress.get(id).is_some_and(|peer| is_silent(peer) && !(lags(&id) && may_restore(peer)))
+    };
     let replaces_dead = voters.voters().filter(lags).count() <= 1
         && next.is_quorum(|id| stays(id) || voters.contains(id) && is_down(id));
     let previous_help = next.is_joint() || next.is_pair() || replaces_dead;

@@ -331,12 +331,18 @@ impl Leader {
             if hint.term.is_zero() { hint } else { common.log.last_not_above(hint.index, hint.term)? };
         let Some(peer) = self.progress.get_mut(from) else { return Ok(()) };
         let now = common.clock.now();
-        peer.mark_active(now);
+        peer.on_reply(&common.config, now);
         let is_gap = agree == hint && !hint.index.is_zero() && hint.index < rejected;
         let gap = Gap { end_of_log: hint.index, prev: rejected, is_held: hint.term.is_zero() };
-        if is_gap && common.rules().retransmits && peer.on_gap(gap, common.config.max_message_bytes, now) {
-            retransmit(common, from, peer);
-            return Ok(());
+        if is_gap && common.rules().retransmits {
+            if peer.starts_over(gap) {
+                send_next(common, from, peer, false, &mut ReadCache::default());
+                return Ok(());
+            }
+            if peer.on_gap(gap, common.config.max_message_bytes, now) {
+                retransmit(common, from, peer);
+                return Ok(());
+            }
         }
         if peer.on_reject(rejected, agree.index) {
             debug!(common.trace, "peer rejected", "peer" => from, "rejected" => rejected, "hint" => hint,
@@ -357,7 +363,7 @@ impl Leader {
     ) {
         let Some(peer) = self.progress.get_mut(from) else { return };
         let now = common.clock.now();
-        peer.mark_active(now);
+        peer.on_reply(&common.config, now);
         if peer.awaits_snapshot() && peer.is_snapshot_overdue(now, snapshot_interval(&common.config, peer)) {
             on_snapshot_ended(common, from, peer, SnapshotStatus::Failed);
         }
@@ -369,7 +375,7 @@ impl Leader {
         let must_accept = peer.is_probe() || peer.promises() == Promises::Provisional;
         if must_accept || peer.match_index() < common.log.last().index {
             retry_append(common, from, peer);
-        } else if self.transferee.is_some() && common.rules().watches_transfers {
+        } else if self.transferee.is_some() && common.rules().judges_progress {
             self.continue_transfer(common, from);
         }
         if !context.is_empty() {
@@ -482,7 +488,8 @@ impl Leader {
             if id != me && (!FOR_READS || common.membership.is_voter(id)) {
                 peer.has_retried &= FOR_READS;
                 let index = peer.match_index();
-                let match_position = LogPosition::new(common.log.term(index).unwrap_or_default(), index);
+                let term = if index >= self.term_start { Ok(common.term()) } else { common.log.term(index) };
+                let match_position = LogPosition::new(term.unwrap_or_default(), index);
                 let commit = commit.min(index);
                 peer.on_heartbeat_sent(commit);
                 common.send_heartbeat(id, || {

@@ -30,7 +30,7 @@ impl Leader {
     /// the last heartbeats before the transfer began.
     pub(super) fn may_take_over<S: Storage>(&self, common: &Common<S>, to: NodeId) -> bool {
         let since = common.clock.election_since().saturating_sub(u64::from(common.config.heartbeat_ticks));
-        !common.rules().watches_transfers
+        !common.rules().judges_progress
             || self.progress.get(to).is_some_and(|peer| peer.last_active() >= since)
     }
 

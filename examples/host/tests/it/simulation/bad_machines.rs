@@ -82,21 +82,22 @@ fn a_seed_determines_the_whole_run() {
 
 #[test]
 fn the_checks_fail_without_each_remedy() {
-    for (remedy, lasting, len, words) in cases::among([
-        (Remedy::Repair, 5, 500, "can't use its files"),
-        (Remedy::Healing, 5, 300, "still has a damaged file"),
-        (Remedy::Declaration, 5, 1_500, ""),
-        (Remedy::LeaderPolicy, 0, 10, "got a slow disk"),
-        (Remedy::LeaderPolicy, 2, 10, "got a hung state machine"),
-        (Remedy::LeaderPolicy, 4, 10, "the preferred node 2 doesn't lead"),
-        (Remedy::Health, 2, 10, "calls itself healthy"),
-        (Remedy::Handshake, 7, 10, "a data directory that was replaced"),
-        (Remedy::DivergenceDetection, 8, 10, "has diverged unnoticed"),
-        (Remedy::DivergenceDetection, 9, 10, "has diverged unnoticed"),
+    // Few plans restore a copy at a harmful moment, so that search begins near one.
+    for (remedy, lasting, len, first, words) in cases::among([
+        (Remedy::Repair, 5, 500, 0, "can't use its files"),
+        (Remedy::Healing, 5, 300, 0, "still has a damaged file"),
+        (Remedy::Declaration, 5, 1_500, 115, ""),
+        (Remedy::LeaderPolicy, 0, 10, 0, "got a slow disk"),
+        (Remedy::LeaderPolicy, 2, 10, 0, "got a hung state machine"),
+        (Remedy::LeaderPolicy, 4, 10, 0, "the preferred node 2 doesn't lead"),
+        (Remedy::Health, 2, 10, 0, "calls itself healthy"),
+        (Remedy::Handshake, 7, 10, 0, "a data directory that was replaced"),
+        (Remedy::DivergenceDetection, 8, 10, 0, "has diverged unnoticed"),
+        (Remedy::DivergenceDetection, 9, 10, 0, "has diverged unnoticed"),
     ]) {
         let fails =
             |data: &String| chain().without(remedy).replay(data).is_err_and(|it| it.reason.contains(words));
-        let data = (0..100).map(|seed| input(lasting, seed, len)).find(fails);
+        let data = (first..first + 100).map(|seed| input(lasting, seed, len)).find(fails);
         chain().replay(&data.unwrap_or_else(|| panic!("not found without {remedy:?}: {words}"))).unwrap();
     }
 }
