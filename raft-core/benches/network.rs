@@ -12,8 +12,8 @@ mod baseline;
 mod simulated;
 
 fn main() -> std::process::ExitCode {
-    if simulated::worlds::run::<simulated::Ours>() {
-        return std::process::ExitCode::SUCCESS;
+    if let Some(code) = simulated::worlds::command::run::<simulated::Ours>() {
+        return code;
     }
     let figure = |case: simulated::Case| {
         let (time, limit) = (case.run)();

@@ -4,6 +4,7 @@ use fastrand::Rng;
 
 use super::cluster::Cluster;
 use super::model::{BYTE, CENTRE, MILLISECOND, Model, REGIONS, SECOND, Streams, TICK, ZONES};
+use super::percentile::percentile;
 use super::replica::Replica;
 
 /// A time and its limit, in milliseconds.
@@ -68,12 +69,6 @@ fn times(time: u64, limit: u64) -> Times {
     (time as f64 / MILLISECOND as f64, limit as f64 / MILLISECOND as f64)
 }
 
-fn percentile(values: impl IntoIterator<Item = u64>, percent: usize) -> u64 {
-    let mut values: Vec<u64> = values.into_iter().collect();
-    let place = (values.len() - 1) * percent / 100;
-    *values.select_nth_unstable(place).1
-}
-
 /// Makes `count` requests at random times, at `rate` per second. The times are the same for each library.
 fn offer<R: Replica>(cluster: &mut Cluster<R>, rate: u64, count: u64, request: impl Fn(&mut Cluster<R>)) {
     let mut rng = Rng::with_seed(rate);
@@ -89,7 +84,7 @@ fn writes<R: Replica>(model: Model, rate: u64, percent: usize) -> Times {
     offer(&mut cluster, rate, count, Cluster::write);
     cluster.time_write();
     assert!(cluster.writes.len() as u64 > count, "writes were lost");
-    times(percentile(cluster.writes.iter().map(|write| write.1), percent), model.time_of(2, 1))
+    times(percentile(cluster.writes.iter().map(|(start, end)| end - start), percent), model.time_of(2, 1))
 }
 
 /// A read needs a round trip. Each comes with a write.
@@ -101,7 +96,7 @@ fn reads<R: Replica>(model: Model, on_follower: bool) -> Times {
         cluster.read(node);
     });
     assert!(cluster.run_until(SECOND, |it| it.reads.len() == 4_000), "reads were lost");
-    times(percentile(cluster.reads, 50), model.time_of(2, 0))
+    times(percentile(cluster.reads.iter().map(|(start, end)| end - start), 50), model.time_of(2, 0))
 }
 
 /// Returns a percentile of the time for a write that begins after a disturbance, under 200 writes per second.

@@ -45,6 +45,7 @@ struct Machine<R: Replica> {
     /// The time at which the last message arrives at each peer.
     arrivals: Vec<u64>,
     applied: usize,
+    has_led: bool,
     reads: Vec<(u64, Bytes)>,
 }
 
@@ -53,19 +54,23 @@ pub(super) struct Cluster<R: Replica> {
     pub(super) now: u64,
     /// The node whose connections are broken.
     pub(super) isolated: Option<usize>,
-    /// The node whose messages are lost without a report, in both directions.
-    pub(super) dark: Option<usize>,
+    /// The node that receives nothing, and the one whose messages are lost. Neither loss is reported.
+    pub(super) deaf: Option<usize>,
+    pub(super) mute: Option<usize>,
     /// The time until which the network holds all messages back.
     pub(super) held_until: u64,
-    /// The start and the latency of each finished write.
+    /// The first word of each finished write, and the time of its end.
     pub(super) writes: Vec<(u64, u64)>,
-    /// The latency of each finished read.
-    pub(super) reads: Vec<u64>,
+    /// The start and the end of each finished read.
+    pub(super) reads: Vec<(u64, u64)>,
+    /// The bytes that the links have taken.
+    pub(super) sent_bytes: u64,
+    pub(super) elections: u64,
     machines: Vec<Machine<R>>,
     events: Events<R::Message>,
     created: u64,
     rng: Rng,
-    /// The commands that no leader has accepted yet. Each begins with the time of its start.
+    /// The commands that no leader has accepted yet.
     waiting: Vec<Bytes>,
     /// The first word of each committed entry.
     log: Vec<Option<u64>>,
@@ -90,6 +95,7 @@ impl<R: Replica> Cluster<R> {
             is_sending: false,
             arrivals: vec![0; model.voters],
             applied: 0,
+            has_led: false,
             reads: Vec::new(),
         };
         let machines = (0..model.voters).map(machine).collect();
@@ -98,7 +104,10 @@ impl<R: Replica> Cluster<R> {
             model,
             now,
             isolated,
-            dark: None,
+            deaf: None,
+            mute: None,
+            sent_bytes: 0,
+            elections: 0,
             held_until: 0,
             writes,
             reads,
@@ -147,12 +156,66 @@ impl<R: Replica> Cluster<R> {
         self.log.len()
     }
 
+    /// Returns the number of events so far, which measures the cost of the simulation.
+    pub(super) fn events(&self) -> u64 {
+        self.created
+    }
+
+    pub(super) fn storage_reads(&self) -> u64 {
+        self.machines.iter().map(|machine| machine.replica.storage_reads()).sum()
+    }
+
     /// Stops the leader for good.
     pub(super) fn crash_leader(&mut self) {
-        let leader = self.leader().unwrap();
-        self.isolated = Some(leader);
-        self.machines[leader].replica.restart(0);
-        self.events.retain(|_, (node, _)| *node != leader);
+        self.stop(self.leader().unwrap());
+    }
+
+    /// Stops a node, which keeps its storage.
+    pub(super) fn stop(&mut self, node: usize) {
+        self.isolated = Some(node);
+        self.events.retain(|_, (at, _)| *at != node);
+        let machine = &mut self.machines[node];
+        machine.replica.restart(0);
+        machine.inputs.clear();
+        machine.writes.clear();
+        machine.reads.clear();
+        machine.uplink = Uplink::new(self.model.voters);
+        machine.is_due = false;
+        machine.is_syncing = false;
+        machine.is_sending = false;
+    }
+
+    /// Starts a stopped node again.
+    pub(super) fn resume(&mut self, node: usize) {
+        self.isolated = None;
+        self.machines[node].replica.restart(self.rng.u64(..));
+        self.plan(self.now, node, Event::Tick);
+    }
+
+    /// Replaces a node's connections at once. Both ends report the loss of all that these held.
+    pub(super) fn reset(&mut self, node: usize) {
+        self.events.retain(|_, (at, event)| match event {
+            Event::Arrived(from, _) => *at != node && *from != node,
+            Event::Sent(packet) => {
+                packet.take_if(|it| *at == node || it.to == node);
+                true
+            }
+            Event::Tick | Event::Turn | Event::Synced(_) => true,
+        });
+        for peer in (0..self.model.voters).filter(|peer| *peer != node) {
+            for (from, to) in [(node, peer), (peer, node)] {
+                self.machines[from].uplink.clear(to);
+                self.machines[from].replica.report_unreachable(to);
+                self.wake(from);
+            }
+        }
+    }
+
+    /// Takes back the commands that no leader has accepted, if their first word is below `end`. Returns
+    /// those words.
+    pub(super) fn withdraw(&mut self, end: u64) -> Vec<u64> {
+        let count = self.waiting.partition_point(|command| word(command, 0) < Some(end));
+        self.waiting.drain(..count).filter_map(|command| word(&command, 0)).collect()
     }
 
     pub(super) fn transfer(&mut self) {
@@ -161,6 +224,7 @@ impl<R: Replica> Cluster<R> {
         self.wake(leader);
     }
 
+    /// Proposes a command whose first word is the present time.
     pub(super) fn write(&mut self) {
         let mut command = vec![0; self.model.command_bytes as usize];
         command[..8].copy_from_slice(&self.now.to_le_bytes());
@@ -281,6 +345,10 @@ impl<R: Replica> Cluster<R> {
             self.machines[node].writes.push_back(work.write);
             self.use_disk(node);
         }
+        let machine = &mut self.machines[node];
+        let leads = machine.replica.leads();
+        self.elections += u64::from(leads && !machine.has_led);
+        machine.has_led = leads;
     }
 
     fn apply(&mut self, node: usize, commands: &[Bytes], reads: Vec<(u64, Bytes)>) {
@@ -288,7 +356,7 @@ impl<R: Replica> Cluster<R> {
         for start in commands.iter().map(|command| word(command, 0)) {
             if machine.applied == self.log.len() {
                 self.log.push(start);
-                self.writes.extend(start.map(|start| (start, self.now - start)));
+                self.writes.extend(start.map(|start| (start, self.now)));
             }
             assert_eq!(self.log[machine.applied], start, "the nodes apply different commands");
             machine.applied += 1;
@@ -296,7 +364,7 @@ impl<R: Replica> Cluster<R> {
         for (index, context) in take(&mut machine.reads).into_iter().chain(reads) {
             assert!(Some(index) >= word(&context, 1), "a read is stale");
             if index <= machine.applied as u64 {
-                self.reads.extend(word(&context, 0).map(|start| self.now - start));
+                self.reads.extend(word(&context, 0).map(|start| (start, self.now)));
             } else {
                 machine.reads.push((index, context));
             }
@@ -326,9 +394,11 @@ impl<R: Replica> Cluster<R> {
 
     fn send(&mut self, node: usize, packets: Vec<Packet<R::Message>>) {
         for packet in packets {
-            let to = packet.to;
+            let (to, bytes) = (packet.to, packet.bytes);
             if self.is_cut(node, to) || !self.machines[node].uplink.push(packet, &self.model) {
                 self.machines[node].replica.report_unreachable(to);
+            } else {
+                self.sent_bytes += bytes;
             }
         }
         let machine = &mut self.machines[node];
@@ -347,9 +417,7 @@ impl<R: Replica> Cluster<R> {
         let last = &mut self.machines[from].arrivals[packet.to];
         *last = if reorders { drawn } else { drawn.max(*last) };
         let arrival = *last;
-        if self.rng.u64(..100) >= lost_percent
-            && self.dark.is_none_or(|node| node != from && node != packet.to)
-        {
+        if self.rng.u64(..100) >= lost_percent && self.mute != Some(from) && self.deaf != Some(packet.to) {
             self.plan(arrival, packet.to, Event::Arrived(from, packet.message));
         }
     }

@@ -5,6 +5,7 @@ mod cases;
 mod cluster;
 mod model;
 mod ours;
+mod percentile;
 pub(crate) mod replica;
 mod uplink;
 pub(crate) mod worlds;

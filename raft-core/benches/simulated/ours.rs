@@ -1,13 +1,53 @@
 //! raft-core with its default settings, and `async_writes`.
 
+use std::cell::Cell;
 use std::mem::take;
+use std::ops::Range;
 
 use bytes::Bytes;
-use raft_core::{Config, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind};
+use raft_core::{
+    Config, Entries, Index, InitialState, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind,
+    Snapshot, Storage, StorageError, Term,
+};
 
 use super::replica::{Packet, Replica, Work, Write};
 
-pub(crate) struct Ours(RawNode<MemoryStorage>);
+/// A storage that counts the calls which a real one may answer from its disk.
+#[derive(Clone)]
+struct Counting {
+    memory: MemoryStorage,
+    reads: Cell<u64>,
+}
+
+impl Storage for Counting {
+    fn initial_state(&self) -> Result<InitialState, StorageError> {
+        self.memory.initial_state()
+    }
+
+    fn first_index(&self) -> Result<Index, StorageError> {
+        Storage::first_index(&self.memory)
+    }
+
+    fn last_index(&self) -> Result<Index, StorageError> {
+        Storage::last_index(&self.memory)
+    }
+
+    fn term(&self, index: Index) -> Result<Term, StorageError> {
+        self.reads.set(self.reads.get() + 1);
+        self.memory.term(index)
+    }
+
+    fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
+        self.reads.set(self.reads.get() + 1);
+        self.memory.entries(range, max_bytes)
+    }
+
+    fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
+        self.memory.snapshot(at_least, to)
+    }
+}
+
+pub(crate) struct Ours(RawNode<Counting>);
 
 fn id(number: usize) -> NodeId {
     NodeId::new(number as u64 + 1).unwrap()
@@ -26,7 +66,9 @@ impl Replica for Ours {
 
     fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self {
         let config = Config { async_writes: true, max_message_bytes, ..Config::new(id(number), seed) };
-        Ours(RawNode::builder(config).start(MemoryStorage::new_cluster((0..voters).map(id))).unwrap())
+        let storage =
+            Counting { memory: MemoryStorage::new_cluster((0..voters).map(id)), reads: Cell::new(0) };
+        Ours(RawNode::builder(config).start(storage).unwrap())
     }
 
     fn restart(&mut self, seed: u64) {
@@ -47,7 +89,7 @@ impl Replica for Ours {
     }
 
     fn read(&mut self, context: Bytes) {
-        self.0.read_index(context, ReadMode::Quorum).unwrap();
+        let _ = self.0.read_index(context, ReadMode::Quorum);
     }
 
     fn transfer(&mut self, to: usize) {
@@ -62,9 +104,13 @@ impl Replica for Ours {
         self.0.role() == RoleKind::Leader
     }
 
+    fn storage_reads(&self) -> u64 {
+        self.0.storage().reads.get()
+    }
+
     fn work(&mut self) -> Option<Work<Message>> {
         let mut ready = self.0.has_ready().then(|| self.0.ready())?;
-        self.0.storage_mut().persist(&ready).unwrap();
+        self.0.storage_mut().memory.persist(&ready).unwrap();
         if let Some(last) = ready.committed_entries.last() {
             self.0.on_applied(last.index).unwrap();
         }

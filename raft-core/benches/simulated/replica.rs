@@ -38,10 +38,13 @@ pub(crate) trait Replica {
     fn step(&mut self, message: Self::Message);
     /// Returns whether the commands were accepted.
     fn propose(&mut self, commands: Vec<Bytes>) -> bool;
+    /// A node that knows no leader drops the read.
     fn read(&mut self, context: Bytes);
     fn transfer(&mut self, to: usize);
     fn report_unreachable(&mut self, peer: usize);
     fn leads(&self) -> bool;
+    /// Returns the number of calls for entries and terms that the storage has had.
+    fn storage_reads(&self) -> u64;
     fn work(&mut self) -> Option<Work<Self::Message>>;
     fn on_persisted(&mut self, number: u64);
 }

@@ -33,6 +33,12 @@ impl<M> Uplink<M> {
         has_room
     }
 
+    /// Drops the packets for a peer.
+    pub(super) fn clear(&mut self, peer: usize) {
+        self.queues[2 * peer].clear();
+        self.queues[2 * peer + 1].clear();
+    }
+
     /// Sends a part of a packet. Returns the time that this takes, and the packet if it is complete.
     pub(super) fn send(&mut self, model: &Model) -> Option<(u64, Option<Packet<M>>)> {
         let Uplink { queues, turn: (at, left) } = self;

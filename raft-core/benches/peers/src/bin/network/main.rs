@@ -1,13 +1,13 @@
-//! Prints the results of this core and of the `raft` crate on the simulated network. With the arguments
-//! `worlds FIRST COUNT SECONDS`, prints those of the `raft` crate in random worlds.
+//! Prints the results of this core and of the `raft` crate on the simulated network. With the argument
+//! `trial`, runs the `raft` crate in a random world, for `raft-core/benches/worlds`.
 
 #[path = "../../../../simulated/mod.rs"]
 mod simulated;
 mod theirs;
 
-fn main() {
-    if simulated::worlds::run::<theirs::Theirs>() {
-        return;
+fn main() -> std::process::ExitCode {
+    if let Some(code) = simulated::worlds::command::run::<theirs::Theirs>() {
+        return code;
     }
     println!("| case | limit, ms | raft-core | raft-rs |\n|---|--:|--:|--:|");
     for (ours, theirs) in simulated::chosen::<simulated::Ours>().zip(simulated::chosen::<theirs::Theirs>()) {
@@ -15,4 +15,5 @@ fn main() {
         let decimals = usize::from(limit < 10.0);
         println!("| {} | {limit:.decimals$} | {:.2}× | {:.2}× |", ours.name, own / limit, other / limit);
     }
+    std::process::ExitCode::SUCCESS
 }

@@ -1,5 +1,7 @@
 //! The `raft` crate, with the timeouts and limits that raft-core has by default.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use fastrand::Rng;
 use protobuf::Message as _;
@@ -10,8 +12,8 @@ use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 use crate::simulated::replica::{Packet, Replica, Work, Write};
 
 /// `MemStorage` copies a whole range before it applies the size limit, which makes a backlog slow to
-/// simulate. This returns the same entries.
-struct Paged(MemStorage);
+/// simulate. This returns the same entries, and counts the reads.
+struct Paged(MemStorage, Cell<u64>);
 
 impl Storage for Paged {
     fn entries(
@@ -21,6 +23,7 @@ impl Storage for Paged {
         limit: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
+        self.1.set(self.1.get() + 1);
         let (limit, mut count) = (limit.into(), 4);
         loop {
             let entries =
@@ -37,6 +40,7 @@ impl Storage for Paged {
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
+        self.1.set(self.1.get() + 1);
         self.0.term(index)
     }
 
@@ -58,7 +62,7 @@ pub(crate) struct Theirs {
     seed: u64,
 }
 
-fn open(id: u64, applied: u64, storage: MemStorage, max_size_per_msg: u64, seed: u64) -> Theirs {
+fn open(id: u64, applied: u64, storage: Paged, max_size_per_msg: u64, seed: u64) -> Theirs {
     let config = Config {
         applied,
         election_tick: 10,
@@ -70,7 +74,7 @@ fn open(id: u64, applied: u64, storage: MemStorage, max_size_per_msg: u64, seed:
         ..Config::new(id)
     };
     Theirs {
-        node: RawNode::new(&config, Paged(storage), &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
+        node: RawNode::new(&config, storage, &slog::Logger::root(slog::Discard, slog::o!())).unwrap(),
         seed,
     }
 }
@@ -86,7 +90,7 @@ impl Replica for Theirs {
         open(
             number as u64 + 1,
             0,
-            MemStorage::new_with_conf_state((1..=voters as u64, [])),
+            Paged(MemStorage::new_with_conf_state((1..=voters as u64, [])), Cell::new(0)),
             max_message_bytes,
             seed,
         )
@@ -96,7 +100,7 @@ impl Replica for Theirs {
         *self = open(
             self.node.raft.id,
             self.node.raft.raft_log.applied,
-            self.node.store().0.clone(),
+            Paged(self.node.store().0.clone(), self.node.store().1.clone()),
             self.node.raft.max_msg_size,
             seed,
         );
@@ -132,6 +136,10 @@ impl Replica for Theirs {
 
     fn leads(&self) -> bool {
         self.node.raft.state == StateRole::Leader
+    }
+
+    fn storage_reads(&self) -> u64 {
+        self.node.store().1.get()
     }
 
     fn work(&mut self) -> Option<Work<Message>> {

@@ -1,0 +1,129 @@
+//! The command line for random worlds, which `raft-core/benches/worlds` uses.
+//!
+//! ```text
+//! worlds FIRST COUNT [NAME=PROGRAM]...   judges these worlds, also against the libraries in other programs
+//! trial SEED NUMBER                      prints the costs of one trial
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::process::{Command, ExitCode};
+use std::sync::Mutex;
+
+use super::designs::Design;
+use super::draw::World;
+use super::judge::{self, Excess, Trials};
+use super::trial;
+use crate::simulated::replica::Replica;
+
+/// The share of worlds in which we may be worse than another library, apart from a [`Design`].
+const MAX_WORSE: f64 = 0.01;
+/// The share of worlds that may keep a trace because [their network is slow](World::is_slow). No other may.
+const MAX_SLOW_TRACES: f64 = 0.002;
+/// The ratio of a cost that fails the check in a single world.
+const MAX_RATIO: f64 = 10.0;
+
+/// Another library's name, and the program that runs its trials.
+type Rival<'a> = (&'a str, &'a str);
+
+/// Runs the command in the program's arguments, if they have one.
+pub(crate) fn run<R: Replica>() -> Option<ExitCode> {
+    let args = Vec::from_iter(std::env::args().skip(1).filter(|arg| !arg.starts_with("--")));
+    let (verb, rest) = args.split_first().filter(|(verb, _)| ["worlds", "trial"].contains(&verb.as_str()))?;
+    let numbers = [0, 1].map(|at| rest.get(at)?.parse::<u64>().ok());
+    let rivals: Option<Vec<_>> = rest.iter().skip(2).map(|arg| arg.split_once('=')).collect();
+    let ([Some(seed), Some(number)], Some(rivals)) = (numbers, rivals) else {
+        eprintln!("usage: worlds FIRST COUNT [NAME=PROGRAM]..., or trial SEED NUMBER");
+        return Some(ExitCode::from(2));
+    };
+    if verb == "trial" {
+        println!("{}", trial::run::<R>(World::draw(seed), number));
+        return Some(ExitCode::SUCCESS);
+    }
+    Some(if judge_all::<R>(seed..seed + number, &rivals) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The verdicts so far, in numbers of worlds.
+#[derive(Default)]
+struct Tally<'a> {
+    traces: u64,
+    slow_traces: u64,
+    far_worse: u64,
+    worse: BTreeMap<&'a str, u64>,
+    by_design: BTreeMap<(&'a str, Design), u64>,
+}
+
+fn judge_all<R: Replica>(seeds: Range<u64>, rivals: &[Rival<'_>]) -> bool {
+    let (count, first) = (seeds.end - seeds.start, seeds.start);
+    let (seeds, tally) = (Mutex::new(seeds), Mutex::new(Tally::default()));
+    let next = || seeds.lock().unwrap().next();
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    if seed > first && (seed - first) % 100 == 0 {
+                        eprintln!("{} of {count} worlds", seed - first);
+                    }
+                    judge_world::<R>(World::draw(seed), rivals, &tally);
+                }
+            });
+        }
+    });
+
+    let Tally { traces, slow_traces, far_worse, worse, by_design } = tally.into_inner().unwrap();
+    // With that share, about one run in a thousand exceeds its limit by chance.
+    let [limit, slow_limit] = [MAX_WORSE, MAX_SLOW_TRACES].map(|share| {
+        let expected = share * count as f64;
+        (expected + 3.5 * expected.sqrt()) as u64
+    });
+    println!(
+        "of {count} worlds, {traces} keep a trace, and {far_worse} are {MAX_RATIO} times as bad as elsewhere"
+    );
+    println!("{slow_traces} more keep a trace on a slow network, where the limit is {slow_limit}");
+    for (name, _) in rivals {
+        println!("{} are worse than {name}, where the limit is {limit}", worse.get(name).unwrap_or(&0));
+    }
+    for ((name, design), count) in by_design {
+        println!("{count} are behind {name} by design: {design:?}");
+    }
+    traces == 0 && slow_traces <= slow_limit && far_worse == 0 && worse.values().all(|count| *count <= limit)
+}
+
+fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex<Tally<'a>>) {
+    let report = |verdict: &str| {
+        let releases =
+            rivals.iter().filter(|(name, _)| *name != "raft-rs").map(|(name, _)| format!(" {name}"));
+        println!(
+            "raft-core/benches/worlds {} 1{}  # {world}: {verdict}",
+            world.seed,
+            String::from_iter(releases)
+        );
+    };
+    let mut own = Trials::of::<R>(world);
+    if let Some(trace) = judge::trace(&world, &mut own) {
+        report(&trace);
+        let mut tally = tally.lock().unwrap();
+        *if world.is_slow() { &mut tally.slow_traces } else { &mut tally.traces } += 1;
+        return;
+    }
+    for &(name, program) in rivals {
+        let mut other = Trials::new(|number| {
+            let args = ["trial".to_owned(), world.seed.to_string(), number.to_string()];
+            let output = Command::new(program).args(args).output().unwrap();
+            assert!(output.status.success(), "{name} fails in world {}: {output:?}", world.seed);
+            String::from_utf8_lossy(&output.stdout).parse().unwrap()
+        });
+        let mut found = judge::regressions(&world, &mut own, &mut other);
+        let design = found.iter().find_map(|it| Design::explaining(&world, it));
+        found.retain(|it| Design::explaining(&world, it).is_none());
+
+        let mut tally = tally.lock().unwrap();
+        if let Some(worst) = found.iter().map(Excess::ratio).reduce(f64::max) {
+            report(&format!("{worst:.0} times as bad as {name}: {}", judge::describe(&found)));
+            *tally.worse.entry(name).or_default() += 1;
+            tally.far_worse += u64::from(worst >= MAX_RATIO);
+        } else if let Some(design) = design {
+            *tally.by_design.entry((name, design)).or_default() += 1;
+        }
+    }
+}

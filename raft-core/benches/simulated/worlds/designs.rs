@@ -1,0 +1,61 @@
+//! The kinds of world in which raft-core is behind by design. Each excuses only the price of that design.
+
+use super::draw::{Disturbance, World};
+use super::judge::Excess;
+use super::measures::{Measure, Phase};
+use crate::simulated::model::{MILLISECOND, SECOND};
+
+/// The election timeout of all libraries.
+const TIMEOUT: u64 = SECOND;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Design {
+    /// A large append may be slow rather than lost, so the leader waits up to five ticks before it sends a
+    /// copy. Copies at once would jam a slow link. This never costs more than a crash.
+    PatientWithLargeAppends,
+    /// A leader without a quorum is replaced after one timeout, and not after up to two. So an outage of
+    /// about that length costs an election, which others may be spared.
+    PromptFailover,
+    /// A leader that loses its quorum again and again may be the cause, so it lets the others go first. If it
+    /// isn't, each outage lasts up to a timeout longer.
+    SuspectedLeader,
+    /// The first successors campaign at short intervals, and overlap if a round trip is longer than those.
+    OrderedSuccession,
+}
+
+impl Design {
+    pub(super) fn explaining(world: &World, excess: &Excess) -> Option<Design> {
+        use Disturbance::{Broken, Crash, Dark, Deaf, Delay, Down, Loss, Mute, Reset};
+        use Measure::{
+            BytesSent, CatchUpTime, Elections, FailedWrites, LongestPause, PausedTime, ReadP99, StorageReads,
+            UnknownWrites, WriteP99,
+        };
+
+        if excess.phase != Phase::During || matches!(excess.measure, BytesSent | StorageReads) {
+            return None;
+        }
+        let loses = matches!(world.disturbance, Broken | Reset | Deaf | Mute | Dark | Loss);
+        let is_large = world.large_bytes.max(world.model.command_bytes) >= 256 << 10;
+        let waits = match excess.measure {
+            LongestPause | CatchUpTime | WriteP99 | ReadP99 => 1,
+            PausedTime => world.count,
+            FailedWrites | UnknownWrites | BytesSent | StorageReads | Elections => 0,
+        };
+        let cuts_leader = world.disturbance == Delay
+            || world.hits_leader && matches!(world.disturbance, Broken | Deaf | Mute | Dark | Down | Crash);
+        let is_short_wait = excess.own - excess.other <= waits * TIMEOUT / MILLISECOND;
+        if loses && is_large && is_short_wait {
+            Some(Design::PatientWithLargeAppends)
+        } else if cuts_leader && world.count > 1 && world.length >= TIMEOUT * 8 / 10 && is_short_wait {
+            Some(Design::SuspectedLeader)
+        } else if cuts_leader && world.is_slow() {
+            Some(Design::OrderedSuccession)
+        } else if cuts_leader && (TIMEOUT * 8 / 10..2 * TIMEOUT).contains(&world.length) {
+            // The writes that the old leader has taken meanwhile are lost with it.
+            matches!(excess.measure, Elections | FailedWrites | UnknownWrites)
+                .then_some(Design::PromptFailover)
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Runs a library in a world, and measures what its clients see.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use fastrand::Rng;
+
+use super::draw::{Disturbance, World};
+use super::measures::{Costs, Measure, PHASES, Phase};
+use crate::simulated::cluster::Cluster;
+use crate::simulated::model::{MILLISECOND, Model, SECOND};
+use crate::simulated::percentile::percentile;
+use crate::simulated::replica::Replica;
+
+/// The time after which a client gives up a write that no leader accepts, or a read.
+const CLIENT_TIMEOUT: u64 = SECOND;
+/// The time after the disturbance from which the cluster counts as jammed.
+const MAX_RECOVERY: u64 = 60 * SECOND;
+/// The same in events, because a jam takes long to simulate.
+const MAX_EVENTS: u64 = 10_000_000;
+
+/// Consecutive numbers. Each command is a slice that begins with its own number, so none needs memory.
+static NUMBERS: LazyLock<Bytes> = LazyLock::new(|| {
+    let mut bytes = vec![0; 33 << 20];
+    for (word, number) in bytes.as_chunks_mut().0.iter_mut().zip(0..1_u64 << 17) {
+        *word = number.to_le_bytes();
+    }
+    bytes.into()
+});
+
+struct Write {
+    start: u64,
+    bytes: u64,
+    is_refused: bool,
+}
+
+/// The time and the counters at one moment.
+#[derive(Clone, Copy)]
+struct Reading {
+    time: u64,
+    sent_bytes: u64,
+    storage_reads: u64,
+    elections: u64,
+}
+
+struct Trial<R: Replica> {
+    world: World,
+    cluster: Cluster<R>,
+    /// Decides the clients' requests, which are the same for each library.
+    rng: Rng,
+    interval: u64,
+    next_write: u64,
+    writes: Vec<Write>,
+    /// The start of each read.
+    reads: Vec<u64>,
+}
+
+/// Runs one trial. Those with other numbers differ in their luck, for example in elections.
+pub(super) fn run<R: Replica>(world: World, number: u64) -> Costs {
+    let seed = world.seed << 8 | number;
+    let cluster = Cluster::<R>::running(Model { command_bytes: 8, ..world.model }, seed);
+    let (rng, interval, next_write) = (Rng::with_seed(seed), world.interval, cluster.now);
+    let mut trial =
+        Trial { world, cluster, rng, interval, next_write, writes: Vec::new(), reads: Vec::new() };
+    trial.run().unwrap_or(Costs::JAMMED)
+}
+
+impl<R: Replica> Trial<R> {
+    fn run(&mut self) -> Option<Costs> {
+        let round_trip = self.world.model.round_trip;
+        let steady = 2 * SECOND + 4 * round_trip;
+        self.offer(SECOND / 2 + 2 * round_trip)?;
+        let before = self.observe(steady)?;
+        // The last writes of that phase must not meet the disturbance.
+        self.offer(SECOND / 10 + 2 * round_trip)?;
+
+        let start = self.reading();
+        self.disturb()?;
+        let (ended, during_end) = (self.cluster.now, start.time + self.world.span() + 2 * steady);
+        let (mut goal, mut caught_up, mut end) = (None, None, None);
+        // Writes have queued up meanwhile. The load takes at most half of the link, so they need as long again.
+        while caught_up.is_none_or(|at| self.cluster.now < during_end.max(at + 2 * (at - ended) + steady)) {
+            (caught_up.is_some() || self.cluster.now < ended + MAX_RECOVERY).then_some(())?;
+            self.offer(10 * MILLISECOND)?;
+            if goal.is_none()
+                && self.cluster.writes.last().is_some_and(|it| self.writes[it.0 as usize].start >= ended)
+            {
+                goal = Some(self.cluster.committed());
+            }
+            if caught_up.is_none()
+                && goal.is_some_and(|goal| self.running().all(|it| self.cluster.applied(it) >= goal))
+            {
+                caught_up = Some(self.cluster.now);
+            }
+            if end.is_none() && self.cluster.now >= during_end {
+                end = Some(self.reading());
+            }
+        }
+        let after = self.observe(steady)?;
+        self.offer(CLIENT_TIMEOUT + 2 * round_trip)?;
+
+        let mut costs = Costs::default();
+        for (phase, window) in PHASES.into_iter().zip([before, start..end?, after]) {
+            self.measure(&mut costs, phase, &window);
+        }
+        costs.set(Phase::During, Measure::CatchUpTime, (caught_up? - ended) / MILLISECOND);
+        Some(costs)
+    }
+
+    fn running(&self) -> impl Iterator<Item = usize> {
+        (0..self.world.model.voters).filter(|node| self.cluster.isolated != Some(*node))
+    }
+
+    fn reading(&self) -> Reading {
+        let Cluster { now: time, sent_bytes, elections, .. } = self.cluster;
+        Reading { time, sent_bytes, storage_reads: self.cluster.storage_reads(), elections }
+    }
+
+    fn observe(&mut self, time: u64) -> Option<Range<Reading>> {
+        let start = self.reading();
+        self.offer(time)?;
+        Some(start..self.reading())
+    }
+
+    /// Runs the clients for this time. Returns `None` if the cluster is jammed.
+    fn offer(&mut self, time: u64) -> Option<()> {
+        let end = self.cluster.now + time;
+        while self.next_write < end {
+            self.cluster.run(self.next_write - self.cluster.now);
+            (self.cluster.events() < MAX_EVENTS).then_some(())?;
+            let expired = self.writes.partition_point(|it| it.start + CLIENT_TIMEOUT < self.cluster.now);
+            for number in self.cluster.withdraw(expired as u64) {
+                self.writes[number as usize].is_refused = true;
+            }
+            self.write(self.world.model.command_bytes);
+            let reader = self.rng.usize(..4 * self.world.model.voters);
+            if self.running().any(|node| node == reader) {
+                self.reads.push(self.cluster.now);
+                self.cluster.read(reader);
+            }
+            self.next_write += self.rng.u64(1..2 * self.interval);
+        }
+        self.cluster.run(end - self.cluster.now);
+        Some(())
+    }
+
+    fn write(&mut self, bytes: u64) {
+        let first = 8 * self.writes.len();
+        self.writes.push(Write { start: self.cluster.now, bytes, is_refused: false });
+        self.cluster.load(NUMBERS.slice(first..first + bytes as usize));
+    }
+
+    fn disturb(&mut self) -> Option<()> {
+        let World { disturbance, length, count, period, large_bytes, .. } = self.world;
+        let (model, leader) = (self.cluster.model, self.cluster.leader().unwrap_or(0));
+        let node = (leader + usize::from(!self.world.hits_leader)) % model.voters;
+        for occurrence in 1..=count {
+            if large_bytes > 0 {
+                self.write(large_bytes);
+                // Later writes follow it before it has left.
+                self.offer(large_bytes * model.byte / 2)?;
+            }
+            let cluster = &mut self.cluster;
+            match disturbance {
+                Disturbance::Broken => cluster.isolated = Some(node),
+                Disturbance::Reset => cluster.reset(node),
+                Disturbance::Deaf => cluster.deaf = Some(node),
+                Disturbance::Mute => cluster.mute = Some(node),
+                Disturbance::Dark => (cluster.deaf, cluster.mute) = (Some(node), Some(node)),
+                Disturbance::Down | Disturbance::Crash => cluster.stop(node),
+                Disturbance::Delay => cluster.held_until = cluster.now + length,
+                Disturbance::Loss => cluster.model.lost_percent = 5,
+                Disturbance::Reordering => {
+                    cluster.model = Model { reorders: true, jitter: model.round_trip, ..model }
+                }
+                Disturbance::Squeeze => cluster.model.byte *= 10,
+                Disturbance::Burst => self.interval /= 5,
+            }
+            self.offer(length)?;
+            if disturbance == Disturbance::Down {
+                self.cluster.resume(node);
+            }
+            self.cluster.isolated.take_if(|_| disturbance == Disturbance::Broken);
+            self.cluster.model = model;
+            self.cluster.deaf = None;
+            self.cluster.mute = None;
+            self.interval = self.world.interval;
+            if occurrence < count {
+                self.offer(period - length)?;
+            }
+        }
+        Some(())
+    }
+
+    /// Measures the requests that have begun in a window, and the work within it.
+    fn measure(&self, costs: &mut Costs, phase: Phase, Range { start, end }: &Range<Reading>) {
+        let (window, model) = (start.time..end.time, self.world.model);
+        // A request without a response costs its client this time.
+        let limit = CLIENT_TIMEOUT + 2 * model.round_trip;
+        let mut set = |measure, value| costs.set(phase, measure, value);
+
+        let ends = BTreeMap::from_iter(self.cluster.writes.iter().copied());
+        let (mut latencies, mut refused, mut unknown) = (Vec::new(), 0, 0);
+        for (number, write) in (0..).zip(&self.writes).filter(|(_, it)| window.contains(&it.start)) {
+            latencies.push(ends.get(&number).map_or(limit, |end| limit.min(end - write.start)));
+            refused += u64::from(write.is_refused);
+            unknown += u64::from(!write.is_refused && !ends.contains_key(&number));
+        }
+        set(Measure::FailedWrites, refused + unknown);
+        set(Measure::UnknownWrites, unknown);
+        set(Measure::WriteP99, percentile(latencies, 99) / MILLISECOND);
+
+        let ends = BTreeMap::from_iter(self.cluster.reads.iter().copied());
+        let latency = |start: &u64| ends.get(start).map_or(limit, |end| limit.min(end - start));
+        set(
+            Measure::ReadP99,
+            percentile(self.reads.iter().filter(|it| window.contains(it)).map(latency), 99) / MILLISECOND,
+        );
+
+        let (mut gaps, mut last, mut committed) = (Vec::new(), window.start, 0);
+        for (number, end) in self.cluster.writes.iter().filter(|(_, end)| window.contains(end)) {
+            gaps.push(end - last);
+            last = *end;
+            committed += self.writes[*number as usize].bytes;
+        }
+        gaps.push(window.end - last);
+        let ordinary = 200 * MILLISECOND + 2 * self.world.interval + model.round_trip;
+        set(Measure::LongestPause, percentile(gaps.iter().copied(), 100) / MILLISECOND);
+        set(Measure::PausedTime, gaps.iter().filter(|gap| **gap > ordinary).sum::<u64>() / MILLISECOND);
+
+        let needed = committed.max(model.command_bytes) * (model.voters as u64 - 1);
+        set(Measure::BytesSent, 100 * (end.sent_bytes - start.sent_bytes) / needed);
+        set(Measure::StorageReads, end.storage_reads - start.storage_reads);
+        set(Measure::Elections, end.elections - start.elections);
+    }
+}
