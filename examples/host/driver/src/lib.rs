@@ -34,6 +34,7 @@ pub mod handshake;
 pub mod health;
 pub mod logging;
 mod machine;
+mod naive;
 #[doc(hidden)]
 pub mod neighbours;
 pub mod node;

@@ -12,6 +12,7 @@ use super::stored::StoredSnapshot;
 use crate::disk::AddressBook;
 use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
+use crate::naive;
 use crate::request::write::WriteError;
 
 /// The credit that the check of a forwarded command takes, and that an applied command earns.
@@ -136,7 +137,8 @@ impl<T> Contents<T> {
 
     /// Returns the place of the task whose turn it is.
     fn next(&self) -> usize {
-        Some(self.check_count()).filter(|other| self.credit < 0 && *other < self.tasks.len()).unwrap_or(0)
+        let is_spent = self.credit < 0 && !naive::is_on();
+        Some(self.check_count()).filter(|other| is_spent && *other < self.tasks.len()).unwrap_or(0)
     }
 }
 

@@ -22,6 +22,7 @@ use self::forecast::{Forecast, Prospect, WAIT_DIVISOR};
 use self::window::Window;
 use super::share::OVERHEAD;
 use crate::driver::Pipeline;
+use crate::naive;
 use crate::request::attempt::Attempt;
 use crate::request::write::WriteError;
 pub(crate) use window::Amount;
@@ -117,7 +118,7 @@ impl<T> Admission<T> {
                 continue;
             }
             let room = self.window.room(if is_urgent { URGENT } else { Amount::default() }, pipeline);
-            let is_open = is_open && (is_urgent || !pipeline.is_held);
+            let is_held = pipeline.is_held && !is_urgent;
             let rest =
                 Amount { writes: queue.len(), bytes: self.bytes.saturating_sub(queue.len() * OVERHEAD) };
             let is_end_of_burst = self.futile_wait.is_zero() && rest.is_below(self.window.limit(pipeline));
@@ -126,7 +127,8 @@ impl<T> Admission<T> {
             while let Some(Queued { attempt, arrived }) = queue.front() {
                 let (waited, left) = (now - *arrived, attempt.deadline.saturating_sub(now));
                 let prospect = forecast.judge(waited, left);
-                let error = if prospect == Prospect::Futile || is_shed(waited, left, self.futile_wait) {
+                let is_late = prospect == Prospect::Futile || is_shed(waited, left, self.futile_wait);
+                let error = if is_late && !naive::is_on() {
                     self.futile_wait = self.futile_wait.max(waited);
                     Some(WriteError::Overloaded)
                 } else if !waited.is_zero() && attempt.write.answer.is_closed() {
@@ -134,7 +136,8 @@ impl<T> Admission<T> {
                 } else {
                     pipeline.refusal(attempt)
                 };
-                if error.is_none() && !(is_open && prospect == Prospect::InTime && amount.is_below(room)) {
+                let fits = !is_held && prospect == Prospect::InTime && amount.is_below(room);
+                if error.is_none() && !(is_open && (fits || naive::is_on())) {
                     break;
                 }
                 let Some(Queued { attempt, .. }) = queue.pop_front() else { break };

@@ -1,6 +1,7 @@
 //! Offers more writes than a cluster can take.
 
 mod plant;
+mod worlds;
 
 use self::plant::{Costs, Plant};
 use super::*;
@@ -211,7 +212,7 @@ fn an_idle_group_takes_writes_again_after_a_slow_command() {
         let mut plant = Plant::new(Costs { apply: [ms(3_000); 3], ..slow_machines() });
         plant.ask(node, Request::write("", drop));
         plant.run(ms(1_000));
-        plant.set_apply_costs([ms(1); 3]);
+        plant.costs.apply = [ms(1); 3];
         // These writes queue up behind the slow command, and the queue is never empty afterwards.
         let (sender, results) = channel();
         for step in 0..600 {
@@ -235,7 +236,7 @@ fn a_leader_that_replays_a_long_log_transfers_its_leadership() {
     (0..2_000).for_each(|_| plant.ask(1, Request::write("", drop)));
     plant.run(ms(2_000));
     // The machines are equal, but node 1 has 38 s of commands to apply, as after a restart.
-    plant.set_apply_costs([ms(20); 3]);
+    plant.costs.apply = [ms(20); 3];
     plant.ask(1, Request::write("", drop));
     plant.ask(1, Request::transfer(Some(id(1)), drop));
     plant.run(ms(500));

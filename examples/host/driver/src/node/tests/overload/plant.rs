@@ -1,6 +1,7 @@
-//! Three nodes with default settings, whose commands, disks and links take simulated time.
+//! Nodes with default settings, whose commands, disks and links take simulated time.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 
 use raft_proto::NodeId;
 
@@ -40,8 +41,14 @@ impl StateMachine for Count {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Costs {
-    /// The leader's comes first.
+    /// The leader's comes first. The last also holds for further nodes.
     pub(super) apply: [Duration; 3],
+    /// The share by which the commands of a batch are cheaper or dearer than that, at most.
+    pub(super) spread: f64,
+    /// The time for each batch, as for a database's commit.
+    pub(super) batch: Duration,
+    /// Whether the groups of a node wait for each other, as in one database.
+    pub(super) is_shared: bool,
     pub(super) check: Duration,
     /// Whether the nodes can't time single commands, as if a database did all work in its commit.
     pub(super) is_hidden: bool,
@@ -56,51 +63,96 @@ pub(super) struct Plant {
     pub(super) now: Duration,
     /// The timeouts of the writes, in turn.
     pub(super) timeouts: Vec<Duration>,
-    costs: Costs,
+    pub(super) costs: Costs,
+    /// The node that receives nothing, and the one whose datagrams are lost.
+    pub(super) deaf: Option<usize>,
+    pub(super) mute: Option<usize>,
+    pub(super) sent_bytes: u64,
+    groups: Vec<GroupId>,
+    rng: fastrand::Rng,
     inputs: BTreeMap<(Duration, u64), (usize, Input<Count>)>,
     scheduled: u64,
-    calls: [(u32, u32); 3],
+    calls: Vec<(u32, u32)>,
+    /// The time until which each shared machine is busy, and the jobs that wait for it.
+    machines: Vec<(Duration, VecDeque<Job>)>,
     /// The time until which each lane is busy.
     lanes: BTreeMap<(usize, usize, bool), Duration>,
-    _files: (TempDir, Guard),
+    files: (TempDir, Guard),
 }
 
 impl Plant {
-    /// Starts two groups, which the first node leads.
+    /// Starts three nodes with two groups, which the first node leads.
     pub(super) fn new(costs: Costs) -> Plant {
-        let files = (scratch(), Guard::new(1));
-        let start = |(node, apply): (u64, Duration)| {
-            let members = (1..=3).map(|it| (it, format!("node:{it}")));
-            let mut settings = NodeSettings::new(node, files.0.path().join(node.to_string()), members);
-            (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
-            settings.tuning.command_cost = Some((apply + costs.check) * u32::from(!costs.is_hidden));
-            settings.bootstrap().unwrap();
-            let mut node = Node::start(settings, Count(0), Duration::ZERO).unwrap();
-            node.add_group(SECOND, [1, 2, 3].map(id), Count(0)).unwrap();
-            node
+        Plant::of(costs, 3, 2)
+    }
+
+    /// Starts these numbers of nodes and groups. The first node leads all of them.
+    pub(super) fn of(costs: Costs, voters: usize, groups: u64) -> Plant {
+        let mut plant = Plant {
+            nodes: Vec::new(),
+            now: Duration::ZERO,
+            timeouts: vec![ms(10_000)],
+            costs,
+            deaf: None,
+            mute: None,
+            sent_bytes: 0,
+            groups: (0..groups).map(GroupId).collect(),
+            rng: fastrand::Rng::with_seed(1),
+            inputs: BTreeMap::new(),
+            scheduled: 0,
+            calls: vec![(0, 0); voters],
+            machines: (0..voters).map(|_| Default::default()).collect(),
+            lanes: BTreeMap::new(),
+            files: (scratch(), Guard::new(1)),
         };
-        let (nodes, (now, inputs, scheduled, calls, lanes)) =
-            ((1..).zip(costs.apply).map(start).collect(), Default::default());
-        let timeouts = vec![ms(10_000)];
-        let mut plant = Plant { nodes, now, timeouts, costs, inputs, scheduled, calls, lanes, _files: files };
-        for group in [FIRST, SECOND] {
-            while plant.nodes[0].view(group).unwrap().leader != Some(id(1)) {
-                plant.ask(0, Request::transfer(Some(id(1)), drop).in_group(group));
-                plant.run(ms(2_000));
-            }
+        for node in 0..voters {
+            plant.settings(node).bootstrap().unwrap();
+            plant.start(node);
+        }
+        while plant.transfer_all(0) {
+            plant.run(ms(2_000));
         }
         plant.run(ms(2_000));
         plant
     }
 
-    /// Changes the time that each node needs to apply a command.
-    pub(super) fn set_apply_costs(&mut self, apply: [Duration; 3]) {
-        self.costs.apply = apply;
-        for (node, cost) in self.nodes.iter().zip(apply) {
-            for group in node.groups.all.values() {
-                group.applier.lock().unwrap().simulated_cost = Some(cost + self.costs.check);
-            }
+    fn settings(&self, node: usize) -> NodeSettings {
+        let members = (1..=self.machines.len() as u64).map(|it| (it, format!("node:{it}")));
+        let dir = self.files.0.path().join(node.to_string());
+        let mut settings = NodeSettings::new(node as u64 + 1, dir, members);
+        (settings.log, settings.verify_rate) = (logging::with(logging::Level::Error, |_, _| ()), 0);
+        settings.tuning.command_cost = Some(Duration::ZERO);
+        settings
+    }
+
+    fn start(&mut self, node: usize) {
+        let mut started = Node::start(self.settings(node), Count(0), self.now).unwrap();
+        for group in &self.groups[1..] {
+            started.add_group(*group, (1..=self.machines.len() as u64).map(id), Count(0)).unwrap();
         }
+        self.nodes.insert(node, started);
+    }
+
+    /// Restarts a node, whose machines then replay their logs.
+    pub(super) fn restart(&mut self, node: usize) {
+        self.inputs.retain(|_, (to, _)| *to != node);
+        self.machines[node] = Default::default();
+        self.nodes.remove(node);
+        self.start(node);
+    }
+
+    /// Asks for a node to lead all groups. Returns whether it lacks any.
+    pub(super) fn transfer_all(&mut self, node: usize) -> bool {
+        let (to, mut groups) = (Some(id(node as u64 + 1)), self.groups.clone());
+        groups.retain(|group| self.nodes[node].view(*group).unwrap().leader != to);
+        groups.iter().for_each(|group| self.ask(node, Request::transfer(to, drop).in_group(*group)));
+        !groups.is_empty()
+    }
+
+    /// Returns the sum of all groups' terms.
+    pub(super) fn terms(&self) -> u64 {
+        let term = |group| self.nodes.iter().map(|node| node.view(group).unwrap().term.get()).max();
+        self.groups.iter().copied().filter_map(term).sum()
     }
 
     pub(super) fn leader(&self) -> Option<NodeId> {
@@ -123,9 +175,10 @@ impl Plant {
                 let (node, input) = next.remove();
                 self.nodes[node].handle(self.now, input);
             }
-            for node in 0..3 {
+            for node in 0..self.nodes.len() {
                 CALLS.set(self.calls[node]);
                 self.poll(node);
+                self.run_machine(node);
                 self.calls[node] = CALLS.get();
             }
             let input = self.inputs.keys().next().map(|(at, _)| *at);
@@ -142,14 +195,17 @@ impl Plant {
                 Action::Send(_, datagram) => {
                     let to = datagram.to().get() as usize - 1;
                     let busy = self.lanes.entry((node, to, datagram.lane() == Lane::Control)).or_default();
-                    *busy = self.now.max(*busy) + self.costs.link_byte * datagram.encode().len() as u32;
+                    let bytes = datagram.encode().len() as u32;
+                    *busy = self.now.max(*busy) + self.costs.link_byte * bytes;
                     let arrival = *busy + self.costs.delay;
-                    self.schedule(arrival, to, Input::Datagram(datagram));
+                    self.sent_bytes += u64::from(bytes);
+                    if self.mute != Some(node) && self.deaf != Some(to) {
+                        self.schedule(arrival, to, Input::Datagram(datagram));
+                    }
                 }
+                Action::Run(job) if job.kind() == JobKind::Apply => self.machines[node].1.push_back(job),
                 Action::Run(job) => {
-                    let (kind, mut done) = (job.kind(), job.run());
-                    let (checks, applies) = if kind == JobKind::Apply { CALLS.take() } else { (0, 0) };
-                    let mut time = self.costs.check * checks + self.costs.apply[node] * applies;
+                    let (mut done, mut time) = (job.run(), Duration::ZERO);
                     if let Outcome::Written(written) = &mut done.outcome
                         && written.sync_time.is_some()
                     {
@@ -162,6 +218,21 @@ impl Plant {
                 }
                 Action::Restart => panic!("node {node} has failed"),
             }
+        }
+    }
+
+    /// Begins the jobs of a node's state machines, unless they must wait for an earlier one.
+    fn run_machine(&mut self, node: usize) {
+        let Costs { apply, spread, batch, check, is_hidden, is_shared, .. } = self.costs;
+        while (!is_shared || self.machines[node].0 <= self.now)
+            && let Some(job) = self.machines[node].1.pop_front()
+        {
+            let apply = apply[node.min(2)].mul_f64(1.0 + spread * (2.0 * self.rng.f64() - 1.0));
+            let applier = &self.nodes[node].groups.all[&job.group].applier;
+            applier.lock().unwrap().simulated_cost = Some((apply + check) * u32::from(!is_hidden));
+            let (done, (checks, applies)) = (job.run(), CALLS.take());
+            self.machines[node].0 = self.now + check * checks + apply * applies + batch * applies.min(1);
+            self.schedule(self.machines[node].0, node, Input::Done(done));
         }
     }
 }

@@ -1,0 +1,153 @@
+//! Draws a service, a steady load that it can carry, and a disturbance.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::super::ms;
+use super::super::plant::Costs;
+
+/// A timeout that no request reaches.
+const NO_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Disturbance {
+    /// One command takes this long on all nodes.
+    SlowCommand(Duration),
+    /// All commands take this long for a while.
+    SlowSpell(Duration),
+    /// The first leader's machine becomes too slow for the load, for good.
+    SlowMachine,
+    /// The first leader restarts with so many commands to replay, and gets its leadership back.
+    Replay(u32),
+    /// One node receives nothing, sends nothing, or both, so many times.
+    Outage { node: usize, is_deaf: bool, is_mute: bool, count: u32 },
+    /// After a while without any request, so many writes arrive at once.
+    Burst(u32),
+    /// The load is so many times the capacity.
+    Overload(f64),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct World {
+    pub(super) seed: u64,
+    pub(super) voters: usize,
+    pub(super) groups: u64,
+    pub(super) costs: Costs,
+    pub(super) command_bytes: u32,
+    /// The nodes that clients use.
+    pub(super) clients: Vec<usize>,
+    /// The mean time between two writes.
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+    pub(super) disturbance: Disturbance,
+    pub(super) length: Duration,
+}
+
+impl World {
+    pub(super) fn draw(seed: u64) -> World {
+        let mut rng = Rng::with_seed(seed);
+        let (disturbance, length) = draw_disturbance(&mut rng);
+        let spares_leader = matches!(disturbance, Disturbance::SlowMachine | Disturbance::Replay(_));
+        let needs_peers = spares_leader || matches!(disturbance, Disturbance::Outage { .. });
+        let voters = rng.choice([if needs_peers { 3 } else { 1 }, 3, 3, 3, 5, 5]).unwrap();
+        let groups = rng.choice([1, 1, 1, 1, 1, 1, 4, 4, 32, 300]).unwrap();
+
+        // Cheap commands would need more writes than a simulation can afford.
+        let fills_machine = spares_leader || matches!(disturbance, Disturbance::Overload(_));
+        let apply = ms(if fills_machine { rng.u64(10..40) } else { rng.choice([0, 0, 1, 10]).unwrap() });
+        let has_batches = groups == 1 && !fills_machine;
+        let costs = Costs {
+            apply: [apply; 3],
+            spread: rng.choice([0.0, 0.5, 1.0]).unwrap(),
+            batch: ms(rng.choice([0, 10, 75]).unwrap()) * u32::from(has_batches),
+            is_shared: true,
+            sync: ms(rng.choice([1, 10, 50, 500]).unwrap()) / 10,
+            delay: ms(rng.choice([1, 1, 50, 370, 750]).unwrap()) / 10,
+            link_byte: Duration::from_nanos(8),
+            ..Costs::default()
+        };
+        let is_burst = matches!(disturbance, Disturbance::Burst(_));
+        let command_bytes = rng.choice([10, 2_000, if is_burst { 256 << 10 } else { 10 }]).unwrap();
+        let first = usize::from(spares_leader);
+        let clients = match rng.u8(..4) {
+            0 => vec![first],
+            1 => vec![voters - 1],
+            _ => (first..voters).collect(),
+        };
+        let mut world = World {
+            seed,
+            voters,
+            groups,
+            costs,
+            command_bytes,
+            clients,
+            interval: ms(rng.choice([3, 10, 17, 100]).unwrap()),
+            timeout: rng.choice([ms(100), ms(300), ms(1_000), ms(1_000), ms(10_000), NO_TIMEOUT]).unwrap(),
+            disturbance,
+            length,
+        };
+        world.interval = world.interval.max(2 * world.work()).max(Duration::from_nanos(200) * command_bytes);
+        world.timeout = world.timeout.max(2 * world.latency());
+        if let Disturbance::Burst(writes) = &mut world.disturbance {
+            *writes = (*writes).min((16 << 20) / command_bytes);
+        }
+        world
+    }
+
+    /// Returns whether admission is known to misjudge this kind of world.
+    pub(super) fn exceeds_admission(&self) -> bool {
+        use Disturbance::{Overload, Replay, SlowMachine, SlowSpell};
+
+        let is_slow = matches!(self.disturbance, SlowSpell(_) | SlowMachine | Replay(_) | Overload(_));
+        let groups_compete = self.groups > 1 && is_slow;
+        let checks_wait_for_batches = !self.costs.batch.is_zero() && self.clients != [0];
+        // Writes are refused before the leader has the backlog for which it would be replaced.
+        let hides_slow_leader = self.disturbance == SlowMachine && self.timeout < ms(10_000);
+        groups_compete || checks_wait_for_batches || hides_slow_leader
+    }
+
+    /// Returns the time for which a write occupies the machine or the link. Its inverse is the capacity.
+    pub(super) fn work(&self) -> Duration {
+        self.costs.apply[0].max(self.costs.link_byte * self.command_bytes)
+    }
+
+    /// Returns the time of a single forwarded write, if it just misses each sync and each batch.
+    pub(super) fn latency(&self) -> Duration {
+        let Costs { delay, sync, batch, .. } = self.costs;
+        4 * (delay + self.work()) + 2 * (sync + batch)
+    }
+
+    /// Returns the time after the disturbance within which any service should have recovered. It has a few
+    /// seconds, and must do the work that has queued up, beside a load of at most half its capacity.
+    pub(super) fn recovery(&self) -> Duration {
+        let backlog = match self.disturbance {
+            Disturbance::SlowCommand(_) | Disturbance::Outage { .. } => self.length,
+            Disturbance::SlowSpell(cost) => self.length + cost,
+            Disturbance::SlowMachine | Disturbance::Replay(_) => Duration::ZERO,
+            Disturbance::Burst(writes) => self.work() * writes,
+            Disturbance::Overload(factor) => self.length.mul_f64(factor - 1.0).min(self.timeout),
+        };
+        ms(10_000) + 2 * backlog
+    }
+}
+
+fn draw_disturbance(rng: &mut Rng) -> (Disturbance, Duration) {
+    let length = ms(rng.u64(500..6_000));
+    match rng.u8(..8) {
+        0 => (Disturbance::SlowCommand(length), length),
+        1 => (Disturbance::SlowSpell(ms(rng.u64(100..2_000))), 2 * length),
+        2 => (Disturbance::SlowMachine, length),
+        3 => (Disturbance::Replay(rng.u32(500..3_000)), ms(3_000)),
+        4 => {
+            let (is_deaf, is_mute) = rng.choice([(true, false), (false, true), (true, true)]).unwrap();
+            let (node, count) = (rng.usize(..2), rng.choice([1, 1, 4]).unwrap());
+            (
+                Disturbance::Outage { node, is_deaf, is_mute, count },
+                if count == 1 { 3 * length } else { length / 3 },
+            )
+        }
+        5 | 6 => (Disturbance::Burst(rng.choice([40, 300, 2_000]).unwrap()), ms(12_000)),
+        _ => (Disturbance::Overload(rng.choice([1.2, 2.0, 5.0]).unwrap()), ms(20_000)),
+    }
+}
