@@ -80,7 +80,7 @@ impl<R: Replica> Trial<R> {
         self.disturb()?;
         let (ended, during_end) = (self.cluster.now, start.time + self.world.span() + 2 * steady);
         let (mut goal, mut caught_up, mut end) = (None, None, None);
-        // Writes have queued up meanwhile. The load takes at most half of the link, so they need as long again.
+        // The load takes at most half of the link, so the writes that have queued up need as long again.
         while caught_up.is_none_or(|at| self.cluster.now < during_end.max(at + 2 * (at - ended) + steady)) {
             (caught_up.is_some() || self.cluster.now < ended + MAX_RECOVERY).then_some(())?;
             self.offer(10 * MILLISECOND)?;
