@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Raise this whenever a released plan would give another run. A test of raft-mistakes notices that.
-const VERSION: &str = "v2";
+const VERSION: &str = "v3";
 
 /// The number of nodes: three initial voters, and two that can join.
 pub(crate) const NODES: usize = 5;
@@ -106,9 +106,9 @@ pub(crate) enum Step {
 ///
 /// # Versions
 ///
-/// The kit prints a version after the seed, as in `seed 7 v2`. With the same loop, such a plan always gives
+/// The kit prints a version after the seed, as in `seed 7 v3`. With the same loop, such a plan always gives
 /// the same faults at the same moments. A later release that can't repeat them refuses to parse it. A plan
-/// without a version runs in every release, but its timing may change. One of `v1` counts as such.
+/// without a version runs in every release, but its timing may change. One of `v1` or `v2` counts as such.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Plan {
     pub(crate) has_version: bool,
@@ -166,7 +166,7 @@ impl FromStr for Plan {
         let mut parts = text.split(',').map(str::trim);
         let first: Vec<&str> = parts.next().unwrap_or_default().split_whitespace().collect();
         let seed = match first[..] {
-            ["seed", seed] | ["seed", seed, "v1" | VERSION] => seed.parse().ok(),
+            ["seed", seed] | ["seed", seed, "v1" | "v2" | VERSION] => seed.parse().ok(),
             ["seed", _, version] if version.starts_with('v') => {
                 return Err(format!(
                     "this release runs plans of {VERSION}, and can't repeat the faults of {version}. Undo your \

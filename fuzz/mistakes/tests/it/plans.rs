@@ -70,7 +70,7 @@ fn the_plans_of_a_version_keep_their_runs() {
     }
     assert_eq!(
         (Plan::from_seed(0).to_string().split([' ', ',']).nth(2), DIGEST.get()),
-        (Some("v2"), 6_640_727_064_672_443_865),
+        (Some("v3"), 605_667_730_562_464_829),
         "If the kit, the core or `DiskStorage` gives a released plan another run, raise `VERSION` in raft-kit \
          and say so in the changelog. Then update this digest."
     );
@@ -80,7 +80,7 @@ fn the_plans_of_a_version_keep_their_runs() {
 fn a_plan_of_another_version_is_refused() {
     let error = "seed 1 v0, elect".parse::<Plan>().unwrap_err();
     assert!(error.contains("can't repeat the faults of v0"), "{error}");
-    for text in ["seed 1, elect", "seed 1 v1, elect"] {
+    for text in ["seed 1, elect", "seed 1 v1, elect", "seed 1 v2, elect"] {
         assert_eq!(text.parse::<Plan>().unwrap().to_string(), "seed 1, elect");
     }
 }
