@@ -46,10 +46,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     /// Handles that a node responds at this address, which a leader records for all members.
-    pub(crate) fn knows_address(&mut self, id: NodeId, addr: &str) {
-        if self.peers.set_address(id, addr) {
+    pub(crate) fn knows_address(&mut self, id: NodeId, process: Uid, addr: &str) {
+        if self.peers.set_address(id, process, addr) {
             self.membership.review_book();
         }
+    }
+
+    /// Handles that this process of a node connects. The address of an earlier one would undo a move.
+    pub(crate) fn forget_earlier_address(&mut self, id: NodeId, process: Uid) {
+        self.peers.keep_address_of(id, process);
     }
 
     /// Handles that a node runs a new process. Call this before [`on_connected`](Driver::on_connected).

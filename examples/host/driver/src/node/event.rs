@@ -23,8 +23,8 @@ pub enum PeerEvent {
     Dispute(Dispute),
     /// This peer has accepted or refused a handshake.
     Responded(NodeId, Finding),
-    /// A peer, or this node, is reachable at the address that it announces.
-    Reached(NodeId, String),
+    /// This process of a peer, or of this node, is reachable at the address that it announces.
+    Reached(NodeId, Uid, String),
     /// The connection to this peer failed.
     Unreachable(NodeId),
     /// A node has connected.
@@ -64,7 +64,7 @@ impl PeerEvent {
     /// An address is recorded for all members only if the node announces it and it works. Another one may
     /// work only from one place, and behind a NAT the announced one may not work at all.
     pub fn reached(node: &Identity, dialled: &str) -> Option<PeerEvent> {
-        (node.addr == dialled).then(|| PeerEvent::Reached(node.id, node.addr.clone()))
+        (node.addr == dialled).then(|| PeerEvent::Reached(node.id, node.process, node.addr.clone()))
     }
 
     /// Returns the event for a received snapshot that couldn't be stored, if the node must know.

@@ -85,6 +85,9 @@ impl<M: Machine> Node<M> {
                 if self.neighbours.process(id) != Some(process) {
                     self.duplicates.on_replaced(id, process);
                 }
+                if let Some(first) = groups.all.get_mut(&GroupId::FIRST) {
+                    first.driver.forget_earlier_address(id, process);
+                }
                 let versions = Versions { commands, protocol: protocol.min(self.own.protocol) };
                 groups.tell(self.neighbours.on_connected(id, directory, process, versions));
             }
@@ -109,8 +112,8 @@ impl<M: Machine> Node<M> {
                 );
                 self.too_large = Some(group);
             }
-            PeerEvent::Reached(id, addr) => {
-                groups.with(GroupId::FIRST, |first| first.driver.knows_address(id, &addr))
+            PeerEvent::Reached(id, process, addr) => {
+                groups.with(GroupId::FIRST, |first| first.driver.knows_address(id, process, &addr))
             }
             PeerEvent::Dispute(dispute) => self.on_dispute(dispute),
             PeerEvent::Responded(peer, finding) => self.on_response(peer, finding),

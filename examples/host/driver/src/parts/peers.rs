@@ -18,7 +18,8 @@ pub(crate) struct Peers {
     directories: BTreeMap<NodeId, Uid>,
     commands: BTreeMap<NodeId, u32>,
     protocols: BTreeMap<NodeId, u32>,
-    addresses: BTreeMap<NodeId, String>,
+    /// Each with the process that has responded there.
+    addresses: BTreeMap<NodeId, (Uid, String)>,
     connected: BTreeSet<NodeId>,
     /// The time of the last message from each node.
     last_active: BTreeMap<NodeId, u64>,
@@ -56,12 +57,13 @@ impl Peers {
         self.protocols.insert(id, version) != Some(version)
     }
 
-    pub(crate) fn set_address(&mut self, id: NodeId, addr: &str) -> bool {
-        let is_new = self.address(id) != Some(addr);
-        if is_new {
-            self.addresses.insert(id, addr.to_owned());
-        }
-        is_new
+    pub(crate) fn set_address(&mut self, id: NodeId, process: Uid, addr: &str) -> bool {
+        self.addresses.insert(id, (process, addr.to_owned())).is_none_or(|(_, before)| before != addr)
+    }
+
+    /// Forgets a node's address, unless this process has responded there.
+    pub(crate) fn keep_address_of(&mut self, id: NodeId, process: Uid) {
+        self.addresses.retain(|node, (known, _)| *node != id || *known == process);
     }
 
     pub(crate) fn set_refusal(&mut self, id: NodeId, reason: &str) -> bool {
@@ -96,7 +98,7 @@ impl Peers {
     }
 
     pub(crate) fn address(&self, id: NodeId) -> Option<&str> {
-        self.addresses.get(&id).map(String::as_str)
+        self.addresses.get(&id).map(|(_, addr)| addr.as_str())
     }
 
     /// Returns the addresses of this node and of the connected members, if the address book has none or
