@@ -60,6 +60,8 @@ pub(crate) struct RaftLog<S> {
     /// The lowest index of the snapshot for which the state machine waits. Until it arrives, nothing is
     /// delivered. Zero if the state machine doesn't wait for one.
     snapshot_request: Index,
+    /// Whether a read for a peer or for an election waits until the storage has fetched its entries.
+    has_deferred_read: bool,
 }
 
 /// Leaves out the storage, which belongs to the caller, what follows from the entries, and the limit on
@@ -77,8 +79,9 @@ impl<S> Hash for RaftLog<S> {
             applied,
             max_kept_bytes: _,
             snapshot_request,
+            has_deferred_read,
         } = self;
-        snapshot_request.hash(state);
+        (snapshot_request, has_deferred_read).hash(state);
         (tail, in_flight, apply_window, committed, delivered, applied).hash(state);
     }
 }
@@ -154,6 +157,7 @@ impl<S: Storage> RaftLog<S> {
             applied,
             max_kept_bytes: config.max_inflight_bytes,
             snapshot_request: Index::ZERO,
+            has_deferred_read: false,
         })
     }
 
@@ -338,6 +342,24 @@ impl<S: Storage> RaftLog<S> {
             return Ok(page);
         }
         Ok(extended(page, range, max_bytes, |next| self.tail.from(next)))
+    }
+
+    /// Notes that a read for a peer or for an election must be repeated, because its entries are being
+    /// fetched.
+    pub(crate) fn defer_read(&mut self) {
+        self.has_deferred_read = true;
+    }
+
+    /// Allows committed entries to be read again after a failure. Returns whether a
+    /// [deferred read](RaftLog::defer_read) must be repeated.
+    pub(crate) fn retry_reads(&mut self) -> bool {
+        self.apply_window.read_failed = false;
+        core::mem::take(&mut self.has_deferred_read)
+    }
+
+    /// Returns whether the next tick must repeat a read.
+    pub(crate) fn waits_to_retry(&self) -> bool {
+        self.apply_window.read_failed | self.has_deferred_read
     }
 
     /// Determines what an append of `entries` after `prev` means for the log, without changing anything.

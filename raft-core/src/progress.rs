@@ -107,8 +107,8 @@ pub(crate) struct Progress {
     was_away: bool,
     /// Whether the match index has grown since the last survey began.
     pub(crate) has_advanced: bool,
-    /// Whether the storage was still taking a snapshot for the peer since then.
-    pub(crate) lacks_snapshot: bool,
+    /// The number of quorum checks until the peer no longer counts as waiting for the storage's snapshot.
+    snapshot_wait: u8,
     /// Whether a heartbeat reply was handled since the last heartbeats that weren't sent for a read.
     pub(crate) has_retried: bool,
     /// The number of transfers that have failed since the last one that has finished, to any peer.
@@ -176,7 +176,7 @@ impl Progress {
             draining: false,
             was_away: false,
             has_advanced: false,
-            lacks_snapshot: false,
+            snapshot_wait: 0,
             has_retried: false,
             snapshot_failures: 0,
             snapshots_sent: 0,
@@ -264,6 +264,7 @@ impl Progress {
 
     /// Starts the election timeout until the next quorum check.
     pub(crate) fn begin_period(&mut self) {
+        self.snapshot_wait = self.snapshot_wait.saturating_sub(1);
         self.log_reads = match self.log_reads {
             LogReads::Succeed => return,
             LogReads::Fail => LogReads::StillFail,
@@ -272,7 +273,7 @@ impl Progress {
     }
 
     pub(crate) fn begin_survey(&mut self) {
-        (self.has_advanced, self.lacks_snapshot) = (false, false);
+        self.has_advanced = false;
     }
 
     pub(crate) fn last_active(&self) -> u64 {
@@ -374,6 +375,19 @@ impl Progress {
     /// entries as before.
     pub(crate) fn on_snapshot_sent(&mut self, now: u64) {
         self.transfer = SnapshotTransfer::InFlight(now);
+        self.snapshot_wait = 0;
+    }
+
+    /// Notes that the storage has no snapshot for the peer yet.
+    pub(crate) fn on_snapshot_lacking(&mut self) {
+        // The first check may come at once, so the second ends a whole election timeout.
+        self.snapshot_wait = 2;
+    }
+
+    /// Returns whether the storage had no snapshot for the peer lately. While the peer needs one, each of its
+    /// heartbeat replies makes the leader ask again.
+    pub(crate) fn lacks_snapshot(&self) -> bool {
+        self.snapshot_wait > 0
     }
 
     /// Notes the end of a snapshot's transfer. The snapshot counts as in flight a little longer.

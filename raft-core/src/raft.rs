@@ -45,7 +45,7 @@ use crate::report::{
     ConfChangeError, ConfChangeRefusal, DroppedRead, Proposal, ReadError, ReadMode, RoleKind, SnapshotStatus,
     SoftState, Standing, TransferEnd,
 };
-use crate::storage::Storage;
+use crate::storage::{Storage, StorageError};
 use crate::trace::{Ids, debug, info};
 
 /// A Raft node: the state that all roles share, and the current role.
@@ -125,8 +125,10 @@ impl<S: Storage> Raft<S> {
     }
 
     fn run_timers(&mut self) {
+        if self.common.log.retry_reads() {
+            self.continue_reads();
+        }
         let common = &mut self.common;
-        common.log.retry_reads();
         let campaign = match &mut self.role {
             Role::Follower(follower) => follower.tick(common).then_some(0),
             Role::Candidate(candidate) => candidate.tick(common).then_some(candidate.timeouts),
@@ -151,6 +153,9 @@ impl<S: Storage> Raft<S> {
             let silent = !self.common.clock.within_election_ticks();
             self.common.clock.restart_election();
             if let Err(error) = self.campaign_by_timeout() {
+                if matches!(error, CampaignError::Storage(StorageError::Fetching)) {
+                    self.common.clock.end_election_timeout();
+                }
                 debug!(self.common.trace, "no campaign", "why" => error);
                 match &mut self.role {
                     Role::Follower(follower) => follower.leader_is_silent |= silent,
@@ -294,9 +299,25 @@ impl<S: Storage> Raft<S> {
 
     /// Retries the reads for which the storage had to fetch entries.
     pub(crate) fn on_entries_fetched(&mut self) {
-        self.common.log.retry_reads();
+        if self.common.log.retry_reads() || self.leader().is_some() {
+            self.continue_reads();
+        }
+    }
+
+    /// Continues the work whose reads were deferred: replication on a leader, and on other nodes the search
+    /// for membership changes that an election needs.
+    #[cold]
+    fn continue_reads(&mut self) {
+        let common = &mut self.common;
         if let Role::Leader(leader) = &mut self.role {
-            leader.send_to_all(&mut self.common);
+            return leader.send_to_all(common);
+        }
+        if let Err(error) = common.log.read_changes(common.log.last().index) {
+            return common.storage_failed(&error);
+        }
+        if let Role::Candidate(candidate) = &mut self.role {
+            let next = candidate.decide(common);
+            self.become_next(next);
         }
     }
 

@@ -293,7 +293,7 @@ impl<S: Storage> RawNode<S> {
 
     /// Reports that the storage has loaded the entries for which it returned
     /// [`StorageError::Fetching`](crate::StorageError::Fetching). The node then reads them at once instead of
-    /// at the next tick.
+    /// at the next tick, and continues to apply, to replicate or to campaign.
     pub fn on_entries_fetched(&mut self) {
         self.raft_mut().on_entries_fetched();
     }
@@ -468,13 +468,30 @@ impl<S: Storage> RawNode<S> {
     }
 
     /// Sets how many messages with entries may be in flight to `peer`. Returns false if this node doesn't
-    /// lead, `peer` is unknown, or `messages` is zero.
+    /// lead, `peer` is unknown, or `messages` is zero. To send nothing, use
+    /// [`pause_entries`](RawNode::pause_entries).
     ///
     /// Raising the limit takes effect at once. After lowering it, nothing is sent until enough in-flight
     /// messages are acknowledged. The limit lasts until this node's leadership ends or
     /// [`reconfigure`](RawNode::reconfigure) changes the limits of all peers.
     pub fn set_max_inflight(&mut self, peer: NodeId, messages: u32) -> bool {
         self.raft_mut().set_max_inflight(peer, messages)
+    }
+
+    /// Pauses or resumes the entries and snapshots that this node sends to `peer` whenever it leads. Use this
+    /// to let many groups [share one budget](crate::guide::many_groups#one-budget-for-catching-up) for a
+    /// machine that catches up.
+    ///
+    /// A paused peer still gets heartbeats, and empty appends until the leader knows where its log ends.
+    /// Messages in flight aren't affected. When you resume the peer, the next [`Ready`] has as many entries
+    /// as its window allows.
+    ///
+    /// The pause lasts through changes of the leader and of the members, but not through a restart. While it
+    /// lasts, the peer helps to commit no further entry, can't take over the leadership if it is behind, and
+    /// holds back [`compaction_index`](Inspect::compaction_index). **If a quorum needs the peer, writes wait
+    /// until you resume it**: the leader doesn't step down for that.
+    pub fn pause_entries(&mut self, peer: NodeId, is_paused: bool) {
+        self.raft_mut().pause_entries(peer, is_paused);
     }
 
     /// Assigns nodes to groups, such as zones. An entry is then committed only when the quorum that holds it

@@ -47,7 +47,8 @@ pub struct Ready {
     /// leader asks the storage again when the peer responds next.
     pub snapshot_needed: Option<Index>,
     /// The reason why committed entries couldn't be read from the storage. They are read again at the next
-    /// tick. On a leader, [`StorageError::Unreadable`] reports entries that a peer needs.
+    /// tick. [`StorageError::Fetching`] is no failure, so don't stop the node for it. On a leader,
+    /// [`StorageError::Unreadable`] reports entries that a peer needs.
     pub storage_error: Option<StorageError>,
 
     // -- to send at once

@@ -85,7 +85,8 @@ pub trait Storage {
     /// Returns [`StorageError::Fetching`] if the entries must be loaded first. The core continues without
     /// them. It tries again at the next tick, when a message needs them, or after
     /// [`on_entries_fetched`](crate::RawNode::on_entries_fetched). But a node without members reads the entry
-    /// at index 1 while it starts, and fails if that isn't loaded.
+    /// at index 1 while it starts, and fails if that isn't loaded. The guide explains
+    /// [how to read in the background](crate::guide::storage#reading-in-the-background).
     ///
     /// Returns [`StorageError::Compacted`] or [`StorageError::Unavailable`] if `range` isn't within the
     /// stored log.

@@ -2,6 +2,7 @@
 //! [`compaction_index`]: crate::Inspect::compaction_index
 //! [`fuzz/mistakes`]: crate::guide#files-in-the-repository
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
+//! [four further duties]: super::storage#reading-in-the-background
 //! [fuzzer]: super::fuzzing
 //! [glossary]: super::glossary
 //! [operator]: super::membership#never-do-this

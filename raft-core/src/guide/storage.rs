@@ -9,17 +9,21 @@
 //! [`SnapshotTemporarilyUnavailable`]: crate::StorageError::SnapshotTemporarilyUnavailable
 //! [`StartError::AppliedOutsideLog`]: crate::StartError::AppliedOutsideLog
 //! [`StartError::OutdatedConfState`]: crate::StartError::OutdatedConfState
+//! [`Storage::entries`]: crate::Storage::entries
 //! [`Storage::snapshot`]: crate::Storage::snapshot
+//! [`StorageError::Fetching`]: crate::StorageError::Fetching
 //! [`Storage`]: crate::Storage
 //! [`catching_up`]: crate::HardState::catching_up
 //! [`compaction_index`]: crate::Inspect::compaction_index
 //! [`examples/counter`]: crate::guide#files-in-the-repository
 //! [`examples/database`]: crate::guide#files-in-the-repository
 //! [`must_sync`]: crate::Ready::must_sync
+//! [`on_entries_fetched`]: crate::RawNode::on_entries_fetched
 //! [`persist`]: crate::MemoryStorage::persist
 //! [`raft_core::proto::wire`]: crate#features
 //! [`ready()`]: crate::RawNode::ready
 //! [`snapshot_needed`]: crate::Ready::snapshot_needed
+//! [`storage_error`]: crate::Ready::storage_error
 //! [`verify_storage`]: crate::NodeBuilder::verify_storage
 //! [`why_paused`]: crate::Inspect::why_paused
 //! [a lost disk]: super::membership#a-lost-disk

@@ -76,16 +76,6 @@ impl<S: Storage> RaftLog<S> {
         Ok(())
     }
 
-    /// Allows committed entries to be read again after a failure.
-    pub(crate) fn retry_reads(&mut self) {
-        self.apply_window.read_failed = false;
-    }
-
-    /// Returns whether committed entries couldn't be read, so that the next tick must retry.
-    pub(crate) fn waits_to_retry(&self) -> bool {
-        self.apply_window.read_failed
-    }
-
     /// Checks that the caller can have applied everything up to `index`.
     pub(crate) fn check_applied(&self, index: Index) -> Result<(), AckError> {
         if index > self.delivered {

@@ -52,7 +52,9 @@ impl<S: Storage> RaftLog<S> {
             self.changes.as_ref().map(|it| it.unread.start..it.unread.end.min(last.next()))
             && !unread.is_empty()
         {
-            let page = self.read(unread.clone(), PAGE_BYTES)?;
+            let page = self.read(unread.clone(), PAGE_BYTES);
+            self.has_deferred_read |= matches!(page, Err(StorageError::Fetching));
+            let page = page?;
             self.changes.get_or_insert_default().unread.start = after(&page)?;
             self.note_changes(unread.start, &page);
         }

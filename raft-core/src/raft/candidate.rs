@@ -234,14 +234,19 @@ impl Candidate {
         if self.vote_of(from).is_none() {
             self.votes.push((from, vote));
         }
-        let tally = self.count_votes(common);
         info!(common.trace, "vote received", "from" => from, "granted" => vote != Vote::Refused,
             "pre_vote" => ballot == Ballot::PreVote, "term" => common.term(),
             "have" => self.votes.iter().filter(|(_, vote)| *vote != Vote::Refused).count(),
             "needed" => common.membership.voters().incoming.size());
+        self.decide(common)
+    }
+
+    /// Acts on the votes so far.
+    pub(crate) fn decide<S: Storage>(&mut self, common: &mut Common<S>) -> Next {
+        let tally = self.count_votes(common);
         // A membership change may have been learned or applied since this campaign began.
         let won = matches!(tally, Tally::Elected | Tally::MayFound);
-        match ballot {
+        match self.ballot {
             Ballot::PreVote if won && election::may_campaign(common).is_ok() => {
                 Next::Campaign { by_transfer: false }
             }

@@ -8,7 +8,7 @@ mod survey;
 mod vote_check;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
@@ -49,6 +49,10 @@ impl Groups {
     }
 }
 
+/// The peers whose entries the caller has paused.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Paused(pub(crate) BTreeSet<NodeId>);
+
 /// The state of a node that doesn't depend on its role.
 #[derive(Clone, Debug)]
 pub(crate) struct Common<S> {
@@ -72,6 +76,8 @@ pub(crate) struct Common<S> {
     /// The commit groups, if the caller has set any. Entries must then be on voters of more than one group to
     /// be committed.
     pub(crate) groups: Option<Box<Groups>>,
+    /// `None` unless a peer is paused. A pause isn't part of a leader's state, because it outlives terms.
+    pub(crate) paused: Option<Box<Paused>>,
     /// The data loss that was last reported to the caller. Its consequences are part of the node's standing.
     pub(crate) lost: Option<Box<DataLoss>>,
     pub(crate) diagnostics: Diagnostics,
@@ -129,12 +135,13 @@ impl<S> Hash for Common<S> {
             durable_term,
             next_read,
             groups,
+            paused,
             lost,
             diagnostics: _,
             trace: _,
         } = self;
         (switches, election, log, membership, outbox, clock, backoff).hash(state);
-        (lease_promise_until, durable_term, next_read, groups, lost).hash(state);
+        (lease_promise_until, durable_term, next_read, groups, paused, lost).hash(state);
     }
 }
 
@@ -184,6 +191,12 @@ impl<S: Storage> Common<S> {
     #[cfg_attr(not(target_os = "none"), inline(always))]
     pub(crate) fn rules(&self) -> Rules {
         Rules::of(&self.config, &self.switches)
+    }
+
+    /// Returns whether the caller has paused the entries and snapshots for a peer.
+    #[inline]
+    pub(crate) fn is_paused(&self, peer: NodeId) -> bool {
+        self.paused.as_ref().is_some_and(|paused| paused.0.contains(&peer))
     }
 
     /// Handles the context of a heartbeat. If the leader's lease may rely on the reply, promises not to vote

@@ -31,7 +31,7 @@ pub(crate) use read_index::{Origin, Read};
 
 use catch_up::CatchUps;
 use read_index::Reads;
-use replication::ReadCache;
+use replication::{EarlierMatches, ReadCache};
 use stall::Stall;
 
 /// A leader: accepts proposals, replicates the log and confirms reads.
@@ -41,6 +41,8 @@ pub(crate) struct Leader {
     pub(crate) progress: ProgressTable,
     /// The index of the empty entry that starts this term. All entries from here on are of this term.
     term_start: Index,
+    /// `None` until a peer has a match index before that.
+    earlier_matches: Option<Box<EarlierMatches>>,
     /// The tick of the election.
     elected_at: u64,
     /// Payload bytes that were appended in this term and aren't applied on this node yet.
@@ -121,6 +123,7 @@ impl Leader {
         let mut leader = Leader {
             progress,
             term_start: last.next(),
+            earlier_matches: None,
             elected_at: common.clock.now(),
             uncommitted: 0,
             reads: Reads::default(),

@@ -50,6 +50,24 @@ impl<S: Storage> Raft<S> {
         self.leader()?.is_group_consistent(&self.common)
     }
 
+    /// Pauses or resumes the entries and snapshots for a peer.
+    pub(crate) fn pause_entries(&mut self, peer: NodeId, is_paused: bool) {
+        let common = &mut self.common;
+        if peer == common.id() || is_paused == common.is_paused(peer) {
+            return;
+        }
+        let paused = common.paused.get_or_insert_default();
+        if is_paused {
+            paused.0.insert(peer);
+            return;
+        }
+        paused.0.remove(&peer);
+        common.paused.take_if(|paused| paused.0.is_empty());
+        if let Role::Leader(leader) = &mut self.role {
+            leader.send_to_all(common);
+        }
+    }
+
     /// Sets how many messages may be in flight to a peer. Returns false if this node doesn't lead, if it
     /// doesn't know the peer, or if the number is zero.
     pub(crate) fn set_max_inflight(&mut self, peer: NodeId, messages: u32) -> bool {

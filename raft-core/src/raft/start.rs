@@ -53,6 +53,7 @@ impl<S: Storage> Raft<S> {
             lease_promise_until: if was_here { u64::from(config.election_ticks) } else { 0 },
             durable_term: term,
             groups: None,
+            paused: None,
             lost: None,
             next_read: rng.next().max(1),
             election: ElectionState::new(initial.hard_state, standing),

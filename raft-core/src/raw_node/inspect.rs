@@ -153,14 +153,17 @@ impl<'a, S: Storage> Inspect<'a, S> {
     /// `snapshot` is the last index that your durable snapshot or state machine covers. The result is never
     /// higher, and is always applied and durable. A leader also keeps the entries that a peer still needs,
     /// including those after a snapshot in flight. Otherwise that peer would get snapshot after snapshot.
+    /// While a peer waits for you to take a snapshot, the leader keeps its whole log, so that the snapshot
+    /// isn't outdated when it is complete.
     ///
     /// No peer can pin the log forever. It is ignored in two cases:
     ///
     /// - It needs more than `max_lag` entries that could otherwise be removed. Choose more than your cluster
-    ///   commits while a snapshot is sent and restored.
+    ///   commits while a snapshot is taken, sent and restored.
     /// - It hasn't responded for [`Config::election_ticks`]. If it may be busy with a snapshot, it gets
     ///   [`Config::snapshot_retry_ticks`] more. That doubles with each snapshot for it, including the first,
-    ///   up to 64 times as long, so a slow restore doesn't cause one snapshot after the other.
+    ///   up to 64 times as long, so a slow restore doesn't cause one snapshot after the other. A peer that
+    ///   waits for you to take a snapshot may be silent for up to two election timeouts.
     ///
     /// ```
     /// # use raft_core::{MemoryStorage, RawNode, Snapshot, StorageError};

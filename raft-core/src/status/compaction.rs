@@ -17,7 +17,7 @@ pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_
     let peers = raft.leader().into_iter().flat_map(|leader| leader.progress.iter());
     let index = peers
         .filter(|(id, _)| *id != raft.common.id())
-        .filter_map(|(_, peer)| continues_after(raft, peer))
+        .filter_map(|(_, peer)| continues_after(raft, peer, compacted))
         // A peer that the log no longer serves needs a snapshot in any case.
         .filter(|index| *index >= compacted && limit.since(*index) <= max_lag)
         .fold(limit, Index::min);
@@ -25,7 +25,11 @@ pub(crate) fn compaction_index<S: Storage>(raft: &Raft<S>, snapshot: Index, max_
 }
 
 /// Returns the index after which a peer needs the log, or `None` if the peer is unresponsive.
-fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress) -> Option<Index> {
+fn continues_after<S: Storage>(raft: &Raft<S>, peer: &Progress, compacted: Index) -> Option<Index> {
+    if peer.lacks_snapshot() {
+        // The snapshot that is being taken may end at any index that the log still continues.
+        return Some(compacted);
+    }
     let config = &raft.common.config;
     let index = peer.first_unacknowledged().prev();
     // A snapshot can block the peer's connection while it travels, and its loop while it is restored. A peer

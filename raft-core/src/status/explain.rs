@@ -159,6 +159,8 @@ pub enum WhyPaused {
         /// The first index that the peer needs.
         next: Index,
     },
+    /// You have paused the peer with [`pause_entries`](crate::RawNode::pause_entries).
+    PausedByCaller,
 }
 
 /// The reason why a read isn't confirmed yet.
@@ -289,6 +291,9 @@ pub(crate) fn why_not_committed<S: Storage>(raft: &Raft<S>, index: Index) -> Opt
 pub(crate) fn why_paused<S: Storage>(raft: &Raft<S>, peer: NodeId) -> Option<WhyPaused> {
     let Some(leader) = raft.leader() else { return Some(WhyPaused::NotLeader) };
     let Some(progress) = leader.progress.get(peer) else { return Some(WhyPaused::UnknownPeer) };
+    if raft.common.is_paused(peer) {
+        return Some(WhyPaused::PausedByCaller);
+    }
     if progress.log_reads != LogReads::Succeed {
         return Some(WhyPaused::EntriesUnreadable { next: progress.next_index() });
     }
@@ -422,6 +427,7 @@ impl fmt::Display for WhyPaused {
         match self {
             WhyPaused::NotLeader => f.write_str("this node is not the leader"),
             WhyPaused::UnknownPeer => f.write_str("the peer is not a member of the cluster"),
+            WhyPaused::PausedByCaller => f.write_str("the peer is paused with `RawNode::pause_entries`"),
             WhyPaused::ProbeUnanswered { next } => write!(f, "the probe at index {next} isn't answered yet"),
             WhyPaused::WindowFull { messages, bytes } => {
                 write!(f, "{messages} messages with {bytes} bytes are in flight, and the limit is reached")

@@ -117,3 +117,24 @@ fn a_follower_whose_disk_hangs_is_spared_up_to_the_maximum_lag() {
     write(&mut cluster, 30);
     assert_eq!([30, 29].map(|max_lag| limit(&cluster, max_lag)), [Some(1), Some(31)]);
 }
+
+#[test]
+fn the_log_is_kept_while_a_snapshot_is_taken_for_an_active_peer() {
+    for requests in [false, true] {
+        let mut cluster = Cluster::elected(3, |_| {});
+        if !requests {
+            cluster.isolate(3);
+        }
+        write(&mut cluster, 3);
+        cluster.node_mut(1).storage_mut().compact(index(3)).unwrap();
+        if requests {
+            cluster.node_mut(3).request_snapshot().unwrap();
+        }
+        cluster.heal();
+        write(&mut cluster, 50);
+        assert_eq!([limit(&cluster, 51), limit(&cluster, 50)], [None, Some(54)], "`max_lag` is the limit");
+        cluster.isolate(3);
+        cluster.rounds(20);
+        assert_eq!(limit(&cluster, 51), Some(54), "the peer no longer waits");
+    }
+}

@@ -26,6 +26,21 @@ fn the_durable_loop_is_the_example_journal() {
 }
 
 #[test]
+fn the_recipes_for_many_groups_are_the_tested_ones() {
+    let chapters =
+        [include_str!("../../guide/many_groups.md"), include_str!("../../guide/storage.md")].concat();
+    for file in [
+        include_str!("many_groups/balance.rs"),
+        include_str!("many_groups/catch_up.rs"),
+        include_str!("many_groups/page_cache.rs"),
+        include_str!("many_groups/sleep.rs"),
+    ] {
+        let (_, code) = file.split_once("\n\n").unwrap();
+        assert!(code_blocks(&chapters).contains(&code), "the guide lacks this code:\n{code}");
+    }
+}
+
+#[test]
 fn each_chapter_is_in_the_index_and_hides_no_code() {
     let index = include_str!("../../guide/README.md");
     for chapter in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("guide")).unwrap() {

@@ -53,12 +53,14 @@ mod leases;
 mod losses;
 mod lost_data;
 
+mod many_groups;
 mod membership;
 mod membership_and_crashes;
 mod membership_and_elections;
 mod newcomers;
 mod options;
 mod pairs;
+mod paused_peers;
 mod pending;
 mod pipeline;
 mod proof_conditions;

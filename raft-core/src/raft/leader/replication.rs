@@ -1,8 +1,10 @@
 //! Sending the log, and committing what a quorum has accepted (§5.3, §5.4; pipelining: thesis §10.2.2).
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use core::ops::Range;
 
-use raft_proto::{AppendEntries, Body, Entries, Heartbeat, Index, LogPosition, NodeId};
+use raft_proto::{AppendEntries, Body, Entries, Heartbeat, Index, LogPosition, NodeId, Term};
 
 use super::Leader;
 use super::snapshots::{on_snapshot_ended, send_snapshot, snapshot_interval};
@@ -124,10 +126,16 @@ pub(super) fn send_log<S: Storage>(
     if peer.is_paused() {
         return Sent::No;
     }
+    if common.is_paused(to) {
+        return send_to_paused(common, to, peer, empty);
+    }
+    let is_full = peer.is_full();
+    if is_full && empty == Empty::NotAllowed {
+        return Sent::No;
+    }
     let prev = peer.next_index().prev();
     let read = common.log.term(prev).and_then(|term| {
-        let full = peer.is_full();
-        let entries = if full { Entries::default() } else { cache.from(common, peer.next_index())? };
+        let entries = if is_full { Entries::default() } else { cache.from(common, peer.next_index())? };
         Ok((term, entries))
     });
     let (term, entries) = match read {
@@ -146,9 +154,33 @@ pub(super) fn send_log<S: Storage>(
     Sent::Yes
 }
 
+/// Sends an empty append to a peer that the caller has paused, unless the leader knows all about the peer's
+/// log. So the entries can leave as soon as the pause ends.
+#[cold]
+fn send_to_paused<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress, empty: Empty) -> Sent {
+    let prev = peer.next_index().prev();
+    let is_known = !peer.is_probe() && prev == peer.match_index() && peer.promises() == Promises::Full;
+    // An acceptance of index zero would say that the peer has lost its log.
+    if empty == Empty::NotAllowed || is_known || prev.is_zero() {
+        return Sent::No;
+    }
+    let Ok(term) = common.log.term(prev) else { return Sent::No };
+    let commit = common.log.committed();
+    peer.on_sent(0, prev, 0, commit);
+    if peer.is_probe() {
+        peer.pause();
+    }
+    let prev = LogPosition::new(term, prev);
+    common.send(to, Body::AppendEntries(AppendEntries { prev, entries: Entries::default(), commit }));
+    Sent::Yes
+}
+
 /// Repeats the appends that are lost. If their entries can't be read, a probe deals with that.
 #[cfg_attr(not(target_os = "none"), inline(always))]
 fn retransmit<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) {
+    if common.is_paused(to) {
+        return;
+    }
     while let Some(range) = peer.next_retransmission(common.config.max_message_bytes, common.clock.now()) {
         if send_range(common, to, range).is_err() {
             peer.become_probe();
@@ -183,11 +215,13 @@ fn on_read_failed<S: Storage>(
     error: &StorageError,
 ) -> Sent {
     common.storage_failed(error);
+    if matches!(error, StorageError::Fetching) {
+        common.log.defer_read();
+        return Sent::No;
+    }
     let next = peer.next_index();
     peer.log_reads = match peer.log_reads {
-        _ if matches!(error, StorageError::Fetching) || !common.rules().replaces_unreadable => {
-            return Sent::No;
-        }
+        _ if !common.rules().replaces_unreadable => return Sent::No,
         LogReads::Succeed => LogReads::Fail,
         LogReads::Broken => {
             let description = alloc::format!("node {to} needs the entries from index {next} on, but {error}");
@@ -221,6 +255,7 @@ fn retry_append<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progr
         && !peer.is_probe_lost()
         && peer.is_probe()
         && peer.is_paused()
+        && !common.is_paused(to)
         && let Ok(probe) = small_probe(common, peer)
     {
         return common.send(to, Body::AppendEntries(probe));
@@ -242,6 +277,29 @@ fn small_probe<S: Storage>(
         entries = if prev.index.is_zero() { common.log.batch_from(next, 0)? } else { Entries::default() };
     }
     Ok(AppendEntries { prev, entries, commit: common.log.committed() })
+}
+
+/// The last match position from before the leader's own term that each peer had. Every heartbeat to a dead
+/// peer needs its term, which the storage may have to read from its disk.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct EarlierMatches(BTreeMap<NodeId, LogPosition>);
+
+/// Returns the term of a peer's match index, or zero if it is unknown.
+#[cold]
+fn earlier_term<S: Storage>(
+    common: &Common<S>,
+    known: &mut Option<Box<EarlierMatches>>,
+    peer: NodeId,
+    index: Index,
+) -> Term {
+    if index.is_zero() {
+        return Term::ZERO;
+    }
+    let position = known.get_or_insert_default().0.entry(peer).or_default();
+    if position.index != index {
+        *position = LogPosition::new(common.log.term(index).unwrap_or_default(), index);
+    }
+    position.term
 }
 
 impl Leader {
@@ -334,7 +392,7 @@ impl Leader {
         peer.on_reply(&common.config, now);
         let is_gap = agree == hint && !hint.index.is_zero() && hint.index < rejected;
         let gap = Gap { end_of_log: hint.index, prev: rejected, is_held: hint.term.is_zero() };
-        if is_gap && common.rules().retransmits {
+        if is_gap && common.rules().retransmits && !common.is_paused(from) {
             if peer.starts_over(gap) {
                 send_next(common, from, peer, false, &mut ReadCache::default());
                 return Ok(());
@@ -488,8 +546,12 @@ impl Leader {
             if id != me && (!FOR_READS || common.membership.is_voter(id)) {
                 peer.has_retried &= FOR_READS;
                 let index = peer.match_index();
-                let term = if index >= self.term_start { Ok(common.term()) } else { common.log.term(index) };
-                let match_position = LogPosition::new(term.unwrap_or_default(), index);
+                let term = if index >= self.term_start {
+                    common.term()
+                } else {
+                    earlier_term(common, &mut self.earlier_matches, id, index)
+                };
+                let match_position = LogPosition::new(term, index);
                 let commit = commit.min(index);
                 peer.on_heartbeat_sent(commit);
                 common.send_heartbeat(id, || {

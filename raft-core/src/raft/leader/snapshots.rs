@@ -31,6 +31,9 @@ pub(super) fn snapshot_interval(config: &Config, peer: &Progress) -> u32 {
 /// wasted.
 #[cold]
 pub(super) fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer: &mut Progress) -> bool {
+    if common.is_paused(to) {
+        return false;
+    }
     if !peer.recently_active {
         debug!(common.trace, "no snapshot for an inactive peer", "to" => to);
         return false;
@@ -43,10 +46,9 @@ pub(super) fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer
         peer.trust();
     }
     let at_least = if peer.log_reads == LogReads::Reported { peer.next_index() } else { Index::ZERO };
-    let snapshot = match read_snapshot(common, to, at_least) {
+    let snapshot = match read_snapshot(common, to, peer, at_least) {
         Ok(snapshot) => snapshot,
         Err(error) => {
-            peer.lacks_snapshot |= matches!(error, StorageError::SnapshotTemporarilyUnavailable);
             common.storage_failed(&error);
             return false;
         }
@@ -64,12 +66,14 @@ pub(super) fn send_snapshot<S: Storage>(common: &mut Common<S>, to: NodeId, peer
 fn read_snapshot<S: Storage>(
     common: &mut Common<S>,
     to: NodeId,
+    peer: &mut Progress,
     at_least: Index,
 ) -> Result<Snapshot, StorageError> {
     let needed = common.log.first_index()?.prev().max(at_least);
     let at_least = needed.max(common.membership.changed_at());
     let snapshot = match common.log.storage().snapshot(at_least, to) {
         Err(error @ StorageError::SnapshotTemporarilyUnavailable) => {
+            peer.on_snapshot_lacking();
             common.outbox.events().snapshot_needed = Some(at_least);
             common.on_snapshot_asked(to, Some(NoSnapshot::Missing { at_least }));
             return Err(error);
@@ -140,10 +144,10 @@ impl Leader {
     ) {
         let Some(peer) = self.progress.get_mut(from) else { return };
         peer.mark_active(common.clock.now());
-        if peer.awaits_snapshot() {
+        if peer.awaits_snapshot() || common.is_paused(from) {
             return;
         }
-        match read_snapshot(common, from, at_least) {
+        match read_snapshot(common, from, peer, at_least) {
             Ok(snapshot) => {
                 info!(common.trace, "snapshot sent", "to" => from, "position" => snapshot.position(),
                     "wanted" => at_least);

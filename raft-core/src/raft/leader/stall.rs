@@ -118,18 +118,19 @@ impl Leader {
                 || self.progress.get(me).is_some_and(|own| own.has_advanced));
         let lacking = self.progress.iter().filter(|(id, peer)| *id != me && !has(peer));
         let receiving: Vec<NodeId> =
-            lacking.filter(|(_, peer)| self.is_receiving(common, peer)).map(|(id, _)| id).collect();
+            lacking.filter(|(id, peer)| self.is_receiving(common, *id, peer)).map(|(id, _)| id).collect();
         let will_have = |id| id == me || receiving.contains(&id) || self.progress.get(id).is_some_and(has);
         disk_works && !receiving.is_empty() && common.commits(common.membership.voters(), will_have)
     }
 
-    /// Returns whether a peer that counts is advancing, or needs more than could have arrived by now.
-    fn is_receiving<S: Storage>(&self, common: &mut Common<S>, peer: &Progress) -> bool {
+    /// Returns whether a peer that counts is advancing, needs more than could have arrived by now, or only
+    /// waits for the caller to end its pause.
+    fn is_receiving<S: Storage>(&self, common: &mut Common<S>, id: NodeId, peer: &Progress) -> bool {
         if !peer.recently_active || peer.promises() == Promises::Provisional {
             return false;
         }
         let timeouts = u64::from(self.stall.surveys);
-        if peer.has_advanced && self.stall.awaited == Some(Awaited::Entry) {
+        if common.is_paused(id) || (peer.has_advanced && self.stall.awaited == Some(Awaited::Entry)) {
             return true;
         }
         match replication::next_entries(common, peer.first_unacknowledged()) {
@@ -141,7 +142,7 @@ impl Leader {
                 let (now, timeout) = (common.clock.now(), common.clock.election_ticks());
                 let is_running = |(_, any): (_, &Progress)| {
                     any.recently_active
-                        && (any.lacks_snapshot
+                        && (any.lacks_snapshot()
                             || any.snapshot_end().is_none() && any.is_snapshot_overdue(now, timeout))
                 };
                 let limit =

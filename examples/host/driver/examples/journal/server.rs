@@ -2,6 +2,7 @@
 
 use raft_core::{
     Bytes, ConfChangeProposal, ConfChangeV2, Config, LogPosition, Message, Pending, RawNode, ReadMode,
+    StorageError,
 };
 use raft_disk::DiskStorage;
 
@@ -89,7 +90,10 @@ impl Server {
         replies.drain(..).for_each(&mut send);
         while node.has_ready() {
             let mut ready = node.ready();
-            ready.storage_error.take().map_or(Ok(()), Err)?;
+            match ready.storage_error.take() {
+                None | Some(StorageError::Fetching) => {}
+                Some(error) => return Err(error.into()),
+            }
             ready.messages.drain(..).map(Output::Message).for_each(&mut send);
             // With `async_writes` these entries are durable already, so no client waits for the next sync.
             pending.on_ready(&ready);

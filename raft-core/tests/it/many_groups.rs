@@ -1,0 +1,189 @@
+//! The core inside a database: many groups, cold logs, and the recipes of the guide.
+
+mod balance;
+mod catch_up;
+mod machines;
+mod page_cache;
+mod sleep;
+
+use raft_core::{Entries, RawNode, ReadMode, RoleKind, StorageError};
+
+use crate::helpers::*;
+use machines::{BYTES_PER_MICROSECOND, COMMAND, ColdLog, MILLISECOND, Machines, SECOND, id_of};
+
+/// The commands that a returning machine lacks in each group. They have 4 MiB.
+const MISSED: usize = 64;
+
+/// Returns machines of which the last is down and paced, and has missed entries in each group.
+fn with_backlog(groups: usize) -> Machines {
+    let mut machines = Machines::new(groups, 1);
+    machines.all[2].is_up = false;
+    for group in 0..groups {
+        machines.propose(0, group, MISSED);
+        // Only the catching up is of interest, so these entries take no time.
+        machines.all[0].links = Default::default();
+    }
+    // The leaders have taken these entries for sent.
+    machines.pace(2);
+    machines.run(SECOND / 5);
+    machines.all[0].links = Default::default();
+    machines.pre_votes = 0;
+    machines
+}
+
+fn has_caught_up(machines: &Machines, at: usize) -> bool {
+    machines.all[at].groups.iter().rev().all(|node| node.applied_index().get() > MISSED as u64)
+}
+
+fn leaders(machines: &Machines) -> impl Iterator<Item = &RawNode<ColdLog>> {
+    let running = machines.all.iter().filter(|machine| machine.is_up).flat_map(|machine| &machine.groups);
+    running.filter(|node| node.inspect().has_applied_in_term())
+}
+
+#[test]
+fn a_machine_catches_up_in_a_thousand_groups_within_one_budget() {
+    let groups = 1_000;
+    let mut machines = with_backlog(groups);
+    machines.restart(2);
+    let start = machines.now;
+    machines.run(SECOND);
+    machines.propose(0, groups - 1, 1);
+    let write = machines.time_until(|it| it.all[1].groups[groups - 1].applied_index() == index(66));
+    assert_eq!(write, 10 * MILLISECOND, "a group that waits for its turn commits without the machine");
+    machines.time_until(|it| has_caught_up(it, 2));
+
+    let (link, needed) = (machines.all[0].links[2], (groups * MISSED * COMMAND.len()) as u64);
+    assert!(link.most_queued_bytes <= 16 << 20 && link.sent_bytes < needed + needed / 100, "{link:?}");
+    assert!((machines.now - start) * BYTES_PER_MICROSECOND * 9 / 10 <= needed, "{} µs", machines.now - start);
+    assert_eq!(machines.pre_votes, 0);
+}
+
+#[test]
+fn no_burst_escapes_when_the_leaders_change_or_restart() {
+    for restarts in [false, true] {
+        let mut machines = with_backlog(40);
+        if restarts {
+            machines.restart(0);
+            machines.restart(1);
+            machines.pace(2);
+        } else {
+            machines.all[0].is_up = false;
+        }
+        machines.restart(2);
+        machines.time_until(|it| has_caught_up(it, 2) && leaders(it).count() == 40);
+        let links = [0, 1].map(|at| machines.all[at].links[2]);
+        assert!(links.iter().all(|link| link.most_queued_bytes <= 16 << 20), "{links:?}");
+    }
+}
+
+#[test]
+fn an_election_reads_a_cold_log_without_waiting_for_timeouts() {
+    for (seed, reports_fetches, committed) in (1..=8).map(|it| (it, it % 4 > 0, it % 2 == 0)) {
+        let mut machines = Machines::new(1, seed);
+        machines.reports_fetches = reports_fetches;
+        (machines.all[1].is_up, machines.all[2].is_up) = (committed, false);
+        let mebibytes = if reports_fetches { 60 } else { 4 };
+        machines.propose(0, 0, 16 * mebibytes);
+        machines.run(SECOND * 8 / 10);
+        // With a commit index, the entries are read to apply them too.
+        machines.restart_from(0, index(1));
+        machines.restart_from(1, index(1));
+        let time = machines.time_until(|it| (0..2).any(|at| it.all[at].groups[0].role() == RoleKind::Leader));
+        let limit = if reports_fetches { 2_100 } else { 2_700 } * MILLISECOND;
+        assert!(time <= limit, "seed {seed}: {time} µs");
+    }
+}
+
+#[test]
+fn a_leader_that_is_idle_or_reads_asks_the_storage_nothing() {
+    for (is_elected_later, is_paused) in [(false, false), (true, false), (false, true)] {
+        let mut machines = Machines::new(1, 1);
+        machines.all[2].is_up = is_paused;
+        machines.call_all(0, |_, node| node.pause_entries(id_of(2), is_paused));
+        machines.propose(0, 0, 3);
+        machines.run(SECOND);
+        if is_elected_later {
+            machines.call_all(0, |_, node| node.transfer_leader(id_of(1)).unwrap());
+            machines.call_all(1, |_, node| node.pause_entries(id_of(2), true));
+            machines.run(SECOND);
+            // The new leader learns a match index of an earlier term.
+            machines.restart(2);
+            machines.run(SECOND);
+            machines.all[2].is_up = false;
+            assert_eq!(machines.all[1].groups[0].inspect().peer(id_of(2)).unwrap().match_index, index(1));
+        }
+        let at = usize::from(is_elected_later);
+        machines.all[at].groups[0].storage().calls.set(0);
+        for _ in 0..30 {
+            machines.call_all(at, |_, node| node.read_index("r".into(), ReadMode::Quorum).unwrap());
+            machines.run(SECOND / 10);
+        }
+        assert_eq!(machines.all[at].groups[0].storage().calls.get(), 0, "{is_elected_later}, {is_paused}");
+    }
+}
+
+#[test]
+fn a_cleared_cache_ignores_the_reads_that_were_under_way() {
+    let mut cache = page_cache::PageCache::default();
+    let read = |cache: &page_cache::PageCache| cache.entries(index(2)..index(4), u64::MAX);
+    assert!(read(&cache).is_err() && read(&cache).is_err());
+    let [stale] = &cache.take_fetches()[..] else { panic!("one read is enough") };
+    cache.clear();
+    cache.on_loaded(stale, entries(2, &[1, 1]));
+    assert!(matches!(read(&cache), Err(StorageError::Fetching)));
+    let (fresh, page): (_, Entries) = (cache.take_fetches().remove(0), entries(2, &[2, 2]));
+    cache.on_loaded(&fresh, page.clone());
+    assert_eq!(read(&cache).unwrap(), page);
+}
+
+/// Returns machines whose groups have agreed to sleep, although the last machine may have missed that.
+fn asleep(groups: usize, notified: usize) -> Machines {
+    let mut machines = Machines::new(groups, 1);
+    machines.run(SECOND / 20);
+    for group in 0..groups {
+        let notice = sleep::offer_sleep(&machines.all[0].groups[group]).unwrap();
+        assert!((1..3).all(|at| sleep::accepts_sleep(&machines.all[at].groups[group], id_of(0), notice)));
+    }
+    (0..notified).for_each(|at| machines.all[at].sleeps = true);
+    machines.pre_votes = 0;
+    machines.run(10 * SECOND);
+    machines
+}
+
+#[test]
+fn sleeping_groups_replace_a_dead_leader_within_milliseconds() {
+    let mut machines = asleep(200, 3);
+    assert_eq!(machines.pre_votes, 0);
+    machines.all[0].is_up = false;
+    for at in 1..3 {
+        machines.call_all(at, |group, node| sleep::on_machine_dead(node, group, id_of(0)));
+    }
+    assert_eq!(machines.time_until(|it| leaders(it).count() == 200), 10 * MILLISECOND);
+    assert_eq!(leaders(&machines).filter(|node| node.id() == id_of(1)).count(), 100);
+}
+
+#[test]
+fn a_member_that_misses_the_notice_wakes_the_group_and_deposes_no_leader() {
+    let mut machines = asleep(1, 2);
+    assert!(machines.pre_votes > 0 && !machines.all[0].sleeps);
+    assert!(
+        machines
+            .all
+            .iter()
+            .all(|it| it.groups[0].leader() == Some(id_of(0)) && it.groups[0].term() == term(1))
+    );
+
+    let notice = sleep::offer_sleep(&machines.all[0].groups[0]).unwrap();
+    machines.propose(0, 0, 1);
+    assert_eq!(sleep::offer_sleep(&machines.all[0].groups[0]), None);
+    machines.run(SECOND);
+    assert!(!sleep::accepts_sleep(&machines.all[1].groups[0], id_of(0), notice), "the notice is outdated");
+}
+
+#[test]
+fn a_balancer_skips_a_target_that_is_behind() {
+    let mut machines = with_backlog(1);
+    machines.call_all(0, |_, node| assert!(!balance::transfer_if_level(node, id_of(2))));
+    machines.call_all(0, |_, node| assert!(balance::transfer_if_level(node, id_of(1))));
+    assert_eq!(machines.time_until(|it| it.all[1].groups[0].role() == RoleKind::Leader), 10 * MILLISECOND);
+}
