@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 use raft_core::{
     Body, ConfChangeKind, ConfChangeV2, ConfState, Config, Entries, HardState, Index, LogPosition,
-    MemoryStorage, Message, NodeId, RawNode, Snapshot, StartError, Storage,
+    MemoryStorage, Message, NodeId, RawNode, RoleKind, Snapshot, StartError, Storage, WhyPaused,
 };
 
-use crate::disk::{Disk, ReadFault};
+use crate::disk::{Disk, InProgress, ReadFault};
 use crate::invariant::Invariant;
 use crate::machine::Machine;
 use crate::members::{Members, Set};
@@ -132,6 +132,11 @@ pub struct Node<P: Parts = Own> {
     pub second_group: Option<u16>,
     /// Whether it writes [`Ready::steps`](raft_core::Ready::steps) instead of whole `Ready`s.
     pub(crate) writes_in_steps: bool,
+    /// Whether its storage fetches every entry in the background, and whether its snapshots take long.
+    pub(crate) is_cold: bool,
+    pub(crate) has_slow_snapshots: bool,
+    /// The peers whose entries it has paused.
+    pub(crate) paused: Set,
     /// The writes during which it will crash, each with a number that decides the point.
     pub(crate) tears: Vec<(Occasion, usize)>,
     at_first: ConfState,
@@ -173,6 +178,9 @@ impl<P: Parts> Node<P> {
             last_hard_state: HardState::default(),
             second_group: None,
             writes_in_steps: false,
+            is_cold: false,
+            has_slow_snapshots: false,
+            paused: Set::EMPTY,
             tears: Vec::new(),
             options,
             at_first: conf_state,
@@ -207,6 +215,13 @@ impl<P: Parts> Node<P> {
         if self.writes_in_steps {
             self.disk.write_in_steps();
         }
+        if self.is_cold {
+            self.disk.make_cold();
+        }
+        if self.has_slow_snapshots {
+            self.disk.make_snapshots_slow();
+        }
+        self.paused = Set::EMPTY;
         if self.incarnation == 1 || !self.keeps_machine() {
             self.tested = parts.machine(self.id);
             match self.disk.newest_snapshot() {
@@ -452,13 +467,25 @@ impl<P: Parts> Node<P> {
     /// # Errors
     /// As [`Disk::keep_snapshot`].
     pub fn make_snapshot(&mut self, keep_entries: u64) -> Check {
-        let index = self.machine.index();
-        if index.is_zero() || self.damaged || self.disk.is_hung() || !self.is_durable() {
+        if !self.can_make_snapshot() {
             return Ok(());
         }
-        let compact = index.minus(keep_entries);
+        let mut compact = self.machine.index().minus(keep_entries);
+        if let Some(raw) = self.raw.as_ref().filter(|_| self.has_slow_snapshots) {
+            let inspect = raw.inspect();
+            compact = inspect.compaction_index(compact, u64::MAX).unwrap_or_default();
+            let waits = |id| matches!(inspect.why_paused(id), Some(WhyPaused::SnapshotNeeded { .. }));
+            let is_awaited = raw.membership().members().into_iter().any(waits);
+            self.disk.slow_snapshots(|slow| {
+                slow.in_progress.iter_mut().for_each(|it| it.is_awaited &= is_awaited)
+            });
+        }
         let snapshot = self.snapshot();
         self.disk.keep_snapshot(snapshot, compact)
+    }
+
+    fn can_make_snapshot(&self) -> bool {
+        !self.machine.index().is_zero() && !self.damaged && !self.disk.is_hung() && self.is_durable()
     }
 
     /// Returns whether the last applied entry is on the disk. An entry that was applied before it was durable
@@ -472,7 +499,41 @@ impl<P: Parts> Node<P> {
     /// # Errors
     /// As [`Disk::keep_snapshot`].
     pub fn make_wanted_snapshot(&mut self) -> Check {
-        if self.disk.take_wants_snapshot() { self.make_snapshot(u64::MAX) } else { Ok(()) }
+        let is_wanted = self.disk.take_wants_snapshot();
+        if self.has_slow_snapshots {
+            self.continue_slow_snapshot(is_wanted)
+        } else if is_wanted {
+            self.make_snapshot(u64::MAX)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Works on a slow snapshot for one tick. One such snapshot must be enough for a peer that keeps waiting.
+    fn continue_slow_snapshot(&mut self, is_wanted: bool) -> Check {
+        let Some(mut job) = self.disk.slow_snapshots(|slow| slow.in_progress.take()).flatten() else {
+            if is_wanted && self.can_make_snapshot() {
+                let ticks_left = self.options.config.election_ticks * 3 / 2;
+                let job = InProgress { snapshot: self.snapshot(), ticks_left, is_awaited: true };
+                self.disk.slow_snapshots(|slow| slow.in_progress = Some(job));
+            }
+            return Ok(());
+        };
+        job.ticks_left -= 1;
+        job.is_awaited &= self.raw.as_ref().is_some_and(|raw| raw.role() == RoleKind::Leader);
+        if job.ticks_left > 0 {
+            self.disk.slow_snapshots(|slow| slow.in_progress = Some(job));
+            return Ok(());
+        }
+        let (index, first) = (job.snapshot.metadata.index, self.disk.look(Storage::first_index));
+        if job.is_awaited && first.is_ok_and(|first| index.next() < first) {
+            let id = self.id;
+            let what =
+                format!("node {id} compacts beyond index {index} while a peer waits for the snapshot there");
+            return broken(Invariant::Convergence, what);
+        }
+        self.disk.slow_snapshots(|slow| slow.complete = Some(job.snapshot));
+        Ok(())
     }
 }
 

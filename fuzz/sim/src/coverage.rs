@@ -172,6 +172,9 @@ marks! {
     ChangeCancelled: "a committed membership change is cancelled",
     CancelledIntoJoint: "a cancelled change enters a joint configuration with equal halves",
     UnresponsivePeer: "a leader is asked for its compaction index while an unresponsive peer lacks entries",
+    PausedPeer: "a message is sent to a peer whose entries are paused",
+    ColdLog: "a storage that fetches every entry completes a fetch",
+    SlowSnapshot: "a leader is asked for its compaction index while it takes a snapshot for a peer",
 }
 
 /// How often each mark was hit.

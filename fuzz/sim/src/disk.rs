@@ -1,5 +1,6 @@
 //! A node's simulated disk: pending writes, the contents that survive a crash, and failing reads.
 
+mod delays;
 mod pieces;
 
 use std::cell::RefCell;
@@ -17,6 +18,8 @@ use crate::storage_suite::Expected;
 use crate::store::Store;
 use crate::violation::{Check, broken};
 
+use delays::Cache;
+pub(crate) use delays::{InProgress, SlowSnapshots};
 pub(crate) use pieces::Piece;
 
 /// The ways in which reads fail.
@@ -61,6 +64,10 @@ struct DiskState<S> {
     counted_up_to: Index,
     /// The error of a read that should have succeeded.
     failure: Option<String>,
+    /// `None` unless the log is cold.
+    cache: Option<Cache>,
+    /// `None` unless peers get other snapshots than the stored one.
+    slow_snapshots: Option<SlowSnapshots>,
 }
 
 impl<S: Store> DiskState<S> {
@@ -219,6 +226,8 @@ impl<S: Store> Disk<S> {
             counted_reads: 0,
             counted_up_to: Index::ZERO,
             failure: None,
+            cache: None,
+            slow_snapshots: None,
         })))
     }
 
@@ -355,7 +364,35 @@ impl<S: Store> Disk<S> {
 
     /// Completes a fetch.
     pub fn fetch(&self) {
-        self.0.borrow_mut().store.fetch();
+        let mut state = self.0.borrow_mut();
+        state.store.fetch();
+        state.cache.iter_mut().for_each(Cache::finish_fetches);
+    }
+
+    /// Makes each entry wait for a [fetch](Disk::fetch), and forgets those that were loaded.
+    pub(crate) fn make_cold(&self) {
+        self.0.borrow_mut().cache = Some(Cache::at_start());
+    }
+
+    /// Gives peers only the snapshots that were taken for them, and forgets any so far.
+    pub(crate) fn make_snapshots_slow(&self) {
+        self.0.borrow_mut().slow_snapshots = Some(SlowSnapshots::default());
+    }
+
+    /// Changes the slow snapshots, if this disk has those.
+    pub(crate) fn slow_snapshots<T>(&self, change: impl FnOnce(&mut SlowSnapshots) -> T) -> Option<T> {
+        self.0.borrow_mut().slow_snapshots.as_mut().map(change)
+    }
+
+    /// Returns the part of a range that needs no fetch.
+    fn loaded(&self, range: Range<Index>) -> Result<Range<Index>, StorageError> {
+        let DiskState { cache, stored, was_fetching, .. } = &mut *self.0.borrow_mut();
+        match cache {
+            Some(cache) if stored.first_index()? <= range.start && !range.is_empty() => {
+                cache.loaded(range).inspect_err(|_| *was_fetching = true)
+            }
+            Some(_) | None => Ok(range),
+        }
     }
 
     /// Checks that no read has failed unexpectedly since the last call.
@@ -490,6 +527,7 @@ impl<S: Store> Storage for Disk<S> {
 
     fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
         let (page, start) = (self.0.borrow().page, range.start);
+        let range = self.loaded(range)?;
         let entries = self.read(|stored| stored.entries(range, max_bytes))?;
         let mut state = self.0.borrow_mut();
         state.counted_reads += state.counted_up_to.next().since(start).min(entries.len().min(page) as u64);
@@ -500,6 +538,8 @@ impl<S: Store> Storage for Disk<S> {
         self.0.borrow_mut().snapshots_asked += 1;
         let result = if self.is_hung() {
             Err(StorageError::SnapshotTemporarilyUnavailable)
+        } else if let Some(result) = self.slow_snapshots(|slow| slow.get(at_least)) {
+            result
         } else {
             self.read(|stored| stored.snapshot(at_least, to))
         };

@@ -206,7 +206,12 @@ fn any_setting<S: Disk>(dice: &mut Dice) -> Call<S> {
         }
         2 => {
             let (peer, messages) = (any::node(dice), dice.pick(&[1, 3, 1000, 0]));
-            Box::new(move |node| node.call(|node| node.set_max_inflight(peer, messages)))
+            Box::new(move |node| {
+                node.call(|node| {
+                    node.pause_entries(peer, matches!(messages, 0 | 3));
+                    node.set_max_inflight(peer, messages)
+                })
+            })
         }
         _ => {
             let change = change_config(dice);

@@ -121,6 +121,8 @@ impl Flow {
     /// Checks that a new leader has no uncommitted bytes (`UncommittedBytes`).
     pub(super) fn on_elected<P: Parts>(&mut self, cx: &Context<P>, raw: &Raw<P>, log: &LogModel) -> Check {
         self.on_start(cx.at);
+        // The call that has elected it counts.
+        self.on_call(cx.at);
         self.0[cx.at].exact = log.after(raw.applied_index()).all(|(_, record)| record.payload == 0);
         match raw.inspect().uncommitted_bytes() {
             0 => Ok(()),

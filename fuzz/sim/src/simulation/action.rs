@@ -109,6 +109,10 @@ pub(super) enum Action {
     LoseVote(usize),
     /// Makes the next reads of a node's disk fail.
     FailReads { at: usize, count: u32, fault: ReadFault },
+    /// Makes a node's storage fetch every entry, from its next start on.
+    ColdLog(usize),
+    /// Makes a node's snapshots for peers take long, from its next start on.
+    SlowSnapshots(usize),
     /// Completes the fetch that a node's disk had to make.
     Fetched(usize),
     /// Sends a client's commands, padded with `padding` extra bytes.
@@ -140,6 +144,8 @@ pub(super) enum Action {
     Reconfigure { at: usize, limits: Limits },
     /// Changes the number of messages that may be in flight to one peer.
     Window { at: usize, peer: usize, messages: u32 },
+    /// Pauses or resumes the entries for one peer.
+    Pause { at: usize, peer: usize, is_paused: bool },
     /// Sets a node's next election timeout.
     SetElectionTimeout { at: usize, ticks: u32 },
     /// Keeps a leader's caller from looking for a `Ready` after the next tick or request.
@@ -176,6 +182,8 @@ impl Action {
             | Action::Wipe { at, .. }
             | Action::Repair(at)
             | Action::LoseVote(at)
+            | Action::ColdLog(at)
+            | Action::SlowSnapshots(at)
             | Action::Fetched(at)
             | Action::Campaign(at)
             | Action::Forget(at)
@@ -202,6 +210,7 @@ impl Action {
             | Action::Report { at, .. }
             | Action::Reconfigure { at, .. }
             | Action::Window { at, .. }
+            | Action::Pause { at, .. }
             | Action::Groups { at, .. } => Some(at),
             Action::GiveUp(_) | Action::Linger(_) | Action::Heal => None,
         }

@@ -89,6 +89,9 @@ impl Driver {
                 let to = if self.rng.u32(0..4) == 0 { None } else { Some(other) };
                 Action::Transfer { at, to }
             }
+            13..17 if self.plan.pauses => {
+                Action::Pause { at, peer: other, is_paused: self.rng.u32(0..3) > 0 }
+            }
             13 => Action::Forget(at),
             14 => Action::Ping(at),
             15 => Action::Unreachable { at, peer: other },

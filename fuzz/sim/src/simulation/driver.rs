@@ -381,7 +381,9 @@ impl Driver {
         }
         let (incarnation, now) = (Some(node.incarnation), world.now);
         if node.disk.take_was_fetching() {
-            let after = self.rng.u64(1_000..300_000);
+            // A cold log stays cold after the repair, but its fetches are quick then.
+            let slowest = if node.is_cold && !self.chaos { 2_000 } else { 300_000 };
+            let after = self.rng.u64(1_000..slowest);
             self.schedule(now + after, Due::Fetched(at));
         }
         if !node.is_async() {

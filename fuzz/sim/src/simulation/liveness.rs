@@ -43,6 +43,11 @@ impl Driver {
                 self.perform(world, Action::Repair(at))?;
             }
             self.perform(world, Action::Groups { at, second: None })?;
+            for peer in 0..world.nodes.len() {
+                if world.nodes[at].paused.contains(world.nodes[peer].id) {
+                    self.perform(world, Action::Pause { at, peer, is_paused: false })?;
+                }
+            }
             let ticks = world.nodes[at].options.config.election_ticks + self.rng.u32(0..5);
             self.perform(world, Action::SetElectionTimeout { at, ticks })?;
             if world.nodes[at].raw.is_some() {

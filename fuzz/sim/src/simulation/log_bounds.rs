@@ -23,6 +23,8 @@ pub(super) struct Activity {
     active_at: [u32; 16],
     /// The snapshots sent to each peer, up to the limit of those that double the wait for it.
     snapshots: [u8; 16],
+    /// How often the storage was asked for a snapshot, and the tick that followed the last time.
+    asked: (u64, u32),
 }
 
 impl Activity {
@@ -41,7 +43,8 @@ impl Activity {
 }
 
 impl<P: Parts> World<P> {
-    /// Counts a tick, and checks that only an active peer which lacks entries holds back `compaction_index`.
+    /// Counts a tick, and checks that only an active peer which lacks entries or waits for a snapshot holds
+    /// back `compaction_index`.
     pub(super) fn check_compaction(&mut self, at: usize) -> Check {
         let (node, activity) = (&self.nodes[at], &mut self.activity[at]);
         // A user's storage may have to fetch, and then there is no compaction index.
@@ -51,6 +54,9 @@ impl<P: Parts> World<P> {
             *activity = Activity { state, snapshots: activity.snapshots, ..Activity::default() };
         }
         activity.ticks += 1;
+        if activity.asked.0 != node.disk.snapshots_asked() {
+            activity.asked = (node.disk.snapshots_asked(), activity.ticks);
+        }
         if !activity.ticks.is_multiple_of(CHECK_INTERVAL) {
             return Ok(());
         }
@@ -67,7 +73,13 @@ impl<P: Parts> World<P> {
         let mut behind = inspect.progress();
         behind.retain(|peer| peer.id != node.id && peer.match_index < limit);
         self.coverage.hit_input(!behind.iter().all(is_active), InputMark::UnresponsivePeer);
-        if index >= limit || behind.iter().any(|peer| is_active(peer) && peer.match_index <= index) {
+        let awaits_snapshot = activity.ticks - activity.asked.1 <= 3 * inspect.config().election_ticks;
+        let is_slow = node.disk.slow_snapshots(|slow| slow.in_progress.is_some()) == Some(true);
+        self.coverage.hit_input(is_slow, InputMark::SlowSnapshot);
+        if index >= limit
+            || awaits_snapshot
+            || behind.iter().any(|peer| is_active(peer) && peer.match_index <= index)
+        {
             return Ok(());
         }
         broken(

@@ -225,6 +225,7 @@ fn exists<P: Parts>(world: &World<P>, action: Action) -> bool {
         Action::Unreachable { peer, .. }
         | Action::Committed { peer, .. }
         | Action::Report { peer, .. }
+        | Action::Pause { peer, .. }
         | Action::Window { peer, .. } => peer,
         _ => 0,
     };

@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use fastrand::Rng;
 
+use super::action::Action;
 use super::driver::Driver;
 use super::failure::{Failure, words_of};
 use super::observe::{Moment, Record};
@@ -86,6 +87,12 @@ fn attempt<P: Parts>(
 
 fn both_phases<P: Parts>(world: &mut World<P>, driver: &mut Driver, seed: u64, options: &Options) -> Check {
     for at in 0..world.nodes.len() {
+        if driver.plan.has_cold_logs {
+            driver.perform(world, Action::ColdLog(at))?;
+        }
+        if driver.plan.has_slow_snapshots {
+            driver.perform(world, Action::SlowSnapshots(at))?;
+        }
         driver.start(world, at)?;
     }
     driver.begin();

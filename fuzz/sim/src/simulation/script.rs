@@ -178,6 +178,8 @@ impl fmt::Display for Action {
             Action::FailReads { at, count, fault } => {
                 write!(f, "fail-reads {} {count} {}", at + 1, name(READ_FAULTS, &fault))
             }
+            Action::ColdLog(at) => write!(f, "cold-log {}", at + 1),
+            Action::SlowSnapshots(at) => write!(f, "slow-snapshots {}", at + 1),
             Action::Fetched(at) => write!(f, "fetched {}", at + 1),
             Action::Write { at, client, first, count, padding } => {
                 write!(f, "write {} {} {first} {count} {padding}", at + 1, client + 1)
@@ -205,6 +207,9 @@ impl fmt::Display for Action {
                 write!(f, "limits {} {numbers} {priority}", at + 1)
             }
             Action::Window { at, peer, messages } => write!(f, "window {} {} {messages}", at + 1, peer + 1),
+            Action::Pause { at, peer, is_paused } => {
+                write!(f, "pause-entries {} {} {is_paused}", at + 1, peer + 1)
+            }
             Action::SetElectionTimeout { at, ticks } => write!(f, "hurry {} {ticks}", at + 1),
             Action::Busy(at) => write!(f, "busy {}", at + 1),
             Action::Shrink(at) => write!(f, "shrink {}", at + 1),
@@ -304,6 +309,8 @@ impl<'a> Words<'a> {
                 let (at, count) = (self.at()?, self.number()?);
                 Action::FailReads { at, count, fault: value(READ_FAULTS, self.word()?)? }
             }
+            "cold-log" => Action::ColdLog(self.at()?),
+            "slow-snapshots" => Action::SlowSnapshots(self.at()?),
             "fetched" => Action::Fetched(self.at()?),
             "write" => {
                 let (at, client, first) = (self.at()?, self.at()?, self.number()?);
@@ -340,6 +347,7 @@ impl<'a> Words<'a> {
                 Action::Reconfigure { at, limits }
             }
             "window" => Action::Window { at: self.at()?, peer: self.at()?, messages: self.number()? },
+            "pause-entries" => Action::Pause { at: self.at()?, peer: self.at()?, is_paused: self.number()? },
             "hurry" => Action::SetElectionTimeout { at: self.at()?, ticks: self.number()? },
             "busy" => Action::Busy(self.at()?),
             "shrink" => Action::Shrink(self.at()?),

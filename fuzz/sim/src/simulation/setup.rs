@@ -66,6 +66,11 @@ pub(super) struct Plan {
     pub(super) reports: bool,
     /// Whether a leader sends one snapshot at a time, and the others are reported as failed.
     pub(super) limits_transfers: bool,
+    /// Whether nodes pause the entries for their peers.
+    pub(super) pauses: bool,
+    /// Whether storages fetch every entry, and whether snapshots take long. Both outlast the faults.
+    pub(super) has_cold_logs: bool,
+    pub(super) has_slow_snapshots: bool,
     /// The number of clients.
     pub(super) clients: usize,
     /// The time between two actions of a client, and of the operator.
@@ -94,6 +99,8 @@ impl Plan {
 
 /// Draws the cluster and the plan.
 pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> Check<(World<P>, Plan)> {
+    // This takes no number from the generator, so that saved schedules stay valid.
+    let habit = if P::Storage::NONE { crate::hash::mix(rng.get_seed(), 1) % 32 } else { u64::MAX };
     let changes = options.changes.unwrap_or_else(|| rng.bool());
     let shared = any_config(rng, changes);
     let wanted_voters = (changes && rng.bool()).then(|| [3, 4, 5, 5][rng.index(0..4)]);
@@ -120,6 +127,9 @@ pub(super) fn any_run<P: Parts>(rng: &mut Rng, options: &Options, parts: &P) -> 
         groups: rng.u32(0..8) == 0,
         reports: rng.u32(0..3) > 0,
         limits_transfers: rng.bool(),
+        pauses: matches!(habit, 0 | 3 | 4),
+        has_cold_logs: matches!(habit, 0..3),
+        has_slow_snapshots: matches!(habit, 0 | 5 | 6),
         clients: rng.index(1..=CLIENTS),
         think: [(50_000, 600_000), (20_000, 150_000), (300_000, 3_000_000)][rng.index(0..3)],
         operator: (100_000, if wanted_voters.is_some() || rng.bool() { 1_000_000 } else { 5_000_000 }),

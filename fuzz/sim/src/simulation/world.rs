@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
+use raft_core::{Body, Index, Message, NodeId, PeerState, RoleKind, SnapshotStatus, StepError};
 
 use super::action::{Action, Limits, MessageId, Sent};
 use super::log_bounds::Activity;
@@ -10,7 +10,7 @@ use super::observe::{Moment, Observer};
 use super::report::Report;
 use super::trail::Trail;
 use crate::cluster::{CrashPoint, Node, Raw, windows_of};
-use crate::coverage::{Coverage, Mark};
+use crate::coverage::{Coverage, InputMark, Mark};
 use crate::invariant::Invariant;
 use crate::members::{Members, Set};
 use crate::network::{Kind, Summary};
@@ -138,8 +138,17 @@ impl<P: Parts> World<P> {
                 self.nodes[at].disk.fail_reads(count, fault);
                 Ok(())
             }
+            Action::ColdLog(at) => {
+                self.nodes[at].is_cold = true;
+                Ok(())
+            }
+            Action::SlowSnapshots(at) => {
+                self.nodes[at].has_slow_snapshots = true;
+                Ok(())
+            }
             Action::Fetched(at) => {
                 self.coverage.hit(Mark::Fetched);
+                self.coverage.hit_input(self.nodes[at].is_cold, InputMark::ColdLog);
                 self.nodes[at].disk.fetch();
                 self.call(at, |raw| raw.on_entries_fetched())
             }
@@ -175,6 +184,7 @@ impl<P: Parts> World<P> {
                     raw.set_max_inflight(peer, messages);
                 })
             }
+            Action::Pause { at, peer, is_paused } => self.pause_entries(at, peer, is_paused),
             Action::SetElectionTimeout { at, ticks } => {
                 self.oracle.on_timeout_set(at, ticks);
                 self.call(at, |raw| raw.set_election_timeout(ticks))
@@ -444,6 +454,29 @@ impl<P: Parts> World<P> {
         self.drain(at, Cause::Other)
     }
 
+    fn pause_entries(&mut self, at: usize, peer: usize, is_paused: bool) -> Check {
+        // A busy caller may still hold messages from before the pause.
+        self.call(at, |_| {})?;
+        let peer = self.nodes[peer].id;
+        let paused = &mut self.nodes[at].paused;
+        *paused = if is_paused { paused.with(peer) } else { paused.without(peer) };
+        self.call(at, |raw| raw.pause_entries(peer, is_paused))
+    }
+
+    /// Checks that a paused peer gets neither entries nor a snapshot (`InflightWindow`).
+    fn check_pause(&self, at: usize, message: &Message) -> Check {
+        let has_data = match &message.body {
+            Body::AppendEntries(append) => !append.entries.is_empty(),
+            body => matches!(body, Body::InstallSnapshot(_)),
+        };
+        let is_paused = self.nodes[at].paused.contains(message.to);
+        self.coverage.hit_input(is_paused, InputMark::PausedPeer);
+        if is_paused && has_data {
+            return broken(Invariant::InflightWindow, format!("a paused peer is sent {message}"));
+        }
+        Ok(())
+    }
+
     fn reconfigure(&mut self, at: usize, limits: Limits) -> Check {
         let node = &mut self.nodes[at];
         let Some(raw) = &mut node.raw else { return Ok(()) };
@@ -497,6 +530,7 @@ impl<P: Parts> World<P> {
                 ),
             );
         }
+        self.check_pause(at, &message)?;
         let (oracle, cx) = self.look(at);
         oracle.on_send(&cx, &message)?;
         let slot = (at * self.nodes.len() + to) * Kind::ALL.len() + kind as usize;
