@@ -216,8 +216,13 @@ fn episode([kind, node, amount]: [u8; 3]) -> Vec<Step> {
             Heal,
             Wait(2),
         ],
+        // A snapshot arrives while the node still takes an older one of its own.
+        31 => {
+            let missed = [On(Isolate, voter), Wait(22), Elect, Flood(40), Wait(3), Heal, Wait(8)];
+            stalled(&[&[Flood(30), Wait(2)], &missed[..]].concat())
+        }
         // A snapshot arrives.
-        30 | 31 => {
+        30 => {
             let missed = [On(Isolate, voter), Wait(22), Elect, Flood(16), Wait(3), Heal, Wait(8)];
             stalled(&[&[Flood(amount), On(Read, voter), Wait(2)], &missed[..]].concat())
         }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use raft_core::{Body, HardState, Index, LogPosition, Message, RawNode, Storage};
+use raft_core::{Body, HardState, Index, LogPosition, Message, RawNode, Storage, StorageError};
 
 use crate::clients::Clients;
 use crate::contents::Loss;
@@ -319,6 +319,7 @@ fn check_memory<L: EventLoop>(program: &L, turn: &Turn<'_, L>, is_thorough: bool
         contract::check_entries(node.storage())?;
     }
     if status.snapshot_wanted.is_none() && !node.has_ready() {
+        let commit = if waits_for_fetch(node) { applied } else { commit };
         let has_seen_all = applied == commit || program.state() == history.at(commit).state;
         if has_seen_all && !commit.is_zero() && !node.membership().is_empty() {
             history.check_members(Members::of(node.membership()), commit, Duty::ApplyConfChange)?;
@@ -348,6 +349,15 @@ fn check_memory<L: EventLoop>(program: &L, turn: &Turn<'_, L>, is_thorough: bool
         Duty::RestoreSnapshot
     };
     history.check_state(program, duty)
+}
+
+/// Returns whether an idle node has applied all that it could read. It reads the next committed entry at the
+/// next tick at the latest, so the fetch may have ended by now.
+fn waits_for_fetch<S: Storage>(node: &RawNode<S>) -> bool {
+    let next = node.applied_index().next();
+    next > node.inspect().delivered_index()
+        && next <= node.commit_index()
+        && matches!(node.storage().entries(next..next.next(), u64::MAX), Ok(_) | Err(StorageError::Fetching))
 }
 
 fn snapshot_index(input: &Input) -> Option<Index> {

@@ -1,5 +1,6 @@
 //! Tests the kit for event loops: it names each mistake, and raises no alarm without one.
 
+mod fetching;
 #[path = "../../../../examples/host/driver/examples/journal"]
 mod journal {
     pub(crate) mod glue;
