@@ -55,6 +55,10 @@ pub(crate) fn chosen<R: Replica>() -> impl Iterator<Item = Case> {
         case("catch-up of 100 MB, zones, a stream for each message", || {
             catch_up::<R>(Model { streams: Streams::PerMessage, ..LARGE }, 100)
         }),
+        case("catch-up of 2 MB in each of 250 groups, one connection", || {
+            let (time, limit) = super::groups::machine_returns::<R>();
+            times(time, limit)
+        }),
         case("full link, centre", || saturation::<R>(CENTRE)),
         case("full link, regions", || saturation::<R>(REGIONS)),
         case("full link, regions, 1 % loss", || saturation::<R>(LOSSY)),

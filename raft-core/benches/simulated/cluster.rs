@@ -7,7 +7,7 @@ use std::mem::{replace, take};
 use bytes::Bytes;
 use fastrand::Rng;
 
-use super::model::{MICROSECOND, Model, SECOND, SYNC, TICK};
+use super::model::{FETCH, MICROSECOND, Model, SECOND, SYNC, TICK};
 use super::replica::{Packet, Replica, Write};
 use super::uplink::Uplink;
 
@@ -19,6 +19,7 @@ enum Event<M> {
     Turn,
     /// So many writes are durable.
     Synced(usize),
+    Fetched,
     Sent(Option<Packet<M>>),
     Arrived(usize, M),
 }
@@ -40,6 +41,7 @@ struct Machine<R: Replica> {
     is_due: bool,
     writes: VecDeque<Write<R::Message>>,
     is_syncing: bool,
+    is_fetching: bool,
     uplink: Uplink<R::Message>,
     is_sending: bool,
     /// The time at which the last message arrives at each peer.
@@ -85,12 +87,13 @@ impl<R: Replica> Cluster<R> {
     pub(super) fn new(model: Model, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let machine = |number| Machine {
-            replica: R::start(number, model.voters, model.max_message_bytes, rng.u64(..)),
+            replica: R::start(number, &model, rng.u64(..)),
             inputs: Vec::new(),
             turn: 0,
             is_due: false,
             writes: VecDeque::new(),
             is_syncing: false,
+            is_fetching: false,
             uplink: Uplink::new(model.voters),
             is_sending: false,
             arrivals: vec![0; model.voters],
@@ -182,6 +185,7 @@ impl<R: Replica> Cluster<R> {
         machine.uplink = Uplink::new(self.model.voters);
         machine.is_due = false;
         machine.is_syncing = false;
+        machine.is_fetching = false;
         machine.is_sending = false;
     }
 
@@ -200,7 +204,7 @@ impl<R: Replica> Cluster<R> {
                 packet.take_if(|it| *at == node || it.to == node);
                 true
             }
-            Event::Tick | Event::Turn | Event::Synced(_) => true,
+            Event::Tick | Event::Turn | Event::Synced(_) | Event::Fetched => true,
         });
         for peer in (0..self.model.voters).filter(|peer| *peer != node) {
             for (from, to) in [(node, peer), (peer, node)] {
@@ -294,6 +298,11 @@ impl<R: Replica> Cluster<R> {
                 self.use_disk(node);
                 self.wake(node);
             }
+            Event::Fetched => {
+                self.machines[node].is_fetching = false;
+                self.machines[node].replica.on_fetched();
+                self.wake(node);
+            }
             Event::Sent(packet) => {
                 self.machines[node].is_sending = false;
                 packet.into_iter().for_each(|packet| self.carry(node, packet));
@@ -341,6 +350,9 @@ impl<R: Replica> Cluster<R> {
             && let Some(work) = self.machines[node].replica.work()
         {
             self.send(node, work.packets);
+            if let Some(index) = work.restored {
+                self.machines[node].applied = index as usize;
+            }
             self.apply(node, &work.applied, work.reads);
             self.machines[node].writes.push_back(work.write);
             self.use_disk(node);
@@ -349,6 +361,9 @@ impl<R: Replica> Cluster<R> {
         let leads = machine.replica.leads();
         self.elections += u64::from(leads && !machine.has_led);
         machine.has_led = leads;
+        if machine.replica.is_fetching() && !replace(&mut machine.is_fetching, true) {
+            self.plan(self.now + FETCH, node, Event::Fetched);
+        }
     }
 
     fn apply(&mut self, node: usize, commands: &[Bytes], reads: Vec<(u64, Bytes)>) {

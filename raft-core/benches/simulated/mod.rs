@@ -3,10 +3,12 @@
 
 mod cases;
 mod cluster;
-mod model;
+mod groups;
+pub(crate) mod model;
 mod ours;
 mod percentile;
 pub(crate) mod replica;
+mod store;
 mod uplink;
 pub(crate) mod worlds;
 

@@ -6,6 +6,8 @@ pub(super) const SECOND: u64 = 1_000_000_000;
 pub(super) const TICK: u64 = 100 * MILLISECOND;
 /// The mean time of a sync, which varies by a tenth.
 pub(super) const SYNC: u64 = MILLISECOND;
+/// The time to read a page of a cold log.
+pub(super) const FETCH: u64 = MILLISECOND;
 /// The time to send a byte at 1 Gbit/s.
 pub(super) const BYTE: u64 = 8;
 
@@ -19,9 +21,21 @@ pub(super) enum Streams {
     PerMessage,
 }
 
+/// How a node keeps its log. Only raft-core runs with the last two.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Log {
+    InMemory,
+    /// Entries are read in the background, so many at a time.
+    Cold {
+        page_entries: u64,
+    },
+    /// The log is compacted all the time, and a snapshot takes longer than its margin lasts.
+    Compacted,
+}
+
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Model {
-    pub(super) voters: usize,
+pub(crate) struct Model {
+    pub(crate) voters: usize,
     pub(super) round_trip: u64,
     /// The width of the range of one-way delays.
     pub(super) jitter: u64,
@@ -33,10 +47,11 @@ pub(super) struct Model {
     /// Whether the loop waits for each sync.
     pub(super) blocks: bool,
     pub(super) command_bytes: u64,
-    pub(super) max_message_bytes: u64,
+    pub(crate) max_message_bytes: u64,
     /// The time to send a byte.
     pub(super) byte: u64,
     pub(super) streams: Streams,
+    pub(super) log: Log,
 }
 
 pub(super) const CENTRE: Model = Model {
@@ -51,6 +66,7 @@ pub(super) const CENTRE: Model = Model {
     max_message_bytes: 1 << 20,
     byte: BYTE,
     streams: Streams::One,
+    log: Log::InMemory,
 };
 pub(super) const ZONES: Model = Model { round_trip: 2 * MILLISECOND, jitter: 200 * MICROSECOND, ..CENTRE };
 pub(super) const REGIONS: Model = Model { round_trip: 70 * MILLISECOND, jitter: MILLISECOND, ..CENTRE };

@@ -1,53 +1,15 @@
 //! raft-core with its default settings, and `async_writes`.
 
-use std::cell::Cell;
 use std::mem::take;
-use std::ops::Range;
 
 use bytes::Bytes;
-use raft_core::{
-    Config, Entries, Index, InitialState, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind,
-    Snapshot, Storage, StorageError, Term,
-};
+use raft_core::{Body, Config, MemoryStorage, Message, NodeId, RawNode, ReadMode, RoleKind, SnapshotStatus};
 
+use super::model::Model;
 use super::replica::{Packet, Replica, Work, Write};
+use super::store::{self, Store};
 
-/// A storage that counts the calls which a real one may answer from its disk.
-#[derive(Clone)]
-struct Counting {
-    memory: MemoryStorage,
-    reads: Cell<u64>,
-}
-
-impl Storage for Counting {
-    fn initial_state(&self) -> Result<InitialState, StorageError> {
-        self.memory.initial_state()
-    }
-
-    fn first_index(&self) -> Result<Index, StorageError> {
-        Storage::first_index(&self.memory)
-    }
-
-    fn last_index(&self) -> Result<Index, StorageError> {
-        Storage::last_index(&self.memory)
-    }
-
-    fn term(&self, index: Index) -> Result<Term, StorageError> {
-        self.reads.set(self.reads.get() + 1);
-        self.memory.term(index)
-    }
-
-    fn entries(&self, range: Range<Index>, max_bytes: u64) -> Result<Entries, StorageError> {
-        self.reads.set(self.reads.get() + 1);
-        self.memory.entries(range, max_bytes)
-    }
-
-    fn snapshot(&self, at_least: Index, to: NodeId) -> Result<Snapshot, StorageError> {
-        self.memory.snapshot(at_least, to)
-    }
-}
-
-pub(crate) struct Ours(RawNode<Counting>);
+pub(crate) struct Ours(RawNode<Store>);
 
 fn id(number: usize) -> NodeId {
     NodeId::new(number as u64 + 1).unwrap()
@@ -64,19 +26,20 @@ fn packet(message: Message) -> Packet<Message> {
 impl Replica for Ours {
     type Message = Message;
 
-    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self {
+    fn start(number: usize, model: &Model, seed: u64) -> Self {
+        let Model { voters, max_message_bytes, log, .. } = *model;
         let config = Config { async_writes: true, max_message_bytes, ..Config::new(id(number), seed) };
-        let storage =
-            Counting { memory: MemoryStorage::new_cluster((0..voters).map(id)), reads: Cell::new(0) };
+        let storage = Store::new(MemoryStorage::new_cluster((0..voters).map(id)), log, 0);
         Ours(RawNode::builder(config).start(storage).unwrap())
     }
 
     fn restart(&mut self, seed: u64) {
         let config = Config { seed, applied: self.0.applied_index(), ..self.0.inspect().config().clone() };
-        self.0 = RawNode::builder(config).start(self.0.storage().clone()).unwrap();
+        self.0 = RawNode::builder(config).start(self.0.storage().reopened()).unwrap();
     }
 
     fn tick(&mut self) {
+        store::tick(&mut self.0);
         self.0.tick();
     }
 
@@ -108,16 +71,33 @@ impl Replica for Ours {
         self.0.storage().reads.get()
     }
 
+    fn is_fetching(&self) -> bool {
+        self.0.storage().is_fetching()
+    }
+
+    fn on_fetched(&mut self) {
+        self.0.storage_mut().finish_fetches();
+        self.0.on_entries_fetched();
+    }
+
     fn work(&mut self) -> Option<Work<Message>> {
         let mut ready = self.0.has_ready().then(|| self.0.ready())?;
         self.0.storage_mut().memory.persist(&ready).unwrap();
         if let Some(last) = ready.committed_entries.last() {
             self.0.on_applied(last.index).unwrap();
         }
+        if ready.snapshot_needed.is_some() {
+            store::begin_snapshot(&mut self.0);
+        }
+        // A snapshot is as small as any message, and the transport doesn't learn whether it arrives.
+        for message in ready.messages.iter().filter(|it| matches!(it.body, Body::InstallSnapshot(_))) {
+            self.0.report_snapshot(message.to, SnapshotStatus::Finished);
+        }
         let [packets, held] = [&mut ready.messages, &mut ready.persisted_messages]
             .map(|all| take(all).into_iter().map(packet).collect());
         Some(Work {
             packets,
+            restored: ready.snapshot.as_ref().map(|snapshot| snapshot.metadata.index.get()),
             applied: ready
                 .committed_entries
                 .iter()

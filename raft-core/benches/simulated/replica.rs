@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::model::Model;
+
 /// A message, with the receiver's number and its encoded length.
 pub(crate) struct Packet<M> {
     pub(crate) to: usize,
@@ -13,6 +15,8 @@ pub(crate) struct Packet<M> {
 /// sync.
 pub(crate) struct Work<M> {
     pub(crate) packets: Vec<Packet<M>>,
+    /// The index of a received snapshot.
+    pub(crate) restored: Option<u64>,
     /// The commands of the committed entries, which are acknowledged as applied. Other entries are empty.
     pub(crate) applied: Vec<Bytes>,
     /// The index and the context of each confirmed read.
@@ -31,7 +35,7 @@ pub(crate) struct Write<M> {
 pub(crate) trait Replica {
     type Message;
 
-    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self;
+    fn start(number: usize, model: &Model, seed: u64) -> Self;
     /// Starts again from the storage.
     fn restart(&mut self, seed: u64);
     fn tick(&mut self);
@@ -45,6 +49,11 @@ pub(crate) trait Replica {
     fn leads(&self) -> bool;
     /// Returns the number of calls for entries and terms that the storage has had.
     fn storage_reads(&self) -> u64;
+    /// Returns whether a cold log waits for its disk.
+    fn is_fetching(&self) -> bool {
+        false
+    }
+    fn on_fetched(&mut self) {}
     fn work(&mut self) -> Option<Work<Self::Message>>;
     fn on_persisted(&mut self, number: u64);
 }

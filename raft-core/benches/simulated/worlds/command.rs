@@ -14,6 +14,7 @@ use super::designs::Design;
 use super::draw::World;
 use super::judge::{self, Excess, Trials};
 use super::trial;
+use crate::simulated::model::Log;
 use crate::simulated::replica::Replica;
 
 /// The share of worlds in which we may be worse than another library, apart from a [`Design`].
@@ -107,6 +108,10 @@ fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex
         return;
     }
     for &(name, program) in rivals {
+        // raft-rs blocks for most reads, and doesn't say how far a log may be compacted.
+        if name == "raft-rs" && world.model.log != Log::InMemory {
+            continue;
+        }
         let mut other = Trials::new(|number| {
             let args = ["trial".to_owned(), world.seed.to_string(), number.to_string()];
             let output = Command::new(program).args(args).output().unwrap();

@@ -4,7 +4,7 @@ use std::fmt;
 
 use fastrand::Rng;
 
-use crate::simulated::model::{BYTE, CENTRE, MILLISECOND, Model, SECOND, Streams};
+use crate::simulated::model::{BYTE, CENTRE, Log, MILLISECOND, Model, SECOND, Streams};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Disturbance {
@@ -84,12 +84,18 @@ impl World {
         // The guide demands that a message crosses the link well within an election timeout.
         let large_bytes =
             if rng.u8(..4) == 0 { (1 << rng.u32(20..=25)).min(SECOND * 6 / 10 / per_byte) } else { 0 };
+        let hits_leader = rng.bool();
+        let log = match rng.u8(..10) {
+            0 => Log::Cold { page_entries: (1 << 20) / model.command_bytes },
+            1 => Log::Compacted,
+            _ => Log::InMemory,
+        };
         World {
             seed,
-            model,
+            model: Model { log, ..model },
             interval,
             disturbance,
-            hits_leader: rng.bool(),
+            hits_leader,
             length,
             count,
             period,
@@ -147,6 +153,11 @@ impl fmt::Display for World {
             f,
             "{streams:?}, queue {queue} × {max_message_bytes} B, {}/s × {command_bytes} B",
             SECOND / self.interval
-        )
+        )?;
+        match model.log {
+            Log::InMemory => Ok(()),
+            Log::Cold { .. } => f.write_str(", a cold log"),
+            Log::Compacted => f.write_str(", slow snapshots"),
+        }
     }
 }

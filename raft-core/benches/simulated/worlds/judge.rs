@@ -97,7 +97,8 @@ pub(crate) fn trace(world: &World, own: &mut Trials<'_>) -> Option<String> {
 }
 
 /// Returns the costs that are clearly higher than another library's. A library that fails clearly more
-/// writes has less work, so its other costs don't compare.
+/// writes has less work, so its other costs don't compare. One that pauses clearly longer writes to its storage
+/// in fewer batches, each of which is read back once.
 pub(super) fn regressions(world: &World, own: &mut Trials<'_>, other: &mut Trials<'_>) -> Vec<Excess> {
     let mut found = Vec::new();
     // Three trials dismiss most suspicions.
@@ -106,9 +107,9 @@ pub(super) fn regressions(world: &World, own: &mut Trials<'_>, other: &mut Trial
         let phases = PHASES.map(|phase| (phase, phase));
         let gains = excesses(world, other, own, &phases);
         found = excesses(world, own, other, &phases);
-        found.retain(|it| {
-            !gains.iter().any(|gain| (gain.phase, gain.measure) == (it.phase, Measure::FailedWrites))
-        });
+        let gains_in = |phase, measure| gains.iter().any(|it| (it.phase, it.measure) == (phase, measure));
+        found.retain(|it| !gains_in(it.phase, Measure::FailedWrites));
+        found.retain(|it| it.measure != Measure::StorageReads || !gains_in(it.phase, Measure::PausedTime));
         if found.is_empty() {
             break;
         }

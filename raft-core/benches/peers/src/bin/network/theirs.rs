@@ -9,6 +9,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RaftState, RawNode, StateRole, Storage};
 
+use crate::simulated::model::Model;
 use crate::simulated::replica::{Packet, Replica, Work, Write};
 
 /// `MemStorage` copies a whole range before it applies the size limit, which makes a backlog slow to
@@ -86,7 +87,8 @@ fn packet(message: Message) -> Packet<Message> {
 impl Replica for Theirs {
     type Message = Message;
 
-    fn start(number: usize, voters: usize, max_message_bytes: u64, seed: u64) -> Self {
+    fn start(number: usize, model: &Model, seed: u64) -> Self {
+        let Model { voters, max_message_bytes, .. } = *model;
         open(
             number as u64 + 1,
             0,
@@ -152,6 +154,7 @@ impl Replica for Theirs {
             .map(|all| all.into_iter().map(packet).collect());
         let work = Work {
             packets,
+            restored: None,
             applied: ready.take_committed_entries().into_iter().map(|entry| entry.data).collect(),
             reads: ready
                 .take_read_states()
