@@ -73,7 +73,7 @@ groups:
           summary: "{{ $labels.instance }} has set files aside. `raft-kv health` says what to do."
 
       - alert: RaftKvWarning
-        expr: raft_problem{job=~".*raft-kv.*", kind=~"snapshot_failed|claimed|duplicate|slow_disk|isolated"} == 1
+        expr: raft_problem{job=~".*raft-kv.*", kind=~"snapshot_failed|claimed|duplicate|slow_disk|isolated|overloaded"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -198,7 +198,7 @@ fn settings<'a>(arguments: &[&'a str]) -> Result<(Settings, &'a Path), Box<dyn E
     }
     let mut settings = Settings::new(id, directory.join("raft"), nodes);
     settings.tls = std::env::var_os("RAFT_CERTIFICATES").map(|dir| TlsFiles::of_node(dir.as_ref(), id));
-    (settings.snapshot_every, settings.log) = (1_000, logging::with(Level::Info, show));
+    (settings.snapshot_every, settings.log) = (2_000, logging::with(Level::Info, show));
     Ok((settings, directory))
 }
 

@@ -40,11 +40,11 @@ fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
         cluster.write(CLIENTS, 100, insert);
         cluster.start_node(id);
     }
-    // Enough for the nodes to cut their logs, so that node 3 and the new node need a snapshot.
+    // Enough for the nodes to cut their logs, so that the new node needs a snapshot. Node 3 doesn't.
     cluster.kill(3);
     cluster.write(CLIENTS, 1_800, insert);
     cluster.start_node(4);
-    let replaced = [3, 4].map(|id| File::open(cluster.directory(id).join("db.sqlite")).unwrap());
+    let files = [3, 4].map(|id| File::open(cluster.directory(id).join("db.sqlite")).unwrap());
     cluster.start_node(3);
     cluster.add_node(CLIENTS, insert);
     cluster.write(CLIENTS, 100, insert);
@@ -59,7 +59,7 @@ fn no_write_is_lost_or_doubled_while_nodes_are_killed_and_added() {
         assert_eq!(cluster.ask(id, query), format!("[{}]", rows.join(",")), "node {id}");
     }
 
-    assert!(replaced.iter().all(|file| file.metadata().unwrap().nlink() == 0), "a snapshot wasn't needed");
+    assert_eq!(files.map(|file| file.metadata().unwrap().nlink()), [1, 0], "only node 4 gets a snapshot");
 
     (1..=4).for_each(|id| cluster.kill(id));
     let file = |id| cluster.directory(id).join("db.sqlite");

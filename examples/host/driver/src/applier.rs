@@ -70,6 +70,9 @@ pub struct Applier<M: Machine> {
     checked: Index,
     /// The time of each command in a simulation, which takes the place of the clock.
     pub(crate) simulated_cost: Option<Duration>,
+    /// The time of each check and of each batch's commit in such a simulation.
+    pub(crate) simulated_check: Duration,
+    pub(crate) simulated_commit: Duration,
     /// Checks the commands of this node's clients, given the time of one. A runtime may use further threads.
     #[doc(hidden)]
     pub check_own: CheckOwn<M>,
@@ -92,6 +95,8 @@ impl<M: Machine> Applier<M> {
             speed: Speed::default(),
             checked: Index::ZERO,
             simulated_cost: None,
+            simulated_check: Duration::ZERO,
+            simulated_commit: Duration::ZERO,
             check_own: |machine, commands, _| commands.iter().map(|command| machine.check(command)).collect(),
             apply_batch: M::apply_batch,
             check_command: M::check_command,
@@ -204,15 +209,23 @@ impl<M: Machine> Applier<M> {
                 self.mailbox.reports(|reports| reports.digest = Some(job));
             }
             Task::Check(commands) => {
-                let refused = self.check(&commands);
+                let refused = self.time_checks(commands.len(), || self.check(&commands));
                 self.mailbox.reports(|reports| reports.checked.push(refused));
             }
             Task::CheckOwn(commands) => {
-                let results = (self.check_own)(&self.machine, &commands, self.speed.cost());
+                let check = || (self.check_own)(&self.machine, &commands, self.speed.cost());
+                let results = self.time_checks(commands.len(), check);
                 self.mailbox.reports(|reports| reports.own_checked = Some(results));
             }
         }
         Ok(())
+    }
+
+    fn time_checks<R>(&self, count: usize, check: impl FnOnce() -> R) -> R {
+        let stopwatch = Stopwatch::start(self.simulated_cost.and(Some(self.simulated_check)));
+        let results = check();
+        self.mailbox.on_check(stopwatch.elapsed(count));
+        results
     }
 
     /// Returns the position of each forwarded command that the machine refuses, and the reason.
@@ -235,7 +248,7 @@ impl<M: Machine> Applier<M> {
         let outputs = if commands.is_empty() { Vec::new() } else { self.run_batch(&commands, last)? };
         let rest = commands.split_off(outputs.len());
         last = commands.last().map_or(last, |command| command.position);
-        self.mailbox.on_batch(commands.len(), rest);
+        self.mailbox.on_batch(self.speed.last_batch(), rest);
         for Command { position, bytes, .. } in &commands {
             debug!(self.log, "entry applied"; "term" => position.term.get(), "index" => position.index.get(),
                 "bytes" => bytes.len());
@@ -297,8 +310,8 @@ impl<M: Machine> Applier<M> {
         }
         (self.bookmark, self.is_foreign) = (bookmark, false);
         drop(machine);
-        self.speed.on_batch(outputs.len(), spent, stopwatch.elapsed(outputs.len()));
-        self.machine.set_cost(self.speed.cost());
+        self.speed.on_batch(outputs.len(), spent, stopwatch.elapsed(outputs.len()) + self.simulated_commit);
+        self.machine.set_speed(&self.speed);
         Ok(outputs)
     }
 

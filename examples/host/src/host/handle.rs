@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_driver::driver::{View, WriteRetries};
 use raft_driver::internal::{Directory, Event, Query};
 use raft_driver::{GroupId, Machine};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::input::Input;
@@ -79,6 +79,8 @@ pub(crate) struct Common<M: Machine> {
     pub(super) ended: watch::Receiver<Option<Result<(), String>>>,
     /// Numbers the writes in the log lines.
     pub(super) writes: AtomicU64,
+    /// The memory of the writes that wait for another attempt, in units of a write's overhead.
+    pub(super) retrying: Semaphore,
     /// The last node that couldn't be added, and the reason.
     pub(super) stranger: Mutex<Option<PeerLink>>,
 }

@@ -66,7 +66,8 @@ pub struct Settings {
     pub pre_vote: bool,
     /// The number of entries after which to make a snapshot. If the last one had more than 16 MiB, the next
     /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
-    /// 10,000. A [`DurableMachine`](crate::DurableMachine) only syncs its files then.
+    /// 10,000. A [`DurableMachine`](crate::DurableMachine) only syncs its files then. Its leader keeps the
+    /// entries that a stopped member has missed, within the log's budget, if this value is above 1,000.
     pub snapshot_every: u64,
     /// The time after which [`Host::write`](crate::Host::write) and the other requests give up. Default 10 s.
     /// `Duration::MAX` sets no limit.

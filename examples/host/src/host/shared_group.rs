@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use raft_driver::driver::{Applier, Shared, View};
-use raft_driver::internal::{GroupHandle, MAX_BYTES, Mailbox, OVERHEAD, Progress, members};
+use raft_driver::internal::{GroupHandle, Mailbox, Progress, members};
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, Index, NodeId};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use self::readers::Readers;
 use self::rounds::Rounds;
@@ -51,8 +51,6 @@ pub(crate) struct SharedGroup<M: Machine> {
     pub(super) machine: Shared<M>,
     pub(super) readers: Readers,
     pub(super) rounds: Rounds,
-    /// The memory of the writes that wait for another attempt, in units of [`OVERHEAD`].
-    retrying: Semaphore,
     pub(super) mailbox: Arc<Mailbox<M::Output>>,
     /// Locked by the thread that has claimed the mailbox.
     pub(super) applier: Arc<Mutex<Applier<M>>>,
@@ -89,16 +87,10 @@ impl<M: Machine> SharedGroup<M> {
             machine,
             readers: Readers::default(),
             rounds: Rounds::default(),
-            retrying: Semaphore::new(MAX_BYTES / OVERHEAD),
             mailbox,
             applier,
             calls: Mutex::default(),
         }
-    }
-
-    /// Reserves the memory of a command that waits for another attempt, unless too many do.
-    pub(super) fn reserve_retry(&self, command: &[u8]) -> Option<SemaphorePermit<'_>> {
-        self.retrying.try_acquire_many((command.len() / OVERHEAD + 1).try_into().ok()?).ok()
     }
 
     /// Returns whether the state machine has the group's data, however old. It lacks the data while the node

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_proto::{Index, LogPosition, SnapshotMetadata};
@@ -14,10 +15,6 @@ use crate::fatal::Fatal;
 use crate::machine::{Command, WriteSnapshot};
 use crate::naive;
 use crate::request::write::WriteError;
-
-/// The credit that the check of a forwarded command takes, and that an applied command earns.
-const CHECK_CREDIT: usize = 5;
-const APPLY_CREDIT: usize = 4;
 
 /// A snapshot to write to a file, before [`Driver::snapshot_made`](crate::driver::Driver::snapshot_made).
 pub struct SnapshotJob {
@@ -50,13 +47,8 @@ pub(crate) enum Task<T> {
 }
 
 impl<T> Task<T> {
-    /// Returns the credit that this takes, if it is a check. Admission bounds a node's own commands already.
-    fn checks(&self) -> Option<usize> {
-        match self {
-            Task::Check(commands) => Some(commands.len() * CHECK_CREDIT),
-            Task::CheckOwn(_) => Some(1),
-            _ => None,
-        }
+    fn is_check(&self) -> bool {
+        matches!(self, Task::Check(_) | Task::CheckOwn(_))
     }
 }
 
@@ -122,9 +114,11 @@ struct Contents<T> {
     /// thread switch.
     awaited: Option<Index>,
     is_closed: bool,
-    /// Checks go before the next batch unless this is negative. An applied command earns a little less than a
-    /// check takes, so neither kind of work starves the other, and a backlog shrinks.
-    credit: isize,
+    /// The time of the last batch, and the time of the checks that no batch has made up for. Checks go first
+    /// until they have taken half as long as that batch, so neither kind of work starves the other. A command
+    /// is checked again when it is applied, so with equal times a backlog would never shrink.
+    batch_time: Duration,
+    check_time: Duration,
     /// See [`Activity`].
     begun: u64,
     is_offering: bool,
@@ -132,12 +126,12 @@ struct Contents<T> {
 
 impl<T> Contents<T> {
     fn check_count(&self) -> usize {
-        self.tasks.partition_point(|task| task.checks().is_some())
+        self.tasks.partition_point(|task| task.is_check())
     }
 
     /// Returns the place of the task whose turn it is.
     fn next(&self) -> usize {
-        let is_spent = self.credit < 0 && !naive::is_on();
+        let is_spent = self.check_time > self.batch_time / 2 && !naive::is_on();
         Some(self.check_count()).filter(|other| is_spent && *other < self.tasks.len()).unwrap_or(0)
     }
 }
@@ -150,7 +144,8 @@ impl<T> Mailbox<T> {
             is_claimed: false,
             awaited: None,
             is_closed: false,
-            credit: 0,
+            batch_time: Duration::ZERO,
+            check_time: Duration::ZERO,
             begun: 0,
             is_offering: false,
         };
@@ -170,17 +165,23 @@ impl<T> Mailbox<T> {
         let checks = contents.check_count();
         match (contents.tasks.back_mut(), task) {
             (Some(Task::Apply(waiting)), Task::Apply(commands)) => waiting.extend(commands),
-            (_, check @ Task::CheckOwn(_)) => contents.tasks.push_front(check),
-            (_, check @ Task::Check(_)) => contents.tasks.insert(checks, check),
+            (_, check @ (Task::Check(_) | Task::CheckOwn(_))) => contents.tasks.insert(checks, check),
             (_, task) => contents.tasks.push_back(task),
         }
     }
 
-    /// Notes that a batch has applied this many commands, and takes back the `rest` of its task.
-    pub(super) fn on_batch(&self, applied: usize, mut rest: Vec<Command<T>>) {
+    /// Notes the time of a check. It counts only if other tasks have waited meanwhile.
+    pub(super) fn on_check(&self, time: Duration) {
         let mut contents = self.contents();
-        let earned = (applied * APPLY_CREDIT) as isize;
-        contents.credit = contents.credit.min(earned) + earned;
+        let has_overtaken = contents.check_count() < contents.tasks.len();
+        contents.check_time = if has_overtaken { contents.check_time + time } else { Duration::ZERO };
+    }
+
+    /// Notes the time of a batch, and takes back the `rest` of its task.
+    pub(super) fn on_batch(&self, time: Duration, mut rest: Vec<Command<T>>) {
+        let mut contents = self.contents();
+        contents.check_time = contents.check_time.saturating_sub(contents.batch_time / 2);
+        contents.batch_time = time;
         if rest.is_empty() || contents.is_closed {
             return;
         }
@@ -233,12 +234,9 @@ impl<T> Mailbox<T> {
 
     pub(super) fn pop(&self) -> Option<Task<T>> {
         let mut contents = self.contents();
-        let (next, overtakes) = (contents.next(), contents.check_count() < contents.tasks.len());
+        let next = contents.next();
         let task = contents.tasks.remove(next)?;
         contents.begun += 1;
-        if let Some(count) = task.checks() {
-            contents.credit = if overtakes { contents.credit.saturating_sub_unsigned(count) } else { 0 };
-        }
         contents.is_offering = matches!(task, Task::Offer(..));
         Some(task)
     }
@@ -304,14 +302,30 @@ impl<T> Mailbox<T> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_stream_of_checks_does_not_starve_a_batch() {
-        let mailbox = Mailbox::<()>::new();
+    /// Returns how many checks run beside 100 batches, if both always wait and take these milliseconds.
+    fn checks_beside_batches(check: u64, batch: u64) -> u64 {
+        let (mailbox, mut checks, mut batches) = (Mailbox::<()>::new(), 0, 0);
         mailbox.push(Task::Apply(Vec::new()));
-        let applies = [(); 3].map(|()| {
-            mailbox.push(Task::Check(vec![Bytes::new()]));
-            matches!(mailbox.pop(), Some(Task::Apply(_)))
-        });
-        assert_eq!(applies, [false, true, false]);
+        mailbox.push(Task::Check(Vec::new()));
+        while batches < 100 {
+            let task = mailbox.pop().unwrap();
+            if task.is_check() {
+                mailbox.on_check(Duration::from_millis(check));
+                checks += 1;
+            } else {
+                mailbox.on_batch(Duration::from_millis(batch), Vec::new());
+                batches += 1;
+            }
+            mailbox.push(task);
+        }
+        checks
+    }
+
+    #[test]
+    fn checks_get_half_the_time_of_batches() {
+        for (check, batch) in [(1, 50), (50, 50), (500, 50), (7, 300)] {
+            let time = check * checks_beside_batches(check, batch);
+            assert!(time.abs_diff(50 * batch) <= check + batch, "{check} ms beside {batch} ms: {time} ms");
+        }
     }
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use raft_core::ReadError;
 
 use super::failure::{Failure, guard_check};
+use super::speed::Speed;
 use crate::disk::internal::FIRST_VERSION;
 use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
@@ -30,6 +31,7 @@ struct Facts {
     cluster: OnceLock<Uid>,
     failure: OnceLock<Failure>,
     cost_nanos: AtomicU64,
+    batch_nanos: AtomicU64,
     is_congested: AtomicBool,
 }
 
@@ -71,8 +73,14 @@ impl<M> Shared<M> {
         Duration::from_nanos(self.facts.cost_nanos.load(Ordering::Relaxed))
     }
 
-    pub(super) fn set_cost(&self, cost: Duration) {
-        self.facts.cost_nanos.store(cost.as_nanos() as u64, Ordering::Relaxed);
+    /// Returns the time of the last batch.
+    pub(crate) fn last_batch(&self) -> Duration {
+        Duration::from_nanos(self.facts.batch_nanos.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_speed(&self, speed: &Speed) {
+        self.facts.cost_nanos.store(speed.cost().as_nanos() as u64, Ordering::Relaxed);
+        self.facts.batch_nanos.store(speed.last_batch().as_nanos() as u64, Ordering::Relaxed);
     }
 
     /// Returns whether writes wait for their admission.

@@ -5,28 +5,29 @@ use std::time::Duration;
 /// The bounds of the time for the commands of one batch.
 const MIN_BATCH: Duration = Duration::from_millis(50);
 const MAX_BATCH: Duration = Duration::from_millis(500);
-/// The work that the two averages cover. The short one notices a rise at once, and the long one remembers
-/// costly commands among cheap ones.
+/// The work that the average covers. It is a few batches, so that the estimate is recent.
 const AVERAGED: Duration = Duration::from_millis(100);
-const REMEMBERED: Duration = Duration::from_secs(1);
-/// The free commands that the long average assumes, so that a single slow one hardly counts.
-const ASSUMED: f64 = 10.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Speed {
-    /// The short average, in seconds.
-    recent: f64,
-    /// The seconds and the commands of the long average.
-    seconds: f64,
-    commands: f64,
-    /// The rest of the last batch's time, such as the wait for readers and a database's commit.
+    /// The average seconds for a command, after the last batch and after the one before.
+    average: f64,
+    previous: Option<f64>,
+    /// The time of the last batch.
+    total: Duration,
+    /// The part of it that no command took, such as the wait for readers and a database's commit.
     overhead: Duration,
 }
 
 impl Speed {
-    /// Returns the average time for checking and applying a command.
+    /// Returns the time for checking and applying a command. A rise counts once a second batch confirms it, so
+    /// a single slow command holds back no write.
     pub(super) fn cost(&self) -> Duration {
-        Duration::from_secs_f64(self.recent.max(self.seconds / (self.commands + ASSUMED)))
+        Duration::from_secs_f64(self.average.min(self.previous.unwrap_or_default()))
+    }
+
+    pub(super) fn last_batch(&self) -> Duration {
+        self.total
     }
 
     /// Returns the time for the commands of the next batch.
@@ -39,12 +40,13 @@ impl Speed {
         if commands == 0 {
             return;
         }
-        let (count, old, new) = (commands as f64, self.recent, spent.as_secs_f64());
+        let (count, new) = (commands as f64, spent.as_secs_f64());
+        let old = if self.previous.is_some() { self.average } else { new / count };
         // A batch weighs as much as it took or was expected to, so the average falls as fast as it rises.
         let weight = (new.max(old * count) / AVERAGED.as_secs_f64()).min(1.0);
-        self.recent = old * (1.0 - weight) + new / count * weight;
-        let kept = (REMEMBERED.as_secs_f64() / (self.seconds + new)).min(1.0);
-        (self.seconds, self.commands) = ((self.seconds + new) * kept, (self.commands + count) * kept);
+        self.previous = Some(old);
+        self.average = old * (1.0 - weight) + new / count * weight;
+        self.total = total;
         self.overhead = total.saturating_sub(spent);
     }
 }
@@ -64,9 +66,11 @@ mod tests {
     }
 
     #[test]
-    fn the_cost_follows_a_rise_and_a_mix_but_forgets_a_hiccup() {
-        assert_eq!(cost_after(&[(100_000, 100), (1, 250)]), 250);
-        assert!((15..=24).contains(&cost_after(&[(1, 250), (10, 10)].repeat(9))));
+    fn the_cost_follows_a_rise_and_a_fall_but_ignores_a_hiccup() {
+        assert_eq!(cost_after(&[(1, 250)]), 250);
+        assert_eq!(cost_after(&[(100_000, 100), (1, 250), (1, 250)]), 250);
+        assert_eq!(cost_after(&[(1, 250), (1, 250), (1, 0)]), 0);
+        assert_eq!(cost_after(&[(100_000, 100), (1, 5_000)]), 0);
         assert_eq!(cost_after(&[(100_000, 100), (1, 5_000), (1, 0)]), 0);
     }
 }

@@ -204,6 +204,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             || self.raft.commit_index() > handed.index
             || is_new_leader
             || self.forwarding.awaits_outputs()
+            || self.screening.has_passed()
             || self.has_admin_requests();
         let index = if waits { Some(applied.next()) } else { self.callers.awaited_index() };
         index.filter(|_| self.delivery.is_applying())
@@ -267,6 +268,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.snapshots.kept_after(&self.raft)
     }
 
+    /// Returns the index after which any member needs the log, even one that is down. Only a leader knows it.
+    pub(crate) fn missed_after(&self) -> Option<Index> {
+        let compacted = self.raft.storage().first_index().ok()?.prev();
+        let matched = self.raft.inspect().progress().into_iter().map(|peer| peer.match_index);
+        // Zero is unknown. A member that is known to be further behind needs a snapshot in any case.
+        matched.filter(|index| index.is_zero() || *index >= compacted).min()
+    }
+
     /// Handles the end of a snapshot transfer.
     pub fn snapshot_sent(&mut self, to: NodeId, ok: bool) {
         self.raft.report_snapshot(to, if ok { SnapshotStatus::Finished } else { SnapshotStatus::Failed });
@@ -321,10 +330,10 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
         match step {
             OfferStep::Freeze => {
                 self.push_at_position(Task::Offer);
-                self.snapshots.hold(Some(handed));
+                self.snapshots.set_offered(true);
             }
             OfferStep::Wait => {}
-            OfferStep::Release => self.snapshots.hold(None),
+            OfferStep::Release => self.snapshots.set_offered(false),
         }
         unused
     }

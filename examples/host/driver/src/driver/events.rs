@@ -28,7 +28,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.raft.tick();
         self.ticks = self.ticks.saturating_add(1);
         let (now, applying) = (self.ticks, (self.delivery.applied(), self.delivery.handed().index));
-        if self.divergence.owes_term_id(&self.raft) || self.needs_pause() {
+        if self.divergence.owes_term_id(&self.raft) || self.needs_pause() || self.holds_forwarded_writes() {
             self.stages.on_closed(now);
         }
         self.stages.tick(applying, self.forwarding.progress(), &self.raft, &self.peers, now);
@@ -36,9 +36,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             self.forwarding.wake(leader, &mut self.outbox);
         }
         self.forwarding.tick(self.raft.timeouts(1), &self.peers, &mut self.outbox);
+        self.screening.tick(&self.mailbox, &self.raft, &self.peers);
         self.propose_checked();
-        let unchecked = self.screening.tick(&self.mailbox, &self.raft, &self.peers);
-        unchecked.into_iter().for_each(|it| self.propose_forwarded(it));
         self.replace_leader();
         if now.is_multiple_of(self.raft.timeouts(1)) {
             self.prune_callers();

@@ -7,11 +7,13 @@ use raft_proto::{Index, NodeId, Term};
 
 use super::{Driver, WriteError};
 use crate::machine::Machine;
+use crate::naive;
 use crate::parts::raft_ext::RaftExt;
 use crate::request::attempt::Attempt;
 
-/// The committed work at which a leader asks for a pause.
-const MAX_BACKLOG: Duration = Duration::from_millis(1200);
+/// The forwarded work in a leader's log at which it holds back more. Checks may take as long again, and the
+/// leader must not count as lagging, which it does after a second.
+const MAX_BACKLOG: Duration = Duration::from_millis(400);
 
 pub(crate) struct Pipeline {
     pub(crate) term: Term,
@@ -23,11 +25,12 @@ pub(crate) struct Pipeline {
     pub(crate) answered: u64,
     /// The last index of a write of this node, and of its log.
     pub(crate) last_own: Index,
-    pub(crate) last: Index,
-    pub(crate) commit: Index,
+    last: Index,
     pub(crate) applied: Index,
     /// The machine's average time for a command.
-    pub(crate) cost: Duration,
+    cost: Duration,
+    /// The time of its last batch.
+    pub(crate) last_batch: Duration,
     /// Whether the leader or this node's log needs a pause.
     pub(crate) is_held: bool,
     /// The uncommitted bytes for which the log has room.
@@ -35,8 +38,18 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn is_idle(&self) -> bool {
-        self.applied >= self.last && self.answered == self.sent
+    pub(crate) fn has_leader(&self) -> bool {
+        self.leader.is_some()
+    }
+
+    /// Returns the number of entries in this node's log that aren't applied.
+    pub(crate) fn unapplied(&self) -> usize {
+        self.last.since(self.applied) as usize
+    }
+
+    /// Returns the machine's time for this many commands.
+    pub(crate) fn cost_of(&self, commands: usize) -> Duration {
+        self.cost.saturating_mul(commands.try_into().unwrap_or(u32::MAX))
     }
 
     /// Returns the error of a write that needn't wait for its turn to fail.
@@ -65,22 +78,32 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             answered,
             last_own: self.delivery.last_own().index,
             last: self.raft.inspect().last_index(),
-            commit: self.raft.commit_index(),
             applied: self.delivery.applied(),
             cost: self.machine.cost(),
+            last_batch: self.machine.last_batch(),
             is_held: lacks_room || report.is_some_and(|report| report.needs_pause),
             max_bytes: self.disk.room().max_in_flight,
         }
     }
 
-    /// Returns whether this leader's followers must hold their writes. They judge by their own machines, and
-    /// could leave the leader's ever further behind. A stuck leader asks for no pause, and is replaced.
+    /// Returns whether this leader's followers must hold their writes, because its log has no room.
     pub(super) fn needs_pause(&self) -> bool {
-        let (now, period) = (self.ticks, self.leadership.period());
-        let backlog =
-            self.machine.cost().mul_f64(self.raft.commit_index().since(self.delivery.applied()) as f64);
-        let is_late = backlog > MAX_BACKLOG || self.stages.is_applying_late();
-        let is_behind = is_late && self.machine_health.wait(now, period) == 0;
-        self.raft.leads() && (is_behind || self.disk.room().is_used_up)
+        self.raft.leads() && self.disk.room().is_used_up
+    }
+
+    /// Returns whether forwarded writes must wait for this leader's machine. Followers judge by their own
+    /// machines, and could leave the leader's ever further behind. They needn't wait for a leader that is
+    /// stuck or about to be replaced.
+    pub(super) fn holds_forwarded_writes(&self) -> bool {
+        let pipeline = self.pipeline();
+        // Entries that aren't committed are no backlog of the machine, and it may be working on the first.
+        let committed = self.raft.commit_index().since(pipeline.applied.next()) as usize;
+        let is_behind = pipeline.cost_of(self.screening.unapplied().min(2 * committed)) > MAX_BACKLOG;
+        (is_behind || self.stages.is_applying_late())
+            && self.raft.leads()
+            && self.delivery.is_applying()
+            && self.machine_health.wait(self.ticks, self.leadership.period()) == 0
+            && !self.leadership.is_waiting()
+            && !naive::is_on()
     }
 }

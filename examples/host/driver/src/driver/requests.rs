@@ -8,8 +8,8 @@ use raft_proto::{Index, LogPosition, NodeId};
 
 use super::{AdminError, Driver, Read, ReceivedCall, Refusal, Relay, Write, WriteError};
 use crate::machine::Machine;
-use crate::parts::forwarding::CallAnswer;
 use crate::parts::forwarding::screening::Forwarded;
+use crate::parts::forwarding::{CallAnswer, OutputMemory};
 use crate::parts::raft_ext::RaftExt;
 
 /// The approximate maximum size of a batch of proposals, in bytes.
@@ -57,9 +57,10 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Repeats lost requests to the peers whose protocol allows that. Only a `Node` recognises the copies.
-    pub(crate) fn repeat_requests(&mut self) {
-        self.forwarding.repeat_requests();
+    /// Makes this a group of a `Node`. It then shares this memory, and repeats lost requests to the peers whose
+    /// protocol allows that. Only a `Node` recognises the copies.
+    pub(crate) fn join_node(&mut self, memory: OutputMemory) {
+        self.forwarding.join_node(memory);
     }
 
     fn propose(&mut self, batch: Vec<Write<M::Output>>) {
@@ -96,20 +97,25 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 
     pub(super) fn screen(&mut self, request: Forwarded) {
-        if self.screening.skips_check(&request, &self.raft, &self.peers) {
-            return self.propose_forwarded(request);
-        }
-        self.screening.check(request, &self.mailbox, &mut self.outbox);
-        if self.run_own_applier() {
+        let skips_check = self.screening.skips_check(&request, &self.raft, &self.peers);
+        self.screening.add(request, skips_check, &self.mailbox, &mut self.outbox);
+        if skips_check || self.run_own_applier() {
             self.propose_checked();
         }
     }
 
     pub(super) fn propose_checked(&mut self) {
-        self.screening.take_checked(&self.mailbox).into_iter().for_each(|it| self.propose_forwarded(it));
+        self.screening.take_results(&self.mailbox);
+        self.screening.on_applied(self.delivery.applied());
+        while self.screening.has_passed()
+            && !self.holds_forwarded_writes()
+            && let Some(request) = self.screening.pop_passed()
+        {
+            self.propose_forwarded(request);
+        }
     }
 
-    pub(super) fn propose_forwarded(&mut self, request: Forwarded) {
+    fn propose_forwarded(&mut self, request: Forwarded) {
         let (follower, leads) = (request.from, request.is_for(&self.raft));
         let reply = request.conclude(self.peers.protocol(follower), |commands| {
             if !leads {
@@ -120,7 +126,9 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 WriteError::NotProposed(ProposeError::OverUncommittedLimit { .. }) => Refusal::Overloaded,
                 _ => Refusal::NotLeader,
             })?;
-            self.forwarding.on_proposed(follower, self.raft.inspect().last_index());
+            let last = self.raft.inspect().last_index();
+            self.forwarding.on_proposed(follower, last);
+            self.screening.on_proposed(first.index..last.next());
             Ok(first.index)
         });
         self.outbox.push((follower, reply));

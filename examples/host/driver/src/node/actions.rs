@@ -210,7 +210,7 @@ impl<M: Machine> Node<M> {
                 let Some(group) = self.groups.all.get_mut(&done.group) else { return };
                 group.applying_after = None;
                 self.jobs.to_apply.extend(group.mailbox.keep_claim().then_some(done.group));
-                if group.mailbox.must_wake() || group.admission.queued() > 0 {
+                if group.mailbox.must_wake() || group.admission.awaits_machine(&self.groups.turns) {
                     self.groups.touch(done.group);
                 }
             }

@@ -2,33 +2,48 @@
 //!
 //! ```text
 //!   caller ──► queue ──► check ──► leader ──► committed ──► applied here
-//!                │                 └──────────── window ─────────────┘
+//!                │       └────────────────── in flight ───────────────┘
 //!                └──► Overloaded
 //! ```
 //!
-//! Writes leave the queue in order, while the [window] has room and the [forecast] is good. So a burst is
-//! served for as long as its deadlines allow. Once a write has run out of time, the load is more than a
-//! burst. Until the queue is empty again, writes then wait only a part of their time.
+//! Writes leave their group's queue in order. The first one waits only if there is evidence that it would be
+//! late, or would stay in flight for [too long](meter::max_time):
+//!
+//! - the group's last writes took long, by its [meter];
+//! - those of the whole node did, by a second meter. The groups then take [turns];
+//! - or the commands before it will take long, at the machine's recent cost. This also sees a burst at once.
+//!
+//! None of these holds back a write while nothing is in flight and the log is applied. So each estimate is
+//! corrected. A write is refused once its time has run out. That shows more than a burst, so further writes
+//! then [wait only a part of their time](meter::Meter::sheds), until the overload ends.
 
-mod forecast;
-mod window;
+mod flights;
+mod meter;
+mod turns;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::forecast::{Forecast, Prospect, WAIT_DIVISOR};
-use self::window::Window;
+use self::flights::Flights;
+pub(super) use self::meter::Amount;
+pub(super) use self::turns::Turns;
 use super::share::OVERHEAD;
+use crate::disk::GroupId;
 use crate::driver::Pipeline;
 use crate::naive;
 use crate::request::attempt::Attempt;
 use crate::request::write::WriteError;
-pub(crate) use window::Amount;
 
-/// The room for urgent writes beyond the window.
+/// The room for urgent writes beyond the group's limit. It holds the renewals of thousands of leases.
 const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
+/// The number of flights into which writes are split while others wait. The room then returns bit by bit, and
+/// the links, disks and machines work at the same time.
+const FLIGHTS: usize = 4;
+/// The bytes of an entry besides its command.
+const HEADER: usize = 32;
+/// The time up to which the event loop expects the result of a check soon.
 const QUICK_CHECK: Duration = Duration::from_millis(10);
 /// The time between two searches of the whole queue for writes without a caller.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,6 +57,10 @@ fn memory<T>(attempt: &Attempt<T>) -> usize {
     attempt.write.command.len() + OVERHEAD
 }
 
+pub(super) fn amount<T>(attempt: &Attempt<T>) -> Amount {
+    Amount { writes: 1, bytes: attempt.write.command.len() + HEADER }
+}
+
 pub(super) fn refuse<T>(attempt: Attempt<T>, error: WriteError) {
     let _ = attempt.write.answer.send(Err(error));
 }
@@ -53,26 +72,36 @@ pub(super) enum Admitted<T> {
     Check(Vec<Bytes>),
 }
 
+/// The reason why a write waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Obstacle {
+    /// An earlier write is being checked, or the log has no room.
+    Closed,
+    Node,
+    Group,
+}
+
 pub(super) struct Admission<T> {
+    group: GroupId,
     /// The urgent writes, and the others.
     queues: [VecDeque<Queued<T>>; 2],
     bytes: usize,
     /// The admitted writes that wait for a check. Later ones don't overtake them.
     checking: Vec<Attempt<T>>,
-    /// The start of the last check, and its duration while writes are in flight.
-    check_began: Duration,
-    check_time: Duration,
-    /// The longest wait of a write that ran out of time, since the queue was last empty.
-    futile_wait: Duration,
+    /// The time at which writes were last admitted, and whether that was a single one without a backlog.
+    admitted_at: Duration,
+    was_alone: bool,
     pruned_at: Duration,
-    pub(super) window: Window,
+    flights: Flights,
+    /// Whether the group is among those that wait for the node's room.
+    awaits_turn: bool,
 }
 
 impl<T> Admission<T> {
-    pub(super) fn new() -> Admission<T> {
-        let (queues, bytes, checking, check_began, check_time, futile_wait, pruned_at, window) =
+    pub(super) fn new(group: GroupId) -> Admission<T> {
+        let (queues, bytes, checking, admitted_at, was_alone, pruned_at, flights, awaits_turn) =
             Default::default();
-        Admission { queues, bytes, checking, check_began, check_time, futile_wait, pruned_at, window }
+        Admission { group, queues, bytes, checking, admitted_at, was_alone, pruned_at, flights, awaits_turn }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -94,11 +123,16 @@ impl<T> Admission<T> {
 
     /// Returns whether a check is in progress, and has not turned out to be slow.
     pub(super) fn awaits_quick_check(&self, now: Duration) -> bool {
-        self.is_checking() && now - self.check_began < QUICK_CHECK
+        self.is_checking() && now - self.admitted_at < QUICK_CHECK
+    }
+
+    /// Returns whether a write of any group waits for the progress of this group's machine.
+    pub(super) fn awaits_machine(&self, turns: &Turns) -> bool {
+        self.queued() > 0 || (turns.is_limiting() && !self.flights.is_empty())
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.len() == 0 && self.window.is_empty()
+        self.len() == 0 && self.flights.is_empty() && !self.awaits_turn
     }
 
     pub(super) fn push(&mut self, attempt: Attempt<T>, now: Duration) {
@@ -106,67 +140,152 @@ impl<T> Admission<T> {
         self.queues[usize::from(!attempt.is_urgent)].push_back(Queued { attempt, arrived: now });
     }
 
+    /// Notes the progress of the writes in flight.
+    pub(super) fn observe(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
+        self.flights.observe(pipeline, turns, now);
+        self.flights.meter.review_overload(now);
+        turns.meter.review_overload(now);
+        turns.meter.set_aside_lost(now);
+    }
+
     /// Refuses the writes that have waited too long, and returns those that may begin.
-    pub(super) fn admit(&mut self, pipeline: &Pipeline, now: Duration) -> Option<Admitted<T>> {
-        let (mut admitted, mut amount) = (Vec::new(), Amount::default());
-        let is_open = !self.is_checking();
-        if self.window.latency(now).is_zero() && self.window.is_empty() {
-            self.check_time = Duration::ZERO;
-        }
-        for (queue, is_urgent) in self.queues.iter_mut().zip([true, false]) {
-            if queue.is_empty() {
-                continue;
-            }
-            let room = self.window.room(if is_urgent { URGENT } else { Amount::default() }, pipeline);
-            let is_held = pipeline.is_held && !is_urgent;
-            let rest =
-                Amount { writes: queue.len(), bytes: self.bytes.saturating_sub(queue.len() * OVERHEAD) };
-            let is_end_of_burst = self.futile_wait.is_zero() && rest.is_below(self.window.limit(pipeline));
-            let mut forecast = Forecast::new(&self.window, self.check_time, is_end_of_burst, pipeline, now);
-            admitted.reserve(queue.len().min(room.writes));
-            while let Some(Queued { attempt, arrived }) = queue.front() {
-                let (waited, left) = (now - *arrived, attempt.deadline.saturating_sub(now));
-                let prospect = forecast.judge(waited, left);
-                let is_late = prospect == Prospect::Futile || is_shed(waited, left, self.futile_wait);
-                let error = if is_late && !naive::is_on() {
-                    self.futile_wait = self.futile_wait.max(waited);
+    pub(super) fn admit(
+        &mut self,
+        pipeline: &Pipeline,
+        turns: &mut Turns,
+        now: Duration,
+    ) -> Option<Admitted<T>> {
+        let (mut admitted, mut sum, mut obstacle) = (Vec::new(), Amount::default(), None);
+        for queue in 0..self.queues.len() {
+            obstacle = None;
+            while let Some(first) = self.queues[queue].front() {
+                let (waited, left) = (now - first.arrived, first.attempt.deadline.saturating_sub(now));
+                // At the end of a burst, no later write could use the room that caution would save.
+                let is_last_chance = self.queues[queue].back().is_some_and(|last| now - last.arrived > left);
+                let error = if self.is_late(waited, left, is_last_chance, turns) {
+                    self.on_late(first.arrived, turns, now);
                     Some(WriteError::Overloaded)
-                } else if !waited.is_zero() && attempt.write.answer.is_closed() {
+                } else if !waited.is_zero() && first.attempt.write.answer.is_closed() {
                     Some(WriteError::Overloaded)
                 } else {
-                    pipeline.refusal(attempt)
+                    pipeline.refusal(&first.attempt)
                 };
-                let fits = !is_held && prospect == Prospect::InTime && amount.is_below(room);
-                if error.is_none() && !(is_open && (fits || naive::is_on())) {
-                    break;
+                if error.is_none() {
+                    let left = if is_last_chance { 2 * left } else { left };
+                    obstacle = self.obstacle(queue == 0, left, sum, pipeline, turns, now);
                 }
-                let Some(Queued { attempt, .. }) = queue.pop_front() else { break };
+                let Some(Queued { attempt, .. }) =
+                    obstacle.is_none().then(|| self.queues[queue].pop_front()).flatten()
+                else {
+                    break;
+                };
                 self.bytes -= memory(&attempt);
                 if let Some(error) = error {
                     refuse(attempt, error);
                 } else {
-                    amount.add(&attempt.write.command);
-                    forecast.add();
+                    sum = sum + amount(&attempt);
                     admitted.push(attempt);
                 }
             }
         }
+        self.on_stopped(obstacle, !admitted.is_empty(), turns);
         self.prune(now);
+        self.flights.set_watched(self.queued() > 0 || turns.is_limiting(), now);
+        if admitted.is_empty() {
+            return None;
+        }
+        turns.on_admitted();
+        self.admitted_at = now;
+        self.was_alone = admitted.len() == 1 && Flights::is_clear(pipeline, turns);
         let unchecked = Vec::from_iter(admitted.iter().filter_map(|it| it.unchecked.clone()));
         if unchecked.is_empty() {
-            return (!admitted.is_empty()).then_some(Admitted::Submit(admitted));
+            return Some(Admitted::Submit(admitted));
         }
-        (self.checking, self.check_began) = (admitted, now);
+        self.checking = admitted;
+        self.flights.begin_check(sum, turns, now);
         Some(Admitted::Check(unchecked))
+    }
+
+    /// Returns whether a write has waited until it can't finish, or for its share under overload.
+    fn is_late(&self, waited: Duration, left: Duration, is_last_chance: bool, turns: &Turns) -> bool {
+        if waited.is_zero() || naive::is_on() {
+            return false;
+        }
+        // The last write that was alone may have been a slow one, so either meter can vouch for less.
+        let quickest = self.flights.meter.base().min(turns.meter.base());
+        let is_shed =
+            self.flights.meter.sheds(waited, left) || (self.awaits_turn && turns.meter.sheds(waited, left));
+        let needed = if is_last_chance { quickest } else { meter::max_time(quickest) };
+        is_shed || (left <= needed && meter::has_waited_most(waited, left))
+    }
+
+    fn on_late(&mut self, arrived: Duration, turns: &mut Turns, now: Duration) {
+        turns.on_refused(arrived, now);
+        self.flights.meter.on_refused(now - arrived, now);
+        if self.awaits_turn {
+            turns.meter.on_refused(now - arrived, now);
+        }
+    }
+
+    /// Returns why a write with this time `left` must wait, if an `admitted` amount begins before it.
+    fn obstacle(
+        &self,
+        is_urgent: bool,
+        left: Duration,
+        admitted: Amount,
+        pipeline: &Pipeline,
+        turns: &Turns,
+        now: Duration,
+    ) -> Option<Obstacle> {
+        // The base may be from a time when commands were cheaper.
+        let (meter, base) = (&self.flights.meter, self.flights.base(turns).max(pipeline.cost_of(1)));
+        let load = meter.load() + admitted;
+        if self.is_checking() {
+            return Some(Obstacle::Closed);
+        }
+        if naive::is_on() || (is_urgent && load.is_below(URGENT)) {
+            return None;
+        }
+        let load = if is_urgent { load - URGENT } else { load };
+        if (pipeline.is_held && !is_urgent) || load.bytes >= pipeline.max_bytes {
+            return Some(Obstacle::Closed);
+        }
+        if !is_urgent && !admitted.is_below(turns.room(self.group, left, now)) {
+            return Some(Obstacle::Node);
+        }
+        let work = |commands: usize| base.saturating_add(pipeline.cost_of(commands));
+        let before = load.writes.max(pipeline.unapplied() + admitted.writes);
+        // Each node may fill its share of the backlog, or the leader, which sees room first, would take all.
+        let fits_machine = work(before.min(load.writes * pipeline.voters)) <= meter::max_time(base)
+            && work(before) <= meter.allowance(left, base).max(base);
+        let fits = load.is_below(meter.limit(left, base, now)) && fits_machine;
+        (!fits && (!is_urgent || load.writes > 0)).then_some(Obstacle::Group)
+    }
+
+    /// Notes why the first ordinary write waits, if one does.
+    fn on_stopped(&mut self, obstacle: Option<Obstacle>, has_admitted: bool, turns: &mut Turns) {
+        match obstacle {
+            None => self.flights.meter.set_waiters(false),
+            Some(Obstacle::Group) => self.flights.meter.set_waiters(true),
+            Some(Obstacle::Closed | Obstacle::Node) => {}
+        }
+        let wants_room = obstacle == Some(Obstacle::Node);
+        if !self.awaits_turn && wants_room {
+            turns.join(self.group);
+            self.awaits_turn = true;
+        } else if turns.is_next(self.group) && (has_admitted || !wants_room) {
+            turns.end_turn(wants_room);
+            self.awaits_turn = wants_room;
+        }
     }
 
     /// Takes the result for each command of the last check. Returns the writes to submit.
     pub(super) fn on_checked(
         &mut self,
         results: Vec<Result<(), WriteError>>,
-        now: Duration,
+        turns: &mut Turns,
     ) -> Vec<Attempt<T>> {
-        self.check_time = now - self.check_began;
+        self.flights.end_check(turns);
         let (mut results, mut passed) = (results.into_iter(), Vec::with_capacity(self.checking.len()));
         for mut attempt in std::mem::take(&mut self.checking) {
             match attempt.unchecked.take().and_then(|_| results.next()) {
@@ -177,10 +296,23 @@ impl<T> Admission<T> {
         passed
     }
 
+    /// Returns how many of so many admitted writes form one flight.
+    pub(super) fn flight_size(&self, writes: usize) -> usize {
+        if self.flights.meter.is_limiting() { writes.div_ceil(FLIGHTS) } else { writes }
+    }
+
+    /// Notes that admitted writes have changed the pipeline from its first state to the second.
+    pub(super) fn on_submitted(&mut self, amount: Amount, pipelines: [&Pipeline; 2], turns: &mut Turns) {
+        self.flights.begin(amount, (self.admitted_at, self.was_alone), pipelines, turns);
+    }
+
+    /// Gives back what a deleted group has held of the node's room.
+    pub(super) fn leave(&mut self, turns: &mut Turns) {
+        self.flights.clear(turns);
+        turns.leave(self.group);
+    }
+
     fn prune(&mut self, now: Duration) {
-        if self.queued() == 0 {
-            self.futile_wait = Duration::ZERO;
-        }
         if now - self.pruned_at >= PRUNE_INTERVAL {
             self.pruned_at = now;
             self.queues.iter_mut().for_each(|queue| queue.retain(|it| !it.attempt.write.answer.is_closed()));
@@ -191,12 +323,6 @@ impl<T> Admission<T> {
 
     pub(super) fn shrink_to_fit(&mut self) {
         self.queues.iter_mut().filter(|queue| queue.is_empty()).for_each(VecDeque::shrink_to_fit);
-        self.window.shrink_to_fit();
+        self.flights.shrink_to_fit();
     }
-}
-
-/// Returns whether a write has waited long enough under overload. It loses no more than the `futile_wait`, so
-/// a hasty caller doesn't cut short the patient ones.
-fn is_shed(waited: Duration, left: Duration, futile_wait: Duration) -> bool {
-    left < futile_wait && left / (WAIT_DIVISOR - 1) < waited
 }

@@ -12,6 +12,7 @@ use crate::disk::{DiskError, GroupId, LogReader, SnapshotStore};
 use crate::driver::{Consent, Driver, DriverOptions};
 use crate::fatal::Fatal;
 use crate::machine::Machine;
+use crate::parts::forwarding::OutputMemory;
 
 /// A handle for any thread. Its methods block.
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ pub struct Directory {
     pub(super) settings: Arc<NodeSettings>,
     /// Whether the node has ever set its files aside.
     pub(super) is_repaired: bool,
+    pub(super) output_memory: OutputMemory,
 }
 
 impl Directory {
@@ -67,7 +69,7 @@ impl Directory {
             driver.set_leader_policy(self.settings.leader_policy, self.settings.tick);
         }
         driver.replace_lost_leaders();
-        driver.repeat_requests();
+        driver.join_node(self.output_memory.clone());
         voters.sort_unstable();
         voters.dedup();
         Ok(Group::new(id, driver, applier, awaits_bootstrap.then(|| (voters, self.consent()))))

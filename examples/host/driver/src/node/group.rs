@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::Standing;
 use raft_proto::{ConfState, Index, NodeId};
 
-use super::admission::{Admission, Admitted, Amount, refuse};
+use super::admission::{Admission, Admitted, Amount, Turns, amount, refuse};
 use crate::applier::{Applier, Mailbox, Shared, Task};
 use crate::disk::{GroupId, LogReader};
 use crate::driver::{Consent, Driver, Offering, Pipeline, Read, View};
@@ -74,7 +74,7 @@ impl<M: Machine> Group<M> {
             summary: Summary { view, members, is_established: false, complete_at: None },
             bootstrap,
             installing: None,
-            admission: Admission::new(),
+            admission: Admission::new(id),
             applying_after: None,
             reads: Vec::new(),
             is_due: false,
@@ -129,32 +129,30 @@ impl<M: Machine> Group<M> {
     }
 
     /// Passes on the writes that are admitted, and the reads in one batch.
-    pub(super) fn pass_on(&mut self, now: Duration) {
+    pub(super) fn pass_on(&mut self, turns: &mut Turns, now: Duration) {
         if !self.admission.is_idle() {
-            self.admit(now);
+            self.admit(turns, now);
         }
         if !self.reads.is_empty() {
             self.driver.read(std::mem::take(&mut self.reads));
         }
     }
 
-    fn admit(&mut self, now: Duration) {
+    fn admit(&mut self, turns: &mut Turns, now: Duration) {
         self.current();
         let mut pipeline = self.pipeline();
-        self.admission.window.observe(&pipeline, now);
+        self.admission.observe(&pipeline, turns, now);
         if self.admission.is_checking()
             && let Some(results) = self.mailbox.reports(|reports| reports.own_checked.take())
         {
-            let passed = self.admission.on_checked(results, now);
-            self.submit(passed, &mut pipeline, now);
+            let passed = self.admission.on_checked(results, turns);
+            self.submit(passed, &mut pipeline, turns);
         }
         let was_checking = self.admission.awaits_quick_check(now);
-        while self.admission.queued() > 0 {
-            match self.admission.admit(&pipeline, now) {
-                Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, now),
-                Some(Admitted::Check(commands)) => self.mailbox.push(Task::CheckOwn(commands)),
-                None => break,
-            }
+        match self.admission.admit(&pipeline, turns, now) {
+            Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns),
+            Some(Admitted::Check(commands)) => self.mailbox.push(Task::CheckOwn(commands)),
+            None => {}
         }
         if !was_checking {
             self.machine.set_congested(self.admission.queued() > 0);
@@ -162,20 +160,21 @@ impl<M: Machine> Group<M> {
     }
 
     /// Submits the writes whose callers still wait, and updates the `pipeline`.
-    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, pipeline: &mut Pipeline, now: Duration) {
+    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, pipeline: &mut Pipeline, turns: &mut Turns) {
+        let size = self.admission.flight_size(attempts.len());
         let mut rest = attempts.into_iter();
         while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
-            let mut amount = Amount::default();
-            let fitting = rest.as_slice().iter().take_while(|next| {
-                let fits = next.forwards == forwards && !self.admission.window.fills_flight(amount, pipeline);
-                fits.then(|| amount.add(&next.write.command)).is_some()
-            });
-            let count = fitting.count();
-            let mut writes = Vec::with_capacity(count);
-            writes.extend(rest.by_ref().take(count).filter(|it| it.claim.take()).map(|it| it.write));
+            let count = rest.as_slice().iter().take(size).take_while(|it| it.forwards == forwards).count();
+            let (mut writes, mut sum) = (Vec::with_capacity(count), Amount::default());
+            for attempt in rest.by_ref().take(count) {
+                if attempt.claim.take() {
+                    sum = sum + amount(&attempt);
+                    writes.push(attempt.write);
+                }
+            }
             self.driver.submit(writes, forwards);
             let before = std::mem::replace(pipeline, self.pipeline());
-            self.admission.window.on_submitted(amount, &before, pipeline, now);
+            self.admission.on_submitted(sum, [&before, pipeline], turns);
         }
     }
 
@@ -187,8 +186,8 @@ impl<M: Machine> Group<M> {
 
     /// Returns the index that the applier must reach before there is something to do. The last admission has
     /// seen this `applied` index.
-    pub(super) fn awaited(&self, applied: Index) -> Option<Index> {
-        if self.admission.queued() > 0 { Some(applied.next()) } else { self.driver.awaited() }
+    pub(super) fn awaited(&self, applied: Index, turns: &Turns) -> Option<Index> {
+        if self.admission.awaits_machine(turns) { Some(applied.next()) } else { self.driver.awaited() }
     }
 
     /// Updates the summary, except for the members. Returns whether it has changed.

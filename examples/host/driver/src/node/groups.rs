@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::admission::refuse;
+use super::admission::{Turns, refuse};
 use super::group::Group;
 use super::share::{MAX_BYTES, has_room};
 use crate::disk::GroupId;
@@ -26,6 +26,7 @@ pub(super) struct Groups<M: Machine> {
     pub(super) unusable: Vec<(GroupId, String)>,
     /// The memory of the writes that wait for their admission, in bytes.
     pub(super) queued_bytes: usize,
+    pub(super) turns: Turns,
     /// The remaining ticks for which an empty group may have this node as a member without having said so.
     listening: u8,
 }
@@ -38,6 +39,7 @@ impl<M: Machine> Groups<M> {
             due: Vec::new(),
             unusable: Vec::new(),
             queued_bytes: 0,
+            turns: Turns::default(),
             listening: 0,
         }
     }
@@ -88,8 +90,24 @@ impl<M: Machine> Groups<M> {
     }
 
     pub(super) fn remove(&mut self, id: GroupId) {
-        self.queued_bytes -= self.all.remove(&id).map_or(0, |group| group.admission.bytes());
+        if let Some(mut group) = self.all.remove(&id) {
+            self.queued_bytes -= group.admission.bytes();
+            group.admission.leave(&mut self.turns);
+        }
         self.awake.remove(&id);
+    }
+
+    /// Lets the next turn look at the group that may have got room. If the node has only just reached its
+    /// limit, the others look too, because they haven't watched for the end of their writes so far.
+    pub(super) fn pass_turn(&mut self, was_limiting: bool) {
+        if self.turns.is_limiting() && !was_limiting {
+            for id in &self.awake {
+                self.all.get_mut(id).into_iter().for_each(|group| mark(group, &mut self.due));
+            }
+        }
+        if let Some(next) = self.turns.take_due() {
+            self.touch(next);
+        }
     }
 
     /// Changes a group. Ignores one that doesn't run here (yet).

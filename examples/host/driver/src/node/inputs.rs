@@ -66,12 +66,28 @@ impl<M: Machine> Node<M> {
             self.groups.listen();
             self.calls.tick();
             self.budget.tick();
+            self.warn_of_refusals();
             self.tick_greeting();
             self.review_duplicates();
             if self.neighbours.now().is_multiple_of(REMEMBERED_TIMEOUTS * patience) {
                 self.replies.expire(|id| self.groups.all.contains_key(&id));
             }
         }
+    }
+
+    fn warn_of_refusals(&mut self) {
+        let Some(time) = self.groups.turns.refusing_for(self.now) else {
+            return self.problems.resolve(ProblemKind::Overloaded);
+        };
+        let (id, seconds) = (self.own.id, time.as_secs());
+        if !self.problems.has(ProblemKind::Overloaded) {
+            warn!(self.settings.log, "this node refuses all writes"; "seconds" => seconds);
+        }
+        let detail = format!(
+            "node {id} has refused all writes for {seconds} s, because earlier ones don't finish: check its state \
+             machine, and the disks and links of the voters"
+        );
+        self.problems.raise(ProblemKind::Overloaded, detail);
     }
 
     pub(crate) fn on_peer(&mut self, event: PeerEvent) {
@@ -216,7 +232,12 @@ impl<M: Machine> Node<M> {
         let Some(group) = self.groups.touch(id) else { return storage.push(LogTask::Delete(vec![id])) };
         group.driver.snapshot_made(made.as_ref().map_err(String::as_str));
         if let Ok(snapshot) = made {
-            storage.push(LogTask::Record(id, snapshot, group.driver.kept_after()));
+            let mut kept = Vec::from_iter(group.driver.kept_after());
+            // A member that lacks a discarded entry would be sent the whole database. The budget trims the rest.
+            if M::IS_ON_DISK && !self.settings.wants_short_log() {
+                kept.extend(group.driver.missed_after());
+            }
+            storage.push(LogTask::Record(id, snapshot, kept.into_iter().min()));
         }
     }
 }

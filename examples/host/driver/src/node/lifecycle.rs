@@ -150,7 +150,14 @@ impl<M: Machine> Node<M> {
         let Disk { reader, writer, snapshots } = disk;
         let manifest = snapshots.marks().manifest();
         let is_repaired = manifest.is_repaired();
-        let directory = Directory { id: own.id, reader, snapshots, settings: settings.clone(), is_repaired };
+        let directory = Directory {
+            id: own.id,
+            reader,
+            snapshots,
+            settings: settings.clone(),
+            is_repaired,
+            output_memory: Default::default(),
+        };
         // Its configuration was set when the directory was bootstrapped.
         let mut first = directory.open_group(GroupId::FIRST, Vec::new(), machine)?;
         directory.reader.groups().into_iter().for_each(|group| first.driver.on_group_begun(group));

@@ -45,7 +45,8 @@ pub struct NodeSettings {
     pub heartbeat_ticks: u32,
     /// The number of entries after which to take a snapshot. If the last one had more than 16 MiB, the next
     /// one waits until the log has grown by as much, but for at most 100 times as many entries. Default
-    /// 10,000.
+    /// 10,000. A `DurableMachine` syncs instead. Its leader then keeps the entries that a stopped member has
+    /// missed, within the log's budget, if this value is above 1,000.
     pub snapshot_every: u64,
     /// The time after which a [`Request`](super::Request) gives up. Default 10 s. `Duration::MAX` sets no
     /// limit.
@@ -237,6 +238,11 @@ impl NodeSettings {
         let mut disk = self.open_files(&identity, options).map_err(StartError::Disk)?;
         disk.writer.allow_keeping_fewer();
         Ok(disk)
+    }
+
+    /// Returns whether the settings ask to compact the log even though a member that is down needs it.
+    pub(super) fn wants_short_log(&self) -> bool {
+        self.snapshot_every <= 1_000
     }
 
     /// Returns the other members.

@@ -6,6 +6,7 @@ mod late_jobs;
 mod members;
 mod memory;
 mod options;
+mod outages;
 mod overload;
 mod space;
 mod transports;

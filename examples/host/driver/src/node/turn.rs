@@ -68,11 +68,13 @@ impl<M: Machine> Node<M> {
         self.ticks.on_turn(self.groups.awake.len());
         (self.waiting, self.is_checking) = (0, false);
         self.review_space();
+        let was_limiting = self.groups.turns.is_limiting();
         let mut due = std::mem::take(&mut self.groups.due);
         due.drain(..).try_for_each(|id| self.work(id))?;
         // Keeps the memory of the list.
         due.append(&mut self.groups.due);
         self.groups.due = due;
+        self.groups.pass_turn(was_limiting);
         self.groups.check_unusable()?;
         self.follow_list().map_err(Fatal::other)?;
         for ((id, _), notice) in self.notices.due(self.now) {
@@ -86,12 +88,13 @@ impl<M: Machine> Node<M> {
 
     /// Does the work that results from the inputs of a group.
     fn work(&mut self, id: GroupId) -> Result<(), Fatal> {
-        let (Groups { all, awake, due, queued_bytes, .. }, effects) = (&mut self.groups, &mut self.effects);
+        let (Groups { all, awake, due, queued_bytes, turns, .. }, effects) =
+            (&mut self.groups, &mut self.effects);
         // The group may have been deleted since it became due.
         let Some((group, storage)) = all.get_mut(&id).zip(self.state.storage()) else { return Ok(()) };
         group.is_due = false;
         *queued_bytes -= group.admission.bytes();
-        group.pass_on(self.now);
+        group.pass_on(turns, self.now);
         *queued_bytes += group.admission.bytes();
         let applied = group.driver.applied();
         for call in group.driver.received_calls() {
@@ -155,7 +158,7 @@ impl<M: Machine> Node<M> {
             effects.push_back(Effect::Run(Job::snapshot(id, job, store, storage.is_pressing.clone())));
         }
         if group.driver.uses_applier() || group.admission.len() > 0 {
-            if group.mailbox.await_applied(group.awaited(applied)) {
+            if group.mailbox.await_applied(group.awaited(applied, turns)) {
                 mark(group, due);
             }
             if group.driver.has_tasks() {

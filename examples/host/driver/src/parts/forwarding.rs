@@ -25,6 +25,7 @@ use raft_core::{ProposeError, Storage};
 use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 
 use self::backoff::Backoff;
+pub(crate) use self::outputs::OutputMemory;
 use self::outputs::Outputs;
 use crate::machine::Envelope;
 use crate::oneshot;
@@ -146,8 +147,9 @@ impl<T> Forwarding<T> {
         }
     }
 
-    pub(crate) fn repeat_requests(&mut self) {
+    pub(crate) fn join_node(&mut self, memory: OutputMemory) {
         self.repeats = true;
+        self.outputs.memory = memory;
     }
 
     /// Returns the number of writes and calls that wait for the leader.
@@ -245,7 +247,7 @@ impl<T> Forwarding<T> {
     pub(crate) fn keep_output(&mut self, position: LogPosition, command: &Bytes) -> Option<Answer<T>> {
         let earlier = self.unanswered.values().take_while(|batch| batch.after < position.index);
         let begun = earlier.filter(|batch| batch.writes.first().is_some_and(|it| it.command == *command));
-        self.outputs.keep(position, begun.map(|batch| batch.writes.len()).max().unwrap_or(0))
+        self.outputs.keep(position, begun.map(|batch| batch.writes.len()).max().unwrap_or(0), command.len())
     }
 
     /// Returns whether callers wait for [`pass_on_outputs`](Forwarding::pass_on_outputs).

@@ -145,7 +145,8 @@ impl Situation<'_> {
             // The report is up to a period old, so an equally slow follower doesn't stay ahead of the leader.
             Reason::Lagging => {
                 let is_ahead = report.is_some_and(|it| it.applied > own.applied);
-                own.lagging && own.machine_wait == 0 && fitness <= Fitness::Slow && is_ahead
+                // Groups that share a machine wait for their turns, without being stuck.
+                own.lagging && u64::from(own.machine_wait) <= MIN_HOLD && fitness <= Fitness::Slow && is_ahead
             }
             // Admission keeps the backlog of a slow leader short, so it may never lag.
             Reason::SlowMachine => {

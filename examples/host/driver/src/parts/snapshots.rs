@@ -76,8 +76,8 @@ pub(crate) struct Snapshots {
     /// log is kept from one of them on.
     begun: Vec<(Index, u64)>,
     is_on_disk: bool,
-    /// The index of a snapshot that a machine on disk offers to a peer.
-    held: Option<Index>,
+    /// Whether a machine on disk offers a snapshot to a peer, or prepares one.
+    is_offered: bool,
 }
 
 impl Snapshots {
@@ -96,9 +96,8 @@ impl Snapshots {
         }
     }
 
-    /// Keeps the log after this index, for a snapshot that the core hasn't sent yet.
-    pub(crate) fn hold(&mut self, index: Option<Index>) {
-        self.held = index;
+    pub(crate) fn set_offered(&mut self, is_offered: bool) {
+        self.is_offered = is_offered;
     }
 
     pub(crate) fn latest(&self) -> Index {
@@ -134,12 +133,12 @@ impl Snapshots {
 
     /// Returns whether a snapshot is in progress or offered.
     pub(crate) fn is_busy(&self) -> bool {
-        self.in_progress || self.held.is_some()
+        self.in_progress || self.is_offered
     }
 
     /// Returns whether a peer waits for a snapshot that isn't complete.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.held.is_some() || (self.in_progress && (self.wanted || self.is_for_peer))
+        self.is_offered || (self.in_progress && (self.wanted || self.is_for_peer))
     }
 
     /// Notes that the file of the latest snapshot is damaged.
@@ -223,13 +222,13 @@ impl Snapshots {
         is_cheap && (entries >= self.every || bytes >= BYTES)
     }
 
-    /// Returns the index after which the log is kept for the peers that receive a snapshot.
+    /// Returns the index after which the log is kept for the active peers, also while one of them waits for
+    /// a snapshot.
     pub(crate) fn kept_after(&mut self, raft: &RawNode<impl Storage>) -> Option<Index> {
         let (oldest, applied) = (self.oldest_kept()?, raft.applied_index());
         let for_peers = raft.inspect().compaction_index(applied, applied.since(oldest));
         let for_peers = for_peers.or_else(|| Some(raft.storage().first_index().ok()?.prev()));
-        let for_offer = self.held.filter(|index| *index >= oldest);
-        for_peers.filter(|index| *index < applied).into_iter().chain(for_offer).min()
+        for_peers.filter(|index| *index < applied)
     }
 
     /// Returns the earliest index after which the log is kept for a peer. This bounds the bytes in the log: a
@@ -237,8 +236,8 @@ impl Snapshots {
     fn oldest_kept(&mut self) -> Option<Index> {
         let (bytes, most) = (self.bytes, KEPT_BYTES.max(self.size.saturating_mul(2)));
         self.begun.retain(|(_, before)| bytes.saturating_sub(*before) <= most);
-        // A peer or an offer can be older than all snapshots of this process.
-        if bytes <= most { Some(Index::new(1)) } else { self.begun.first().map(|(index, _)| *index) }
+        // A peer can be further behind than all snapshots of this process.
+        if bytes <= most { Some(Index::ZERO) } else { self.begun.first().map(|(index, _)| *index) }
     }
 }
 
@@ -249,7 +248,7 @@ pub(crate) fn size(snapshot: &Snapshot) -> u64 {
 
 impl Part for Snapshots {
     fn needs_ticks(&self, at: &Moment) -> bool {
-        self.held.is_some() || self.retry.is_some_and(|tick| at.now < tick)
+        self.is_offered || self.retry.is_some_and(|tick| at.now < tick)
     }
 }
 

@@ -76,6 +76,12 @@ impl WriteRetries {
         Ok(Envelope { id, stamp: self.stamp }.wrap(command))
     }
 
+    /// Lets `command` share the memory of its `prepared` form, which ends with a copy of it.
+    #[doc(hidden)]
+    pub fn share_memory(command: &mut Bytes, prepared: &Bytes) {
+        *command = prepared.slice(prepared.len() - command.len()..);
+    }
+
     /// Returns whether the group would recognise or refuse a second copy of the prepared command.
     pub fn is_deduplicated(&self) -> bool {
         self.id.is_some_and(|id| Envelope { id, stamp: self.stamp }.is_deduplicated())

@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::ProposeError;
 use raft_driver::driver::{Write, WriteRetries};
-use raft_driver::internal::{Attempt, Claim};
+use raft_driver::internal::{Attempt, Claim, OVERHEAD};
 use raft_driver::{Applied, Machine, RequestId, WriteError};
 use raft_proto::{Index, NodeId, Term};
-use tokio::sync::oneshot;
+use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::WriteOptions;
@@ -101,14 +101,15 @@ impl<M: Machine> Host<M> {
         command: impl Into<Bytes>,
         options: WriteOptions,
     ) -> Result<Written<M::Output>, WriteError> {
-        let (command, start, timing) = (command.into(), Instant::now(), &self.node.settings);
+        let (mut command, start, timing) = (command.into(), Instant::now(), &self.node.settings);
         let deadline = options.deadline.unwrap_or_else(|| after(start, timing.timeout));
         let number = options.number.unwrap_or_else(|| self.next_write());
         let mut retries = self.retries(&options);
         let result = loop {
             let before = self.view();
             let is_leaderless = before.leader.is_none() && !options.single_attempt;
-            let tried = self.attempt(&command, number, &mut retries, is_leaderless, deadline, &options).await;
+            let tried =
+                self.attempt(&mut command, number, &mut retries, is_leaderless, deadline, &options).await;
             let error = match tried {
                 Ok(Applied { term, index, output }) => {
                     break Ok(Written {
@@ -124,7 +125,7 @@ impl<M: Machine> Host<M> {
             if !retries.may_retry(&error) {
                 break Err(retries.give_up(error));
             }
-            let Some(_reserved) = self.group.reserve_retry(&command) else {
+            let Some(_reserved) = self.reserve_retry(&command) else {
                 break Err(retries.give_up(WriteError::Overloaded));
             };
             if !Box::pin(self.may_resend(before, deadline, options.fail_fast)).await {
@@ -141,6 +142,11 @@ impl<M: Machine> Host<M> {
     #[must_use]
     pub fn without_forwarding(self) -> Host<M> {
         Host { forwarding: Forwarding::Off, ..self }
+    }
+
+    /// Reserves the memory of a command that waits for another attempt, unless too many do on this node.
+    fn reserve_retry(&self, command: &[u8]) -> Option<SemaphorePermit<'_>> {
+        self.node.retrying.try_acquire_many((command.len() / OVERHEAD + 1).try_into().ok()?).ok()
     }
 
     fn retries(&self, options: &WriteOptions) -> WriteRetries {
@@ -172,7 +178,7 @@ impl<M: Machine> Host<M> {
 
     async fn attempt(
         &self,
-        command: &Bytes,
+        command: &mut Bytes,
         number: u64,
         retries: &mut WriteRetries,
         is_leaderless: bool,
@@ -182,6 +188,7 @@ impl<M: Machine> Host<M> {
         let (machine, applied) =
             (&self.group.machine, options.id.map_or(Index::ZERO, |_| self.applied_index()));
         let entry = retries.prepare(machine, applied, command)?;
+        WriteRetries::share_memory(command, &entry);
         let is_checked = WriteRetries::check_early(machine, command).transpose()?.is_some();
         if is_leaderless {
             return Err(NO_LEADER);

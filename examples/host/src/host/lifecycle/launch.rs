@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_driver::internal::{Handles, caught};
+use raft_driver::internal::{Handles, MAX_BYTES, OVERHEAD, caught};
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine, Node};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 
 use crate::host::handle::{Common, Forwarding, Host};
@@ -80,6 +80,7 @@ impl<M: Machine> Parts<M> {
             first: first.clone(),
             ended,
             writes: Default::default(),
+            retrying: Semaphore::new(MAX_BYTES / OVERHEAD),
             stranger: Default::default(),
         });
         let mut event_loop = EventLoop {

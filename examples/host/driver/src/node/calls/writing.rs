@@ -67,6 +67,7 @@ impl<T> Writing<T> {
         self.retries.forwards = scope.forwards;
         let group = cx.groups.touch(scope.group).ok_or_else(|| WriteError::Refused(no_group(scope.group)))?;
         let command = self.retries.prepare(&group.machine, group.driver.applied(), &self.command)?;
+        WriteRetries::share_memory(&mut self.command, &command);
         if !self.is_checked && cx.checks < CHECKS_PER_TURN {
             cx.checks += 1;
             self.is_checked = WriteRetries::check_early(&group.machine, &self.command).transpose()?.is_some();

@@ -8,7 +8,7 @@ use crate::{Batch, DurableMachine, OnDisk, Record};
 
 /// A database that several nodes can open at once. It holds only their records.
 #[derive(Clone, Default)]
-struct Database(Arc<Mutex<BTreeMap<u32, Vec<u8>>>>);
+pub(super) struct Database(Arc<Mutex<BTreeMap<u32, Vec<u8>>>>);
 
 impl DurableMachine for Database {
     type Output = ();

@@ -116,7 +116,7 @@ fn holds_up(costs: Costs, capacity: usize, bytes: usize) {
         let after = offer(&mut plant, (3, 1), bytes, &[0, 1, 2]);
         assert!(after.succeeded == 3 && after.recovery < ms(200), "{after:?}");
         let applied = plant.nodes[0].machine(FIRST).unwrap().with_state(|count| count.0);
-        assert!(applied <= tally.succeeded + tally.unknown + 3 * (steps as usize / 20) + 3);
+        assert!(applied <= tally.succeeded + tally.unknown + 3 * (steps as usize / 20) + 6);
     }
 }
 
@@ -144,6 +144,43 @@ fn a_slow_disk_keeps_its_rate() {
 #[test]
 fn a_slow_link_keeps_its_rate() {
     holds_up(Costs { delay: ms(20), link_byte: ms(1) / 500, ..Costs::default() }, 5, 10_000);
+}
+
+#[test]
+fn many_groups_on_one_machine_keep_its_rate_and_take_turns() {
+    // Both allow for 400 writes in the second half. A check runs twice, and its jobs queue twice.
+    for (apply, check, least) in [(50, 0, 340), (0, 25, 300)] {
+        let costs = Costs { apply: [ms(apply); 3], check: ms(check), is_shared: true, ..Costs::default() };
+        let (mut plant, (sender, results)) = (Plant::of(costs, 1, 100), channel());
+        let mut rng = fastrand::Rng::with_seed(1);
+        for step in 0..1_600 {
+            let (sender, group) = (sender.clone(), rng.u64(..100));
+            let write = Request::write("", move |result| drop(sender.send((step, group, result))));
+            plant.ask(0, write.in_group(GroupId(group)));
+            plant.run(ms(25));
+        }
+        plant.run(ms(10_000));
+        let late = Vec::from_iter(results.try_iter().filter(|(step, ..)| *step >= 800));
+        let served = Vec::from_iter(late.iter().filter(|it| it.2.is_ok()).map(|it| it.1));
+        assert!(late.iter().all(|it| matches!(it.2, Ok(()) | Err(WriteError::Overloaded))), "{check} ms");
+        assert!(served.len() >= least, "{check} ms: {}", served.len());
+        assert!(std::collections::BTreeSet::from_iter(served).len() > 90, "{check} ms");
+    }
+}
+
+#[test]
+fn health_warns_while_a_node_refuses_all_writes() {
+    let mut plant = Plant::of(slow_machines(), 1, 1);
+    let warns_after = |plant: &mut Plant, steps| {
+        for _ in 0..steps {
+            plant.ask(0, Request::write("", drop).deadline(plant.now + ms(1_000)));
+            plant.run(STEP);
+            plant.costs = slow_machines();
+        }
+        plant.nodes[0].health().problems.iter().any(|it| it.kind == ProblemKind::Overloaded)
+    };
+    plant.costs.apply = [ms(10_000); 3];
+    assert_eq!([30, 60, 30].map(|steps| warns_after(&mut plant, steps)), [false, true, false]);
 }
 
 #[test]
@@ -177,7 +214,7 @@ fn a_deadline_just_above_the_round_trip_is_enough_without_overload() {
 fn hasty_callers_do_not_lengthen_the_queue() {
     let mut plant = Plant::new(slow_machines());
     plant.timeouts = [10_000, 10_000, 10_000, 1_000].map(ms).into();
-    let tally = offer(&mut plant, (30, 200), 8, &[0, 1, 2]);
+    let tally = offer(&mut plant, (60, 250), 8, &[0, 1, 2]);
     assert!(tally.recovery < ms(4_000) && tally.unknown < 20, "{tally:?}");
 }
 

@@ -4,11 +4,40 @@
 //! waited with such an entry, every read would wait too.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft_proto::{Index, LogPosition};
 
 use crate::oneshot::{self, error::TryRecvError};
 use crate::request::write::{Answer, Applied, WriteError};
+
+/// The memory for the outputs that all groups of a node keep, in bytes. An output counts as much as its
+/// command, because its own size is unknown.
+const MAX_BYTES: usize = 256 << 20;
+/// The approximate memory of a kept output besides that.
+const OVERHEAD: usize = 256;
+
+/// The bytes of that memory which are in use.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OutputMemory(Arc<AtomicUsize>);
+
+/// A part of that memory, which is free again when this is dropped.
+struct Reserved(OutputMemory, usize);
+
+impl OutputMemory {
+    fn reserve(&self, bytes: usize) -> Option<Reserved> {
+        let has_room = self.0.fetch_add(bytes, Ordering::Relaxed) < MAX_BYTES;
+        let reserved = Reserved(self.clone(), bytes);
+        has_room.then_some(reserved)
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
 
 type Output<T> = oneshot::Receiver<Result<Applied<T>, WriteError>>;
 
@@ -16,13 +45,19 @@ pub(super) struct Outputs<T> {
     /// The last index of a batch that may have begun.
     until: Index,
     /// The outputs in the order of the log. One that has found its caller is `None`.
-    unclaimed: VecDeque<(LogPosition, Option<Output<T>>)>,
+    unclaimed: VecDeque<(LogPosition, Option<(Output<T>, Reserved)>)>,
     claimed: Vec<(Output<T>, Answer<T>)>,
+    pub(super) memory: OutputMemory,
 }
 
 impl<T> Outputs<T> {
     pub(super) fn new() -> Outputs<T> {
-        Outputs { until: Index::ZERO, unclaimed: VecDeque::new(), claimed: Vec::new() }
+        Outputs {
+            until: Index::ZERO,
+            unclaimed: VecDeque::new(),
+            claimed: Vec::new(),
+            memory: OutputMemory::default(),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -33,18 +68,20 @@ impl<T> Outputs<T> {
         !self.claimed.is_empty()
     }
 
-    /// Returns where the next entry's output must go. The entry may begin a batch of this many `writes`.
-    pub(super) fn keep(&mut self, position: LogPosition, writes: usize) -> Option<Answer<T>> {
+    /// Returns where the next entry's output must go. The entry may begin a batch of this many `writes`, and
+    /// its command has these `bytes`. Without memory for it, its write ends as unknown.
+    pub(super) fn keep(&mut self, position: LogPosition, writes: usize, bytes: usize) -> Option<Answer<T>> {
         self.until = self.until.max(Index::new(position.index.prev().get() + writes as u64));
         let (answer, output) = (position.index <= self.until).then(oneshot::channel)?;
-        self.unclaimed.push_back((position, Some(output)));
+        let reserved = self.memory.reserve(bytes + size_of::<T>() + OVERHEAD)?;
+        self.unclaimed.push_back((position, Some((output, reserved))));
         Some(answer)
     }
 
     /// Gives an entry's output to its caller, or returns the caller if it wasn't kept.
     pub(super) fn claim(&mut self, position: LogPosition, caller: Answer<T>) -> Result<(), Answer<T>> {
         let found = self.unclaimed.binary_search_by_key(&position, |it| it.0).ok();
-        let Some(output) = found.and_then(|at| self.unclaimed[at].1.take()) else { return Err(caller) };
+        let Some((output, _)) = found.and_then(|at| self.unclaimed[at].1.take()) else { return Err(caller) };
         self.claimed.push((output, caller));
         Ok(())
     }
@@ -66,5 +103,25 @@ impl<T> Outputs<T> {
             Some(index) => self.unclaimed.retain(|(position, _)| position.index > index),
             None => self.unclaimed = VecDeque::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_proto::Term;
+
+    use super::*;
+
+    #[test]
+    fn the_groups_of_a_node_share_the_memory_for_outputs() {
+        let mut groups = [Outputs::<()>::new(), Outputs::new()];
+        groups[1].memory = groups[0].memory.clone();
+        let keep = |group: &mut Outputs<()>, index| {
+            group.keep(LogPosition::new(Term::new(1), Index::new(index)), 1, 1 << 20).is_some()
+        };
+        assert_eq!((1..1_000).filter(|index| keep(&mut groups[0], *index)).count(), 256);
+        assert!(!keep(&mut groups[1], 1));
+        groups[0].retain_after(Some(Index::new(1)));
+        assert!(keep(&mut groups[1], 2));
     }
 }

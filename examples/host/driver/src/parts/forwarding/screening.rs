@@ -4,6 +4,7 @@
 //! the leader don't wait for such a machine: their own check stands in.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use raft_core::{RawNode, Storage};
@@ -17,7 +18,7 @@ use crate::protocol::relay::{Outbox, Refusal, Relay};
 
 /// The number of ticks without a finished task after which the applier counts as stalled.
 const STALL_TICKS: u64 = 4;
-/// The number of bytes of commands that may wait for their check. Further ones are refused.
+/// The number of bytes of commands that may wait on the leader. Further ones are refused.
 const UNCHECKED_BYTES: usize = 256 << 20;
 /// The approximate memory of a command without its bytes.
 const OVERHEAD: usize = 128;
@@ -65,6 +66,11 @@ impl Forwarded {
 pub(crate) struct Screening {
     /// The size of each check that the applier has got, and its request unless that is answered.
     waiting: VecDeque<(usize, Option<Forwarded>)>,
+    /// The requests that only wait for room in the log, with their sizes.
+    passed: VecDeque<(usize, Forwarded)>,
+    /// The indexes of the forwarded commands that aren't applied, and their number.
+    proposed: VecDeque<Range<Index>>,
+    unapplied: usize,
     bytes: usize,
     /// The ticks since the applier last began a task while they waited, and the number of its tasks then.
     idle_ticks: u64,
@@ -78,7 +84,7 @@ impl Screening {
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.waiting.is_empty() || self.has_passed()
     }
 
     pub(crate) fn skips_check(
@@ -93,49 +99,90 @@ impl Screening {
         (trusts && is_known()) || !request.is_for(raft)
     }
 
-    /// Has the applier check a request, or refuses it if too many wait.
-    pub(crate) fn check<T>(&mut self, request: Forwarded, mailbox: &Mailbox<T>, out: &mut Outbox) {
-        if self.bytes > UNCHECKED_BYTES {
+    /// Has the applier check a request unless it `skips_check`, or refuses it if too many wait.
+    pub(crate) fn add<T>(
+        &mut self,
+        request: Forwarded,
+        skips_check: bool,
+        mailbox: &Mailbox<T>,
+        out: &mut Outbox,
+    ) {
+        if self.bytes > UNCHECKED_BYTES && (!skips_check || self.has_passed()) {
             return out.push((request.from, Relay::Refused { id: request.id, reason: Refusal::Overloaded }));
         }
         let bytes = request.commands.iter().map(|command| command.len() + OVERHEAD).sum();
-        mailbox.push(Task::Check(request.commands.clone()));
         self.bytes += bytes;
-        self.waiting.push_back((bytes, Some(request)));
-    }
-
-    /// Returns the requests that the applier has checked.
-    pub(crate) fn take_checked<T>(&mut self, mailbox: &Mailbox<T>) -> Vec<Forwarded> {
-        if !self.is_busy() {
-            return Vec::new();
+        if skips_check {
+            self.passed.push_back((bytes, request));
+        } else {
+            mailbox.push(Task::Check(request.commands.clone()));
+            self.waiting.push_back((bytes, Some(request)));
         }
-        let results = mailbox.reports(|reports| std::mem::take(&mut reports.checked));
-        let checked = results.into_iter().filter_map(|refused| {
-            let (bytes, request) = self.waiting.pop_front()?;
-            self.bytes -= bytes;
-            self.idle_ticks = 0;
-            Some(Forwarded { refused, ..request? })
-        });
-        checked.collect()
     }
 
-    /// Counts a tick. Returns the requests that no longer wait for their check.
-    pub(crate) fn tick<T>(
-        &mut self,
-        mailbox: &Mailbox<T>,
-        raft: &RawNode<impl Storage>,
-        peers: &Peers,
-    ) -> Vec<Forwarded> {
-        if self.is_busy() {
+    /// Takes the results of the applier's checks.
+    pub(crate) fn take_results<T>(&mut self, mailbox: &Mailbox<T>) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        for refused in mailbox.reports(|reports| std::mem::take(&mut reports.checked)) {
+            self.idle_ticks = 0;
+            match self.waiting.pop_front() {
+                Some((bytes, Some(request))) => {
+                    self.passed.push_back((bytes, Forwarded { refused, ..request }))
+                }
+                Some((bytes, None)) => self.bytes -= bytes,
+                None => {}
+            }
+        }
+    }
+
+    /// Returns whether a request needs no further check.
+    pub(crate) fn has_passed(&self) -> bool {
+        !self.passed.is_empty()
+    }
+
+    pub(crate) fn pop_passed(&mut self) -> Option<Forwarded> {
+        let (bytes, request) = self.passed.pop_front()?;
+        self.bytes -= bytes;
+        Some(request)
+    }
+
+    pub(crate) fn on_proposed(&mut self, indexes: Range<Index>) {
+        self.unapplied += indexes.end.since(indexes.start) as usize;
+        self.proposed.push_back(indexes);
+    }
+
+    pub(crate) fn on_applied(&mut self, applied: Index) {
+        while let Some(first) = self.proposed.front_mut().filter(|first| first.start <= applied) {
+            let end = first.end.min(applied.next());
+            self.unapplied -= end.since(first.start) as usize;
+            first.start = end;
+            if first.is_empty() {
+                self.proposed.pop_front();
+            }
+        }
+    }
+
+    /// Returns the number of forwarded commands in the log that aren't applied.
+    pub(crate) fn unapplied(&self) -> usize {
+        self.unapplied
+    }
+
+    /// Counts a tick, and lets the requests pass that no longer wait for their check.
+    pub(crate) fn tick<T>(&mut self, mailbox: &Mailbox<T>, raft: &RawNode<impl Storage>, peers: &Peers) {
+        self.take_results(mailbox);
+        if !self.waiting.is_empty() {
             let before = std::mem::replace(&mut self.begun, mailbox.activity().begun);
             self.idle_ticks = if before == self.begun { self.idle_ticks + 1 } else { 1 };
         }
-        let (mut waiting, mut skipped) = (std::mem::take(&mut self.waiting), Vec::new());
+        let mut waiting = std::mem::take(&mut self.waiting);
         for (_, request) in &mut waiting {
-            skipped.extend(request.take_if(|request| self.skips_check(request, raft, peers)));
+            // Its bytes count until the applier has dropped its copy.
+            let skipped = request.take_if(|request| self.skips_check(request, raft, peers));
+            self.passed.extend(skipped.map(|request| (0, request)));
         }
         self.waiting = waiting;
-        skipped
     }
 }
 

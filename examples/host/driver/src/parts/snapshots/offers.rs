@@ -44,10 +44,10 @@ struct Offers {
 
 /// The next step for the offers of a machine on disk.
 pub(crate) enum OfferStep {
-    /// Have the applier freeze the state, and keep the log after it.
+    /// Have the applier freeze the state.
     Freeze,
     Wait,
-    /// No offer needs the log.
+    /// No offer is open or in progress.
     Release,
 }
 

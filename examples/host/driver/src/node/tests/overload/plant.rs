@@ -112,7 +112,11 @@ impl Plant {
         while plant.transfer_all(0) {
             plant.run(ms(2_000));
         }
-        plant.run(ms(2_000));
+        // A service has had a few writes before it is overloaded.
+        for node in 0..voters {
+            plant.ask(node, Request::write("", drop));
+            plant.run(ms(2_000));
+        }
         plant
     }
 
@@ -228,8 +232,11 @@ impl Plant {
             && let Some(job) = self.machines[node].1.pop_front()
         {
             let apply = apply[node.min(2)].mul_f64(1.0 + spread * (2.0 * self.rng.f64() - 1.0));
-            let applier = &self.nodes[node].groups.all[&job.group].applier;
-            applier.lock().unwrap().simulated_cost = Some((apply + check) * u32::from(!is_hidden));
+            let mut applier = self.nodes[node].groups.all[&job.group].applier.lock().unwrap();
+            applier.simulated_cost = Some((apply + check) * u32::from(!is_hidden));
+            applier.simulated_check = check;
+            applier.simulated_commit = batch;
+            drop(applier);
             let (done, (checks, applies)) = (job.run(), CALLS.take());
             self.machines[node].0 = self.now + check * checks + apply * applies + batch * applies.min(1);
             self.schedule(self.machines[node].0, node, Input::Done(done));

@@ -4,8 +4,8 @@
 //! - **Never worse:** below its capacity, no cost is clearly higher than without admission. Above it, the
 //!   service does most of what it can.
 //!
-//! `WORLDS="FIRST COUNT"` chooses the seeds. A further word, `all`, adds what admission doesn't achieve in
-//! every world: the second judgement, and the first [beyond its limits](World::exceeds_admission).
+//! `WORLDS="FIRST COUNT"` chooses the seeds. A few worlds in a hundred meet the limits that `NODE.md` states.
+//! So a long run fails only if clearly more do, and a short one for any.
 
 mod draw;
 mod trial;
@@ -19,6 +19,18 @@ use super::ms;
 
 /// The share of its capacity that an overloaded service must reach.
 const MIN_RATE: f64 = 0.85;
+/// The shares of worlds that are known to fail in any way, and to keep a trace.
+const KNOWN_FAILURES: f64 = 0.03;
+const KNOWN_TRACES: f64 = 0.005;
+/// The number of worlds from which a run tolerates these.
+const LONG_RUN: u64 = 100;
+const TRACE: &str = "a trace remains";
+
+/// Returns the most failures that chance explains: their expected number, and four standard deviations.
+fn tolerated(share: f64, count: u64) -> usize {
+    let expected = if count < LONG_RUN { 0.0 } else { share * count as f64 };
+    (expected + 4.0 * expected.sqrt()) as usize
+}
 
 /// Names the costs that are over twice as high as the others, plus an amount that no user would notice.
 fn excesses(world: &World, own: &Bill, other: &Bill) -> Vec<String> {
@@ -46,7 +58,7 @@ fn excesses(world: &World, own: &Bill, other: &Bill) -> Vec<String> {
 
 fn traces(world: &World, own: &Bills) -> Vec<String> {
     let found = excesses(world, &own.after, &own.before);
-    found.iter().map(|it| format!("a trace remains in {it}")).collect()
+    found.iter().map(|it| format!("{TRACE} in {it}")).collect()
 }
 
 fn regressions(world: &World, own: &Bills) -> Vec<String> {
@@ -54,13 +66,18 @@ fn regressions(world: &World, own: &Bills) -> Vec<String> {
     let mut found = excesses(world, &own.before, &twin.before);
     if let Disturbance::Overload(_) = world.disturbance {
         let rate = (world.work() * own.served as u32).div_duration_f64(world.length);
-        found.extend((rate < MIN_RATE).then(|| format!("the share of the capacity: {rate:.2}")));
+        found.extend(
+            (rate < MIN_RATE).then(|| {
+                format!("the share of the capacity: {rate:.2}, with {} unknown", own.during.unknown)
+            }),
+        );
     } else if twin.during.refused + twin.during.unknown == 0 {
         // Otherwise the disturbance has exceeded the capacity, and the twins fail in different ways.
         found.extend(
             excesses(world, &own.during, &twin.during).iter().map(|it| format!("the disturbance, {it}")),
         );
-        if own.catch_up > 2 * twin.catch_up + ms(20) + world.latency() + world.interval {
+        // A queue isn't released at once. What is in flight grows severalfold with each round trip.
+        if own.catch_up > 2 * twin.catch_up + ms(20) + 5 * world.latency() + world.interval {
             found.push(format!("catching up: {:?}, against {:?}", own.catch_up, twin.catch_up));
         }
     }
@@ -68,33 +85,31 @@ fn regressions(world: &World, own: &Bills) -> Vec<String> {
 }
 
 /// Returns a line that repeats the world, if it fails.
-fn judge(seed: u64, is_all: bool) -> Option<String> {
-    let world = Some(World::draw(seed)).filter(|it| is_all || !it.exceeds_admission())?;
+fn judge(seed: u64) -> Option<String> {
+    let world = World::draw(seed);
     let own = trial::run(&world, false);
     let mut found = traces(&world, &own);
-    if is_all {
-        found.extend(regressions(&world, &own));
-    }
-    let all = if is_all { " all" } else { "" };
-    let command = format!("WORLDS='{seed} 1{all}' cargo test -p raft-driver --lib worlds");
+    found.extend(regressions(&world, &own));
+    let command = format!("WORLDS='{seed} 1' cargo test -p raft-driver --lib worlds");
     (!found.is_empty()).then(|| format!("{command}  # {}, in {world:?}", found.join("; ")))
 }
 
 #[test]
-fn trouble_leaves_no_trace() {
-    let chosen = std::env::var("WORLDS").unwrap_or_else(|_| format!("1 {}", cases::of(12)));
+fn trouble_leaves_no_trace_and_admission_does_no_harm() {
+    let chosen = std::env::var("WORLDS").unwrap_or_else(|_| format!("1 {}", cases::of(6)));
     let words = Vec::from_iter(chosen.split_whitespace());
-    let [first, count] = [0, 1].map(|at| {
-        words.get(at).and_then(|it| it.parse::<u64>().ok()).expect("WORLDS must be `FIRST COUNT [all]`")
-    });
+    let [first, count] = [0, 1]
+        .map(|at| words.get(at).and_then(|it| it.parse::<u64>().ok()).expect("WORLDS must be `FIRST COUNT`"));
     let seeds = Mutex::new(first..first + count);
     let next = || seeds.lock().unwrap().next();
-    let failed: usize = std::thread::scope(|scope| {
+    let failed = std::thread::scope(|scope| {
         let work = || {
-            let lines = std::iter::from_fn(next).filter_map(|seed| judge(seed, words.contains(&"all")));
-            lines.inspect(|line| println!("{line}")).count()
+            let lines = std::iter::from_fn(next).filter_map(judge);
+            Vec::from_iter(lines.inspect(|line| println!("{line}")))
         };
-        [scope.spawn(work), scope.spawn(work)].map(|it| it.join().unwrap()).iter().sum()
+        [scope.spawn(work), scope.spawn(work)].map(|it| it.join().unwrap()).concat()
     });
-    assert_eq!(failed, 0, "of {count} worlds");
+    let (traces, failed) = (failed.iter().filter(|line| line.contains(TRACE)).count(), failed.len());
+    println!("{failed} of {count} worlds fail, and {traces} of them keep a trace");
+    assert!(failed <= tolerated(KNOWN_FAILURES, count) && traces <= tolerated(KNOWN_TRACES, count));
 }

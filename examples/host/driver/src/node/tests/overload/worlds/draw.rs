@@ -51,7 +51,14 @@ impl World {
         let spares_leader = matches!(disturbance, Disturbance::SlowMachine | Disturbance::Replay(_));
         let needs_peers = spares_leader || matches!(disturbance, Disturbance::Outage { .. });
         let voters = rng.choice([if needs_peers { 3 } else { 1 }, 3, 3, 3, 5, 5]).unwrap();
-        let groups = rng.choice([1, 1, 1, 1, 1, 1, 4, 4, 32, 300]).unwrap();
+        let groups = match rng.u8(..30) {
+            0..18 => 1,
+            18..26 => 4,
+            // Each group finds a slow leader by its own writes, which must be frequent for that.
+            _ if disturbance == Disturbance::SlowMachine => 4,
+            26..29 => 32,
+            _ => 300,
+        };
 
         // Cheap commands would need more writes than a simulation can afford.
         let fills_machine = spares_leader || matches!(disturbance, Disturbance::Overload(_));
@@ -93,18 +100,6 @@ impl World {
             *writes = (*writes).min((16 << 20) / command_bytes);
         }
         world
-    }
-
-    /// Returns whether admission is known to misjudge this kind of world.
-    pub(super) fn exceeds_admission(&self) -> bool {
-        use Disturbance::{Overload, Replay, SlowMachine, SlowSpell};
-
-        let is_slow = matches!(self.disturbance, SlowSpell(_) | SlowMachine | Replay(_) | Overload(_));
-        let groups_compete = self.groups > 1 && is_slow;
-        let checks_wait_for_batches = !self.costs.batch.is_zero() && self.clients != [0];
-        // Writes are refused before the leader has the backlog for which it would be replaced.
-        let hides_slow_leader = self.disturbance == SlowMachine && self.timeout < ms(10_000);
-        groups_compete || checks_wait_for_batches || hides_slow_leader
     }
 
     /// Returns the time for which a write occupies the machine or the link. Its inverse is the capacity.

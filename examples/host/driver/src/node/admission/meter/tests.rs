@@ -1,0 +1,128 @@
+//! Runs a meter against a bottleneck behind a delay.
+
+use super::*;
+
+const ONE: Amount = Amount { writes: 1, bytes: 100 };
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves one write after the other.
+struct Bottleneck {
+    meter: Meter,
+    cost: Duration,
+    delay: Duration,
+    now: Duration,
+    busy_until: Duration,
+    /// The start and the end of each write, and the number of those that the meter has seen end.
+    writes: Vec<(Duration, Duration)>,
+    ended: usize,
+    waiting: usize,
+}
+
+impl Bottleneck {
+    /// Draws a bottleneck that has served a single write.
+    fn draw(rng: &mut fastrand::Rng) -> Bottleneck {
+        let (cost, delay) = (Duration::from_millis(rng.u64(2..100)), Duration::from_millis(rng.u64(..1_000)));
+        let (meter, now, busy_until, writes, ended, waiting) = Default::default();
+        let mut it = Bottleneck { meter, cost, delay, now, busy_until, writes, ended, waiting };
+        it.offer(1.0, cost);
+        it.offer(0.0, 2 * delay + cost);
+        it
+    }
+
+    /// Offers this multiple of the capacity. Returns the most writes that have waited at once.
+    fn offer(&mut self, factor: f64, time: Duration) -> usize {
+        let (end, mut due, mut most) = (self.now + time, 0.0, 0);
+        while self.now < end {
+            while self.writes.get(self.ended).is_some_and(|(_, end)| *end <= self.now) {
+                self.meter.finish(self.ended as u64, self.now);
+                self.ended += 1;
+            }
+            due += factor / 2.0;
+            self.waiting += due as usize;
+            due %= 1.0;
+            let limit = self.meter.limit(TIMEOUT, self.meter.base(), self.now);
+            while self.waiting > 0 && self.meter.load().is_below(limit) {
+                let (number, is_alone) = (self.writes.len() as u64, self.meter.load().writes == 0);
+                self.meter.begin(Flight { number, amount: ONE, began: self.now, is_alone });
+                self.busy_until = self.busy_until.max(self.now) + self.cost;
+                self.writes.push((self.now, self.busy_until + self.delay));
+                self.waiting -= 1;
+            }
+            self.meter.set_waiters(self.waiting > 0);
+            most = most.max(self.waiting);
+            self.now += self.cost / 2;
+        }
+        most
+    }
+}
+
+fn for_any(test: impl Fn(Bottleneck, &mut fastrand::Rng)) {
+    for seed in 0..cases::of(60) {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        test(Bottleneck::draw(&mut rng), &mut rng);
+    }
+}
+
+#[test]
+fn no_write_waits_below_the_capacity_however_suddenly_the_load_begins() {
+    for_any(|mut it, rng| assert_eq!(it.offer(rng.f64(), TIMEOUT), 0));
+}
+
+#[test]
+fn an_overloaded_bottleneck_stays_busy_and_its_backlog_short() {
+    for_any(|mut it, rng| {
+        it.offer(1.5 + 8.0 * rng.f64(), 5 * TIMEOUT);
+        let first = it.writes.len();
+        it.offer(2.0, 2 * TIMEOUT);
+        let (writes, most) = (&it.writes[first..], max_time(it.meter.base()) * 3 / 2);
+        assert!(it.cost * writes.len() as u32 >= 2 * TIMEOUT * 9 / 10, "{:?}", it.meter);
+        assert!(writes.iter().all(|(start, end)| *end - *start <= most), "{:?}", it.meter);
+    });
+}
+
+#[test]
+fn neither_a_stall_nor_a_longer_delay_leaves_a_trace() {
+    for_any(|mut it, rng| {
+        it.offer(0.5, TIMEOUT);
+        it.busy_until += Duration::from_millis(rng.u64(..10_000));
+        it.delay += Duration::from_millis(rng.u64(..3_000)) * u32::from(rng.bool());
+        it.offer(0.5, 15 * TIMEOUT);
+        assert_eq!(it.offer(0.5, TIMEOUT), 0, "{:?} {:?} {:?}", it.cost, it.delay, it.meter.base());
+    });
+}
+
+#[test]
+fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
+    for_any(|_, rng| {
+        let (mut meter, mut now) = (Meter::default(), Duration::ZERO);
+        for number in 0..20 {
+            let amount = Amount { writes: rng.usize(1..10_000), bytes: rng.usize(1..1 << 30) };
+            meter.begin(Flight { number, amount, began: now, is_alone: rng.bool() });
+            now += Duration::from_micros(rng.u64(..1 << 30) >> rng.u8(..32));
+            meter.set_waiters(rng.bool());
+            match rng.u8(..4) {
+                0 => meter.forget(rng.u64(..=number)),
+                1 => meter.finish(rng.u64(..=number), now),
+                2 => meter.set_aside_lost(now),
+                _ => {}
+            }
+        }
+        meter.finish(19, now);
+        assert_eq!(meter.load(), Amount::default());
+        for left in [Duration::ZERO, TIMEOUT, Duration::MAX] {
+            assert!(meter.load().is_below(meter.limit(left, meter.base(), now)));
+        }
+    });
+}
+
+#[test]
+fn writes_are_shed_only_after_one_has_run_out_of_time() {
+    let (mut meter, second) = (Meter::default(), Duration::from_secs(1));
+    assert!(!meter.sheds(9 * second, second));
+    meter.on_refused(2 * second, TIMEOUT);
+    assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
+    meter.on_refused(TIMEOUT, TIMEOUT);
+    assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
+    meter.review_overload(TIMEOUT + second);
+    assert!(!meter.sheds(9 * second, second));
+}

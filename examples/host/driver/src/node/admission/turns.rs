@@ -1,0 +1,103 @@
+//! The limit that all groups of a node share, and the order in which they get its room.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::meter::{Amount, Meter};
+use crate::disk::GroupId;
+
+/// The number of groups with writes in flight from which a delay counts as the node's. With fewer, one slow
+/// group could hold up the others, and their own limits suffice.
+const MIN_BUSY_GROUPS: usize = 4;
+/// The time without an admitted write after which health warns. An election is over by then.
+const MIN_REFUSING: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Turns {
+    pub(super) meter: Meter,
+    /// The number of the last flight of any group.
+    pub(super) last_flight: u64,
+    /// The number of groups with writes in flight.
+    pub(super) busy_groups: usize,
+    /// The groups that wait for room. Only the first may take any.
+    waiting: VecDeque<GroupId>,
+    /// Whether the first of them may have got room since it last looked.
+    has_changed: bool,
+    /// The arrival of the first write that was refused since one was last admitted, and the last refusal.
+    refusals: Option<(Duration, Duration)>,
+}
+
+impl Turns {
+    /// Returns whether groups wait for room, or have just been refused for the lack of it.
+    pub(crate) fn is_limiting(&self) -> bool {
+        self.meter.is_limiting()
+    }
+
+    /// Returns how much a group may begin now, for a write with this time `left`.
+    pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> Amount {
+        match self.waiting.front() {
+            None if self.busy_groups < MIN_BUSY_GROUPS && !self.is_limiting() => Amount::MAX,
+            None => self.meter.limit(left, self.meter.base(), now) - self.meter.load(),
+            Some(first) if *first != group => Amount::default(),
+            Some(_) => {
+                let limit = self.meter.limit(left, self.meter.base(), now);
+                let room = limit - self.meter.load();
+                Amount { writes: room.writes.min(limit.writes.div_ceil(self.waiting.len())), ..room }
+            }
+        }
+    }
+
+    /// Returns whether it is this group's turn.
+    pub(super) fn is_next(&self, group: GroupId) -> bool {
+        self.waiting.front() == Some(&group)
+    }
+
+    pub(super) fn join(&mut self, group: GroupId) {
+        self.waiting.push_back(group);
+        self.meter.set_waiters(true);
+    }
+
+    /// Ends the turn of the first group. If it `wants_more`, it waits behind the others.
+    pub(super) fn end_turn(&mut self, wants_more: bool) {
+        if wants_more {
+            self.waiting.rotate_left(1);
+        } else {
+            self.waiting.pop_front();
+        }
+        self.on_changed();
+    }
+
+    /// Forgets a group that was deleted.
+    pub(super) fn leave(&mut self, group: GroupId) {
+        self.waiting.retain(|other| *other != group);
+        self.on_changed();
+    }
+
+    /// Notes that there may be room for the first group that waits.
+    pub(super) fn on_changed(&mut self) {
+        self.has_changed = true;
+        self.meter.set_waiters(!self.waiting.is_empty());
+    }
+
+    /// Returns the group that must look for room again.
+    pub(crate) fn take_due(&mut self) -> Option<GroupId> {
+        let has_changed = std::mem::take(&mut self.has_changed);
+        self.waiting.front().copied().filter(|_| has_changed)
+    }
+
+    pub(super) fn on_admitted(&mut self) {
+        self.refusals = None;
+    }
+
+    pub(super) fn on_refused(&mut self, arrived: Duration, now: Duration) {
+        let is_unbroken = |(_, last): &(Duration, Duration)| arrived <= *last + MIN_REFUSING;
+        let since = self.refusals.filter(is_unbroken).map_or(arrived, |(since, _)| since);
+        self.refusals = Some((since, now));
+    }
+
+    /// Returns for how long the node has refused all writes, if it still does and that is worth a warning.
+    pub(crate) fn refusing_for(&self, now: Duration) -> Option<Duration> {
+        let (since, last) = self.refusals?;
+        Some(last - since).filter(|time| *time >= MIN_REFUSING && now - last <= MIN_REFUSING)
+    }
+}
