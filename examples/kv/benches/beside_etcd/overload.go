@@ -24,10 +24,23 @@ const (
 	leaseCount   = 20
 	leaseSeconds = 5
 	// Longer than the servers' own timeouts.
-	clientTimeout = 15 * time.Second
+	patient = 15 * time.Second
 )
 
-var loads = []float64{0.5, 1.2, 2, 10}
+// A load is a multiple of the capacity, and the deadline of each write.
+type load struct {
+	factor  float64
+	timeout time.Duration
+}
+
+var loads = []load{{0.5, patient}, {1.2, patient}, {2, patient}, {10, patient}, {2, 2 * time.Second}}
+
+func (l load) String() string {
+	if l.timeout == patient {
+		return fmt.Sprintf("%g×", l.factor)
+	}
+	return fmt.Sprintf("%g× within %v", l.factor, l.timeout)
+}
 
 // storedKeys returns the number of keys with which each run begins.
 func (o options) storedKeys() int {
@@ -55,19 +68,19 @@ func overload(ctx context.Context, o options) error {
 		if err != nil {
 			return err
 		}
-		for _, load := range loads {
-			cells, err := offer(ctx, o, s, capacity.rate, load)
+		for _, l := range loads {
+			cells, err := offer(ctx, o, s, capacity.rate, l)
 			if err != nil {
-				return fmt.Errorf("%s failed at %g times its capacity: %w", s.name, load, err)
+				return fmt.Errorf("%s failed at a load of %v: %w", s.name, l, err)
 			}
-			printCells(append([]string{s.name, fmt.Sprintf("%.0f", capacity.rate), fmt.Sprintf("%g×", load)}, cells...)...)
+			printCells(append([]string{s.name, fmt.Sprintf("%.0f", capacity.rate), l.String()}, cells...)...)
 		}
 	}
 	return nil
 }
 
 // offer loads a new cluster. It counts the outcomes in the last third of the time, as multiples of the capacity.
-func offer(ctx context.Context, o options, s server, capacity, load float64) (cells []string, err error) {
+func offer(ctx context.Context, o options, s server, capacity float64, l load) (cells []string, err error) {
 	var c cluster
 	defer c.stop()
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+o.overload)
@@ -94,11 +107,11 @@ func offer(ctx context.Context, o options, s server, capacity, load float64) (ce
 	var running sync.WaitGroup
 	start := time.Now()
 	for sent := 0; time.Since(start) < o.overload && ctx.Err() == nil; sent++ {
-		time.Sleep(time.Duration(float64(sent)/capacity/load*float64(time.Second)) - time.Since(start))
+		time.Sleep(time.Duration(float64(sent)/capacity/l.factor*float64(time.Second)) - time.Since(start))
 		running.Add(1)
 		go func(send request) {
 			defer running.Done()
-			limited, cancel := context.WithTimeout(ctx, clientTimeout)
+			limited, cancel := context.WithTimeout(ctx, l.timeout)
 			defer cancel()
 			switch err := send(limited); {
 			case time.Since(start) < o.overload*2/3:

@@ -3,6 +3,7 @@
 //! * [`api`]: the caller's rights, the headers of responses, and etcd's errors
 //! * [`calls`]: starts any call
 //! * [`unary`]: the calls with one response
+//! * [`timeout`]: the client's deadline
 //! * [`streams`]: watches and renewals of leases
 //! * [`range_stream`]: a range in parts
 //! * [`locks`], [`queue`]: locks and elections
@@ -25,6 +26,7 @@ mod probes;
 mod queue;
 mod range_stream;
 mod streams;
+mod timeout;
 mod unary;
 
 use std::sync::Arc;

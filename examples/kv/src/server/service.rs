@@ -34,7 +34,7 @@ pub(super) use counters::Counted;
 pub(super) use memory::Charged;
 pub(super) use metrics::METRICS_TYPE;
 pub(super) use replicated::AGAIN;
-pub(super) use state::{Service, Settings, Sink, Sizes};
+pub(super) use state::{Service, Settings, Sink, Sizes, by_deadline};
 pub(super) use watches::WatchStream;
 
 impl Service {

@@ -135,7 +135,11 @@ async fn start_counted(
         spawn(wait(api.clone(), method.to_owned(), caller, (request, requests), outlet, counted.take()));
         return Ok(replies);
     }
-    let response = unary::answer(api, method, &caller, request, form, deadline).await?;
+    let answer = async {
+        let deadline = deadline.min(api.service.deadline());
+        unary::answer(api, method, &caller, request, form, deadline).await
+    };
+    let response = super::timeout::within(caller.deadline, answer).await?;
     if response.value.len() <= 2 * PART && !response.counts() {
         return Ok(Replies::whole(response.value.into(), form));
     }

@@ -29,6 +29,18 @@ const BACKUPS: usize = 8;
 /// The time without a leader after which streams that require one end.
 const LEADERLESS_STREAM: Duration = Duration::from_secs(2);
 
+tokio::task_local! {
+    static CALL_DEADLINE: Option<Instant>;
+}
+
+/// Runs a call so that none of its steps gets a later [deadline](Service::deadline) than this one.
+pub(in crate::server) fn by_deadline<F: Future>(
+    deadline: Option<Instant>,
+    call: F,
+) -> impl Future<Output = F::Output> {
+    CALL_DEADLINE.scope(deadline, call)
+}
+
 /// The settings that both protocols need.
 pub(in crate::server) struct Settings {
     pub(in crate::server) id: NodeId,
@@ -141,9 +153,10 @@ impl Service {
         })
     }
 
-    /// Returns the time at which a request that begins now must end.
+    /// Returns the time at which a request that begins now must end. See also [`by_deadline`].
     pub(in crate::server) fn deadline(&self) -> Instant {
-        Instant::now() + self.settings.request_timeout
+        let own = Instant::now() + self.settings.request_timeout;
+        CALL_DEADLINE.try_get().ok().flatten().map_or(own, |call| call.min(own))
     }
 
     /// Returns the right of a client.

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use raft_etcd::messages::{RangeResponse, Request, TxnResponse};
+use raft_etcd::messages::{
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeResponse, Request, TxnResponse,
+};
 
 use super::calls::{local_range, range, txn, watch_from, with_first};
 use super::client::retry;
@@ -120,4 +122,18 @@ fn a_write_in_flight_waits_for_the_next_leader() {
     assert!(is_no_leader(&watch.next().unwrap_err()));
     servers.cluster.nodes[first].start();
     put.join().unwrap().unwrap();
+}
+
+#[test]
+fn a_call_ends_by_its_clients_deadline() {
+    let mut servers = Servers::start(2, &["--request-timeout-ms", "60000"]);
+    servers.clients[0].grant(1, 600);
+    lose_majority(&mut servers);
+    // This client only states its deadline. It would wait for the server's.
+    let (hasty, start) = (servers.clients[0].with("grpc-timeout", "200m"), Instant::now());
+    assert!(hasty.try_put("k", "v").is_err());
+    assert!(hasty.attempt::<_, RangeResponse>("KV/Range", range("k")).is_err());
+    let lease = LeaseTimeToLiveRequest { id: 1, keys: false };
+    assert!(hasty.attempt::<_, LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", lease).is_err());
+    assert!(start.elapsed() < Duration::from_secs(30));
 }
