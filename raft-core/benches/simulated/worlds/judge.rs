@@ -97,8 +97,8 @@ pub(crate) fn trace(world: &World, own: &mut Trials<'_>) -> Option<String> {
 }
 
 /// Returns the costs that are clearly higher than another library's. A library that fails clearly more
-/// writes has less work, so its other costs don't compare. One that pauses clearly longer writes to its storage
-/// in fewer batches, each of which is read back once.
+/// writes has less work, so its other costs don't compare. One that pauses clearly longer writes to its
+/// storage in fewer batches, each of which is read back once.
 pub(super) fn regressions(world: &World, own: &mut Trials<'_>, other: &mut Trials<'_>) -> Vec<Excess> {
     let mut found = Vec::new();
     // Three trials dismiss most suspicions.

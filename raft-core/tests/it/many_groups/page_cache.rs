@@ -57,8 +57,8 @@ impl PageCache {
         }
     }
 
-    /// Forgets the pages and the reads under way. Call this when a `Ready` replaces stored entries or has a
-    /// snapshot, and when the group has become idle.
+    /// Forgets the pages and the reads under way. Call this when a `Ready` has a snapshot or its first entry
+    /// isn't after the last stored one, and when the group has become idle.
     pub fn clear(&mut self) {
         *self = PageCache { generation: self.generation + 1, ..PageCache::default() };
     }

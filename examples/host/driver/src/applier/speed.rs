@@ -20,8 +20,8 @@ pub(super) struct Speed {
 }
 
 impl Speed {
-    /// Returns the time for checking and applying a command. A rise counts once a second batch confirms it, so
-    /// a single slow command holds back no write.
+    /// Returns the time for checking and applying a command. A rise counts once a second batch confirms it,
+    /// so a single slow command holds back no write.
     pub(super) fn cost(&self) -> Duration {
         Duration::from_secs_f64(self.average.min(self.previous.unwrap_or_default()))
     }

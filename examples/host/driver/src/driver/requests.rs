@@ -57,8 +57,8 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         }
     }
 
-    /// Makes this a group of a `Node`. It then shares this memory, and repeats lost requests to the peers whose
-    /// protocol allows that. Only a `Node` recognises the copies.
+    /// Makes this a group of a `Node`. It then shares this memory, and repeats lost requests to the peers
+    /// whose protocol allows that. Only a `Node` recognises the copies.
     pub(crate) fn join_node(&mut self, memory: OutputMemory) {
         self.forwarding.join_node(memory);
     }

@@ -84,8 +84,8 @@ impl<M: Machine> Node<M> {
             warn!(self.settings.log, "this node refuses all writes"; "seconds" => seconds);
         }
         let detail = format!(
-            "node {id} has refused all writes for {seconds} s, because earlier ones don't finish: check its state \
-             machine, and the disks and links of the voters"
+            "node {id} has refused all writes for {seconds} s, because earlier ones don't finish: check its \
+             state machine, and the disks and links of the voters"
         );
         self.problems.raise(ProblemKind::Overloaded, detail);
     }
@@ -233,7 +233,7 @@ impl<M: Machine> Node<M> {
         group.driver.snapshot_made(made.as_ref().map_err(String::as_str));
         if let Ok(snapshot) = made {
             let mut kept = Vec::from_iter(group.driver.kept_after());
-            // A member that lacks a discarded entry would be sent the whole database. The budget trims the rest.
+            // A member that lacks a discarded entry would get the whole database. The budget still applies.
             if M::IS_ON_DISK && !self.settings.wants_short_log() {
                 kept.extend(group.driver.missed_after());
             }

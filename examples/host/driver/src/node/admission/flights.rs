@@ -43,8 +43,8 @@ impl Flights {
         self.meter.base().max(turns.meter.base())
     }
 
-    /// Returns whether a write that begins now has no backlog before it. However much the nodes hold back, each
-    /// may have one write in the log.
+    /// Returns whether a write that begins now has no backlog before it. However much the nodes hold back,
+    /// each may have one write in the log.
     pub(super) fn is_clear(pipeline: &Pipeline, turns: &Turns) -> bool {
         turns.busy_groups == 0 && pipeline.unapplied() < pipeline.voters
     }

@@ -222,8 +222,8 @@ impl Meter {
         self.overload.take_if(|it| !self.has_waiters && now - it.refused_at > max_time(self.base));
     }
 
-    /// Returns whether a write has waited long enough under overload. It loses no more than the futile wait, so
-    /// a hasty caller doesn't cut short the patient ones.
+    /// Returns whether a write has waited long enough under overload. It loses no more than the futile wait,
+    /// so a hasty caller doesn't cut short the patient ones.
     pub(super) fn sheds(&self, waited: Duration, left: Duration) -> bool {
         let spare = left.saturating_sub(self.base);
         self.overload.is_some_and(|it| spare < it.futile_wait) && spare / (WAIT_DIVISOR - 1) < waited
@@ -244,8 +244,8 @@ pub(super) fn has_waited_most(waited: Duration, left: Duration) -> bool {
     left <= waited / (WAIT_DIVISOR - 1)
 }
 
-/// Returns whether a flight takes so much longer than any target that it may be lost, or stuck for a reason of
-/// its own.
+/// Returns whether a flight takes so much longer than any target that it may be lost, or stuck for a reason
+/// of its own.
 pub(super) fn is_lost(began: Duration, base: Duration, now: Duration) -> bool {
     now - began > 3 * max_time(base)
 }

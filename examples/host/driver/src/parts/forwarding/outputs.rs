@@ -25,6 +25,8 @@ pub(crate) struct OutputMemory(Arc<AtomicUsize>);
 /// A part of that memory, which is free again when this is dropped.
 struct Reserved(OutputMemory, usize);
 
+type Kept<T> = (Output<T>, Reserved);
+
 impl OutputMemory {
     fn reserve(&self, bytes: usize) -> Option<Reserved> {
         let has_room = self.0.fetch_add(bytes, Ordering::Relaxed) < MAX_BYTES;
@@ -45,7 +47,7 @@ pub(super) struct Outputs<T> {
     /// The last index of a batch that may have begun.
     until: Index,
     /// The outputs in the order of the log. One that has found its caller is `None`.
-    unclaimed: VecDeque<(LogPosition, Option<(Output<T>, Reserved)>)>,
+    unclaimed: VecDeque<(LogPosition, Option<Kept<T>>)>,
     claimed: Vec<(Output<T>, Answer<T>)>,
     pub(super) memory: OutputMemory,
 }
