@@ -18,6 +18,8 @@ const COST: u64 = 4 * TICK;
 const TIMEOUT: u64 = 3 * SECOND;
 /// The time that a write may take once the load has been gone for that timeout.
 const NORMAL: u64 = COST + 4 * TICK;
+/// A node admits a write when in doubt, so the start of an overload may cost a few unknown outcomes.
+const MAX_UNKNOWN: u64 = 3;
 
 /// Offers three times the capacity for this long, on these nodes in turn. Commands stay slow until the faults
 /// of their node end. Returns the calls that have ended meanwhile.
@@ -61,7 +63,7 @@ pub(super) fn judge<M: Machine<Output: Debug>, V: Comparable>(
     let is_normal = requests.wait(NORMAL)?.iter().any(|(_, ended)| matches!(ended, Ended::Write(.., Ok(_))));
     requests.cluster.nodes.iter_mut().for_each(|node| node.command_cost = 0);
     let possible = 2 * TIMEOUT / COST;
-    if succeeded * 100 < possible * 85 || unknown > 0 {
+    if succeeded * 100 < possible * 85 || unknown > MAX_UNKNOWN {
         let counts = format!("{succeeded} of {possible} possible writes succeed, and {unknown} are unknown");
         return Ok(Some(format!("{at} is overloaded: {counts}")));
     }
