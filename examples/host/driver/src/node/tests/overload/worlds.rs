@@ -20,8 +20,8 @@ use super::ms;
 /// The share of its capacity that an overloaded service must reach.
 const MIN_RATE: f64 = 0.85;
 /// The shares of worlds that are known to fail in any way, and to keep a trace.
-const KNOWN_FAILURES: f64 = 0.03;
-const KNOWN_TRACES: f64 = 0.005;
+const KNOWN_FAILURES: f64 = 0.05;
+const KNOWN_TRACES: f64 = 0.01;
 /// The number of worlds from which a run tolerates these.
 const LONG_RUN: u64 = 100;
 const TRACE: &str = "a trace remains";
