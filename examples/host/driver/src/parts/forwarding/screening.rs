@@ -99,7 +99,7 @@ impl Screening {
         (trusts && is_known()) || !request.is_for(raft)
     }
 
-    /// Has the applier check a request unless it `skips_check`, or refuses it if too many wait.
+    /// Queues a request for its check, or with `skips_check` for the log. Refuses it if too many wait.
     pub(crate) fn add<T>(
         &mut self,
         request: Forwarded,
