@@ -31,6 +31,8 @@ const ACKS_PER_MESSAGE: usize = 8;
 pub(crate) struct Recovery {
     board: Scoreboard,
     detector: LossDetector,
+    /// Whether the peer has held an early append. Other libraries discard them.
+    peer_holds: bool,
     /// The tick of the last report of a gap.
     last_gap: u64,
     /// The reduced window, in units of [`ACKS_PER_MESSAGE`].
@@ -78,7 +80,14 @@ impl Recovery {
             return true;
         }
         let (arrived, was_missing) = self.board.on_early(gap, pipeline.appends);
-        if !(gap.is_held || pipeline.appends.take_empty(gap.prev)) || !self.board.explains_gap() {
+        // Where messages pass each other, the empty appends of an earlier pipeline are rejected too. Probing
+        // for each of those would begin one pipeline after the other.
+        self.peer_holds |= gap.is_held;
+        let may_be_empty = self.peer_holds && !self.detector.keeps_order();
+        let is_discarded = !gap.is_held && !pipeline.appends.take_empty(gap.prev) && !may_be_empty;
+        // A report that a later reply has passed doesn't show where the log ends.
+        let has_dropped_held = gap.end_of_log == self.board.delivered() && !self.board.explains_gap();
+        if is_discarded || has_dropped_held {
             return false;
         }
         if was_missing {

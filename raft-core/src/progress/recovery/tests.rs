@@ -204,3 +204,33 @@ fn lost_appends_share_a_retransmission_although_small_messages_pass_large_ones()
     link.receive(last);
     assert!(link.retransmitted.len() > 80 && link.wire.len() == 2, "{:?}", link.wire);
 }
+
+/// Reports a gap while the peer has acknowledged `link.log`. Returns whether the pipeline continues.
+fn report(link: &mut Link, end_of_log: u64, prev: u64, is_held: bool) -> bool {
+    let gap = Gap { end_of_log: Index::new(end_of_log), prev: Index::new(prev), is_held };
+    let (recovery, mut pipeline) = link.pipeline();
+    recovery.on_gap(gap, &mut pipeline, 0)
+}
+
+#[test]
+fn only_a_current_report_shows_that_the_peer_has_dropped_what_it_held() {
+    for (end_of_log, continues) in [(1, true), (2, false)] {
+        let mut link = Link::with([MIB; 5]);
+        assert!(report(&mut link, 1, 2, true));
+        link.log = 2;
+        assert_eq!(report(&mut link, end_of_log, 3, true), continues);
+    }
+}
+
+#[test]
+fn an_empty_append_of_an_earlier_pipeline_causes_no_probe_if_the_peer_holds_early_appends() {
+    for holds in [true, false] {
+        let mut link = Link::with([MIB; 8]);
+        link.log = 2;
+        // The acknowledgement has passed this report.
+        assert!(report(&mut link, 1, 2, false));
+        assert_eq!(report(&mut link, 2, 3, holds), holds);
+        link.recovery.restart();
+        assert_eq!(report(&mut link, 2, 5, false), holds);
+    }
+}
