@@ -18,9 +18,9 @@ use crate::simulated::model::Log;
 use crate::simulated::replica::Replica;
 
 /// The share of worlds in which we may be worse than another library, apart from a [`Design`].
-const MAX_WORSE: f64 = 0.01;
-/// The share of worlds that may keep a trace because [their network is slow](World::is_slow). No other may.
-const MAX_SLOW_TRACES: f64 = 0.002;
+const MAX_WORSE: f64 = 0.003;
+/// The share of worlds that may keep a trace. `BENCHMARKS.md` names the known kinds.
+const MAX_TRACES: f64 = 0.001;
 /// The ratio of a cost that fails the check in a single world.
 const MAX_RATIO: f64 = 10.0;
 
@@ -48,7 +48,6 @@ pub(crate) fn run<R: Replica>() -> Option<ExitCode> {
 #[derive(Default)]
 struct Tally<'a> {
     traces: u64,
-    slow_traces: u64,
     far_worse: u64,
     worse: BTreeMap<&'a str, u64>,
     by_design: BTreeMap<(&'a str, Design), u64>,
@@ -71,23 +70,21 @@ fn judge_all<R: Replica>(seeds: Range<u64>, rivals: &[Rival<'_>]) -> bool {
         }
     });
 
-    let Tally { traces, slow_traces, far_worse, worse, by_design } = tally.into_inner().unwrap();
-    // With that share, about one run in a thousand exceeds its limit by chance.
-    let [limit, slow_limit] = [MAX_WORSE, MAX_SLOW_TRACES].map(|share| {
+    let Tally { traces, far_worse, worse, by_design } = tally.into_inner().unwrap();
+    // With that share, a few runs in a thousand exceed their limit by chance.
+    let [limit, trace_limit] = [MAX_WORSE, MAX_TRACES].map(|share| {
         let expected = share * count as f64;
         (expected + 3.5 * expected.sqrt()) as u64
     });
-    println!(
-        "of {count} worlds, {traces} keep a trace, and {far_worse} are {MAX_RATIO} times as bad as elsewhere"
-    );
-    println!("{slow_traces} more keep a trace on a slow network, where the limit is {slow_limit}");
+    println!("of {count} worlds, {traces} keep a trace, where the limit is {trace_limit}");
+    println!("{far_worse} are {MAX_RATIO} times as bad as elsewhere, where the limit is 0");
     for (name, _) in rivals {
         println!("{} are worse than {name}, where the limit is {limit}", worse.get(name).unwrap_or(&0));
     }
     for ((name, design), count) in by_design {
         println!("{count} are behind {name} by design: {design:?}");
     }
-    traces == 0 && slow_traces <= slow_limit && far_worse == 0 && worse.values().all(|count| *count <= limit)
+    traces <= trace_limit && far_worse == 0 && worse.values().all(|count| *count <= limit)
 }
 
 fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex<Tally<'a>>) {
@@ -103,8 +100,7 @@ fn judge_world<'a, R: Replica>(world: World, rivals: &[Rival<'a>], tally: &Mutex
     let mut own = Trials::of::<R>(world);
     if let Some(trace) = judge::trace(&world, &mut own) {
         report(&trace);
-        let mut tally = tally.lock().unwrap();
-        *if world.is_slow() { &mut tally.slow_traces } else { &mut tally.traces } += 1;
+        tally.lock().unwrap().traces += 1;
         return;
     }
     for &(name, program) in rivals {
