@@ -14,8 +14,9 @@
 //! - or the commands before it will take long, at the machine's recent cost. This also sees a burst at once.
 //!
 //! None of these holds back a write while nothing is in flight and the log is applied. So each estimate is
-//! corrected. A write is refused once its time has run out. That shows more than a burst, so further writes
-//! then [wait only a part of their time](meter::Meter::sheds), until the overload ends.
+//! corrected. A write is refused once its time has run out, or if a later write has a better use for its
+//! place. That shows more than a burst, so further writes then
+//! [wait only a part of their time](meter::Meter::sheds), until the overload ends.
 
 mod flights;
 mod meter;
@@ -26,8 +27,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::flights::Flights;
-pub(super) use self::meter::Amount;
+pub(super) use self::flights::Amount;
+use self::flights::{Flight, Flights};
+use self::meter::{Meter, max_time};
+use self::turns::Load;
 pub(super) use self::turns::Turns;
 use super::share::OVERHEAD;
 use crate::disk::GroupId;
@@ -41,6 +44,9 @@ const URGENT: Amount = Amount { writes: 4096, bytes: 4 << 20 };
 /// The number of flights into which writes are split while others wait. The room then returns bit by bit, and
 /// the links, disks and machines work at the same time.
 const FLIGHTS: usize = 4;
+/// The multiple of the [longest time in flight](max_time) after which a write may be lost, or stuck for a
+/// reason of its own.
+const STUCK_FACTOR: u32 = 3;
 /// The bytes of an entry besides its command.
 const HEADER: usize = 32;
 /// The time up to which the event loop expects the result of a check soon.
@@ -88,20 +94,34 @@ pub(super) struct Admission<T> {
     bytes: usize,
     /// The admitted writes that wait for a check. Later ones don't overtake them.
     checking: Vec<Attempt<T>>,
-    /// The time at which writes were last admitted, and whether that was a single one without a backlog.
-    admitted_at: Duration,
-    was_alone: bool,
+    /// The writes that were admitted last.
+    admitted: Flight,
     pruned_at: Duration,
     flights: Flights,
+    meter: Meter,
+    /// The group's part of the node's load.
+    part: Load,
+    /// The time of the last look at the pipeline, unless the machine's progress causes the next.
+    unwatched_since: Option<Duration>,
     /// Whether the group is among those that wait for the node's room.
     awaits_turn: bool,
 }
 
 impl<T> Admission<T> {
     pub(super) fn new(group: GroupId) -> Admission<T> {
-        let (queues, bytes, checking, admitted_at, was_alone, pruned_at, flights, awaits_turn) =
-            Default::default();
-        Admission { group, queues, bytes, checking, admitted_at, was_alone, pruned_at, flights, awaits_turn }
+        Admission {
+            group,
+            queues: Default::default(),
+            bytes: 0,
+            checking: Vec::new(),
+            admitted: Flight::default(),
+            pruned_at: Duration::ZERO,
+            flights: Flights::default(),
+            meter: Meter::default(),
+            part: Load::default(),
+            unwatched_since: None,
+            awaits_turn: false,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -123,16 +143,16 @@ impl<T> Admission<T> {
 
     /// Returns whether a check is in progress, and has not turned out to be slow.
     pub(super) fn awaits_quick_check(&self, now: Duration) -> bool {
-        self.is_checking() && now - self.admitted_at < QUICK_CHECK
+        self.is_checking() && now - self.admitted.in_group.at < QUICK_CHECK
     }
 
     /// Returns whether a write of any group waits for the progress of this group's machine.
     pub(super) fn awaits_machine(&self, turns: &Turns) -> bool {
-        self.queued() > 0 || (turns.is_limiting() && !self.flights.is_empty())
+        self.queued() > 0 || (turns.is_limiting() && self.part.is_busy)
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.len() == 0 && self.flights.is_empty() && !self.awaits_turn
+        self.len() == 0 && !self.part.is_busy && !self.awaits_turn
     }
 
     pub(super) fn push(&mut self, attempt: Attempt<T>, now: Duration) {
@@ -142,10 +162,41 @@ impl<T> Admission<T> {
 
     /// Notes the progress of the writes in flight.
     pub(super) fn observe(&mut self, pipeline: &Pipeline, turns: &mut Turns, now: Duration) {
-        self.flights.observe(pipeline, turns, now);
-        self.flights.meter.review_overload(now);
-        turns.meter.review_overload(now);
-        turns.meter.set_aside_lost(now);
+        self.flights.follow(pipeline, self.stuck_before(turns, now));
+        // Waking up for each batch would cost a thread switch. When in doubt, one batch was enough.
+        let end = self.unwatched_since.map_or(now, |since| now.min(since + pipeline.last_batch));
+        while let Some(flight) = self.flights.pop_applied(pipeline.applied) {
+            self.meter.on_finished(flight.amount.writes, flight.in_group, end);
+            turns.meter.on_finished(flight.amount.writes, flight.in_node, end);
+        }
+        self.update_load(turns, now);
+        self.meter.advance(!self.part.is_busy, now);
+        turns.meter.advance(turns.is_idle(), now);
+    }
+
+    /// Returns the time of a write without a backlog. A group of a busy node has few chances to measure it.
+    fn base(&self, turns: &Turns) -> Duration {
+        self.meter.base().max(turns.meter.base())
+    }
+
+    /// Returns the time before which a write must have begun to count as stuck.
+    fn stuck_before(&self, turns: &Turns, now: Duration) -> Duration {
+        now.saturating_sub(max_time(self.base(turns)) * STUCK_FACTOR)
+    }
+
+    /// Returns the writes in flight.
+    fn load(&self) -> Amount {
+        if self.is_checking() { self.flights.load() + self.admitted.amount } else { self.flights.load() }
+    }
+
+    /// Tells the node what is in flight. A group that is stuck leaves the room to the others.
+    fn update_load(&mut self, turns: &mut Turns, now: Duration) {
+        let writes = self.load().writes;
+        let oldest = self.flights.oldest().unwrap_or(self.admitted.in_group.at);
+        let is_stuck = oldest < self.stuck_before(turns, now);
+        let part = Load { is_busy: writes > 0, writes: if is_stuck { 0 } else { writes } };
+        turns.on_load(self.part, part);
+        self.part = part;
     }
 
     /// Refuses the writes that have waited too long, and returns those that may begin.
@@ -155,91 +206,93 @@ impl<T> Admission<T> {
         turns: &mut Turns,
         now: Duration,
     ) -> Option<Admitted<T>> {
-        let (mut admitted, mut sum, mut obstacle) = (Vec::new(), Amount::default(), None);
+        let mut admitted = Vec::new();
+        let mut sum = Amount::ZERO;
+        let mut obstacle = None;
         for queue in 0..self.queues.len() {
-            obstacle = None;
-            while let Some(first) = self.queues[queue].front() {
-                let (waited, left) = (now - first.arrived, first.attempt.deadline.saturating_sub(now));
-                // At the end of a burst, no later write could use the room that caution would save.
-                let is_last_chance = self.queues[queue].back().is_some_and(|last| now - last.arrived > left);
-                let error = if self.is_late(waited, left, is_last_chance, turns) {
+            obstacle = loop {
+                let Some(first) = self.queues[queue].pop_front() else { break None };
+                let obstacle = self.obstacle(&first.attempt, sum, pipeline, turns, now);
+                let rival = self.queues[queue].back().filter(|_| obstacle.is_none());
+                let error = if self.is_late(&first, rival, turns, now) {
                     self.on_late(first.arrived, turns, now);
                     Some(WriteError::Overloaded)
-                } else if !waited.is_zero() && first.attempt.write.answer.is_closed() {
+                } else if first.arrived < now && first.attempt.write.answer.is_closed() {
                     Some(WriteError::Overloaded)
                 } else {
                     pipeline.refusal(&first.attempt)
                 };
-                if error.is_none() {
-                    let left = if is_last_chance { 2 * left } else { left };
-                    obstacle = self.obstacle(queue == 0, left, sum, pipeline, turns, now);
+                if error.is_none() && obstacle.is_some() {
+                    self.queues[queue].push_front(first);
+                    break obstacle;
                 }
-                let Some(Queued { attempt, .. }) =
-                    obstacle.is_none().then(|| self.queues[queue].pop_front()).flatten()
-                else {
-                    break;
-                };
-                self.bytes -= memory(&attempt);
+                self.bytes -= memory(&first.attempt);
                 if let Some(error) = error {
-                    refuse(attempt, error);
+                    refuse(first.attempt, error);
                 } else {
-                    sum = sum + amount(&attempt);
-                    admitted.push(attempt);
+                    sum = sum + amount(&first.attempt);
+                    admitted.push(first.attempt);
                 }
-            }
+            };
         }
         self.on_stopped(obstacle, !admitted.is_empty(), turns);
         self.prune(now);
-        self.flights.set_watched(self.queued() > 0 || turns.is_limiting(), now);
+        let is_watched = self.queued() > 0 || turns.is_limiting();
+        self.unwatched_since = if is_watched { None } else { Some(now) };
         if admitted.is_empty() {
             return None;
         }
+
         turns.on_admitted();
-        self.admitted_at = now;
-        self.was_alone = admitted.len() == 1 && Flights::is_clear(pipeline, turns);
+        // However much the nodes hold back, each may have one write in the log.
+        let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.voters;
+        self.admitted = Flight {
+            amount: sum,
+            in_group: self.meter.start(is_alone, now),
+            in_node: turns.meter.start(is_alone, now),
+        };
         let unchecked = Vec::from_iter(admitted.iter().filter_map(|it| it.unchecked.clone()));
         if unchecked.is_empty() {
             return Some(Admitted::Submit(admitted));
         }
         self.checking = admitted;
-        self.flights.begin_check(sum, turns, now);
+        self.update_load(turns, now);
         Some(Admitted::Check(unchecked))
     }
 
-    /// Returns whether a write has waited until it can't finish, or for its share under overload.
-    fn is_late(&self, waited: Duration, left: Duration, is_last_chance: bool, turns: &Turns) -> bool {
+    /// Returns whether a write has waited too long. A `rival` is the newest write that could begin in its
+    /// place right now.
+    fn is_late(&self, write: &Queued<T>, rival: Option<&Queued<T>>, turns: &Turns, now: Duration) -> bool {
+        let waited = now - write.arrived;
+        let left = write.attempt.deadline.saturating_sub(now);
         if waited.is_zero() || naive::is_on() {
             return false;
         }
-        // The last write that was alone may have been a slow one, so either meter can vouch for less.
-        let quickest = self.flights.meter.base().min(turns.meter.base());
-        let is_shed =
-            self.flights.meter.sheds(waited, left) || (self.awaits_turn && turns.meter.sheds(waited, left));
-        let needed = if is_last_chance { quickest } else { meter::max_time(quickest) };
-        is_shed || (left <= needed && meter::has_waited_most(waited, left))
+        // The rival must have over twice as much time. So the last writes of a burst get their chance.
+        let has_rival = rival.is_some_and(|rival| rival.arrived - write.arrived > left);
+        let is_late_by = |meter: &Meter| meter.sheds(waited, left) || (has_rival && meter.doubts(left));
+        left.is_zero() || is_late_by(&self.meter) || (self.awaits_turn && is_late_by(&turns.meter))
     }
 
     fn on_late(&mut self, arrived: Duration, turns: &mut Turns, now: Duration) {
         turns.on_refused(arrived, now);
-        self.flights.meter.on_refused(now - arrived, now);
+        self.meter.on_refused(now - arrived, now);
         if self.awaits_turn {
             turns.meter.on_refused(now - arrived, now);
         }
     }
 
-    /// Returns why a write with this time `left` must wait, if an `admitted` amount begins before it.
+    /// Returns why a write must wait, if an `admitted` amount begins before it.
     fn obstacle(
         &self,
-        is_urgent: bool,
-        left: Duration,
+        attempt: &Attempt<T>,
         admitted: Amount,
         pipeline: &Pipeline,
         turns: &Turns,
         now: Duration,
     ) -> Option<Obstacle> {
-        // The base may be from a time when commands were cheaper.
-        let (meter, base) = (&self.flights.meter, self.flights.base(turns).max(pipeline.cost_of(1)));
-        let load = meter.load() + admitted;
+        let is_urgent = attempt.is_urgent;
+        let load = self.load() + admitted;
         if self.is_checking() {
             return Some(Obstacle::Closed);
         }
@@ -250,23 +303,26 @@ impl<T> Admission<T> {
         if (pipeline.is_held && !is_urgent) || load.bytes >= pipeline.max_bytes {
             return Some(Obstacle::Closed);
         }
-        if !is_urgent && !admitted.is_below(turns.room(self.group, left, now)) {
+        let left = attempt.deadline.saturating_sub(now);
+        if !is_urgent && admitted.writes >= turns.room(self.group, left, now) {
             return Some(Obstacle::Node);
         }
-        let work = |commands: usize| base.saturating_add(pipeline.cost_of(commands));
-        let before = load.writes.max(pipeline.unapplied() + admitted.writes);
+
+        // The base may be from a time when commands were cheaper.
+        let base = self.base(turns).max(pipeline.cost_of(1));
+        let ahead = load.writes.max(pipeline.unapplied() + admitted.writes);
         // Each node may fill its share of the backlog, or the leader, which sees room first, would take all.
-        let fits_machine = work(before.min(load.writes * pipeline.voters)) <= meter::max_time(base)
-            && work(before) <= meter.allowance(left, base).max(base);
-        let fits = load.is_below(meter.limit(left, base, now)) && fits_machine;
-        (!fits && (!is_urgent || load.writes > 0)).then_some(Obstacle::Group)
+        let has_share = pipeline.cost_of(ahead.min(load.writes * pipeline.voters)) <= max_time(base);
+        let is_in_time = ahead == 0 || pipeline.cost_of(ahead + 1) <= self.meter.allowance(left);
+        let fits = has_share && is_in_time && load.writes < self.meter.limit(left, base, now);
+        if fits || (is_urgent && load.writes == 0) { None } else { Some(Obstacle::Group) }
     }
 
     /// Notes why the first ordinary write waits, if one does.
     fn on_stopped(&mut self, obstacle: Option<Obstacle>, has_admitted: bool, turns: &mut Turns) {
         match obstacle {
-            None => self.flights.meter.set_waiters(false),
-            Some(Obstacle::Group) => self.flights.meter.set_waiters(true),
+            None => self.meter.is_full = false,
+            Some(Obstacle::Group) => self.meter.is_full = true,
             Some(Obstacle::Closed | Obstacle::Node) => {}
         }
         let wants_room = obstacle == Some(Obstacle::Node);
@@ -284,8 +340,8 @@ impl<T> Admission<T> {
         &mut self,
         results: Vec<Result<(), WriteError>>,
         turns: &mut Turns,
+        now: Duration,
     ) -> Vec<Attempt<T>> {
-        self.flights.end_check(turns);
         let (mut results, mut passed) = (results.into_iter(), Vec::with_capacity(self.checking.len()));
         for mut attempt in std::mem::take(&mut self.checking) {
             match attempt.unchecked.take().and_then(|_| results.next()) {
@@ -293,22 +349,30 @@ impl<T> Admission<T> {
                 Some(Ok(())) | None => passed.push(attempt),
             }
         }
+        self.update_load(turns, now);
         passed
     }
 
     /// Returns how many of so many admitted writes form one flight.
     pub(super) fn flight_size(&self, writes: usize) -> usize {
-        if self.flights.meter.is_limiting() { writes.div_ceil(FLIGHTS) } else { writes }
+        if self.meter.is_limiting() { writes.div_ceil(FLIGHTS) } else { writes }
     }
 
     /// Notes that admitted writes have changed the pipeline from its first state to the second.
-    pub(super) fn on_submitted(&mut self, amount: Amount, pipelines: [&Pipeline; 2], turns: &mut Turns) {
-        self.flights.begin(amount, (self.admitted_at, self.was_alone), pipelines, turns);
+    pub(super) fn on_submitted(
+        &mut self,
+        amount: Amount,
+        [before, after]: [&Pipeline; 2],
+        turns: &mut Turns,
+        now: Duration,
+    ) {
+        self.flights.push(Flight { amount, ..self.admitted }, before, after);
+        self.update_load(turns, now);
     }
 
     /// Gives back what a deleted group has held of the node's room.
     pub(super) fn leave(&mut self, turns: &mut Turns) {
-        self.flights.clear(turns);
+        turns.on_load(self.part, Load::default());
         turns.leave(self.group);
     }
 

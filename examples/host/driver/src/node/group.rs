@@ -145,12 +145,12 @@ impl<M: Machine> Group<M> {
         if self.admission.is_checking()
             && let Some(results) = self.mailbox.reports(|reports| reports.own_checked.take())
         {
-            let passed = self.admission.on_checked(results, turns);
-            self.submit(passed, &mut pipeline, turns);
+            let passed = self.admission.on_checked(results, turns, now);
+            self.submit(passed, &mut pipeline, turns, now);
         }
         let was_checking = self.admission.awaits_quick_check(now);
         match self.admission.admit(&pipeline, turns, now) {
-            Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns),
+            Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns, now),
             Some(Admitted::Check(commands)) => self.mailbox.push(Task::CheckOwn(commands)),
             None => {}
         }
@@ -160,7 +160,13 @@ impl<M: Machine> Group<M> {
     }
 
     /// Submits the writes whose callers still wait, and updates the `pipeline`.
-    fn submit(&mut self, attempts: Vec<Attempt<M::Output>>, pipeline: &mut Pipeline, turns: &mut Turns) {
+    fn submit(
+        &mut self,
+        attempts: Vec<Attempt<M::Output>>,
+        pipeline: &mut Pipeline,
+        turns: &mut Turns,
+        now: Duration,
+    ) {
         let size = self.admission.flight_size(attempts.len());
         let mut rest = attempts.into_iter();
         while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
@@ -174,7 +180,7 @@ impl<M: Machine> Group<M> {
             }
             self.driver.submit(writes, forwards);
             let before = std::mem::replace(pipeline, self.pipeline());
-            self.admission.on_submitted(sum, [&before, pipeline], turns);
+            self.admission.on_submitted(sum, [&before, pipeline], turns, now);
         }
     }
 

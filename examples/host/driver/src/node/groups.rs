@@ -39,7 +39,7 @@ impl<M: Machine> Groups<M> {
             due: Vec::new(),
             unusable: Vec::new(),
             queued_bytes: 0,
-            turns: Turns::default(),
+            turns: Turns::new(),
             listening: 0,
         }
     }

@@ -1,14 +1,12 @@
-//! Decides how much may be in flight, by how long the last writes took.
+//! Decides how many writes may be in flight, by the rate at which the last writes have finished.
 //!
-//! If 40 writes were in flight and the last of them took 0.2 s, then 120 will take 0.6 s (Little's law). That
-//! holds for a slow machine, disk or link alike, and includes the work of other nodes. But it is wrong for a
-//! mere delay, such as a long link. So the limit applies only once a write takes clearly longer than usual.
+//! If 40 writes have finished in 0.2 s, then 120 will take 0.6 s (Little's law). That holds for a slow
+//! machine, disk or link alike, and includes the work of other nodes. But it is wrong for a mere delay, such
+//! as a long link. So the limit applies only once a write takes clearly longer than usual.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Add, Sub};
 use std::time::Duration;
 
 /// The time for which admitted writes may wait for each other. A read or an urgent write waits as long. It
@@ -16,89 +14,32 @@ use std::time::Duration;
 const MAX_DELAY: Duration = Duration::from_millis(500);
 /// The delay that shows no backlog yet, because a busy machine or a sync causes it now and then.
 const JITTER: Duration = Duration::from_millis(100);
-/// Under overload, a write may wait for its spare time divided by this. That leaves half of that time for the
-/// backlog in flight, and a quarter for a wrong estimate.
-const WAIT_DIVISOR: u32 = 4;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Amount {
-    pub(super) writes: usize,
-    pub(super) bytes: usize,
-}
-
-impl Amount {
-    pub(super) const MAX: Amount = Amount { writes: usize::MAX, bytes: usize::MAX };
-
-    pub(super) fn is_below(self, limit: Amount) -> bool {
-        self.writes < limit.writes && self.bytes < limit.bytes
-    }
-}
-
-impl Add for Amount {
-    type Output = Amount;
-
-    fn add(self, other: Amount) -> Amount {
-        Amount {
-            writes: self.writes.saturating_add(other.writes),
-            bytes: self.bytes.saturating_add(other.bytes),
-        }
-    }
-}
-
-impl Sub for Amount {
-    type Output = Amount;
-
-    fn sub(self, other: Amount) -> Amount {
-        Amount {
-            writes: self.writes.saturating_sub(other.writes),
-            bytes: self.bytes.saturating_sub(other.bytes),
-        }
-    }
-}
-
-/// Writes that began together.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Flight {
-    /// It grows with each flight of the node.
-    pub(super) number: u64,
-    pub(super) amount: Amount,
-    pub(super) began: Duration,
+/// The state of a meter when writes began.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Start {
+    pub(super) at: Duration,
+    finished: u64,
+    moved_at: Duration,
     /// Whether it is a single write that had no backlog before it.
-    pub(super) is_alone: bool,
+    is_alone: bool,
 }
 
-/// The load at the start of a flight, with the flight itself, and the time since which it has been worked on.
-#[derive(Clone, Copy, Debug)]
-struct Start {
-    load: Amount,
-    since: Duration,
-}
-
-/// The last flight that has finished.
-#[derive(Clone, Copy, Debug)]
-struct Sample {
-    /// The load at its start, and the time that this load took.
-    load: Amount,
-    load_time: Duration,
-    own_time: Duration,
-}
-
-/// The writes in flight, of one group or of the whole node.
+/// Measures the writes of one group, or of the whole node.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
-    /// In the order of their numbers.
-    flights: VecDeque<(Flight, Start)>,
-    /// The sum of their amounts.
-    load: Amount,
-    /// The flights that later ones don't wait for, because they were overtaken or seem [lost](is_lost).
-    stragglers: BTreeMap<u64, (Flight, Start)>,
-    /// The time at which a flight last finished, or began after idleness.
+    /// Whether a write waits because of this limit.
+    pub(super) is_full: bool,
+    /// The number of writes that have finished so far.
+    finished: u64,
+    /// The time at which a write last finished, or began after idleness.
     moved_at: Duration,
-    sample: Option<Sample>,
+    /// The writes that finished while the last one was in flight, and the time that they took.
+    rate: Option<(u64, Duration)>,
+    /// The time of the last write, or zero once nothing is in flight.
+    latency: Duration,
     /// The time of a write without a backlog: the shortest since one was alone.
     base: Duration,
-    /// Whether a write waits because of this limit.
-    has_waiters: bool,
     overload: Option<Overload>,
 }
 
@@ -111,104 +52,46 @@ struct Overload {
 }
 
 impl Meter {
-    pub(super) fn load(&self) -> Amount {
-        self.load
+    /// Returns the meter of a node, which assumes a slow disk or a long link until a write shows otherwise.
+    pub(super) fn of_node() -> Meter {
+        Meter { base: MAX_DELAY, ..Meter::default() }
     }
 
     pub(super) fn base(&self) -> Duration {
         self.base
     }
 
-    /// Returns whether the limit holds however young the flights are.
+    /// Returns whether the limit holds however quick the last write was.
     pub(super) fn is_limiting(&self) -> bool {
-        self.has_waiters || self.overload.is_some()
+        self.is_full || self.overload.is_some()
     }
 
-    pub(super) fn begin(&mut self, flight: Flight) {
-        if self.flights.is_empty() {
-            self.moved_at = flight.began;
+    /// Forgets what is outdated. `is_idle` says that no write is in flight.
+    pub(super) fn advance(&mut self, is_idle: bool, now: Duration) {
+        if is_idle {
+            self.moved_at = now;
+            self.latency = Duration::ZERO;
         }
-        self.load = self.load + flight.amount;
-        self.flights.push_back((flight, Start { load: self.load, since: self.moved_at.min(flight.began) }));
-    }
-
-    /// Notes that a flight is applied.
-    pub(super) fn finish(&mut self, number: u64, now: Duration) {
-        let before = self.load;
-        self.set_aside(|flight| flight.number < number);
-        let overtaken = before - self.load;
-        let Some((flight, start)) = self.remove(number) else { return };
-        let own_time = now.saturating_sub(flight.began);
-        self.moved_at = now;
-        self.sample = Some(Sample {
-            load: start.load - overtaken,
-            load_time: now.saturating_sub(start.since),
-            own_time,
-        });
-        self.base = if flight.is_alone { own_time } else { self.base.min(own_time) };
-    }
-
-    /// Stops counting a flight whose time would say nothing about the load.
-    pub(super) fn forget(&mut self, number: u64) {
-        self.remove(number);
-    }
-
-    /// Stops counting the flights that seem lost.
-    pub(super) fn set_aside_lost(&mut self, now: Duration) {
-        let base = self.base;
-        self.set_aside(|flight| is_lost(flight.began, base, now));
-    }
-
-    fn set_aside(&mut self, straggles: impl Fn(&Flight) -> bool) {
-        while let Some(&(flight, start)) = self.flights.front().filter(|(oldest, _)| straggles(oldest)) {
-            self.flights.pop_front();
-            self.load = self.load - flight.amount;
-            self.stragglers.insert(flight.number, (flight, start));
+        // A slight overload lets the queue run empty now and then, and needs time to fill it again.
+        if let Some(Overload { futile_wait, refused_at }) = self.overload
+            && !self.is_full
+            && now - refused_at > max_time(self.base) + futile_wait / 2
+        {
+            self.overload = None;
         }
     }
 
-    fn remove(&mut self, number: u64) -> Option<(Flight, Start)> {
-        let Ok(at) = self.flights.binary_search_by_key(&number, |(flight, _)| flight.number) else {
-            return self.stragglers.remove(&number);
-        };
-        self.flights.remove(at).inspect(|(flight, _)| self.load = self.load - flight.amount)
+    pub(super) fn start(&self, is_alone: bool, now: Duration) -> Start {
+        Start { at: now, finished: self.finished, moved_at: self.moved_at, is_alone }
     }
 
-    /// Returns how long a write with this time `left` may be expected to take.
-    pub(super) fn allowance(&self, left: Duration, base: Duration) -> Duration {
-        if !self.is_limiting() {
-            return left;
-        }
-        let cautious = left - left.saturating_sub(base) / (WAIT_DIVISOR - 1);
-        // A write may just miss a sync or a batch, so fewer writes in flight wouldn't save that time.
-        cautious.max(left.min(2 * base))
-    }
-
-    /// Returns the load at which a write with this time `left` must wait. It is above zero.
-    pub(super) fn limit(&self, left: Duration, base: Duration, now: Duration) -> Amount {
-        let age = self.flights.front().map_or(Duration::ZERO, |(oldest, _)| now - oldest.began);
-        if !self.is_limiting() && age <= 2 * base + JITTER {
-            return Amount::MAX;
-        }
-        let target = self.allowance(left, base).min(max_time(base));
-        let scale =
-            |amount: usize, time: Duration| (amount as f64 * target.div_duration_f64(time)).round() as usize;
-        let fitting = match self.sample {
-            _ if age > target => Amount::default(),
-            Some(Sample { load, load_time, own_time }) if !load_time.is_zero() => {
-                // A load under which a write was in time isn't lowered.
-                let time = if own_time <= target { load_time.min(target) } else { load_time };
-                Amount { writes: scale(load.writes, time), bytes: scale(load.bytes, time) }
-            }
-            Some(_) | None => Amount::MAX,
-        };
-        // One more write corrects any estimate, and lets the shares of the nodes even out.
-        fitting + Amount { writes: 1, bytes: 1 }
-    }
-
-    /// Notes whether a write waits because of this limit.
-    pub(super) fn set_waiters(&mut self, has_waiters: bool) {
-        self.has_waiters = has_waiters;
+    /// Notes that writes were applied at the time `end`, which may have passed.
+    pub(super) fn on_finished(&mut self, writes: usize, start: Start, end: Duration) {
+        self.finished += writes as u64;
+        self.moved_at = self.moved_at.max(end);
+        self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));
+        self.latency = end.saturating_sub(start.at);
+        self.base = if start.is_alone { self.latency } else { self.base.min(self.latency) };
     }
 
     /// Notes that a write was refused after this wait.
@@ -217,35 +100,47 @@ impl Meter {
         self.overload = Some(Overload { futile_wait, refused_at: now });
     }
 
-    /// Ends the overload once no write waits, and none was refused while the present ones were in flight.
-    pub(super) fn review_overload(&mut self, now: Duration) {
-        self.overload.take_if(|it| !self.has_waiters && now - it.refused_at > max_time(self.base));
+    /// Returns the part of its time `left` that a write may be expected to need. Under overload, another
+    /// write can take its place, so a margin costs nothing.
+    pub(super) fn allowance(&self, left: Duration) -> Duration {
+        if self.overload.is_some() { left / 2 } else { left }
     }
 
-    /// Returns whether a write has waited long enough under overload. It loses no more than the futile wait,
-    /// so a hasty caller doesn't cut short the patient ones.
+    /// Returns the number of writes in flight at which a write with this time `left` must wait. It is above
+    /// zero.
+    pub(super) fn limit(&self, left: Duration, base: Duration, now: Duration) -> usize {
+        let silence = now - self.moved_at;
+        if !self.is_limiting() && self.latency.max(silence) <= 2 * base + JITTER {
+            return usize::MAX;
+        }
+        // A write may just miss a batch at `apply`, and at each of two checks. Fewer writes in flight
+        // wouldn't save that time.
+        let least = if self.overload.is_some() { left.min(2 * base) } else { 4 * base };
+        let target = least.max(left / 2).min(max_time(base));
+        let fitting = match self.rate {
+            Some((writes, time)) => (writes as f64 * target.div_duration_f64(time.max(silence))) as usize,
+            None if silence < target => usize::MAX,
+            None => 0,
+        };
+        // One more write lets the shares of the nodes even out. But while writes stay too slow, the limit
+        // must fall until one is alone, and measures the base again.
+        if self.latency <= target { fitting.saturating_add(1) } else { fitting.max(1) }
+    }
+
+    /// Returns whether a write that begins with this time `left` may well be late.
+    pub(super) fn doubts(&self, left: Duration) -> bool {
+        // A longer latency was a stall, which has ended.
+        left < self.latency.min(max_time(self.base)) * 3 / 2
+    }
+
+    /// Returns whether a write has waited for a quarter of its time under overload. It loses no more than
+    /// the futile wait, so a hasty caller doesn't cut short the patient ones.
     pub(super) fn sheds(&self, waited: Duration, left: Duration) -> bool {
-        let spare = left.saturating_sub(self.base);
-        self.overload.is_some_and(|it| spare < it.futile_wait) && spare / (WAIT_DIVISOR - 1) < waited
-    }
-
-    pub(super) fn shrink_to_fit(&mut self) {
-        self.flights.shrink_to_fit();
+        self.overload.is_some_and(|it| left < it.futile_wait) && left < 3 * waited
     }
 }
 
 /// Returns the longest time in flight for which writes are admitted, whatever their deadlines.
 pub(super) fn max_time(base: Duration) -> Duration {
     2 * base + MAX_DELAY
-}
-
-/// Returns whether a write has as little of its time left as it may wait under overload.
-pub(super) fn has_waited_most(waited: Duration, left: Duration) -> bool {
-    left <= waited / (WAIT_DIVISOR - 1)
-}
-
-/// Returns whether a flight takes so much longer than any target that it may be lost, or stuck for a reason
-/// of its own.
-pub(super) fn is_lost(began: Duration, base: Duration, now: Duration) -> bool {
-    now - began > 3 * max_time(base)
 }

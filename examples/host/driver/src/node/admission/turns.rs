@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::meter::{Amount, Meter};
+use super::meter::Meter;
 use crate::disk::GroupId;
 
 /// The number of groups with writes in flight from which a delay counts as the node's. With fewer, one slow
@@ -12,13 +12,19 @@ const MIN_BUSY_GROUPS: usize = 4;
 /// The time without an admitted write after which health warns. An election is over by then.
 const MIN_REFUSING: Duration = Duration::from_secs(5);
 
-#[derive(Default)]
+/// A group's part of the node's load.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    pub(super) is_busy: bool,
+    /// Its writes in flight, unless they are stuck.
+    pub(super) writes: usize,
+}
+
 pub(crate) struct Turns {
     pub(super) meter: Meter,
-    /// The number of the last flight of any group.
-    pub(super) last_flight: u64,
-    /// The number of groups with writes in flight.
-    pub(super) busy_groups: usize,
+    /// The sums of all groups' [`Load`]s.
+    writes: usize,
+    busy_groups: usize,
     /// The groups that wait for room. Only the first may take any.
     waiting: VecDeque<GroupId>,
     /// Whether the first of them may have got room since it last looked.
@@ -28,23 +34,45 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
+    pub(crate) fn new() -> Turns {
+        Turns {
+            meter: Meter::of_node(),
+            writes: 0,
+            busy_groups: 0,
+            waiting: VecDeque::new(),
+            has_changed: false,
+            refusals: None,
+        }
+    }
+
     /// Returns whether groups wait for room, or have just been refused for the lack of it.
     pub(crate) fn is_limiting(&self) -> bool {
         self.meter.is_limiting()
     }
 
-    /// Returns how much a group may begin now, for a write with this time `left`.
-    pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> Amount {
-        match self.waiting.front() {
-            None if self.busy_groups < MIN_BUSY_GROUPS && !self.is_limiting() => Amount::MAX,
-            None => self.meter.limit(left, self.meter.base(), now) - self.meter.load(),
-            Some(first) if *first != group => Amount::default(),
-            Some(_) => {
-                let limit = self.meter.limit(left, self.meter.base(), now);
-                let room = limit - self.meter.load();
-                Amount { writes: room.writes.min(limit.writes.div_ceil(self.waiting.len())), ..room }
-            }
+    /// Returns whether no group has a write in flight.
+    pub(super) fn is_idle(&self) -> bool {
+        self.busy_groups == 0
+    }
+
+    /// Returns how many writes with this time `left` a group may begin now.
+    pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> usize {
+        if self.busy_groups < MIN_BUSY_GROUPS && !self.is_limiting() {
+            return usize::MAX;
         }
+        if !self.waiting.is_empty() && !self.is_next(group) {
+            return 0;
+        }
+        let limit = self.meter.limit(left, self.meter.base(), now);
+        let share = limit.div_ceil(self.waiting.len().max(1));
+        share.min(limit.saturating_sub(self.writes))
+    }
+
+    /// Notes that a group's load has changed.
+    pub(super) fn on_load(&mut self, old: Load, new: Load) {
+        self.writes = self.writes + new.writes - old.writes;
+        self.busy_groups = self.busy_groups + usize::from(new.is_busy) - usize::from(old.is_busy);
+        self.has_changed |= new.writes < old.writes;
     }
 
     /// Returns whether it is this group's turn.
@@ -54,7 +82,7 @@ impl Turns {
 
     pub(super) fn join(&mut self, group: GroupId) {
         self.waiting.push_back(group);
-        self.meter.set_waiters(true);
+        self.meter.is_full = true;
     }
 
     /// Ends the turn of the first group. If it `wants_more`, it waits behind the others.
@@ -74,9 +102,9 @@ impl Turns {
     }
 
     /// Notes that there may be room for the first group that waits.
-    pub(super) fn on_changed(&mut self) {
+    fn on_changed(&mut self) {
         self.has_changed = true;
-        self.meter.set_waiters(!self.waiting.is_empty());
+        self.meter.is_full = !self.waiting.is_empty();
     }
 
     /// Returns the group that must look for room again.

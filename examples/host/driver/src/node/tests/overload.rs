@@ -227,6 +227,24 @@ fn a_burst_that_fits_into_its_timeout_succeeds() {
 }
 
 #[test]
+fn a_stall_that_ends_within_the_timeout_costs_no_write() {
+    for (stall, timeout) in [(9_500, 10_000), (850, 1_000)] {
+        let mut plant = Plant::of(Costs { apply: [ms(0); 3], ..slow_machines() }, 3, 1);
+        plant.costs.apply = [ms(stall); 3];
+        let (sender, results) = channel();
+        for _ in 0..timeout / 20 {
+            let sender = sender.clone();
+            let write = Request::write("", move |result| drop(sender.send(result)));
+            plant.ask(1, write.deadline(plant.now + ms(timeout)));
+            plant.run(ms(20));
+            plant.costs.apply = [ms(0); 3];
+        }
+        plant.run(STEP);
+        assert_eq!(results.try_iter().filter(Result::is_ok).count() as u64, timeout / 20);
+    }
+}
+
+#[test]
 fn a_long_link_or_sync_is_no_overload() {
     for costs in [Costs { delay: ms(75), ..Costs::default() }, Costs { sync: ms(300), ..Costs::default() }] {
         let mut plant = Plant::new(costs);

@@ -2,7 +2,6 @@
 
 use super::*;
 
-const ONE: Amount = Amount { writes: 1, bytes: 100 };
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves one write after the other.
@@ -13,7 +12,7 @@ struct Bottleneck {
     now: Duration,
     busy_until: Duration,
     /// The start and the end of each write, and the number of those that the meter has seen end.
-    writes: Vec<(Duration, Duration)>,
+    writes: Vec<(Start, Duration)>,
     ended: usize,
     waiting: usize,
 }
@@ -34,21 +33,21 @@ impl Bottleneck {
         let (end, mut due, mut most) = (self.now + time, 0.0, 0);
         while self.now < end {
             while self.writes.get(self.ended).is_some_and(|(_, end)| *end <= self.now) {
-                self.meter.finish(self.ended as u64, self.now);
+                self.meter.on_finished(1, self.writes[self.ended].0, self.now);
                 self.ended += 1;
             }
+            self.meter.advance(self.ended == self.writes.len(), self.now);
             due += factor / 2.0;
             self.waiting += due as usize;
             due %= 1.0;
             let limit = self.meter.limit(TIMEOUT, self.meter.base(), self.now);
-            while self.waiting > 0 && self.meter.load().is_below(limit) {
-                let (number, is_alone) = (self.writes.len() as u64, self.meter.load().writes == 0);
-                self.meter.begin(Flight { number, amount: ONE, began: self.now, is_alone });
+            while self.waiting > 0 && self.writes.len() - self.ended < limit {
+                let start = self.meter.start(self.ended == self.writes.len(), self.now);
                 self.busy_until = self.busy_until.max(self.now) + self.cost;
-                self.writes.push((self.now, self.busy_until + self.delay));
+                self.writes.push((start, self.busy_until + self.delay));
                 self.waiting -= 1;
             }
-            self.meter.set_waiters(self.waiting > 0);
+            self.meter.is_full = self.waiting > 0;
             most = most.max(self.waiting);
             self.now += self.cost / 2;
         }
@@ -76,7 +75,7 @@ fn an_overloaded_bottleneck_stays_busy_and_its_backlog_short() {
         it.offer(2.0, 2 * TIMEOUT);
         let (writes, most) = (&it.writes[first..], max_time(it.meter.base()) * 3 / 2);
         assert!(it.cost * writes.len() as u32 >= 2 * TIMEOUT * 9 / 10, "{:?}", it.meter);
-        assert!(writes.iter().all(|(start, end)| *end - *start <= most), "{:?}", it.meter);
+        assert!(writes.iter().all(|(start, end)| *end - start.at <= most), "{:?}", it.meter);
     });
 }
 
@@ -95,22 +94,20 @@ fn neither_a_stall_nor_a_longer_delay_leaves_a_trace() {
 fn an_idle_meter_admits_a_write_whatever_it_has_measured() {
     for_any(|_, rng| {
         let (mut meter, mut now) = (Meter::default(), Duration::ZERO);
-        for number in 0..20 {
-            let amount = Amount { writes: rng.usize(1..10_000), bytes: rng.usize(1..1 << 30) };
-            meter.begin(Flight { number, amount, began: now, is_alone: rng.bool() });
+        let mut starts = Vec::new();
+        for _ in 0..20 {
+            starts.push(meter.start(rng.bool(), now));
             now += Duration::from_micros(rng.u64(..1 << 30) >> rng.u8(..32));
-            meter.set_waiters(rng.bool());
-            match rng.u8(..4) {
-                0 => meter.forget(rng.u64(..=number)),
-                1 => meter.finish(rng.u64(..=number), now),
-                2 => meter.set_aside_lost(now),
+            meter.is_full = rng.bool();
+            match rng.u8(..3) {
+                0 => meter.on_refused(now.mul_f64(rng.f64()), now),
+                1 => meter.on_finished(rng.usize(1..10_000), starts.remove(rng.usize(..starts.len())), now),
                 _ => {}
             }
         }
-        meter.finish(19, now);
-        assert_eq!(meter.load(), Amount::default());
+        meter.advance(true, now);
         for left in [Duration::ZERO, TIMEOUT, Duration::MAX] {
-            assert!(meter.load().is_below(meter.limit(left, meter.base(), now)));
+            assert!(meter.limit(left, meter.base(), now) > 0 && !meter.doubts(left));
         }
     });
 }
@@ -123,6 +120,6 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
     meter.on_refused(TIMEOUT, TIMEOUT);
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
-    meter.review_overload(TIMEOUT + second);
+    meter.advance(true, 2 * TIMEOUT);
     assert!(!meter.sheds(9 * second, second));
 }
