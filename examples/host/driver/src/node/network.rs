@@ -266,8 +266,8 @@ impl<M: Machine> Node<M> {
     }
 
     pub(super) fn send_relay(&mut self, group: GroupId, to: NodeId, relay: Relay) {
-        // A write to an unresponsive leader would have an unknown outcome. One that stays here is retried.
-        let peer = if let Relay::Propose { .. } = relay {
+        // A request to an unresponsive leader would have an unknown outcome. One that stays here is retried.
+        let peer = if let Relay::Propose { .. } | Relay::Call { .. } = relay {
             self.connected(to)
         } else {
             self.network.sessions.get(to)

@@ -237,6 +237,16 @@ fn an_addition_outlasts_its_leader() {
 }
 
 #[test]
+fn a_request_is_not_forwarded_to_a_leader_that_has_disconnected() {
+    let mut world = World::new(3);
+    let (leader, follower) = world.settle();
+    world.nodes.remove(&leader);
+    world.step();
+    world.nodes.get_mut(&follower).unwrap().handle(world.now, Input::Disconnected(id(leader)));
+    assert_eq!(world.ask(follower, |done| Request::remove(id(leader), done)).unwrap().now.voters.len(), 2);
+}
+
+#[test]
 fn a_removal_that_any_group_would_refuse_changes_no_group() {
     let mut world = World::new(5);
     world.add_group(7, &[1, 2, 3], &[1, 2, 3]);
