@@ -7,6 +7,7 @@
 //!
 //! An applier has no thread of its own. A `Host` runs it on a pool, so that consensus never waits for it.
 
+mod any;
 mod digest;
 mod error;
 mod failure;
@@ -29,16 +30,17 @@ use slog::{Logger, debug, info};
 use crate::disk::internal::Layout;
 use crate::disk::{AddressBook, GroupId, LogReader, SnapshotStore, Uid};
 use crate::fatal::{Fatal, admit_version};
-use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Sessions, Stopwatch};
+use crate::machine::{Batch, Bookmark, Command, Envelope, Machine, Profile, Sessions, Stopwatch};
 use crate::request::write::{Applied, WriteError};
+pub use any::{AnyMachine, NewMachine};
 pub use digest::DigestJob;
 pub use error::OpenError;
 pub(crate) use failure::describe_panic;
 #[cfg(feature = "simulation")]
 pub(crate) use failure::message_of;
 use failure::{APPLYING, Failure, guard_check};
-pub(crate) use mailbox::{Activity, Task};
-pub use mailbox::{Mailbox, Progress, SnapshotJob};
+pub(crate) use mailbox::{Activity, Mailbox, Task};
+pub use mailbox::{Progress, SnapshotJob};
 use pairing::Start;
 pub use shared::Shared;
 use speed::Speed;
@@ -47,16 +49,15 @@ pub use stored::StoredSnapshot;
 /// The number of characters of a reason from `check` that a leader sends to a follower.
 const MAX_REASON: usize = 256;
 
-type CheckOwn<M> = fn(&Shared<M>, &[Bytes], Duration) -> Vec<Result<(), WriteError>>;
+type Check<'a> = &'a (dyn Fn(&Bytes) -> Result<(), WriteError> + Sync);
+type CheckOwn = fn(Check<'_>, &[Bytes], Duration) -> Vec<Result<(), WriteError>>;
 type ApplyBatch<M> = fn(&mut M, &mut Batch<'_, <M as Machine>::Output>) -> Result<(), Fatal>;
 
 /// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,
 /// and takes and installs snapshots. Give it a thread of its own if a slow command must delay no heartbeat.
 pub struct Applier<M: Machine> {
-    #[doc(hidden)]
-    pub machine: Shared<M>,
-    #[doc(hidden)]
-    pub mailbox: Arc<Mailbox<M::Output>>,
+    pub(crate) machine: Shared<M>,
+    pub(crate) mailbox: Arc<Mailbox>,
     sessions: Sessions,
     /// This node's log, and the last entry that the machine includes. After a start, a machine on disk is
     /// usually ahead of the driver.
@@ -74,8 +75,7 @@ pub struct Applier<M: Machine> {
     pub(crate) simulated_check: Duration,
     pub(crate) simulated_commit: Duration,
     /// Checks the commands of this node's clients, given the time of one. A runtime may use further threads.
-    #[doc(hidden)]
-    pub check_own: CheckOwn<M>,
+    check_own: CheckOwn,
     /// The machine's functions. The simulation replaces them to inject faults.
     pub(crate) apply_batch: ApplyBatch<M>,
     pub(crate) check_command: fn(&M, &Bytes) -> Result<(), String>,
@@ -86,7 +86,7 @@ impl<M: Machine> Applier<M> {
     /// Creates an applier for a machine that has applied nothing.
     pub(crate) fn new(machine: M, directory: Uid, group: GroupId, log: Logger) -> Applier<M> {
         Applier {
-            machine: Shared::new(machine),
+            machine: Shared::new(machine, Profile::of::<M>()),
             mailbox: Arc::new(Mailbox::new()),
             sessions: Sessions::default(),
             bookmark: Bookmark { directory, group, position: LogPosition::ZERO },
@@ -97,7 +97,7 @@ impl<M: Machine> Applier<M> {
             simulated_cost: None,
             simulated_check: Duration::ZERO,
             simulated_commit: Duration::ZERO,
-            check_own: |machine, commands, _| commands.iter().map(|command| machine.check(command)).collect(),
+            check_own: |check, commands, _| commands.iter().map(check).collect(),
             apply_batch: M::apply_batch,
             check_command: M::check_command,
             log,
@@ -179,7 +179,7 @@ impl<M: Machine> Applier<M> {
         true
     }
 
-    fn run(&mut self, task: Task<M::Output>) -> Result<(), Fatal> {
+    fn run(&mut self, task: Task) -> Result<(), Fatal> {
         match task {
             Task::Apply(commands) => self.apply(commands)?,
             Task::Snapshot(metadata, book) => {
@@ -213,7 +213,7 @@ impl<M: Machine> Applier<M> {
                 self.mailbox.reports(|reports| reports.checked.push(refused));
             }
             Task::CheckOwn(commands) => {
-                let check = || (self.check_own)(&self.machine, &commands, self.speed.cost());
+                let check = || (self.check_own)(&|it| self.machine.check(it), &commands, self.speed.cost());
                 let results = self.time_checks(commands.len(), check);
                 self.mailbox.reports(|reports| reports.own_checked = Some(results));
             }
@@ -242,7 +242,7 @@ impl<M: Machine> Applier<M> {
 
     /// Applies the commands that the machine doesn't include yet, and answers their callers. Those that
     /// don't fit into one batch become the next task.
-    fn apply(&mut self, mut commands: Vec<Command<M::Output>>) -> Result<(), Fatal> {
+    fn apply(&mut self, mut commands: Vec<Command>) -> Result<(), Fatal> {
         let Some(mut last) = commands.last().map(|command| command.position) else { return Ok(()) };
         commands.retain(|command| command.position.index > self.applied());
         let outputs = if commands.is_empty() { Vec::new() } else { self.run_batch(&commands, last)? };
@@ -266,14 +266,14 @@ impl<M: Machine> Applier<M> {
                 debug!(self.log, "write answered"; "write" => number, "index" => index.get(),
                     "result" => result);
             }
-            let _ = answer.send(outcome);
+            answer.send(outcome);
         }
         Ok(())
     }
 
     fn run_batch(
         &mut self,
-        commands: &[Command<M::Output>],
+        commands: &[Command],
         position: LogPosition,
     ) -> Result<Vec<Result<M::Output, WriteError>>, Fatal> {
         let bookmark = Bookmark { position, ..self.bookmark };

@@ -62,10 +62,9 @@ use std::sync::Arc;
 use raft_core::{Pending, RawNode, ReadError};
 use slog::Logger;
 
-use crate::applier::Mailbox;
+use crate::applier::{AnyMachine, Mailbox};
 use crate::disk::GroupId;
 use crate::health::Problem;
-use crate::machine::Machine;
 use crate::parts::delivery::Delivery;
 use crate::parts::disk_state::DiskState;
 use crate::parts::divergence::Divergence;
@@ -90,7 +89,7 @@ use crate::parts::snapshots::late::LateSnapshot;
 use crate::parts::upgrades::Upgrades;
 use crate::parts::write_trace::WriteTrace;
 use crate::protocol::relay::Outbox;
-use crate::request::write::Answer;
+use crate::request::answer::Answer;
 
 /// The channels for answers. They need no async runtime: see [`oneshot::Receiver::blocking_recv`].
 pub mod oneshot {
@@ -121,10 +120,10 @@ pub use raft_status::{ElectionTimer, Lost, Members, Progress, Status, role_name}
 pub use types::{DiskWrite, DriverOptions, View, Work};
 
 /// The writes that a leader has appended, with their numbers, and the batches of reads.
-type Callers<T> = Pending<(u64, Answer<T>), Vec<oneshot::Sender<Result<(), ReadError>>>>;
+type Callers = Pending<(u64, Answer), Vec<oneshot::Sender<Result<(), ReadError>>>>;
 
 /// The core, the state machine, and the callers that wait. See the [module](self).
-pub struct Driver<M: Machine, S> {
+pub struct Driver<M, S> {
     group: GroupId,
     raft: RawNode<S>,
     ticks: u64,
@@ -137,8 +136,8 @@ pub struct Driver<M: Machine, S> {
     disk: DiskState,
 
     // Writes and reads.
-    callers: Callers<M::Output>,
-    forwarding: Forwarding<M::Output>,
+    callers: Callers,
+    forwarding: Forwarding,
     screening: Screening,
     trace: WriteTrace,
 
@@ -146,10 +145,11 @@ pub struct Driver<M: Machine, S> {
     delivery: Delivery,
     snapshots: Snapshots,
     late_snapshot: LateSnapshot,
+    /// In a node, `M` is `()`: its drivers can't reach the state.
     machine: Shared<M>,
-    mailbox: Arc<Mailbox<M::Output>>,
+    mailbox: Arc<Mailbox>,
     /// Only a driver from the deprecated `Driver::new` runs its own applier.
-    applier: Option<Box<Applier<M>>>,
+    applier: Option<Box<AnyMachine>>,
 
     // The members.
     membership: Membership,

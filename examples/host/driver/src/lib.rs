@@ -29,14 +29,13 @@ pub mod driver;
 mod fatal;
 #[cfg(test)]
 mod fixtures;
-#[doc(hidden)]
-pub mod handshake;
+#[expect(missing_docs, reason = "only `internal` exports them")]
+mod handshake;
 pub mod health;
 pub mod logging;
 mod machine;
 mod naive;
-#[doc(hidden)]
-pub mod neighbours;
+mod neighbours;
 pub mod node;
 mod parts;
 mod protocol;
@@ -67,28 +66,33 @@ pub use request::write::{Applied, MAX_COMMAND, WriteError};
 /// Items for raft-host alone. They can change in any version, like the hidden methods of this crate.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::applier::{Mailbox, Progress};
+    pub use crate::applier::{AnyMachine, NewMachine, Progress};
     pub use crate::disk::internal::directory;
-    pub use crate::disk::internal::{members, new_uid};
+    pub use crate::disk::internal::members;
     pub use crate::disk::platform::{self, needs_open_files};
     pub use crate::node::admin::catch_up::CatchUp;
     pub use crate::node::admin::operation::{Operation, from_json};
-    pub use crate::node::admin::{Caller, Task};
-    pub use crate::node::bootstrap::Bootstrap;
-    pub use crate::node::directory::Directory;
-    pub use crate::node::effect::Effect;
+    pub use crate::node::admin::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
+    pub use crate::node::admin::{AdminTask, Caller};
+    pub use crate::node::admission::share::{MAX_BYTES, OVERHEAD};
+    pub use crate::node::engine::Engine;
+    pub use crate::node::engine::hosted::{Handles, HostEvent, Query};
     pub use crate::node::error::caught;
-    pub use crate::node::event::PeerEvent;
-    pub use crate::node::group::{Group, GroupHandle, Summary};
-    pub use crate::node::hosted::{Event, Handles, Load, Query};
+    pub use crate::node::files::bootstrap::Bootstrap;
+    pub use crate::node::files::directory::Directory;
+    pub use crate::node::files::log_queue::{LogQueue, LogTask, LogWritten};
+    pub use crate::node::files::waiting::{Start, Waiting};
     pub use crate::node::job::Pace;
-    pub use crate::node::log_queue::{LogQueue, LogTask, Written};
-    pub use crate::node::runtime::{Found, Link, Probe, Runtime, ServiceCall, Transfers};
+    pub use crate::node::request::AnyRequest;
     pub use crate::node::settings::{HostedSettings, Protections};
-    pub use crate::node::share::{MAX_BYTES, OVERHEAD};
-    pub use crate::node::waiting::{Start, Waiting};
+    pub use crate::node::source::AnySource;
+    pub use crate::node::turn::effect::Effect;
+    pub use crate::node::turn::event::PeerEvent;
+    pub use crate::node::turn::group::{Group, GroupHandle, Summary};
     pub use crate::protocol::packet::{Packet, invalid};
     pub use crate::request::attempt::{Attempt, Claim};
-    pub use crate::request::write::Answer;
-    pub use crate::{handshake, neighbours};
+
+    pub mod handshake {
+        pub use crate::handshake::*;
+    }
 }

@@ -11,9 +11,9 @@ use crate::disk::Uid;
 
 /// The latest versions that a node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Versions {
-    pub commands: u32,
-    pub protocol: u32,
+pub(crate) struct Versions {
+    pub(crate) commands: u32,
+    pub(crate) protocol: u32,
 }
 
 /// Another node.
@@ -29,14 +29,14 @@ struct Neighbour {
 
 /// The other nodes that have connected to this one.
 #[derive(Debug, Default)]
-pub struct Neighbours {
+pub(crate) struct Neighbours {
     now: u64,
     known: BTreeMap<NodeId, Neighbour>,
 }
 
 /// A change that all groups must know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// The node's data directory, and its versions.
     Connected(NodeId, Uid, Versions),
     Disconnected(NodeId),
@@ -46,7 +46,7 @@ pub enum Change {
 
 impl Neighbours {
     /// Counts a tick. Returns the nodes that have shown no sign of life for this many ticks.
-    pub fn tick(&mut self, patience: u64) -> Vec<Change> {
+    pub(crate) fn tick(&mut self, patience: u64) -> Vec<Change> {
         self.now = self.now.saturating_add(1);
         let mut silent = Vec::new();
         for (id, neighbour) in &mut self.known {
@@ -59,7 +59,7 @@ impl Neighbours {
     }
 
     /// Handles a new connection from a node.
-    pub fn on_connected(
+    pub(crate) fn on_connected(
         &mut self,
         id: NodeId,
         directory: Uid,
@@ -79,13 +79,13 @@ impl Neighbours {
     }
 
     /// Handles that a node has no connection to this one any more.
-    pub fn on_disconnected(&mut self, id: NodeId) -> Option<Change> {
+    pub(crate) fn on_disconnected(&mut self, id: NodeId) -> Option<Change> {
         let neighbour = self.known.get_mut(&id)?;
         std::mem::take(&mut neighbour.present).then_some(Change::Disconnected(id))
     }
 
     /// Handles a sign of life. A node that hung may continue.
-    pub fn alive(&mut self, id: NodeId) -> Option<Change> {
+    pub(crate) fn alive(&mut self, id: NodeId) -> Option<Change> {
         let neighbour = self.known.get_mut(&id)?;
         neighbour.alive = self.now;
         let was_present = std::mem::replace(&mut neighbour.present, true);
@@ -112,7 +112,7 @@ impl Neighbours {
     }
 
     /// Returns the nodes that are connected, for a new group.
-    pub fn present(&self) -> impl Iterator<Item = (NodeId, Uid, Versions)> {
+    pub(crate) fn present(&self) -> impl Iterator<Item = (NodeId, Uid, Versions)> {
         self.known.iter().filter(|(_, it)| it.present).map(|(id, it)| (*id, it.directory, it.versions))
     }
 }

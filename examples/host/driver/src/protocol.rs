@@ -2,7 +2,7 @@
 
 pub(crate) mod call;
 pub(crate) mod comparison;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod packet;
 pub(crate) mod relay;
 pub(crate) mod report;

@@ -2,7 +2,8 @@
 
 pub(crate) mod admin;
 pub(crate) mod admin_retries;
-#[doc(hidden)]
+pub(crate) mod answer;
+#[expect(missing_docs, reason = "only `internal` exports them")]
 pub(crate) mod attempt;
 #[cfg(not(feature = "tokio"))]
 pub(crate) mod channel;

@@ -1,17 +1,18 @@
 //! The handle to a node. The other modules add its methods.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use raft_driver::GroupId;
 use raft_driver::driver::{View, WriteRetries};
-use raft_driver::internal::{Directory, Event, Query};
-use raft_driver::{GroupId, Machine};
+use raft_driver::internal::{Directory, HostEvent, Query};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::input::Input;
+use super::input::LoopInput;
 use super::metrics::Measured;
 use super::settings::Settings;
 use super::shared_group::{Published, SharedGroup};
@@ -50,9 +51,11 @@ const RETRY: Duration = Duration::from_millis(20);
 /// ```
 ///
 /// The [crate's front page](crate) has the `Counter`, and a cluster of three.
-pub struct Host<M: Machine> {
-    pub(super) node: Arc<Common<M>>,
-    pub(super) group: Arc<SharedGroup<M>>,
+pub struct Host<M> {
+    /// The node itself uses `Host<()>`, which has no method that reaches the state machine.
+    pub(super) machine: PhantomData<fn() -> M>,
+    pub(super) node: Arc<Common>,
+    pub(super) group: Arc<SharedGroup>,
     pub(super) forwarding: Forwarding,
     /// Stops the node when its last clone is dropped.
     pub(super) stop_guard: Option<Arc<oneshot::Sender<()>>>,
@@ -68,14 +71,14 @@ pub(super) enum Forwarding {
 }
 
 /// The parts of a node that all its groups use.
-pub(crate) struct Common<M: Machine> {
-    pub(super) inputs: mpsc::Sender<Input<M>>,
+pub(crate) struct Common {
+    pub(super) inputs: mpsc::Sender<LoopInput>,
     pub(super) transport: Arc<Transport>,
-    pub(super) pool: Arc<Pool<M>>,
+    pub(super) pool: Arc<Pool>,
     pub(super) measured: Measured,
     pub(super) settings: Settings,
     pub(super) directory: Directory,
-    pub(super) first: Arc<SharedGroup<M>>,
+    pub(super) first: Arc<SharedGroup>,
     pub(super) ended: watch::Receiver<Option<Result<(), String>>>,
     /// Numbers the writes in the log lines.
     pub(super) writes: AtomicU64,
@@ -85,9 +88,10 @@ pub(crate) struct Common<M: Machine> {
     pub(super) stranger: Mutex<Option<PeerLink>>,
 }
 
-impl<M: Machine> Clone for Host<M> {
+impl<M> Clone for Host<M> {
     fn clone(&self) -> Host<M> {
         Host {
+            machine: PhantomData,
             node: self.node.clone(),
             group: self.group.clone(),
             forwarding: self.forwarding,
@@ -96,14 +100,22 @@ impl<M: Machine> Clone for Host<M> {
     }
 }
 
-impl<M: Machine> fmt::Debug for Host<M> {
+impl<M> fmt::Debug for Host<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let view = self.group.published.borrow().view;
         f.debug_struct("Host").field("group", &self.group.id).field("view", &view).finish_non_exhaustive()
     }
 }
 
-impl<M: Machine> Host<M> {
+impl Host<()> {
+    /// Returns the handle for the user, who has started the node with a machine of the type `M`.
+    pub(super) fn typed<M>(self) -> Host<M> {
+        let Host { machine: _, node, group, forwarding, stop_guard } = self;
+        Host { machine: PhantomData, node, group, forwarding, stop_guard }
+    }
+}
+
+impl<M> Host<M> {
     /// Returns the time at which a request that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
         after(Instant::now(), self.node.settings.timeout)
@@ -150,7 +162,11 @@ impl<M: Machine> Host<M> {
         query: impl FnOnce(oneshot::Sender<T>) -> Query,
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
-        self.node.inputs.send(Input::Event(Event::Query { group, query: query(answer) })).await.ok()?;
+        self.node
+            .inputs
+            .send(LoopInput::Event(HostEvent::Query { group, query: query(answer) }))
+            .await
+            .ok()?;
         answered.await.ok()
     }
 }

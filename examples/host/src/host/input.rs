@@ -2,27 +2,27 @@
 
 use std::sync::Arc;
 
+use raft_driver::GroupId;
 use raft_driver::health::NodeHealth;
-use raft_driver::internal::{Attempt, Event, Group};
-use raft_driver::node::{Request, StartError};
-use raft_driver::{GroupId, Machine};
+use raft_driver::internal::{AnyRequest, Attempt, Group, HostEvent};
+use raft_driver::node::StartError;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::shared_group::SharedGroup;
 
 /// An event for the node.
-pub(crate) enum Input<M: Machine> {
-    Event(Event<M>),
-    Request(Request<M>),
+pub(crate) enum LoopInput {
+    Event(HostEvent),
+    Request(AnyRequest),
     /// A write, and its deadline.
-    Write(GroupId, Attempt<M::Output>, Instant),
+    Write(GroupId, Attempt, Instant),
     /// A request has got its answer from another task.
     Answered,
     /// Another group of this node.
-    Start(Box<Group<M>>, Arc<SharedGroup<M>>, oneshot::Sender<Result<(), StartError>>),
+    Start(Box<Group>, Arc<SharedGroup>, oneshot::Sender<Result<(), StartError>>),
     /// A request for the running groups.
-    Groups(oneshot::Sender<Vec<Arc<SharedGroup<M>>>>),
+    Groups(oneshot::Sender<Vec<Arc<SharedGroup>>>),
     /// Another thread of the node has failed.
     Failed(String),
     /// A request for the health of all groups.

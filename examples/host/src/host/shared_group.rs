@@ -4,12 +4,12 @@ mod checks;
 mod readers;
 mod rounds;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
-use raft_driver::driver::{Applier, Shared, View};
-use raft_driver::internal::{GroupHandle, Mailbox, Progress, members};
-use raft_driver::{GroupId, Machine};
+use raft_driver::GroupId;
+use raft_driver::driver::View;
+use raft_driver::internal::{AnyMachine, GroupHandle, Progress, members};
 use raft_proto::{ConfState, Index, NodeId};
 use tokio::sync::{mpsc, watch};
 
@@ -44,24 +44,21 @@ impl Published {
     }
 }
 
-pub(crate) struct SharedGroup<M: Machine> {
+pub(crate) struct SharedGroup {
     pub(super) id: GroupId,
     pub(super) published: watch::Sender<Published>,
     pub(super) progress: watch::Sender<Progress>,
-    pub(super) machine: Shared<M>,
+    pub(super) machine: AnyMachine,
     pub(super) readers: Readers,
     pub(super) rounds: Rounds,
-    pub(super) mailbox: Arc<Mailbox<M::Output>>,
-    /// Locked by the thread that has claimed the mailbox.
-    pub(super) applier: Arc<Mutex<Applier<M>>>,
     /// Receives the calls to the leader, if the service has asked for them.
     pub(super) calls: Mutex<Option<mpsc::Sender<Call>>>,
 }
 
-impl<M: Machine> SharedGroup<M> {
-    pub(super) fn new(group: GroupHandle<M>) -> SharedGroup<M> {
-        let GroupHandle { id, view, applier, mailbox, machine } = group;
-        applier.lock().unwrap_or_else(PoisonError::into_inner).check_own = checks::check_all;
+impl SharedGroup {
+    pub(super) fn new(group: GroupHandle) -> SharedGroup {
+        let GroupHandle { id, view, machine } = group;
+        machine.check_in_parallel(checks::check_all);
         let published = Published {
             view,
             members: ConfState::default(),
@@ -72,7 +69,7 @@ impl<M: Machine> SharedGroup<M> {
         };
         let progress = watch::Sender::<Progress>::default();
         let observed = progress.clone();
-        mailbox.observe(move |new| {
+        machine.mailbox.observe(move |new| {
             observed.send_modify(|now| {
                 *now = Progress {
                     applied: now.applied.max(new.applied),
@@ -87,8 +84,6 @@ impl<M: Machine> SharedGroup<M> {
             machine,
             readers: Readers::default(),
             rounds: Rounds::default(),
-            mailbox,
-            applier,
             calls: Mutex::default(),
         }
     }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{ReadMode, RoleKind};
 use raft_driver::driver::{Applied, Read, Status, View, Write, WriteError};
-use raft_driver::internal::{Event, Packet, PeerEvent, Query, Start};
+use raft_driver::internal::{Engine, HostEvent, NewMachine, Packet, PeerEvent, Query, Start};
 use raft_driver::node::uptime;
-use raft_driver::{GroupId, Node, StateMachine, WriteSnapshot};
+use raft_driver::{GroupId, StateMachine, WriteSnapshot};
 use raft_proto::{
     AppendEntries, AppendEntriesReply, Body, Entries, Entry, Heartbeat, HeartbeatReply, Index, LogPosition,
     Message, NodeId, Payload, Term, VoteReply,
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use super::input::Input;
+use super::input::LoopInput;
 use super::lifecycle::launch::Parts;
 use super::settings::Settings;
 use super::threads::disk_thread::DiskWriter;
@@ -56,7 +56,7 @@ fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-fn write(write: Write<()>) -> Input<Nothing> {
+fn write(write: Write<()>) -> LoopInput {
     // These tests fill the log without acknowledging anything, so they need room beyond the window.
     let (unchecked, forwards, is_urgent, claim) = (None, false, true, Default::default());
     let attempt = raft_driver::internal::Attempt {
@@ -67,7 +67,7 @@ fn write(write: Write<()>) -> Input<Nothing> {
         deadline: Duration::MAX,
         claim,
     };
-    Input::Event(Event::Write { group: GroupId::FIRST, attempt })
+    LoopInput::Event(HostEvent::Write { group: GroupId::FIRST, attempt })
 }
 
 fn received(message: Message) -> PeerEvent {
@@ -76,9 +76,9 @@ fn received(message: Message) -> PeerEvent {
 
 /// Node 1 of three, the leader of term 1, with one entry. The test plays the other nodes.
 struct Leader {
-    event_loop: EventLoop<Nothing>,
-    writer: DiskWriter<Nothing>,
-    queues: Queues<Nothing>,
+    event_loop: EventLoop,
+    writer: DiskWriter,
+    queues: Queues,
     now: Duration,
     _runtime: Runtime,
     _dir: TempDir,
@@ -111,11 +111,13 @@ impl Leader {
         let mut disk = settings.open_disk().unwrap();
         disk.writer.bootstrap(settings.for_node().initial_voters().unwrap()).unwrap();
         let now = uptime();
-        let mut node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, now).unwrap();
+        let mut node =
+            Engine::run(&Start::new(settings.for_node().into()), disk, NewMachine::new(Nothing), now)
+                .unwrap();
         for peer in [2, 3] {
             node.on_event(
                 now,
-                Event::Peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty)),
+                HostEvent::Peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty)),
             );
         }
         let Parts { event_loop, writer, queues, .. } = runtime.block_on(async {
@@ -135,7 +137,7 @@ impl Leader {
 
     fn campaign(&mut self) {
         let query = Query::Campaign(oneshot::channel().0);
-        self.turn(vec![Input::Event(Event::Query { group: GroupId::FIRST, query })]);
+        self.turn(vec![LoopInput::Event(HostEvent::Query { group: GroupId::FIRST, query })]);
     }
 
     /// Returns the number of flushes so far.
@@ -144,13 +146,13 @@ impl Leader {
     }
 
     /// Runs one turn of the event loop.
-    fn turn(&mut self, inputs: Vec<Input<Nothing>>) {
+    fn turn(&mut self, inputs: Vec<LoopInput>) {
         self.turn_with(vec![], inputs);
     }
 
-    fn turn_with(&mut self, mut events: Vec<PeerEvent>, mut inputs: Vec<Input<Nothing>>) {
+    fn turn_with(&mut self, mut events: Vec<PeerEvent>, mut inputs: Vec<LoopInput>) {
         assert!(!self.event_loop.turn(self.now, &mut events, &mut inputs).unwrap());
-        self.event_loop.node.on_event(self.now, Event::Stopping);
+        self.event_loop.node.on_event(self.now, HostEvent::Stopping);
         self.apply();
     }
 
@@ -206,7 +208,8 @@ async fn the_port_is_free_for_everyone_who_waits_for_the_end() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let copy = socket2::SockRef::from(&listener).try_clone().unwrap();
-    let node = Node::run(&Start::new(settings.for_node().into()), disk, Nothing, uptime()).unwrap();
+    let node = Engine::run(&Start::new(settings.for_node().into()), disk, NewMachine::new(Nothing), uptime())
+        .unwrap();
     let node = Parts::new(settings, node, listener).unwrap();
     let transport = &node.event_loop.transport;
     transport.free_at_stop(OwnedPort(copy));
@@ -246,15 +249,15 @@ fn a_node_responds_while_it_applies_a_long_log() {
             commands: vec![vec![0; 1 << 20].into()],
         };
         let packet = PeerEvent::Packet(id(2), Packet::Relay(GroupId::FIRST, relay));
-        leader.turn(vec![Input::Event(Event::Peer(packet))]);
-        leader.turn(vec![Input::Event(Event::Applied(GroupId::FIRST))]);
+        leader.turn(vec![LoopInput::Event(HostEvent::Peer(packet))]);
+        leader.turn(vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))]);
         leader.write();
     }
     assert_eq!(leader.status().durable, first + 40);
     leader.acknowledge(2, first + 40);
     let mut turns = 0;
     while leader.status().applied < first + 40 {
-        leader.turn(vec![Input::Event(Event::Applied(GroupId::FIRST))]);
+        leader.turn(vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))]);
         turns += 1;
         assert!(turns < 100);
     }
@@ -337,7 +340,7 @@ fn a_lease_ends_while_the_machine_sleeps() {
     let read = |leader: &mut Leader| {
         let (answer, answered) = oneshot::channel();
         let read = Read { mode: ReadMode::Lease, answer };
-        leader.turn(vec![Input::Event(Event::Read { group: GroupId::FIRST, read })]);
+        leader.turn(vec![LoopInput::Event(HostEvent::Read { group: GroupId::FIRST, read })]);
         answered
     };
     let mut first = read(&mut leader);
@@ -410,7 +413,7 @@ fn a_node_stops_before_a_command_that_only_a_later_version_knows() {
     leader.write();
     let stopped = leader
         .event_loop
-        .turn(leader.now, &mut vec![], &mut vec![Input::Event(Event::Applied(GroupId::FIRST))])
+        .turn(leader.now, &mut vec![], &mut vec![LoopInput::Event(HostEvent::Applied(GroupId::FIRST))])
         .unwrap_err();
     let expected = "the command at index 2 needs a later version of this program (unknown kind): update this node, \
                     then start it again";

@@ -27,9 +27,9 @@ pub struct SnapshotJob {
 }
 
 /// Work that calls the state machine.
-pub(crate) enum Task<T> {
+pub(crate) enum Task {
     /// Apply these commands, in as few batches as their time allows.
-    Apply(Vec<Command<T>>),
+    Apply(Vec<Command>),
     /// Prepare a snapshot after which the log can be discarded. A machine on disk only syncs its files.
     Snapshot(SnapshotMetadata, AddressBook),
     /// Prepare a snapshot of a machine on disk for a peer.
@@ -46,7 +46,7 @@ pub(crate) enum Task<T> {
     CheckOwn(Vec<Bytes>),
 }
 
-impl<T> Task<T> {
+impl Task {
     fn is_check(&self) -> bool {
         matches!(self, Task::Check(_) | Task::CheckOwn(_))
     }
@@ -96,17 +96,17 @@ pub(crate) struct Activity {
 
 /// Connects a driver with its applier, which may run on another thread. Its lock is never held while the
 /// state machine runs.
-pub struct Mailbox<T> {
-    contents: Mutex<Contents<T>>,
+pub struct Mailbox {
+    contents: Mutex<Contents>,
     observer: OnceLock<Box<dyn Fn(Progress) + Send + Sync>>,
     /// Each state that is frozen for a peer or a digest holds a clone.
     frozen: Arc<()>,
 }
 
-struct Contents<T> {
+struct Contents {
     /// The checks, and then the other tasks. A check doesn't depend on the state, so it needn't wait for
     /// them.
-    tasks: VecDeque<Task<T>>,
+    tasks: VecDeque<Task>,
     reports: Reports,
     /// Whether a thread runs the tasks, or is about to.
     is_claimed: bool,
@@ -124,7 +124,7 @@ struct Contents<T> {
     is_offering: bool,
 }
 
-impl<T> Contents<T> {
+impl Contents {
     fn check_count(&self) -> usize {
         self.tasks.partition_point(|task| task.is_check())
     }
@@ -136,8 +136,8 @@ impl<T> Contents<T> {
     }
 }
 
-impl<T> Mailbox<T> {
-    pub(super) fn new() -> Mailbox<T> {
+impl Mailbox {
+    pub(super) fn new() -> Mailbox {
         let contents = Contents {
             tasks: VecDeque::new(),
             reports: Reports::default(),
@@ -152,12 +152,12 @@ impl<T> Mailbox<T> {
         Mailbox { contents: Mutex::new(contents), observer: OnceLock::new(), frozen: Arc::default() }
     }
 
-    fn contents(&self) -> MutexGuard<'_, Contents<T>> {
+    fn contents(&self) -> MutexGuard<'_, Contents> {
         self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a task. Commands join those that wait already, so a slow machine gets larger batches.
-    pub(crate) fn push(&self, task: Task<T>) {
+    pub(crate) fn push(&self, task: Task) {
         let mut contents = self.contents();
         if contents.is_closed {
             return;
@@ -178,7 +178,7 @@ impl<T> Mailbox<T> {
     }
 
     /// Notes the time of a batch, and takes back the `rest` of its task.
-    pub(super) fn on_batch(&self, time: Duration, mut rest: Vec<Command<T>>) {
+    pub(super) fn on_batch(&self, time: Duration, mut rest: Vec<Command>) {
         let mut contents = self.contents();
         contents.check_time = contents.check_time.saturating_sub(contents.batch_time / 2);
         contents.batch_time = time;
@@ -232,7 +232,7 @@ impl<T> Mailbox<T> {
         contents.is_claimed
     }
 
-    pub(super) fn pop(&self) -> Option<Task<T>> {
+    pub(super) fn pop(&self) -> Option<Task> {
         let mut contents = self.contents();
         let next = contents.next();
         let task = contents.tasks.remove(next)?;
@@ -304,7 +304,7 @@ mod tests {
 
     /// Returns how many checks run beside 100 batches, if both always wait and take these milliseconds.
     fn checks_beside_batches(check: u64, batch: u64) -> u64 {
-        let (mailbox, mut checks, mut batches) = (Mailbox::<()>::new(), 0, 0);
+        let (mailbox, mut checks, mut batches) = (Mailbox::new(), 0, 0);
         mailbox.push(Task::Apply(Vec::new()));
         mailbox.push(Task::Check(Vec::new()));
         while batches < 100 {

@@ -13,7 +13,7 @@ use super::speed::Speed;
 use crate::disk::internal::FIRST_VERSION;
 use crate::disk::{AddressBook, Uid};
 use crate::fatal::Fatal;
-use crate::machine::{Envelope, Machine, WriteSnapshot};
+use crate::machine::{Envelope, Machine, Profile, WriteSnapshot};
 use crate::request::write::WriteError;
 
 /// A handle to a driver's state machine, for reading it on any thread.
@@ -23,8 +23,8 @@ pub struct Shared<M> {
 }
 
 /// The facts that callers need without the lock.
-#[derive(Default)]
 struct Facts {
+    profile: Profile,
     commands: AtomicU32,
     stamps: AtomicBool,
     is_held: AtomicBool,
@@ -42,9 +42,38 @@ impl<M> Clone for Shared<M> {
 }
 
 impl<M> Shared<M> {
-    pub(super) fn new(machine: M) -> Shared<M> {
-        let facts = Facts { commands: FIRST_VERSION.into(), ..Facts::default() };
+    pub(super) fn new(machine: M, profile: Profile) -> Shared<M> {
+        let facts = Facts {
+            profile,
+            commands: FIRST_VERSION.into(),
+            stamps: false.into(),
+            is_held: false.into(),
+            cluster: OnceLock::new(),
+            failure: OnceLock::new(),
+            cost_nanos: 0.into(),
+            batch_nanos: 0.into(),
+            is_congested: false.into(),
+        };
         Shared { machine: Arc::new(RwLock::new(machine)), facts: Arc::new(facts) }
+    }
+
+    /// Returns a handle that shares the facts, but can't reach the state.
+    pub(super) fn without_state(&self) -> Shared<()> {
+        Shared { machine: Arc::default(), facts: self.facts.clone() }
+    }
+
+    pub(crate) fn profile(&self) -> &Profile {
+        &self.facts.profile
+    }
+
+    /// Lets callers use the versions and the identity in an address book.
+    pub(crate) fn publish(&self, book: &AddressBook) {
+        self.facts.stamps.store(book.stamps, Ordering::Release);
+        self.facts.is_held.store(book.held == Some(true), Ordering::Release);
+        if let Some(cluster) = book.cluster {
+            self.facts.cluster.get_or_init(|| cluster);
+        }
+        self.facts.commands.store(book.command_version().min(self.profile().commands), Ordering::Release);
     }
 
     /// Returns the state machine. No commands are applied until the result is dropped.
@@ -170,16 +199,6 @@ impl<M: Machine> Shared<M> {
             Some(failure) => Err(io::Error::other(failure.clone())),
             None => M::freeze_state(&mut machine),
         }
-    }
-
-    /// Lets callers use the versions and the identity in an address book.
-    pub(crate) fn publish(&self, book: &AddressBook) {
-        self.facts.stamps.store(book.stamps, Ordering::Release);
-        self.facts.is_held.store(book.held == Some(true), Ordering::Release);
-        if let Some(cluster) = book.cluster {
-            self.facts.cluster.get_or_init(|| cluster);
-        }
-        self.facts.commands.store(book.command_version().min(M::KNOWN_COMMANDS), Ordering::Release);
     }
 
     /// Checks a client's command before you [`submit`](crate::driver::Driver::submit) it. Waits while a batch

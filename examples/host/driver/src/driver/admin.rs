@@ -9,7 +9,6 @@ use slog::{info, warn};
 use super::{AdminError, Change, Changed, Driver, Formats, Report, SetMember, Transfer};
 use crate::disk::AddressBook;
 use crate::health::ProblemKind;
-use crate::machine::Machine;
 use crate::oneshot::Sender;
 use crate::parts::leadership::followers::{Follower, followers};
 use crate::parts::leadership::succession::removed_leader;
@@ -19,7 +18,7 @@ use crate::parts::peers::Peers;
 use crate::parts::raft_ext::RaftExt;
 
 /// # Members and upgrades
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Adds a member, or changes its role or address. A new voter is a learner until it has caught up.
     pub fn set_member(&mut self, request: SetMember) {
         if !self.raft.leads() {
@@ -122,7 +121,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 }
 
 /// # The leader
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Starts an election now, as if the election timeout had passed.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use crate::applier::Task;
 use crate::disk::internal::change_of;
 use crate::disk::{AddressBook, Need};
 use crate::health::ProblemKind;
-use crate::machine::{Command, Machine};
+use crate::machine::Command;
 use crate::parts::disk_state::Room;
 use crate::parts::divergence::term_id;
 use crate::parts::membership::describe;
@@ -23,7 +23,7 @@ use crate::parts::snapshots::Footprint;
 use crate::parts::snapshots::offers::OfferStep;
 
 /// # The state machine and its snapshots
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Takes the applier's reports, and hands it the entries that may follow.
     pub(super) fn deliver(&mut self) -> Result<(), Fatal> {
         let handed = self.delivery.handed().index;
@@ -121,14 +121,14 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         Ok(self.delivery.handed() != before)
     }
 
-    fn push_commands(&self, commands: Vec<Command<M::Output>>) {
+    fn push_commands(&self, commands: Vec<Command>) {
         if !commands.is_empty() {
             self.mailbox.push(Task::Apply(commands));
         }
     }
 
     /// Queues a task that concerns the state after all entries that the applier has got.
-    fn push_at_position(&self, task: fn(SnapshotMetadata, AddressBook) -> Task<M::Output>) {
+    fn push_at_position(&self, task: fn(SnapshotMetadata, AddressBook) -> Task) {
         let LogPosition { term, index } = self.delivery.handed();
         let metadata = SnapshotMetadata { conf_state: self.roster.conf_state().clone(), index, term };
         self.mailbox.push(task(metadata, self.roster.book().clone()));
@@ -247,7 +247,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         match made {
             Ok(_) if has_failed => warn!(self.log, "snapshots succeed again"),
             // A machine on disk has only synced its files.
-            Ok(_) if M::IS_ON_DISK => {}
+            Ok(_) if self.machine.profile().is_on_disk => {}
             Ok(snapshot) => info!(self.log, "made a snapshot"; "index" => snapshot.metadata.index.get()),
             Err(reason) => {
                 if !has_failed {
@@ -310,7 +310,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 }
 
-impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
+impl<M, S: Storage> Driver<M, Offering<S>> {
     /// Returns the state that belongs to an `InstallSnapshot` message for this peer, if the machine is on
     /// disk. The receiver [creates](crate::disk::SnapshotStore::create) a file from it, and puts the result
     /// in place of the message's snapshot. If the offer has expired, report a failed transfer.

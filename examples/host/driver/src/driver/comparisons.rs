@@ -8,14 +8,13 @@ use slog::warn;
 
 use super::{Comparison, DigestJob, Driver};
 use crate::disk::internal::Timeline;
-use crate::machine::Machine;
 use crate::parts::divergence::voters::{self, Mismatch, Objection};
 use crate::parts::divergence::{leader_timeline, timeline};
 use crate::parts::raft_ext::RaftExt;
 use crate::protocol::comparison::{Digest, Step};
 
 /// # Divergence
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Queues the comparisons that a leader begins.
     pub(super) fn begin_comparisons(&mut self) {
         // The followers of a new group need the report ahead of their first entries.
@@ -108,7 +107,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 
     /// Returns whether a peer's digest can equal this node's. New commands usually come with new fields.
     fn is_comparable(&self, peer: NodeId) -> bool {
-        self.peers.commands(peer).is_none_or(|version| version == M::KNOWN_COMMANDS)
+        self.peers.commands(peer).is_none_or(|version| version == self.machine.profile().commands)
     }
 
     fn leader_timeline(&self) -> Option<Step> {
@@ -186,7 +185,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         if let Err(error) = &hash {
             warn!(self.log, "can't compute the digest of the state"; "reason" => %error);
         }
-        self.end_digest(hash.ok().map(|hash| (M::DIGESTS, hash)));
+        self.end_digest(hash.ok().map(|hash| (self.machine.profile().digests, hash)));
     }
 
     /// Returns the index at which this node's digest differs from a voter's, while no digest has a majority.

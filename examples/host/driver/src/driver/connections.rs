@@ -6,12 +6,11 @@ use raft_proto::{ConfState, NodeId};
 use super::{Driver, Relay, Report};
 use crate::disk::{AddressBook, GroupId, Uid};
 use crate::health::ProblemKind;
-use crate::machine::Machine;
 use crate::parts::leadership::succession::has_stepped_down;
 use crate::parts::raft_ext::RaftExt;
 
 /// # The other nodes
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Handles that a node has connected, which has this data directory.
     pub fn on_connected(&mut self, id: NodeId, directory: Uid) {
         let is_new = self.peers.set_connected(id);

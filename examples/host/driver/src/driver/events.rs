@@ -8,7 +8,6 @@ use super::{AdminError, DiskWrite, Driver, Fatal, Relay, StoredSnapshot, Work};
 use crate::applier::Task;
 use crate::disk::WriteBatch;
 use crate::disk::internal::Timeline;
-use crate::machine::Machine;
 use crate::parts::divergence::is_from_leader;
 use crate::parts::forwarding::screening::Forwarded;
 use crate::parts::health::bootstrap::log_why_not_begun;
@@ -21,7 +20,7 @@ use crate::parts::snapshots::late::late_snapshot;
 const LONGEST_LEAP: u64 = 1 << 32;
 
 /// # The loop
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Counts a tick. Not needed while the group [is asleep](Driver::is_asleep).
     pub fn tick(&mut self) {
         self.wake_if_needed();
@@ -214,7 +213,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.report(&ready);
         self.disk.on_ready(ready.number);
         self.delivery.on_ready(&ready);
-        if ready.snapshot_needed.is_some() && !M::IS_ON_DISK {
+        if ready.snapshot_needed.is_some() && !self.machine.profile().is_on_disk {
             self.snapshots.want();
         }
         if let Some(snapshot) = &ready.snapshot {

@@ -6,7 +6,6 @@ use raft_proto::{ConfState, NodeId};
 use super::setup::start_core;
 use super::{AdminError, Consent, Driver, GroupChanges, Offering};
 use crate::disk::{AddressBook, GroupId, GroupList, LogReader};
-use crate::machine::Machine;
 use crate::oneshot;
 use crate::parts::listing::FirstGroup;
 use crate::parts::raft_ext::RaftExt;
@@ -14,7 +13,7 @@ use crate::parts::raft_ext::RaftExt;
 /// # The list of groups
 ///
 /// Call these methods on the driver of the first group.
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Returns the list as far as this node has applied it.
     pub fn groups(&self) -> &GroupList {
         &self.roster.book().groups
@@ -77,7 +76,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     }
 }
 
-impl<M: Machine> Driver<M, Offering<LogReader>> {
+impl<M> Driver<M, Offering<LogReader>> {
     /// Lets a group that was opened without voters wait for [`bootstrap`](Driver::bootstrap). Returns false,
     /// and does nothing, unless its log [is blank](LogReader::is_blank).
     ///
@@ -104,7 +103,8 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         let (log, voters) = (self.raft.storage().log().clone(), ConfState::of_voters(voters));
         log.set_bootstrap(voters.clone());
         // The old core has handled no message, and has stored nothing.
-        let storage = Offering::new(log.clone(), M::IS_ON_DISK.then_some(self.delivery.applied()));
+        let storage =
+            Offering::new(log.clone(), self.machine.profile().is_on_disk.then_some(self.delivery.applied()));
         self.raft = start_core(self.raft.inspect().config().clone(), storage, &self.log)
             .inspect_err(|_| log.set_bootstrap(ConfState::default()))?;
         self.roster.bootstrap(voters);

@@ -5,7 +5,9 @@
 use raft_core::{AckError, StartError, Storage};
 use raft_proto::{NodeId, Snapshot, SnapshotMetadata};
 
+use super::setup::Connection;
 use super::{Applier, Driver, DriverOptions, Write};
+use crate::applier::AnyMachine;
 use crate::disk::snapshot::{SnapshotDescriptor, SnapshotError};
 use crate::disk::{AddressBook, LogReader, SnapshotStore, Uid};
 use crate::machine::{Machine, Sessions, StateMachine};
@@ -60,8 +62,8 @@ impl<M: StateMachine, S: Storage> Driver<M, S> {
     #[deprecated(note = "use `Driver::open` or `Driver::open_storage`")]
     pub fn new(options: DriverOptions, storage: S, state: State<M>) -> Result<Driver<M, S>, StartError> {
         let applier = Applier::new(state.machine, options.directory, options.group, options.log.clone());
-        let driver = Driver::start(options, storage, state.metadata, state.book, &applier)?;
-        Ok(Driver { applier: Some(Box::new(applier)), ..driver })
+        let driver = Driver::start(options, storage, state.metadata, state.book, Connection::to(&applier))?;
+        Ok(Driver { applier: Some(Box::new(AnyMachine::new(applier))), ..driver })
     }
 
     /// Handles that everything up to this write is durable. If it included a snapshot, pass the state
@@ -108,11 +110,15 @@ impl<M: Machine, S: Storage> Driver<M, S> {
     pub fn left(&mut self, id: NodeId) {
         self.on_disconnected(id);
     }
+}
 
+impl<M, S> Driver<M, S> {
     /// Runs the applier if it belongs to this driver. Returns whether it does.
     pub(super) fn run_own_applier(&mut self) -> bool {
-        let Some(applier) = &mut self.applier else { return false };
-        while applier.run_next() {}
+        let Some(applier) = &self.applier else { return false };
+        while self.mailbox.is_unclaimed() {
+            applier.run_next();
+        }
         true
     }
 }

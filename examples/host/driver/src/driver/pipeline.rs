@@ -6,7 +6,6 @@ use raft_core::{ProposeError, Storage};
 use raft_proto::{Index, NodeId, Term};
 
 use super::{Driver, WriteError};
-use crate::machine::Machine;
 use crate::naive;
 use crate::parts::raft_ext::RaftExt;
 use crate::request::attempt::Attempt;
@@ -53,7 +52,7 @@ impl Pipeline {
     }
 
     /// Returns the error of a write that needn't wait for its turn to fail.
-    pub(crate) fn refusal<T>(&self, attempt: &Attempt<T>) -> Option<WriteError> {
+    pub(crate) fn refusal(&self, attempt: &Attempt) -> Option<WriteError> {
         let error = match self.leader {
             // For a checked write, the core has the exact reason.
             None if attempt.unchecked.is_some() => ProposeError::NoLeader,
@@ -64,7 +63,7 @@ impl Pipeline {
     }
 }
 
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     pub(crate) fn pipeline(&self) -> Pipeline {
         let (answered, sent) = self.forwarding.progress();
         let report = self.raft.other_leader().and_then(|leader| self.peers.report(leader));

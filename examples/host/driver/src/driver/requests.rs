@@ -11,6 +11,7 @@ use crate::machine::Machine;
 use crate::parts::forwarding::screening::Forwarded;
 use crate::parts::forwarding::{CallAnswer, OutputMemory};
 use crate::parts::raft_ext::RaftExt;
+use crate::request::answer::AnyWrite;
 
 /// The approximate maximum size of a batch of proposals, in bytes.
 const BATCH_BYTES: u64 = 8 << 20;
@@ -18,7 +19,7 @@ const BATCH_BYTES: u64 = 8 << 20;
 const COVERED: &str = "a snapshot from the leader replaced the log at the write's index";
 
 /// Splits writes into batches whose encoding has at most `limit` bytes, or one command.
-fn batches<T>(writes: Vec<Write<T>>, limit: u64) -> impl Iterator<Item = Vec<Write<T>>> {
+fn batches(writes: Vec<AnyWrite>, limit: u64) -> impl Iterator<Item = Vec<AnyWrite>> {
     let mut rest = writes.into_iter();
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -35,14 +36,21 @@ fn batches<T>(writes: Vec<Write<T>>, limit: u64) -> impl Iterator<Item = Vec<Wri
 }
 
 /// # Writes, reads and calls
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Proposes writes that have passed [`Shared::check`](super::Shared::check). If another node leads,
     /// `forward` sends them there in [`relays`](Driver::relays), and this node answers once it has applied
     /// them.
     ///
     /// Large batches are split, so that the limit on uncommitted bytes refuses only the part that exceeds it.
     /// Check every command, because a committed one that fails the check stops all nodes.
-    pub fn submit(&mut self, writes: Vec<Write<M::Output>>, forward: bool) {
+    pub fn submit(&mut self, writes: Vec<Write<M::Output>>, forward: bool)
+    where
+        M: Machine,
+    {
+        self.submit_any(writes.into_iter().map(AnyWrite::from).collect(), forward);
+    }
+
+    pub(crate) fn submit_any(&mut self, writes: Vec<AnyWrite>, forward: bool) {
         let leader = self.raft.other_leader().filter(|_| forward);
         let limit = leader.map_or(BATCH_BYTES, |_| self.raft.inspect().config().max_message_bytes);
         for batch in batches(writes, limit.min(BATCH_BYTES)) {
@@ -63,7 +71,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
         self.forwarding.join_node(memory);
     }
 
-    fn propose(&mut self, batch: Vec<Write<M::Output>>) {
+    fn propose(&mut self, batch: Vec<AnyWrite>) {
         match self.append(batch.iter().map(|write| write.command.clone()).collect()) {
             Ok(LogPosition { term, mut index }) => {
                 for write in batch {
@@ -73,7 +81,11 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 }
                 self.delivery.on_own_write(LogPosition::new(term, index.prev()));
             }
-            Err(error) => batch.into_iter().for_each(|write| drop(write.answer.send(Err(error.clone())))),
+            Err(error) => {
+                for write in batch {
+                    write.answer.fail(error.clone());
+                }
+            }
         }
     }
 
@@ -231,7 +243,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
                 _ => (Index::ZERO, WriteError::Unknown(COVERED), "unknown"),
             };
             // A client that no longer waits was already told that the outcome is unknown.
-            let result = if answer.send(Err(error)).is_ok() { result } else { "client gone" };
+            let result = if answer.fail(error) { result } else { "client gone" };
             self.trace.answered(number, index, result);
         }
     }

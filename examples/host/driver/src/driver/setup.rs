@@ -1,12 +1,14 @@
 //! Creates the parts, and passes the settings on to them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{Config, RawNode, StartError, Storage};
-use raft_proto::{LogPosition, SnapshotMetadata};
+use raft_proto::{Index, LogPosition, SnapshotMetadata};
 use slog::Logger;
 
 use super::{Applier, Callers, Driver, DriverOptions, LeaderPolicy, Offering, OpenError, StoredSnapshot};
+use crate::applier::{AnyMachine, Mailbox, Shared};
 use crate::disk::internal::Layout;
 use crate::disk::{AddressBook, LogReader, SnapshotStore};
 use crate::machine::Machine;
@@ -36,6 +38,43 @@ use crate::parts::upgrades::{Upgrades, check_applied_versions};
 use crate::parts::write_trace::WriteTrace;
 use crate::protocol::relay::Outbox;
 
+/// The parts of an applier that its driver uses.
+pub(super) struct Connection<M> {
+    machine: Shared<M>,
+    mailbox: Arc<Mailbox>,
+    /// The last index that the state machine includes at the start.
+    applied: Index,
+}
+
+impl<M: Machine> Connection<M> {
+    pub(super) fn to(applier: &Applier<M>) -> Connection<M> {
+        Connection {
+            machine: applier.machine.clone(),
+            mailbox: applier.mailbox.clone(),
+            applied: applier.applied(),
+        }
+    }
+}
+
+impl Driver<(), Offering<LogReader>> {
+    /// Like [`open`](Driver::open), for a group of a node.
+    pub(crate) fn open_any(
+        options: DriverOptions,
+        log: LogReader,
+        snapshots: &SnapshotStore,
+        machine: &AnyMachine,
+    ) -> Result<Self, OpenError> {
+        snapshots.quarantine().check().map_err(OpenError::Disk)?;
+        let latest = machine.applier.load(&log, snapshots)?;
+        let applier = Connection {
+            machine: machine.facts.clone(),
+            mailbox: machine.mailbox.clone(),
+            applied: machine.applier.applied(),
+        };
+        Driver::beside(applier, options, log, latest)
+    }
+}
+
 impl<M: Machine> Driver<M, Offering<LogReader>> {
     /// Starts a group from its log and snapshots in a [data directory](crate::disk). Returns its driver, and
     /// the applier for you to run.
@@ -54,7 +93,7 @@ impl<M: Machine> Driver<M, Offering<LogReader>> {
         snapshots.quarantine().check().map_err(OpenError::Disk)?;
         let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
         let latest = applier.load(&log, snapshots)?;
-        Driver::beside(applier, options, log, latest)
+        Ok((Driver::beside(Connection::to(&applier), options, log, latest)?, applier))
     }
 }
 
@@ -71,15 +110,19 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
     ) -> Result<(Self, Applier<M>), OpenError> {
         let mut applier = Applier::new(machine, options.directory, options.group, options.log.clone());
         applier.open(snapshot.as_mut().map(|snapshot| snapshot as _), |index| storage.term(index).ok())?;
-        Driver::beside(applier, options, storage, snapshot.map(|it| (it.metadata, it.book)))
+        let latest = snapshot.map(|it| (it.metadata, it.book));
+        Ok((Driver::beside(Connection::to(&applier), options, storage, latest)?, applier))
     }
+}
 
+impl<M, S: Storage> Driver<M, Offering<S>> {
     fn beside(
-        applier: Applier<M>,
+        applier: Connection<M>,
         options: DriverOptions,
         storage: S,
         snapshot: Option<(SnapshotMetadata, AddressBook)>,
-    ) -> Result<(Self, Applier<M>), OpenError> {
+    ) -> Result<Self, OpenError> {
+        let profile = applier.machine.profile();
         let (metadata, book) = match snapshot {
             Some(snapshot) => snapshot,
             None => {
@@ -88,11 +131,10 @@ impl<M: Machine, S: Storage> Driver<M, Offering<S>> {
                 (metadata, AddressBook::default())
             }
         };
-        check_applied_versions(&storage, metadata.index, applier.applied(), M::KNOWN_COMMANDS)
+        check_applied_versions(&storage, metadata.index, applier.applied, profile.commands)
             .map_err(OpenError::Outdated)?;
-        let storage = Offering::new(storage, M::IS_ON_DISK.then(|| applier.applied()));
-        let driver = Driver::start(options, storage, metadata, book, &applier).map_err(OpenError::Core)?;
-        Ok((driver, applier))
+        let storage = Offering::new(storage, profile.is_on_disk.then_some(applier.applied));
+        Driver::start(options, storage, metadata, book, applier).map_err(OpenError::Core)
     }
 }
 
@@ -105,21 +147,22 @@ pub(super) fn start_core<S: Storage>(
 }
 
 /// # Settings
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     pub(super) fn start(
         options: DriverOptions,
         storage: S,
         metadata: SnapshotMetadata,
         book: AddressBook,
-        applier: &Applier<M>,
+        applier: Connection<M>,
     ) -> Result<Driver<M, S>, StartError> {
         let DriverOptions { group, config, directory, snapshot_every, log } = options;
         let SnapshotMetadata { conf_state, index, term } = metadata;
+        let profile = *applier.machine.profile();
         let (id, seed) = (config.id, config.seed);
         // Committed entries are applied without waiting for the disk, so they must be durable before.
         let config = Config { applied: index, async_writes: true, ..config };
         let raft = start_core(config, storage, &log)?;
-        let snapshots = if M::IS_ON_DISK {
+        let snapshots = if profile.is_on_disk {
             Snapshots::on_disk(snapshot_every, index, book.layout != Layout::Empty)
         } else {
             // Without a snapshot, this would request one.
@@ -134,7 +177,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             outbox: Outbox::new(),
             clock: Clock::new(!raft.inspect().config().lease_reads),
             roster,
-            peers: Peers::new(id, directory, M::KNOWN_COMMANDS),
+            peers: Peers::new(id, directory, profile.commands),
             reporting: Reporting::default(),
             leadership: Leadership::new(raft.inspect().config().election_ticks),
             succession: Succession::default(),
@@ -145,18 +188,18 @@ impl<M: Machine, S: Storage> Driver<M, S> {
             listing: Listing::new(raft.commit_index()),
             awaits_bootstrap: false,
             callers: Callers::new(),
-            forwarding: Forwarding::new(seed),
+            forwarding: Forwarding::new(seed, profile.output),
             screening: Screening::default(),
             membership: Membership::default(),
             barrier: Barrier::default(),
-            upgrades: Upgrades::new(id, M::OUTPUTS.is_some()),
+            upgrades: Upgrades::new(id, profile.has_codec),
             transfers: Transfers::default(),
             disk: DiskState::new(raft.inspect().basic_status().standing),
             snapshots,
             delivery: Delivery::new(LogPosition::new(term, index)),
             machine_health: MachineHealth::default(),
-            machine: applier.machine.clone(),
-            mailbox: applier.mailbox.clone(),
+            machine: applier.machine,
+            mailbox: applier.mailbox,
             applier: None,
             stages: Stages::default(),
             raised: Vec::new(),

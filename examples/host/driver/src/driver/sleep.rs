@@ -5,12 +5,11 @@ use raft_proto::NodeId;
 
 use super::{Driver, Sleep};
 use crate::disk::GroupId;
-use crate::machine::Machine;
 use crate::parts::part::{Moment, Part};
 use crate::parts::raft_ext::RaftExt;
 
 /// # Sleep
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Puts the group to sleep if this node leads it and nothing has happened for two election timeouts. Call
     /// this before [`tick`](Driver::tick). If it returns something, pass that to [`sleep`](Driver::sleep) of
     /// the other members, and don't tick. After its start, a further group without writes sleeps as soon as

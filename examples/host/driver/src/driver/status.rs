@@ -5,13 +5,12 @@ use raft_proto::{Index, NodeId};
 
 use super::{Driver, Members, Relay, Report, Shared, Status, SyncTime, View};
 use crate::health::{NodeHealth, Problem, ProblemKind};
-use crate::machine::Machine;
 use crate::parts::health::Diagnosis;
 use crate::parts::health::bootstrap::why_not_begun;
 use crate::parts::raft_ext::RaftExt;
 
 /// # Health
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Returns the [health](crate::health) of this node in this group. Sends nothing, and doesn't wake the
     /// group. Except in the first group, it is no problem not to be a member.
     pub fn health(&self) -> NodeHealth {
@@ -123,7 +122,7 @@ impl<M: Machine, S: Storage> Driver<M, S> {
 }
 
 /// # State
-impl<M: Machine, S: Storage> Driver<M, S> {
+impl<M, S: Storage> Driver<M, S> {
     /// Returns the current role, term and leader.
     pub fn view(&self) -> View {
         View { role: self.raft.role(), term: self.raft.term(), leader: self.raft.active_leader() }

@@ -12,14 +12,15 @@ use super::envelope::Envelope;
 use super::record::{Bookmark, Record};
 use super::sessions::{Seen, Sessions};
 use super::stopwatch::Stopwatch;
-use crate::request::write::{Answer, WriteError};
+use crate::request::answer::Answer;
+use crate::request::write::WriteError;
 
 /// A committed command.
-pub(crate) struct Command<T> {
+pub(crate) struct Command {
     pub(crate) position: LogPosition,
     pub(crate) bytes: Bytes,
     /// The number of the write that waits for it on this node, if that is known yet, and its caller.
-    pub(crate) caller: Option<(Option<u64>, Answer<T>)>,
+    pub(crate) caller: Option<(Option<u64>, Answer)>,
 }
 
 /// Committed commands for [`DurableMachine::apply`](crate::DurableMachine::apply). They have at most about
@@ -28,7 +29,7 @@ pub(crate) struct Command<T> {
 /// A batch ends early once its commands have taken 50 ms, so that reads get their turn. If the rest of
 /// `apply` is slow, they get ten times as long as that, and at most 500 ms.
 pub struct Batch<'a, T> {
-    commands: &'a [Command<T>],
+    commands: &'a [Command],
     sessions: &'a mut Sessions,
     codec: Option<Codec<T>>,
     /// Taken when the batch runs.
@@ -50,7 +51,7 @@ impl<T> fmt::Debug for Batch<'_, T> {
 
 impl<'a, T> Batch<'a, T> {
     pub(crate) fn new(
-        commands: &'a [Command<T>],
+        commands: &'a [Command],
         sessions: &'a mut Sessions,
         codec: Option<Codec<T>>,
         bookmark: Bookmark,

@@ -27,7 +27,7 @@ const MAX_CLIENTS: usize = 1 << 24;
 /// The maximum total size of the outputs, in bytes, for each [`CLIENTS`] clients or part of that. The oldest
 /// are dropped, but their clients stay.
 const OUTPUT_BYTES: usize = 32 << 20;
-/// The key of the [`Window`]'s record. It fits into a signed column.
+/// The key of the [`Extent`]'s record. It fits into a signed column.
 const WINDOW_KEY: u32 = i32::MAX as u32;
 
 pub(crate) const FORGOTTEN: &str = "the write may have been applied, because the group has forgotten clients \
@@ -35,14 +35,14 @@ pub(crate) const FORGOTTEN: &str = "the write may have been applied, because the
 
 /// The extent of the table.
 #[derive(Clone, Copy, Debug)]
-struct Window {
+struct Extent {
     /// The maximum number of clients. It never shrinks, because a state machine can't delete records.
     clients: usize,
     /// No forgotten client has written after this index. Zero if none is forgotten.
     horizon: Index,
 }
 
-impl Window {
+impl Extent {
     fn record(self) -> Record {
         let mut value = (self.clients as u32).to_be_bytes().to_vec();
         value.put_u64(self.horizon.get());
@@ -94,7 +94,7 @@ pub(crate) struct Sessions {
     /// The clients, by the index of their last write.
     by_age: BTreeMap<Index, u64>,
     /// `None` until a stamped write is applied.
-    window: Option<Window>,
+    window: Option<Extent>,
     output_bytes: usize,
     /// No write before this index still has its output.
     outputs_from: Index,
@@ -103,10 +103,10 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    fn window(&self) -> Window {
+    fn window(&self) -> Extent {
         self.window.unwrap_or_else(|| {
             let oldest = self.by_age.keys().next().filter(|_| self.clients.len() >= CLIENTS);
-            Window { clients: CLIENTS, horizon: oldest.copied().unwrap_or_default() }
+            Extent { clients: CLIENTS, horizon: oldest.copied().unwrap_or_default() }
         })
     }
 
@@ -181,7 +181,7 @@ impl Sessions {
 
     /// Returns the records that have changed since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<Record> {
-        let window = self.window.filter(|_| !self.changed.is_empty()).map(Window::record);
+        let window = self.window.filter(|_| !self.changed.is_empty()).map(Extent::record);
         let changed = std::mem::take(&mut self.changed).into_iter();
         changed.filter_map(|client| Some(self.clients.get(&client)?.record(client))).chain(window).collect()
     }
@@ -203,7 +203,7 @@ impl Sessions {
             if *key == WINDOW_KEY {
                 let clients = rest.try_get_u32().map_err(damaged)? as usize;
                 sessions.window =
-                    Some(Window { clients, horizon: rest.try_get_u64().map_err(damaged)?.into() });
+                    Some(Extent { clients, horizon: rest.try_get_u64().map_err(damaged)?.into() });
                 continue;
             }
             let mut number = || rest.try_get_u64().map_err(damaged);
@@ -219,7 +219,7 @@ impl Sessions {
     /// Returns a function that writes the table to a snapshot, or `None` if the table is empty.
     pub(crate) fn freeze(&self) -> Option<impl FnOnce(&mut dyn Write) -> io::Result<()> + use<>> {
         let clients = self.clients.iter().map(|(client, session)| session.record(*client));
-        let records: Vec<Record> = clients.chain(self.window.map(Window::record)).collect();
+        let records: Vec<Record> = clients.chain(self.window.map(Extent::record)).collect();
         (!records.is_empty()).then_some(move |to: &mut dyn Write| {
             to.write_all(&(records.len() as u32).to_be_bytes())?;
             records.iter().try_for_each(|Record { key, value }| {

@@ -19,6 +19,7 @@ mod joining;
 mod leaving;
 mod local;
 pub(crate) mod operation;
+pub(crate) mod runtime;
 pub(super) mod serving;
 mod survey;
 
@@ -34,13 +35,12 @@ use self::errand::Errand;
 use self::joining::Joining;
 use self::operation::{Operation, Question};
 use self::survey::Survey;
-use super::calls::context::{Call, Class, Context, Next, Scope};
+use super::calls::context::{Class, Context, Next, OpenRequest, Scope};
 use crate::disk::GroupId;
 use crate::driver::{AdminError, Member, WriteError};
-use crate::machine::Machine;
 use crate::request::admin_retries::AdminRetries;
 
-pub struct Task {
+pub struct AdminTask {
     pub operation: Operation,
     /// Whether a node that leaves the first group leaves all others before.
     pub covers_groups: bool,
@@ -85,7 +85,7 @@ enum Stage {
 }
 
 pub(super) struct Administering {
-    task: Task,
+    task: AdminTask,
     stage: Stage,
     /// The nodes that still have to leave the further groups, each with the one that replaces it.
     departures: VecDeque<(NodeId, Option<NodeId>)>,
@@ -96,7 +96,7 @@ pub(super) struct Administering {
 }
 
 impl Administering {
-    pub(super) fn new(task: Task, caller: Box<dyn Caller>) -> Administering {
+    pub(super) fn new(task: AdminTask, caller: Box<dyn Caller>) -> Administering {
         Administering {
             task,
             stage: Stage::Start,
@@ -107,11 +107,7 @@ impl Administering {
         }
     }
 
-    fn poll<M: Machine>(
-        &mut self,
-        cx: &mut Context<'_, M>,
-        scope: &Scope,
-    ) -> Poll<Result<Bytes, AdminError>> {
+    fn poll(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Poll<Result<Bytes, AdminError>> {
         loop {
             let report = &mut |now: &CatchUp| self.caller.iter_mut().for_each(|caller| caller.report(now));
             self.stage = match &mut self.stage {
@@ -149,7 +145,7 @@ impl Administering {
         }
     }
 
-    fn start<M: Machine>(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Result<Stage, AdminError> {
+    fn start(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Result<Stage, AdminError> {
         let runs_others = cx.groups.all.len() > 1;
         let driver = cx.driver(scope.group)?;
         let has_others =
@@ -175,17 +171,12 @@ impl Administering {
         Ok(self.next(cx, scope))
     }
 
-    fn survey<M: Machine>(
-        &self,
-        cx: &Context<'_, M>,
-        scope: &Scope,
-        change: Option<Vec<ConfChangeSingle>>,
-    ) -> Box<Survey> {
+    fn survey(&self, cx: &Context<'_>, scope: &Scope, change: Option<Vec<ConfChangeSingle>>) -> Box<Survey> {
         let old = self.departures.iter().map(|(old, _)| *old).collect();
         Box::new(Survey::new(cx, Question { old, change, groups: BTreeSet::new() }, scope.deadline))
     }
 
-    fn next<M: Machine>(&mut self, cx: &Context<'_, M>, scope: &Scope) -> Stage {
+    fn next(&mut self, cx: &Context<'_>, scope: &Scope) -> Stage {
         if let Some((old, new)) = self.departures.pop_front() {
             self.retries.on_step();
             return Stage::Departing(Departure::new(cx, old, new, self.unrelated.clone(), scope.deadline));
@@ -206,8 +197,8 @@ impl Administering {
     }
 }
 
-impl<M: Machine> Call<M> for Administering {
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+impl OpenRequest for Administering {
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         if self.caller.as_ref().is_some_and(|caller| !caller.is_gone()) {
             let Poll::Ready(result) = self.poll(cx, scope) else { return Next::Wait };
             self.finish(result);

@@ -20,6 +20,7 @@
 
 mod flights;
 mod meter;
+pub(crate) mod share;
 mod turns;
 
 use std::collections::VecDeque;
@@ -30,9 +31,9 @@ use bytes::Bytes;
 pub(super) use self::flights::Amount;
 use self::flights::{Flight, Flights};
 use self::meter::{Meter, max_time};
-use self::turns::Load;
+use self::share::OVERHEAD;
+use self::turns::GroupLoad;
 pub(super) use self::turns::Turns;
-use super::share::OVERHEAD;
 use crate::disk::GroupId;
 use crate::driver::Pipeline;
 use crate::naive;
@@ -54,26 +55,26 @@ const QUICK_CHECK: Duration = Duration::from_millis(10);
 /// The time between two searches of the whole queue for writes without a caller.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
-struct Queued<T> {
-    attempt: Attempt<T>,
+struct Queued {
+    attempt: Attempt,
     arrived: Duration,
 }
 
-fn memory<T>(attempt: &Attempt<T>) -> usize {
+fn memory(attempt: &Attempt) -> usize {
     attempt.write.command.len() + OVERHEAD
 }
 
-pub(super) fn amount<T>(attempt: &Attempt<T>) -> Amount {
+pub(super) fn amount(attempt: &Attempt) -> Amount {
     Amount { writes: 1, bytes: attempt.write.command.len() + HEADER }
 }
 
-pub(super) fn refuse<T>(attempt: Attempt<T>, error: WriteError) {
-    let _ = attempt.write.answer.send(Err(error));
+pub(super) fn refuse(attempt: Attempt, error: WriteError) {
+    attempt.write.answer.fail(error);
 }
 
 /// The next step for the writes that have left the queue.
-pub(super) enum Admitted<T> {
-    Submit(Vec<Attempt<T>>),
+pub(super) enum Admitted {
+    Submit(Vec<Attempt>),
     /// Have the applier check these commands, and call [`Admission::on_checked`].
     Check(Vec<Bytes>),
 }
@@ -87,28 +88,28 @@ enum Obstacle {
     Group,
 }
 
-pub(super) struct Admission<T> {
+pub(crate) struct Admission {
     group: GroupId,
     /// The urgent writes, and the others.
-    queues: [VecDeque<Queued<T>>; 2],
+    queues: [VecDeque<Queued>; 2],
     bytes: usize,
     /// The admitted writes that wait for a check. Later ones don't overtake them.
-    checking: Vec<Attempt<T>>,
+    checking: Vec<Attempt>,
     /// The writes that were admitted last.
     admitted: Flight,
     pruned_at: Duration,
     flights: Flights,
     meter: Meter,
     /// The group's part of the node's load.
-    part: Load,
+    part: GroupLoad,
     /// The time of the last look at the pipeline, unless the machine's progress causes the next.
     unwatched_since: Option<Duration>,
     /// Whether the group is among those that wait for the node's room.
     awaits_turn: bool,
 }
 
-impl<T> Admission<T> {
-    pub(super) fn new(group: GroupId) -> Admission<T> {
+impl Admission {
+    pub(super) fn new(group: GroupId) -> Admission {
         Admission {
             group,
             queues: Default::default(),
@@ -118,7 +119,7 @@ impl<T> Admission<T> {
             pruned_at: Duration::ZERO,
             flights: Flights::default(),
             meter: Meter::default(),
-            part: Load::default(),
+            part: GroupLoad::default(),
             unwatched_since: None,
             awaits_turn: false,
         }
@@ -155,7 +156,7 @@ impl<T> Admission<T> {
         self.len() == 0 && !self.part.is_busy && !self.awaits_turn
     }
 
-    pub(super) fn push(&mut self, attempt: Attempt<T>, now: Duration) {
+    pub(super) fn push(&mut self, attempt: Attempt, now: Duration) {
         self.bytes += memory(&attempt);
         self.queues[usize::from(!attempt.is_urgent)].push_back(Queued { attempt, arrived: now });
     }
@@ -194,7 +195,7 @@ impl<T> Admission<T> {
         let writes = self.load().writes;
         let oldest = self.flights.oldest().unwrap_or(self.admitted.in_group.at);
         let is_stuck = oldest < self.stuck_before(turns, now);
-        let part = Load { is_busy: writes > 0, writes: if is_stuck { 0 } else { writes } };
+        let part = GroupLoad { is_busy: writes > 0, writes: if is_stuck { 0 } else { writes } };
         turns.on_load(self.part, part);
         self.part = part;
     }
@@ -205,7 +206,7 @@ impl<T> Admission<T> {
         pipeline: &Pipeline,
         turns: &mut Turns,
         now: Duration,
-    ) -> Option<Admitted<T>> {
+    ) -> Option<Admitted> {
         let mut admitted = Vec::new();
         let mut sum = Amount::ZERO;
         let mut obstacle = None;
@@ -262,7 +263,7 @@ impl<T> Admission<T> {
 
     /// Returns whether a write has waited too long. A `rival` is the newest write that could begin in its
     /// place right now.
-    fn is_late(&self, write: &Queued<T>, rival: Option<&Queued<T>>, turns: &Turns, now: Duration) -> bool {
+    fn is_late(&self, write: &Queued, rival: Option<&Queued>, turns: &Turns, now: Duration) -> bool {
         let waited = now - write.arrived;
         let left = write.attempt.deadline.saturating_sub(now);
         if waited.is_zero() || naive::is_on() {
@@ -285,7 +286,7 @@ impl<T> Admission<T> {
     /// Returns why a write must wait, if an `admitted` amount begins before it.
     fn obstacle(
         &self,
-        attempt: &Attempt<T>,
+        attempt: &Attempt,
         admitted: Amount,
         pipeline: &Pipeline,
         turns: &Turns,
@@ -341,7 +342,7 @@ impl<T> Admission<T> {
         results: Vec<Result<(), WriteError>>,
         turns: &mut Turns,
         now: Duration,
-    ) -> Vec<Attempt<T>> {
+    ) -> Vec<Attempt> {
         let (mut results, mut passed) = (results.into_iter(), Vec::with_capacity(self.checking.len()));
         for mut attempt in std::mem::take(&mut self.checking) {
             match attempt.unchecked.take().and_then(|_| results.next()) {
@@ -372,7 +373,7 @@ impl<T> Admission<T> {
 
     /// Gives back what a deleted group has held of the node's room.
     pub(super) fn leave(&mut self, turns: &mut Turns) {
-        turns.on_load(self.part, Load::default());
+        turns.on_load(self.part, GroupLoad::default());
         turns.leave(self.group);
     }
 

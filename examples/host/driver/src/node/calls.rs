@@ -10,10 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use self::context::{Call, Class, Context, Current, Next, Scope};
-use super::share::{MAX_BYTES, OVERHEAD, has_room};
+use self::context::{Class, Context, Current, Next, OpenRequest, Scope};
+use super::admission::share::{MAX_BYTES, OVERHEAD, has_room};
 use crate::disk::GroupId;
-use crate::machine::Machine;
 
 /// The maximum number of a group's requests of one class.
 const MAX_REQUESTS: usize = 1 << 16;
@@ -43,17 +42,17 @@ impl Wake for Bell {
 }
 
 /// A request in progress. Dropping it reports its last error.
-struct Open<M: Machine> {
-    call: Box<dyn Call<M>>,
+struct Open {
+    call: Box<dyn OpenRequest>,
     scope: Scope,
     deadline: Duration,
     waker: Waker,
     alarm: Option<Duration>,
 }
 
-pub(super) struct Calls<M: Machine> {
+pub(super) struct Calls {
     last: u64,
-    open: BTreeMap<u64, Open<M>>,
+    open: BTreeMap<u64, Open>,
     usage: BTreeMap<(GroupId, Class), Usage>,
     bytes: usize,
     news: News,
@@ -63,8 +62,8 @@ pub(super) struct Calls<M: Machine> {
     has_ticked: bool,
 }
 
-impl<M: Machine> Calls<M> {
-    pub(super) fn new() -> Calls<M> {
+impl Calls {
+    pub(super) fn new() -> Calls {
         Calls {
             last: 0,
             open: BTreeMap::new(),
@@ -78,7 +77,7 @@ impl<M: Machine> Calls<M> {
     }
 
     /// Takes a request, which ends at `timeout` unless it has a deadline. Returns false if it is refused.
-    pub(super) fn add(&mut self, mut call: Box<dyn Call<M>>, scope: Scope, timeout: Duration) -> bool {
+    pub(super) fn add(&mut self, mut call: Box<dyn OpenRequest>, scope: Scope, timeout: Duration) -> bool {
         let own = self.usage.entry((scope.group, call.class())).or_default();
         if !has_room(own.requests, self.open.len(), MAX_REQUESTS)
             || !has_room(own.bytes, self.bytes, MAX_BYTES)
@@ -147,7 +146,7 @@ impl<M: Machine> Calls<M> {
         due
     }
 
-    pub(super) fn serve(&mut self, mut cx: Context<'_, M>) {
+    pub(super) fn serve(&mut self, mut cx: Context<'_>) {
         if self.open.is_empty() {
             return;
         }

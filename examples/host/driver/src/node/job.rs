@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_proto::{NodeId, Snapshot};
 
 use super::error::caught;
-use super::log_queue::Written;
+use super::files::log_queue::LogWritten;
 use crate::applier::{DigestJob, SnapshotJob};
 use crate::disk::internal::Space;
 use crate::disk::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
@@ -60,7 +60,7 @@ pub struct Done {
 }
 
 pub(crate) enum Outcome {
-    Written(Written),
+    Written(LogWritten),
     Applied,
     Snapshot(Result<Snapshot, String>),
     Digest(io::Result<u64>),

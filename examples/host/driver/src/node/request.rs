@@ -1,6 +1,7 @@
 //! The requests of a user's clients and operators.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,8 +10,8 @@ use raft_proto::{ConfChangeSingle, ConfChangeV2, Index, NodeId};
 use serde::de::DeserializeOwned;
 
 use super::admin::operation::{Operation, from_json};
-use super::admin::{Administering, Caller, Task};
-use super::calls::context::{Call, Scope};
+use super::admin::{AdminTask, Administering, Caller};
+use super::calls::context::{OpenRequest, Scope};
 use super::calls::reading::Reading;
 use super::calls::snapshotting::Snapshotting;
 use super::calls::writing::Writing;
@@ -28,8 +29,35 @@ use crate::machine::{Machine, RequestId};
 /// [limits](super#overload).
 #[must_use = "pass the request to `Node::handle`"]
 pub struct Request<M: Machine> {
+    pub(super) any: AnyRequest,
+    machine: PhantomData<fn() -> M>,
+}
+
+/// A [`Request`] without the type of its state machine.
+pub struct AnyRequest {
     pub(super) scope: Scope,
-    pub(super) call: Box<dyn Call<M>>,
+    pub(super) call: Box<dyn OpenRequest>,
+}
+
+impl AnyRequest {
+    fn new(call: Box<dyn OpenRequest>) -> AnyRequest {
+        AnyRequest { scope: Scope { group: GroupId::FIRST, deadline: None, forwards: true }, call }
+    }
+
+    /// Returns the request that carries out a task.
+    pub fn admin(task: AdminTask, caller: Box<dyn Caller>) -> AnyRequest {
+        AnyRequest::new(Box::new(Administering::new(task, caller)))
+    }
+
+    /// See [`Request::snapshot`].
+    pub fn snapshot(done: Box<dyn FnOnce(Result<Index, AdminError>) + Send>) -> AnyRequest {
+        AnyRequest::new(Box::new(Snapshotting::new(done)))
+    }
+
+    /// Sets the options that each [`Request`] has.
+    pub fn scoped(self, group: GroupId, deadline: Option<Duration>, forwards: bool) -> AnyRequest {
+        AnyRequest { scope: Scope { group, deadline, forwards }, ..self }
+    }
 }
 
 impl<M: Machine> Request<M> {
@@ -66,7 +94,7 @@ impl<M: Machine> Request<M> {
         policy: WritePolicy,
         done: impl FnOnce(Result<Applied<M::Output>, WriteError>) + Send + 'static,
     ) -> Self {
-        Request::new(Writing::new(command.into(), policy.retries, policy.is_urgent, Box::new(done)))
+        Request::new(Writing::<M>::new(command.into(), policy.retries, policy.is_urgent, Box::new(done)))
     }
 
     /// Reads the state machine on any node. The state includes every write that was acknowledged before.
@@ -148,13 +176,13 @@ impl<M: Machine> Request<M> {
     ///
     /// It has no timeout by default, and fails with [`AdminError::NotDone`] if the snapshot can't be written.
     pub fn snapshot(done: impl FnOnce(Result<Index, AdminError>) + Send + 'static) -> Self {
-        Request::new(Snapshotting::new(Box::new(done)))
+        Request { any: AnyRequest::snapshot(Box::new(done)), machine: PhantomData }
     }
 
     /// Directs the request to a [further group](super::Node::add_group) instead of the first. It fails at
     /// once if that group doesn't run on this node.
     pub fn in_group(mut self, group: GroupId) -> Self {
-        self.scope.group = group;
+        self.any.scope.group = group;
         self
     }
 
@@ -163,22 +191,19 @@ impl<M: Machine> Request<M> {
     /// By default it ends after [`NodeSettings::timeout`](super::NodeSettings::timeout). A change of the
     /// members then continues as long as it makes progress.
     pub fn deadline(mut self, deadline: Duration) -> Self {
-        self.scope.deadline = Some(deadline);
+        self.any.scope.deadline = Some(deadline);
         self
     }
 
     /// Lets a write, a change or a transfer succeed only while this node leads. Otherwise it fails with
     /// `NotLeader`.
     pub fn without_forwarding(mut self) -> Self {
-        self.scope.forwards = false;
+        self.any.scope.forwards = false;
         self
     }
 
-    fn new(call: impl Call<M> + 'static) -> Self {
-        Request {
-            scope: Scope { group: GroupId::FIRST, deadline: None, forwards: true },
-            call: Box::new(call),
-        }
+    fn new(call: impl OpenRequest + 'static) -> Self {
+        Request { any: AnyRequest::new(Box::new(call)), machine: PhantomData }
     }
 
     fn admin<T: DeserializeOwned>(
@@ -186,20 +211,14 @@ impl<M: Machine> Request<M> {
         done: impl FnOnce(Result<T, AdminError>) + Send + 'static,
     ) -> Self {
         let done = |result: Result<Bytes, AdminError>| done(result.and_then(|reply| from_json(&reply)));
-        Task { operation, covers_groups: true, persists: true }.into_request(done)
-    }
-}
-
-impl Task {
-    /// Returns the request that carries it out.
-    pub fn into_request<M: Machine>(self, caller: impl Caller + 'static) -> Request<M> {
-        Request::new(Administering::new(self, Box::new(caller)))
+        let task = AdminTask { operation, covers_groups: true, persists: true };
+        Request { any: AnyRequest::admin(task, Box::new(done)), machine: PhantomData }
     }
 }
 
 impl<M: Machine> fmt::Debug for Request<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Request").field("group", &self.scope.group).finish_non_exhaustive()
+        f.debug_struct("Request").field("group", &self.any.scope.group).finish_non_exhaustive()
     }
 }
 

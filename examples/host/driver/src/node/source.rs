@@ -1,33 +1,59 @@
 //! The state machine with which a node starts, in memory or on disk.
 
+use std::marker::PhantomData;
 use std::path::{Path, PathBuf, absolute};
 use std::{fmt, io};
 
 use super::error::StartError;
-use crate::machine::{DurableMachine, Machine, OnDisk, StateMachine};
+use crate::applier::NewMachine;
+use crate::machine::{DurableMachine, Machine, OnDisk, Profile, StateMachine};
 
 /// The state machine for a start: a [`StateMachine`], or the result of [`on_disk`].
 pub struct MachineSource<'a, M> {
+    pub(crate) any: AnySource<'a>,
+    machine: PhantomData<fn() -> M>,
+}
+
+/// A [`MachineSource`] without the type of its machine.
+pub struct AnySource<'a> {
+    pub(super) profile: Profile,
     /// The files that a repair sets aside. `None` if they are unknown.
     pub(crate) files: Option<Vec<PathBuf>>,
-    open: Box<dyn FnMut() -> io::Result<M> + Send + 'a>,
+    open: Box<dyn FnMut() -> io::Result<NewMachine> + Send + 'a>,
     is_damage: fn(&io::Error) -> bool,
 }
 
+impl<'a, M> From<MachineSource<'a, M>> for AnySource<'a> {
+    fn from(source: MachineSource<'a, M>) -> AnySource<'a> {
+        source.any
+    }
+}
+
 impl<M: Machine> MachineSource<'_, M> {
+    pub(crate) fn of(machine: M) -> Self {
+        MachineSource { any: AnySource::of(NewMachine::new(machine)), machine: PhantomData }
+    }
+}
+
+impl AnySource<'_> {
+    /// Returns whether it is a [`DurableMachine`].
+    pub fn is_on_disk(&self) -> bool {
+        self.profile.is_on_disk
+    }
+
     /// Wraps a machine that can't be opened again.
-    #[doc(hidden)]
-    pub fn of(machine: M) -> Self {
+    pub fn of(machine: NewMachine) -> Self {
+        let profile = machine.profile;
         let mut machine = Some(machine);
-        MachineSource {
-            files: (!M::IS_ON_DISK).then(Vec::new),
+        AnySource {
+            profile,
+            files: (!profile.is_on_disk).then(Vec::new),
             open: Box::new(move || machine.take().ok_or_else(|| io::Error::other("start the node again"))),
             is_damage: |_| false,
         }
     }
 
     /// Returns the files that a repair sets aside, which must not contain the data directory.
-    #[doc(hidden)]
     pub fn files_beside(&self, data_dir: &Path) -> Result<Option<Vec<PathBuf>>, StartError> {
         let data_dir = absolute(data_dir).unwrap_or_default();
         match self.files.iter().flatten().find(|path| absolute(path).is_ok_and(|it| data_dir.starts_with(it)))
@@ -41,7 +67,7 @@ impl<M: Machine> MachineSource<'_, M> {
     }
 
     /// Returns the machine, or else the damage of its files. The outer error is one that no repair fixes.
-    pub(super) fn open(&mut self) -> Result<Result<M, StartError>, StartError> {
+    pub(super) fn open(&mut self) -> Result<Result<NewMachine, StartError>, StartError> {
         let unopened = |error| StartError::Machine(format!("its files can't be opened: {error}"));
         match (self.open)() {
             Err(error) if !(self.is_damage)(&error) => Err(unopened(error)),
@@ -58,7 +84,7 @@ impl<M: StateMachine> From<M> for MachineSource<'_, M> {
 
 impl<M> fmt::Debug for MachineSource<'_, M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineSource").field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("MachineSource").field("files", &self.any.files).finish_non_exhaustive()
     }
 }
 
@@ -72,9 +98,11 @@ pub fn on_disk<'a, D: DurableMachine>(
     files: impl IntoIterator<Item = PathBuf>,
     mut open: impl FnMut() -> io::Result<D> + Send + 'a,
 ) -> MachineSource<'a, OnDisk<D>> {
-    MachineSource {
+    let any = AnySource {
+        profile: Profile::of::<OnDisk<D>>(),
         files: Some(files.into_iter().collect()),
-        open: Box::new(move || open().map(OnDisk::new)),
+        open: Box::new(move || Ok(NewMachine::new(OnDisk::new(open()?)))),
         is_damage: D::is_damage,
-    }
+    };
+    MachineSource { any, machine: PhantomData }
 }

@@ -14,17 +14,20 @@ mod transports;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{ProposeError, ReadError, ReadMode};
 use raft_proto::Index;
 use tempfile::TempDir;
 
+use super::engine::polling::network;
 use super::*;
 use crate::driver::{AdminError, Member};
 use crate::fixtures::{id, scratch};
 use crate::health::{ClusterHealth, ProblemKind};
 use crate::{Codec, MAX_COMMAND, RequestId, StateMachine, WriteError, WriteSnapshot, logging};
+use crate::{Fatal, GroupId};
 
 const FIRST: GroupId = GroupId::FIRST;
 
@@ -394,7 +397,7 @@ fn the_late_greetings_of_a_dead_process_begin_no_session() {
         .sent
         .extend(late.into_iter().filter(|(_, it)| Datagram::decode(it.clone()).unwrap().from() == id(3)));
     (0..3).for_each(|_| world.step());
-    assert!(world.nodes.values().all(|node| node.connected(id(3)).is_none()));
+    assert!(world.nodes.values().all(|node| node.engine.connected(id(3)).is_none()));
 }
 
 #[test]
@@ -426,7 +429,8 @@ fn wrong_settings_are_refused_with_advice() {
 fn a_panic_in_the_leaders_check_refuses_a_forwarded_write() {
     let mut world = World::new(3);
     let (leader, follower) = world.settle();
-    world.nodes[&leader].group(FIRST).unwrap().applier.lock().unwrap().check_command = |_, _| panic!("a bug");
+    world.nodes[&leader].engine.group(FIRST).unwrap().machine.lock::<Text>().check_command =
+        |_, _| panic!("a bug");
     assert!(matches!(world.write(follower, "a"), Err(WriteError::Refused(why)) if why.contains("a bug")));
     assert_eq!(world.write(leader, "b"), Ok(1));
 }
@@ -479,7 +483,7 @@ fn a_follower_is_unhealthy_while_its_stuck_leader_refuses_writes() {
     });
     let (leader, follower) = world.settle();
     // A claimed mailbox gets no job.
-    let mailbox = world.nodes[&leader].group(FIRST).unwrap().mailbox.clone();
+    let mailbox = world.nodes[&leader].engine.group(FIRST).unwrap().machine.mailbox.clone();
     mailbox.push(crate::applier::Task::Apply(Vec::new()));
     assert!(mailbox.claim());
     assert_eq!(

@@ -27,14 +27,15 @@ use raft_proto::{Index, LogPosition, NodeId, Payload, Term};
 use self::backoff::Backoff;
 pub(crate) use self::outputs::OutputMemory;
 use self::outputs::Outputs;
-use crate::machine::Envelope;
+use crate::machine::{Envelope, OutputType};
 use crate::oneshot;
 use crate::parts::part::{Moment, Part};
 use crate::parts::peers::Peers;
 use crate::protocol::relay::{Outbox, Refusal, Relay};
 use crate::protocol::report::TOLERANT;
 use crate::request::admin::AdminError;
-use crate::request::write::{Answer, Write, WriteError};
+use crate::request::answer::{Answer, AnyWrite};
+use crate::request::write::WriteError;
 
 /// The number of bytes of commands that may wait for the leader's first reply. Further writes are refused.
 const UNANSWERED_BYTES: usize = 64 << 20;
@@ -64,26 +65,26 @@ pub struct ReceivedCall {
 }
 
 /// Writes that wait for the leader's first reply.
-struct Unanswered<T> {
+struct Unanswered {
     leader: NodeId,
     term: Term,
     /// An index that the leader's log had reached before they were sent.
     after: Index,
-    writes: Vec<Write<T>>,
+    writes: Vec<AnyWrite>,
     /// Whether the leader's present process would recognise a copy.
     is_repeatable: bool,
     backoff: Backoff,
 }
 
 /// A request that isn't a command, and waits for its reply.
-struct Call {
+struct SentCall {
     to: NodeId,
     relay: Relay,
     answer: CallAnswer,
     backoff: Backoff,
 }
 
-impl<T> Unanswered<T> {
+impl Unanswered {
     fn relay(&self, id: u64) -> Relay {
         let commands = self.writes.iter().map(|write| write.command.clone()).collect();
         Relay::Propose { id, term: self.term, commands }
@@ -97,8 +98,8 @@ impl<T> Unanswered<T> {
     fn fail_deduplicated(&mut self) {
         for write in self.writes.iter_mut().filter(|write| !write.answer.is_closed()) {
             if Envelope::open(&write.command).is_some_and(|(envelope, _)| envelope.is_deduplicated()) {
-                let answer = std::mem::replace(&mut write.answer, oneshot::channel().0);
-                let _ = answer.send(Err(WriteError::Unknown(NO_REPLY)));
+                let answer = std::mem::replace(&mut write.answer, Answer::closed());
+                answer.fail(WriteError::Unknown(NO_REPLY));
             }
         }
     }
@@ -108,36 +109,38 @@ impl<T> Unanswered<T> {
     }
 
     fn fail(self, error: &WriteError) {
-        self.writes.into_iter().for_each(|write| drop(write.answer.send(Err(error.clone()))));
+        for write in self.writes {
+            write.answer.fail(error.clone());
+        }
     }
 }
 
 /// The requests between this node and its leader, or its followers.
-pub(crate) struct Forwarding<T> {
+pub(crate) struct Forwarding {
     /// The id of the last request.
     last_id: u64,
-    unanswered: BTreeMap<u64, Unanswered<T>>,
+    unanswered: BTreeMap<u64, Unanswered>,
     unanswered_bytes: usize,
-    outputs: Outputs<T>,
+    outputs: Outputs,
     /// Whether all drivers of the group belong to a `Node`.
     repeats: bool,
     /// The first batch that was answered since the last tick, and the last of all.
     first_answered: Option<u64>,
     last_answered: u64,
-    calls: BTreeMap<u64, Call>,
+    calls: BTreeMap<u64, SentCall>,
     received: Vec<ReceivedCall>,
     /// On the leader: the last index for which each follower's clients wait.
     awaited: BTreeMap<NodeId, Index>,
 }
 
-impl<T> Forwarding<T> {
+impl Forwarding {
     /// Starts with ids that follow from a random `seed`, so that a reply to an earlier process matches none.
-    pub(crate) fn new(seed: u64) -> Forwarding<T> {
+    pub(crate) fn new(seed: u64, output: OutputType) -> Forwarding {
         Forwarding {
             last_id: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1,
             unanswered: BTreeMap::new(),
             unanswered_bytes: 0,
-            outputs: Outputs::new(),
+            outputs: Outputs::new(output),
             repeats: false,
             first_answered: None,
             last_answered: 0,
@@ -183,7 +186,7 @@ impl<T> Forwarding<T> {
         let id = self.next_id();
         let relay = relay(id);
         out.push((to, relay.clone()));
-        self.calls.insert(id, Call { to, relay, answer, backoff: Backoff::new(0) });
+        self.calls.insert(id, SentCall { to, relay, answer, backoff: Backoff::new(0) });
     }
 
     /// Sends writes to the leader of `term`, whose log is known to have reached `after`.
@@ -192,7 +195,7 @@ impl<T> Forwarding<T> {
         leader: NodeId,
         term: Term,
         after: Index,
-        writes: Vec<Write<T>>,
+        writes: Vec<AnyWrite>,
         peers: &Peers,
         out: &mut Outbox,
     ) {
@@ -235,7 +238,7 @@ impl<T> Forwarding<T> {
                 batch.fail_deduplicated();
             }
         }
-        for Call { to, relay, answer, backoff } in self.calls.values_mut() {
+        for SentCall { to, relay, answer, backoff } in self.calls.values_mut() {
             let is_repeatable = relay.repeatable().is_some() && peers.protocol(*to) >= TOLERANT;
             if backoff.tick(is_repeatable && !answer.is_closed()) {
                 out.push((*to, relay.clone()));
@@ -244,7 +247,7 @@ impl<T> Forwarding<T> {
     }
 
     /// Returns where the output of a committed entry without a caller must go, if a reply may yet claim it.
-    pub(crate) fn keep_output(&mut self, position: LogPosition, command: &Bytes) -> Option<Answer<T>> {
+    pub(crate) fn keep_output(&mut self, position: LogPosition, command: &Bytes) -> Option<Answer> {
         let earlier = self.unanswered.values().take_while(|batch| batch.after < position.index);
         let begun = earlier.filter(|batch| batch.writes.first().is_some_and(|it| it.command == *command));
         self.outputs.keep(position, begun.map(|batch| batch.writes.len()).max().unwrap_or(0), command.len())
@@ -268,7 +271,7 @@ impl<T> Forwarding<T> {
         first: Index,
         refused: Vec<(u32, String)>,
         handed: Index,
-        mut appended: impl FnMut(LogPosition, Write<T>),
+        mut appended: impl FnMut(LogPosition, AnyWrite),
     ) {
         let Some(batch) = self.take_answered(leader, id) else { return };
         if !batch.is_repeatable {
@@ -281,14 +284,14 @@ impl<T> Forwarding<T> {
         for (position, write) in (0..).zip(batch.writes) {
             if let Some((_, reason)) = refused.next_if(|(refused, _)| *refused == position) {
                 let reason = format!("{reason} (on the leader, node {leader}, which may need an upgrade)");
-                let _ = write.answer.send(Err(WriteError::Refused(reason)));
+                write.answer.fail(WriteError::Refused(reason));
                 continue;
             }
             let position = LogPosition::new(batch.term, index);
             if index > handed {
                 appended(position, write);
             } else if let Err(answer) = self.outputs.claim(position, write.answer) {
-                let _ = answer.send(Err(WriteError::Unknown(NO_REPLY)));
+                answer.fail(WriteError::Unknown(NO_REPLY));
             }
             index = index.next();
         }
@@ -334,7 +337,7 @@ impl<T> Forwarding<T> {
         of_batch.or(self.calls.get(&id).map(|call| &call.backoff))
     }
 
-    fn take_answered(&mut self, leader: NodeId, id: u64) -> Option<Unanswered<T>> {
+    fn take_answered(&mut self, leader: NodeId, id: u64) -> Option<Unanswered> {
         let batch = self.take(leader, id)?;
         self.first_answered = Some(self.first_answered.unwrap_or(id).min(id));
         self.last_answered = self.last_answered.max(id);
@@ -342,12 +345,12 @@ impl<T> Forwarding<T> {
     }
 
     /// Removes the batch with this id, if it was sent to `leader`.
-    fn take(&mut self, leader: NodeId, id: u64) -> Option<Unanswered<T>> {
+    fn take(&mut self, leader: NodeId, id: u64) -> Option<Unanswered> {
         self.unanswered.get(&id).filter(|batch| batch.leader == leader)?;
         self.unanswered.remove(&id).inspect(|batch| self.unanswered_bytes -= batch.bytes())
     }
 
-    fn take_all(&mut self, condition: impl Fn(u64, &Unanswered<T>) -> bool) -> Vec<Unanswered<T>> {
+    fn take_all(&mut self, condition: impl Fn(u64, &Unanswered) -> bool) -> Vec<Unanswered> {
         let found = self.unanswered.iter().filter(|(id, batch)| condition(**id, batch));
         let found: Vec<_> = found.map(|(id, batch)| (batch.leader, *id)).collect();
         found.into_iter().filter_map(|(leader, id)| self.take(leader, id)).collect()
@@ -362,8 +365,7 @@ impl<T> Forwarding<T> {
             // An equal command may be this write or another client's.
             let is_absent = committed.as_ref().is_some_and(|committed| !committed.contains(&write.command));
             let superseded = WriteError::Superseded { term: end.term, index: end.index };
-            let _ =
-                write.answer.send(Err(if is_absent { superseded } else { WriteError::Unknown(NO_REPLY) }));
+            write.answer.fail(if is_absent { superseded } else { WriteError::Unknown(NO_REPLY) });
         }
     }
 
@@ -387,7 +389,7 @@ impl<T> Forwarding<T> {
 
     pub(crate) fn end_call(&mut self, leader: NodeId, id: u64, result: Result<Bytes, AdminError>) {
         if self.calls.get(&id).is_some_and(|call| call.to == leader)
-            && let Some(Call { answer, .. }) = self.calls.remove(&id)
+            && let Some(SentCall { answer, .. }) = self.calls.remove(&id)
         {
             let _ = answer.send(result);
         }
@@ -440,7 +442,7 @@ fn commands_between(log: &impl Storage, after: Index, before: Index) -> Option<B
     Some(commands)
 }
 
-impl<T> Part for Forwarding<T> {
+impl Part for Forwarding {
     fn needs_ticks(&self, _: &Moment) -> bool {
         self.len() > 0 || !self.outputs.is_empty()
     }

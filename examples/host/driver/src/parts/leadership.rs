@@ -171,7 +171,7 @@ impl Situation<'_> {
 
 /// The last request to a node to lead.
 #[derive(Clone, Copy, Debug)]
-struct Request {
+struct TransferAttempt {
     at: u64,
     term: Term,
     /// The number of periods until the next one.
@@ -194,7 +194,7 @@ pub(crate) struct Leadership {
     commits: [Index; 2],
     /// The time since which each reason has held for a follower without a break.
     better: Vec<((Reason, NodeId), u64)>,
-    requests: BTreeMap<NodeId, Request>,
+    requests: BTreeMap<NodeId, TransferAttempt>,
 }
 
 impl Leadership {
@@ -264,7 +264,8 @@ impl Leadership {
         };
         let last = self.requests.get(&to).filter(|last| self.periods_since(last) < RESET_PAUSE_AFTER);
         let pause = last.map_or(MIN_PAUSE, |last| MAX_PAUSE.min(last.pause * 2));
-        self.requests.insert(to, Request { at: self.uptime.unwrap_or(self.now), term: self.term.0, pause });
+        self.requests
+            .insert(to, TransferAttempt { at: self.uptime.unwrap_or(self.now), term: self.term.0, pause });
         Some((to, reason))
     }
 
@@ -287,7 +288,7 @@ impl Leadership {
         follower.matched >= self.commits[0]
     }
 
-    fn periods_since(&self, request: &Request) -> u64 {
+    fn periods_since(&self, request: &TransferAttempt) -> u64 {
         self.uptime.unwrap_or(self.now).saturating_sub(request.at) / self.period
     }
 

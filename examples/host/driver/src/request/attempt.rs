@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::write::Write;
+use super::answer::AnyWrite;
 
 /// A write for a group's queue.
-pub struct Attempt<T> {
-    pub write: Write<T>,
+pub struct Attempt {
+    pub write: AnyWrite,
     /// The command without its request id, if it still needs the machine's `check`.
     pub unchecked: Option<Bytes>,
     pub forwards: bool,

@@ -11,9 +11,6 @@ use crate::oneshot;
 /// The maximum size of a command, in bytes. Larger ones don't fit into a message to the other nodes.
 pub const MAX_COMMAND: usize = 32 << 20;
 
-/// Receives the outcome of a write.
-pub type Answer<T> = oneshot::Sender<Result<Applied<T>, WriteError>>;
-
 /// A command to replicate.
 #[derive(Debug)]
 pub struct Write<T> {

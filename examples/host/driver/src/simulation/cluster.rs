@@ -134,17 +134,17 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         self.node_mut(id).process.as_deref_mut()
     }
 
-    pub(super) fn replica(&self, at: Place) -> Option<&Replica<M>> {
-        self.node(at.id).process.as_ref()?.node.group(at.group_id())
+    pub(super) fn replica(&self, at: Place) -> Option<&Replica> {
+        self.node(at.id).process.as_ref()?.node.engine.group(at.group_id())
     }
 
-    pub(super) fn replica_mut(&mut self, at: Place) -> Option<&mut Replica<M>> {
+    pub(super) fn replica_mut(&mut self, at: Place) -> Option<&mut Replica> {
         let (now, is_suspended) = (self.clock(), self.suspension(at.id).is_some());
         let node = &mut self.process(at.id)?.node;
         if !is_suspended {
-            node.advance(now);
+            node.engine.advance(now);
         }
-        node.group_mut(at.group_id())
+        node.engine.group_mut(at.group_id())
     }
 
     /// Returns a group's running leader with the highest term.
@@ -194,7 +194,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
     }
 
     /// Passes an input to a replica, if it is running, and does the work that results.
-    pub(super) fn with(&mut self, at: Place, input: impl FnOnce(&mut Replica<M>)) -> Check {
+    pub(super) fn with(&mut self, at: Place, input: impl FnOnce(&mut Replica)) -> Check {
         self.replica_mut(at).map(input);
         self.work(at.id)
     }
@@ -275,7 +275,7 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Cluster<'a, M, V> {
         let (now, clock, is_suspended) = (self.now(), self.clock(), self.suspension(id).is_some());
         loop {
             let Some(process) = self.process(id).filter(|_| !is_suspended) else { return Ok(()) };
-            match (process.node.poll(clock), process.node.failure().cloned()) {
+            match (process.node.poll(clock), process.node.engine.failure().cloned()) {
                 (Ok(Some(Action::Send(_, datagram))), _) => self.send(&datagram)?,
                 (Ok(Some(Action::Run(job))), _) => self.schedule(id, job),
                 (Err(failure), _) | (_, Some(failure)) => return self.stop(id, &failure),

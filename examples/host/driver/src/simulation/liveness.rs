@@ -68,7 +68,7 @@ fn attempt<M: Machine<Output: Debug>, V: Comparable>(
     for at in requests.cluster.members() {
         let Group { clients, reference } = &requests.cluster.groups[at.group];
         let (last, waiting) = (reference.last_effect(), clients.waiting_on(at));
-        let applier = requests.cluster.replica(at).map(|replica| replica.applier());
+        let applier = requests.cluster.replica(at).map(|replica| replica.machine.lock::<M>());
         let (applied, version) =
             applier.map(|it| (it.applied(), it.machine.command_version())).unwrap_or_default();
         // Only the reply to a later write shows that the leader has forgotten an earlier one.

@@ -7,7 +7,7 @@ use raft_proto::{Body, Entry, Message, NodeId, Snapshot};
 use raft_sim::network::NetworkConditions;
 
 use super::settings::SECOND;
-use crate::node::network::datagram::Content;
+use crate::node::engine::polling::network::datagram::Content;
 use crate::node::{Datagram, Lane};
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;

@@ -26,7 +26,7 @@ pub(super) struct Process<M: Machine> {
 impl<M: Machine> Process<M> {
     /// Returns damage that the node has found, and hasn't healed yet.
     pub(super) fn damage(&self) -> Option<Damage> {
-        self.node.directory()?.reader.damage().pop()
+        self.node.engine.directory()?.reader.damage().pop()
     }
 }
 
@@ -107,7 +107,7 @@ impl<M: Machine> Node<M> {
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.node.waiting().is_some())
+        self.process.as_ref().is_some_and(|process| process.node.engine.waiting().is_some())
     }
 
     /// Returns the health of all its groups, if they run.

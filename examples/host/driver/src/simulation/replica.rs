@@ -1,7 +1,6 @@
 //! The questions that the simulation asks about one group of a running node.
 
 use std::fmt::Debug;
-use std::sync::{MutexGuard, PoisonError};
 
 use raft_core::RoleKind;
 use raft_proto::{ConfState, Index, NodeId};
@@ -9,18 +8,13 @@ use raft_proto::{ConfState, Index, NodeId};
 use super::outcome::Check;
 use super::reference::Reference;
 use super::subject::Comparable;
-use crate::applier::Applier;
 use crate::machine::Machine;
-use crate::node::group::Group;
 use crate::node::job::{Done, Job, Outcome};
+use crate::node::turn::group::Group;
 
-pub(super) type Replica<M> = Group<M>;
+pub(super) type Replica = Group;
 
-impl<M: Machine<Output: Debug>> Replica<M> {
-    pub(super) fn applier(&self) -> MutexGuard<'_, Applier<M>> {
-        self.applier.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
+impl Replica {
     pub(super) fn leads(&self) -> bool {
         self.driver.raft().role() == RoleKind::Leader
     }
@@ -34,19 +28,21 @@ impl<M: Machine<Output: Debug>> Replica<M> {
     }
 
     /// Runs a task, and checks the state after it. Also returns the index of an installed snapshot.
-    pub(super) fn run_task<V: Comparable>(
+    pub(super) fn run_task<M: Machine<Output: Debug>, V: Comparable>(
         &self,
         job: Job,
         reference: &Reference<'_, M, V>,
     ) -> Check<(Done, Option<Index>)> {
-        let restored = || self.mailbox.reports(|reports| reports.restored);
+        let restored = || self.machine.mailbox.reports(|reports| reports.restored);
         let (before, done) = (restored(), job.run());
         let panic = if let Outcome::Failed(failure) = &done.outcome { Some(failure.clone()) } else { None };
-        if let Some(failure) = panic.or_else(|| self.mailbox.reports(|reports| reports.failure.clone())) {
+        if let Some(failure) =
+            panic.or_else(|| self.machine.mailbox.reports(|reports| reports.failure.clone()))
+        {
             return Err(format!("stops: {failure}"));
         }
         let installed = Some(restored()).filter(|index| *index != before);
-        let compared = reference.compare(&self.machine.read(), self.applier().applied());
+        let compared = reference.compare(&self.machine.shared::<M>().read(), self.machine.applier.applied());
         compared.map(|()| (done, installed)).map_err(|problem| match installed.is_some() {
             true => format!(
                 "installs a snapshot and {problem}. A snapshot must hold the whole state, as it was when \

@@ -112,8 +112,8 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
             (Some(id), 3) => id,
             (Some(id), _) => RequestId { serial: id.serial + 1, ..id },
         };
-        let stamping = self.cluster.replica(at).filter(|it| it.machine.has_stamps() && self.rng.bool());
-        let since = stamping.map(|replica| replica.applier().applied());
+        let stamping = self.cluster.replica(at).filter(|it| it.machine.facts.has_stamps() && self.rng.bool());
+        let since = stamping.map(|replica| replica.machine.applier.applied());
         *client = Client { last: Some(id), unfinished: Some(id.wrap(command)), since };
     }
 
@@ -153,7 +153,9 @@ impl<'a, M: Machine<Output: Debug>, V: Comparable> Requests<'a, M, V> {
     /// Returns a command that the replica's `check` and version allow, or `None` if its node is down.
     pub(super) fn command(&mut self, at: Place, variant: u64) -> Check<Option<Bytes>> {
         let (subject, mut rng) = (self.cluster.subject, Rng::with_seed(self.commands.u64(..) ^ variant));
-        let Some(machine) = self.cluster.replica(at).map(|it| &it.machine) else { return Ok(None) };
+        let Some(machine) = self.cluster.replica(at).map(|it| it.machine.shared::<M>()) else {
+            return Ok(None);
+        };
         let version = machine.command_version().min(self.cluster.node(at.id).commands);
         let mut commands = std::iter::repeat_with(|| (subject.command)(&mut rng)).take(REFUSALS);
         // The first call reports a panic, which a node would turn into a refusal.

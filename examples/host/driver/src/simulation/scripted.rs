@@ -26,7 +26,7 @@ use crate::driver::{Applied, Applier, Driver, Offering, WriteError, oneshot};
 use crate::fixtures::{id, scratch};
 use crate::machine::{StateMachine, WriteSnapshot};
 use crate::node::Input;
-use crate::node::event::PeerEvent;
+use crate::node::turn::event::PeerEvent;
 use crate::protocol::packet::Packet;
 
 /// The ticks in a second, as in a host.
@@ -122,21 +122,21 @@ impl Cluster {
         self.requests.cluster.node_mut(id(node))
     }
 
-    fn replica(&mut self, node: u64) -> &mut Replica<Sum> {
+    fn replica(&mut self, node: u64) -> &mut Replica {
         self.requests.cluster.replica_mut(Place { id: id(node), group: self.group }).unwrap()
     }
 
     /// Returns a running node's driver. It works on your inputs once time passes.
-    pub(crate) fn driver(&mut self, node: u64) -> &mut Driver<Sum, Offering<LogReader>> {
+    pub(crate) fn driver(&mut self, node: u64) -> &mut Driver<(), Offering<LogReader>> {
         &mut self.replica(node).driver
     }
 
     pub(crate) fn applier(&mut self, node: u64) -> MutexGuard<'_, Applier<Sum>> {
-        self.replica(node).applier()
+        self.replica(node).machine.lock::<Sum>()
     }
 
     pub(crate) fn log(&mut self, node: u64) -> &LogReader {
-        &self.node(node).running().unwrap().node.directory().unwrap().reader
+        &self.node(node).running().unwrap().node.engine.directory().unwrap().reader
     }
 
     /// Returns the entries of the first group that a node has stored, including those in snapshots.
@@ -170,7 +170,7 @@ impl Cluster {
         let write = clients.write(at, vec![0; 8].into(), reference.last(), is_forwarded);
         let (caller, outcome) = oneshot::channel();
         clients.report_last_to(caller);
-        self.driver(on).submit(vec![write], true);
+        self.driver(on).submit_any(vec![write.into()], true);
         outcome
     }
 
@@ -203,7 +203,7 @@ impl Cluster {
         inner.start(node).unwrap();
         let links = inner.settings.peers(node).flat_map(|peer| [(node, peer), (peer, node)]);
         for (from, to) in links {
-            inner.node_mut(from).process.iter_mut().for_each(|process| process.node.greet(to));
+            inner.node_mut(from).process.iter_mut().for_each(|process| process.node.engine.greet(to));
             inner.work(from).unwrap();
         }
         // The time for the handshakes.
@@ -260,7 +260,7 @@ impl Cluster {
                 body: Body::InstallSnapshot(raft_core::InstallSnapshot { snapshot }.into()),
             };
             let arrival = PeerEvent::Packet(id(from), Packet::Message(GroupId::FIRST, message));
-            receiver.process.as_mut().unwrap().node.on_peer(arrival);
+            receiver.process.as_mut().unwrap().node.engine.on_peer(arrival);
         }
     }
 

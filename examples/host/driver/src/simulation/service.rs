@@ -48,7 +48,7 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
     /// Returns the running nodes, each with the id of its process, which changes at a restart.
     pub fn running(&self) -> Vec<(NodeId, Uid)> {
         let running = self.nodes.iter().filter_map(Node::running);
-        running.map(|it| it.node.identity()).map(|own| (own.id, own.process)).collect()
+        running.map(|it| it.node.engine.identity()).map(|own| (own.id, own.process)).collect()
     }
 
     /// Returns whether there is a leader that has this node among its members.
@@ -63,7 +63,7 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
 
     /// Reads a node's state, which may be stale. Returns `None` if the node is down.
     pub fn read<T>(&self, id: NodeId, read: impl FnOnce(&M::State) -> T) -> Option<T> {
-        Some(M::lend_state(&self.replica(id)?.machine.read(), read))
+        Some(M::lend_state(&self.replica(id)?.machine.shared::<M>().read(), read))
     }
 
     /// Reads the state after all committed commands.
@@ -81,8 +81,8 @@ impl<M: Machine<Output: Debug>> Turn<'_, M> {
         outcome
     }
 
-    fn replica(&self, id: NodeId) -> Option<&Replica<M>> {
-        self.nodes.get(id.get() as usize - 1)?.running()?.node.group(GroupId::FIRST)
+    fn replica(&self, id: NodeId) -> Option<&Replica> {
+        self.nodes.get(id.get() as usize - 1)?.running()?.node.engine.group(GroupId::FIRST)
     }
 }
 

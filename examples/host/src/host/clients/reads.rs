@@ -6,14 +6,14 @@ use std::time::Duration;
 use raft_core::{ReadError, ReadMode};
 use raft_driver::Machine;
 use raft_driver::driver::{Read, is_transient};
-use raft_driver::internal::Event;
+use raft_driver::internal::HostEvent;
 use raft_proto::Index;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_options::{Consistency, ReadOptions};
 use crate::host::handle::Host;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// The time after which a read stops relying on a shared round trip alone. The caller that makes it may have
 /// stopped polling.
@@ -51,7 +51,8 @@ impl<M: Machine> Host<M> {
         self.confirm_with(options).await?;
         let mut read = Some(read);
         let mut attempt = || {
-            let result = self.group.machine.try_read(|state| read.take().map(|read| read(state)));
+            let result =
+                self.group.machine.shared::<M>().try_read(|state| read.take().map(|read| read(state)));
             let result = result.map(Option::flatten).transpose();
             if M::IS_ON_DISK && result.is_some() {
                 self.group.readers.wake_next();
@@ -86,7 +87,7 @@ impl<M: Machine> Host<M> {
             Consistency::Linearizable => ReadMode::Quorum,
             Consistency::Lease => ReadMode::Lease,
             Consistency::Stale if options.allow_incomplete || self.group.has_data() => {
-                return self.group.machine.check_intact();
+                return self.group.machine.facts.check_intact();
             }
             Consistency::Stale => return Box::pin(self.confirm_data(options)).await,
         };
@@ -107,13 +108,13 @@ impl<M: Machine> Host<M> {
                 break confirmed;
             }
         };
-        self.group.machine.check_intact().and(confirmed)
+        self.group.machine.facts.check_intact().and(confirmed)
     }
 
     async fn confirm_data(&self, options: ReadOptions) -> Result<(), ReadError> {
         let _ =
             timeout_at(options.deadline.unwrap_or_else(|| self.deadline()), self.group.await_data()).await;
-        self.group.machine.check_intact()?;
+        self.group.machine.facts.check_intact()?;
         let error = self.view().leader.map_or(ReadError::NoLeader, |_| ReadError::TimedOut);
         self.group.has_data().then_some(()).ok_or(error)
     }
@@ -141,20 +142,20 @@ impl<M: Machine> Host<M> {
     /// # Panics
     /// Panics if `apply` has panicked, because the state may include a part of a command.
     pub fn read_stale<T>(&self, read: impl FnOnce(&M::State) -> T) -> T {
-        self.group.machine.with_state(read)
+        self.group.machine.shared::<M>().with_state(read)
     }
 
     /// Makes one attempt to confirm a read, with a round trip of its own.
     pub(crate) async fn confirm_once(&self, mode: ReadMode, deadline: Instant) -> Result<(), ReadError> {
         let confirmed = timeout_at(deadline, self.request_read(mode)).await;
-        self.group.machine.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
+        self.group.machine.facts.check_intact().and(confirmed.unwrap_or(Err(ReadError::TimedOut)))
     }
 
     async fn request_read(&self, mode: ReadMode) -> Result<(), ReadError> {
         let (answer, answered) = oneshot::channel();
-        let read = Event::Read { group: self.group.id, read: Read { mode, answer } };
+        let read = HostEvent::Read { group: self.group.id, read: Read { mode, answer } };
         // If the node has stopped, this drops the answer.
-        drop(self.node.inputs.send(Input::Event(read)).await);
+        drop(self.node.inputs.send(LoopInput::Event(read)).await);
         answered.await.unwrap_or(Err(ReadError::NoLeader))
     }
 }

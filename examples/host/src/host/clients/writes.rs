@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::call_options::WriteOptions;
 use crate::deadline::after;
 use crate::host::handle::{Forwarding, Host};
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// The time after which a write begins to watch for the loss of its leader. Most have ended by then.
 const WATCH_AFTER: Duration = Duration::from_millis(200);
@@ -173,7 +173,7 @@ impl<M: Machine> Host<M> {
     /// Returns the latest version of commands that all members know. Encode no command that needs a later
     /// one: see [`StateMachine::COMMAND_VERSION`](crate::StateMachine::COMMAND_VERSION).
     pub fn command_version(&self) -> u32 {
-        self.group.machine.command_version()
+        self.group.machine.facts.command_version()
     }
 
     async fn attempt(
@@ -186,7 +186,7 @@ impl<M: Machine> Host<M> {
         options: &WriteOptions,
     ) -> Result<Applied<M::Output>, WriteError> {
         let (machine, applied) =
-            (&self.group.machine, options.id.map_or(Index::ZERO, |_| self.applied_index()));
+            (self.group.machine.shared::<M>(), options.id.map_or(Index::ZERO, |_| self.applied_index()));
         let entry = retries.prepare(machine, applied, command)?;
         WriteRetries::share_memory(command, &entry);
         let is_checked = WriteRetries::check_early(machine, command).transpose()?.is_some();
@@ -202,7 +202,7 @@ impl<M: Machine> Host<M> {
         };
         let ((answer, answered), claim) = (oneshot::channel(), Claim::default());
         let attempt = Attempt {
-            write: Write { number, command: entry, answer },
+            write: Write { number, command: entry, answer }.into(),
             unchecked: (!is_checked).then(|| command.clone()),
             forwards: retries.forwards,
             is_urgent: options.urgent,
@@ -210,7 +210,7 @@ impl<M: Machine> Host<M> {
             deadline: Duration::MAX,
             claim: claim.clone(),
         };
-        place.send(Input::Write(self.group.id, attempt, deadline));
+        place.send(LoopInput::Write(self.group.id, attempt, deadline));
         self.outcome(answered, deadline, options.leaderless_timeout).await.map_err(|error| {
             match retries.conclude(&claim, error) {
                 WriteError::Overloaded if self.view().leader.is_none() => NO_LEADER,

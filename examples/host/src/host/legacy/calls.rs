@@ -47,7 +47,7 @@ impl<M: Machine> Host<M> {
 
     #[deprecated(note = "use `backup`, which covers all groups, and which `NewCluster` can restore")]
     pub fn snapshot(&self) -> WriteSnapshot {
-        self.group.machine.freeze().unwrap_or_else(|error| Box::new(|_| Err(error)))
+        self.group.machine.shared::<M>().freeze().unwrap_or_else(|error| Box::new(|_| Err(error)))
     }
 
     #[deprecated(note = "use `set_member_with`")]

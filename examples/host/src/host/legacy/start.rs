@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use raft_driver::disk::Disk;
 use raft_driver::driver::LeaderPolicy;
-use raft_driver::internal::{Protections, Start};
-use raft_driver::node::{MachineSource, StartError, on_disk, uptime};
-use raft_driver::{DurableMachine, Machine, Node, OnDisk};
+use raft_driver::internal::{AnySource, Engine, NewMachine, Protections, Start};
+use raft_driver::node::{StartError, on_disk, uptime};
+use raft_driver::{DurableMachine, Machine, OnDisk};
 use slog::{Discard, Drain, Level, Logger, o};
 use tokio::net::TcpListener;
 
@@ -260,7 +260,7 @@ impl<M> HostBuilder<M> {
 
 impl<M: Machine> HostBuilder<M> {
     pub async fn start(self, machine: M) -> Result<Host<M>, StartError> {
-        self.prepare()?.start_from(MachineSource::of(machine)).await
+        self.prepare()?.start_from(AnySource::of(NewMachine::new(machine))).await.map(Host::typed)
     }
 }
 
@@ -270,7 +270,7 @@ impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
         files: impl IntoIterator<Item = PathBuf>,
         open: impl FnMut() -> io::Result<D> + Send,
     ) -> Result<Host<OnDisk<D>>, StartError> {
-        self.prepare()?.start_from(on_disk(files, open)).await
+        self.prepare()?.start_from(on_disk(files, open).into()).await.map(Host::typed)
     }
 }
 
@@ -299,7 +299,10 @@ impl<M: Machine> Host<M> {
         let settings = options.into_settings();
         let mut node = settings.for_node();
         node.hosted.advertise = Some(settings.advertised(&listener)?);
-        let node = with_machine::<M, _>(|| Node::run(&Start::new(Arc::new(node)), disk, machine, uptime()))?;
-        Host::launch(settings, node, listener)
+        let machine = NewMachine::new(machine);
+        let node = with_machine(M::IS_ON_DISK, || {
+            Engine::run(&Start::new(Arc::new(node)), disk, machine, uptime())
+        })?;
+        Host::launch(settings, node, listener).map(Host::typed)
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::host::handle::Host;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// # Damage
 impl<M: Machine> Host<M> {
@@ -45,7 +45,7 @@ impl<M: Machine> Host<M> {
         }
         let failure = self.node.directory.mark(Fatal::Damaged { reason: reason.to_owned() }).to_string();
         // Sending fails only if the node has stopped already.
-        let _ = self.node.inputs.send(Input::Failed(failure)).await;
+        let _ = self.node.inputs.send(LoopInput::Failed(failure)).await;
     }
 
     /// Declares that this node's cluster replaces an earlier one, whose members then can't stop the node by

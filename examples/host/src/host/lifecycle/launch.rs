@@ -1,19 +1,20 @@
 //! Gives a running node its connections and threads.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_driver::internal::{Handles, MAX_BYTES, OVERHEAD, caught};
+use raft_driver::GroupId;
+use raft_driver::internal::{Engine, Handles, MAX_BYTES, OVERHEAD, caught};
 use raft_driver::node::StartError;
-use raft_driver::{GroupId, Machine, Node};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 
 use crate::host::handle::{Common, Forwarding, Host};
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::metrics::Measured;
 use crate::host::settings::Settings;
 use crate::host::shared_group::SharedGroup;
@@ -36,21 +37,17 @@ const SHORTEST_PATIENCE: Duration = Duration::from_millis(500);
 const TRANSFERS: Duration = Duration::from_secs(5);
 
 /// The parts of a host, before its threads run.
-pub(crate) struct Parts<M: Machine> {
-    pub(crate) event_loop: EventLoop<M>,
-    pub(crate) writer: DiskWriter<M>,
-    pub(crate) queues: Queues<M>,
-    common: Arc<Common<M>>,
+pub(crate) struct Parts {
+    pub(crate) event_loop: EventLoop,
+    pub(crate) writer: DiskWriter,
+    pub(crate) queues: Queues,
+    common: Arc<Common>,
     end: watch::Sender<Option<Result<(), String>>>,
 }
 
-impl<M: Machine> Parts<M> {
+impl Parts {
     /// Connects the parts. Their tasks belong to the current runtime.
-    pub(crate) fn new(
-        settings: Settings,
-        node: Node<M>,
-        listener: TcpListener,
-    ) -> Result<Parts<M>, StartError> {
+    pub(crate) fn new(settings: Settings, node: Engine, listener: TcpListener) -> Result<Parts, StartError> {
         let Some(Handles { identity, directory, queue, first }) = node.handles() else {
             return Err(StartError::Options("the node waits for its repair".to_owned()));
         };
@@ -102,12 +99,12 @@ impl<M: Machine> Parts<M> {
     }
 }
 
-impl<M: Machine> Host<M> {
+impl Host<()> {
     pub(crate) fn launch(
         settings: Settings,
-        node: Node<M>,
+        node: Engine,
         listener: TcpListener,
-    ) -> Result<Host<M>, StartError> {
+    ) -> Result<Host<()>, StartError> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
         let parts = {
             let _entered = runtime.enter();
@@ -128,7 +125,7 @@ impl<M: Machine> Host<M> {
             transport.spawn(async move {
                 let _ = dropped.await;
                 // Sending fails only if the node has stopped already.
-                let _ = inputs.send(Input::Stop).await;
+                let _ = inputs.send(LoopInput::Stop).await;
             });
             Arc::new(guard)
         });
@@ -138,7 +135,7 @@ impl<M: Machine> Host<M> {
         let run = move || {
             caught(write).inspect_err(|reason| {
                 // Otherwise the event loop would wait for the disk. Sending fails only if it has ended.
-                let _ = inbox.blocking_send(Input::Failed(reason.clone()));
+                let _ = inbox.blocking_send(LoopInput::Failed(reason.clone()));
             })
         };
         let disk = thread("disk").spawn(run).map_err(StartError::Thread)?;
@@ -165,6 +162,7 @@ impl<M: Machine> Host<M> {
         };
         thread("node").spawn(run).map_err(StartError::Thread)?;
         Ok(Host {
+            machine: PhantomData,
             group: node.first.clone(),
             forwarding: if node.settings.protections.forwarding {
                 Forwarding::All

@@ -3,9 +3,8 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use raft_driver::internal::Effect;
+use raft_driver::internal::{Effect, Engine};
 use raft_driver::node::{StartError, uptime};
-use raft_driver::{Machine, Node};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -14,8 +13,8 @@ use crate::host::settings::Settings;
 use crate::transport::Observer;
 
 /// Runs the node until its round is over, and it must start again.
-pub(crate) async fn run_round<M: Machine>(
-    node: &mut Node<M>,
+pub(crate) async fn run_round(
+    node: &mut Engine,
     settings: &Settings,
     listener: &TcpListener,
 ) -> Result<(), StartError> {

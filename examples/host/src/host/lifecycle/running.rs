@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_driver::internal::Query;
+use raft_driver::internal::{NewMachine, Query};
 use raft_driver::node::StartError;
 use raft_driver::{GroupId, Machine};
 use raft_proto::{ConfState, NodeId};
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::start::with_machine;
 use crate::files::TlsFiles;
 use crate::host::handle::Host;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Tls;
 
@@ -25,7 +25,7 @@ impl<M: Machine> Host<M> {
     /// Returns the reason if the node has failed.
     pub async fn stop(&self) -> Result<(), String> {
         // Fails if the node has stopped already.
-        let _ = self.node.inputs.send(Input::Stop).await;
+        let _ = self.node.inputs.send(LoopInput::Stop).await;
         self.ended().await
     }
 
@@ -75,14 +75,15 @@ impl<M: Machine> Host<M> {
         {
             return Err(StartError::Deleted(id));
         }
+        let machine = NewMachine::new(machine);
         let directory = &self.node.directory;
-        let group = match with_machine::<M, _>(|| directory.open_group(id, voters, machine)) {
+        let group = match with_machine(M::IS_ON_DISK, || directory.open_group(id, voters, machine)) {
             Ok(group) => group,
             Err(error) => return Err(self.group_failed(id, error).await),
         };
         let host = Host { group: Arc::new(SharedGroup::new(group.handle())), ..self.clone() };
         let (answer, answered) = oneshot::channel();
-        let _ = self.node.inputs.send(Input::Start(group, host.group.clone(), answer)).await;
+        let _ = self.node.inputs.send(LoopInput::Start(group, host.group.clone(), answer)).await;
         answered.await.map_err(|_| stopped())?.map(|()| host)
     }
 

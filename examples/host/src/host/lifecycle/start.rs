@@ -2,12 +2,13 @@
 
 use std::net::SocketAddrV6;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::{io, thread};
 
-use raft_driver::internal::Start;
+use raft_driver::Machine;
+use raft_driver::internal::{AnySource, Engine, Start};
 use raft_driver::node::{MachineSource, StartError, uptime};
-use raft_driver::{Machine, Node};
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -15,6 +16,8 @@ use super::repair::run_round;
 use crate::host::handle::Host;
 use crate::host::settings::Settings;
 use crate::transport::OwnedPort;
+
+type Starting<'a> = Pin<Box<dyn Future<Output = Result<Host<()>, StartError>> + Send + 'a>>;
 
 /// The socket for other nodes.
 struct Port {
@@ -45,13 +48,15 @@ impl Settings {
         if let Some(bound) = self.listener.as_ref().and_then(|listener| listener.local_addr().ok()) {
             self.listen = bound.to_string();
         }
-        self.start_from(machine.into()).await
+        self.start_from(machine.into().into()).await.map(Host::typed)
     }
 
-    pub(crate) async fn start_from<M: Machine>(
-        mut self,
-        mut source: MachineSource<'_, M>,
-    ) -> Result<Host<M>, StartError> {
+    /// Boxes the start, because a future is compiled in the crate that polls it.
+    pub(crate) fn start_from(self, source: AnySource<'_>) -> Starting<'_> {
+        Box::pin(self.open_and_launch(source))
+    }
+
+    async fn open_and_launch(mut self, mut source: AnySource<'_>) -> Result<Host<()>, StartError> {
         let mut settings = self.for_node();
         settings.hosted.machine_files = source.files_beside(&self.data_dir)?;
         let mut opened = match self.open_disk() {
@@ -62,8 +67,9 @@ impl Settings {
         settings.hosted.advertise = Some(self.advertised(&listener)?);
         let mut start = Start::new(Arc::new(settings));
         let host = loop {
-            let mut node =
-                Box::new(with_machine::<M, _>(|| Node::open(start, opened, &mut source, uptime()))?);
+            let mut node = Box::new(with_machine(source.is_on_disk(), || {
+                Engine::open(start, opened, &mut source, uptime())
+            })?);
             if node.waiting_mut().is_none() {
                 break Host::launch(self, *node, listener)?;
             }
@@ -115,10 +121,11 @@ async fn listen(addr: &str) -> io::Result<TcpListener> {
 }
 
 /// Runs code that calls the state machine. One on disk may use functions that tokio forbids within a task.
-pub(crate) fn with_machine<M: Machine, T: Send>(
+pub(crate) fn with_machine<T: Send>(
+    is_on_disk: bool,
     run: impl FnOnce() -> Result<T, StartError> + Send,
 ) -> Result<T, StartError> {
-    if !M::IS_ON_DISK {
+    if !is_on_disk {
         return run();
     }
     thread::scope(|scope| {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prometheus_client::encoding::prometheus_text;
 use raft_driver::backup::{Progress, Summary};
 use raft_driver::driver::{AdminError, Member, Members};
-use raft_driver::internal::{CatchUp, Operation, Task, from_json};
+use raft_driver::internal::{AdminTask, CatchUp, Operation, from_json};
 use raft_driver::{GroupId, Machine};
 use raft_proto::NodeId;
 use slog::info;
@@ -210,7 +210,8 @@ async fn change<M: Machine>(
     deadline: Option<Instant>,
     report: impl FnMut(&CatchUp),
 ) -> Result<Bytes, AdminError> {
-    match host.carry_out(Task { operation, covers_groups: true, persists: true }, deadline, report).await {
+    match host.carry_out(AdminTask { operation, covers_groups: true, persists: true }, deadline, report).await
+    {
         Err(AdminError::NotLeader) => Err(no_leader("no leader can be reached from this node")),
         outcome => outcome,
     }

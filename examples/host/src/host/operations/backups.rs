@@ -101,7 +101,7 @@ impl<M: Machine> Host<M> {
         let written = spawn_blocking(move || {
             let mut to = Cancellable { to, caller: &reports };
             let mut writer =
-                Writer::new(&mut to, first.group.machine.cluster(), |now| _ = reports.send(*now))?;
+                Writer::new(&mut to, first.group.machine.facts.cluster(), |now| _ = reports.send(*now))?;
             for host in &groups {
                 let job = runtime.block_on(async {
                     tokio::select! {
@@ -125,7 +125,7 @@ impl<M: Machine> Host<M> {
 
     async fn freeze(&self, consistency: Consistency) -> Result<SnapshotJob, BackupError> {
         let group = self.group.id;
-        self.confirm(consistency).await.map_err(|error| match self.group.machine.failure() {
+        self.confirm(consistency).await.map_err(|error| match self.group.machine.facts.failure() {
             Some(failure) => BackupError::of(group)(failure),
             None if consistency == Consistency::Stale => {
                 BackupError::of(group)("this node doesn't have the data yet")
@@ -136,7 +136,7 @@ impl<M: Machine> Host<M> {
     }
 
     fn stopped_backup(&self) -> BackupError {
-        let failure = self.group.machine.failure().map(ToString::to_string);
+        let failure = self.group.machine.facts.failure().map(ToString::to_string);
         let failure = failure.or_else(|| self.node.ended.borrow().clone()?.err());
         BackupError::Group(self.group.id, failure.unwrap_or_else(|| "the node has stopped".to_owned()))
     }

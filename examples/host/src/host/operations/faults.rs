@@ -35,7 +35,7 @@ impl<M: Machine> Host<M> {
     /// # Errors
     /// Returns an error if the system refuses to start a thread.
     pub fn hang(&self, time: Duration) -> io::Result<()> {
-        let machine = self.group.machine.clone();
+        let machine = self.group.machine.shared::<M>().clone();
         let hold = move || {
             let _locked = machine.write();
             thread::sleep(time);

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::host::clients::call_options::Consistency;
 use crate::host::handle::Host;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// # Listing and deleting groups
 impl<M: Machine> Host<M> {
@@ -57,7 +57,7 @@ impl<M: Machine> Host<M> {
     /// Returns a handle to each group that runs on this node, in ascending order.
     pub(crate) async fn running_groups(&self) -> Vec<Host<M>> {
         let (answer, answered) = oneshot::channel();
-        let _ = self.node.inputs.send(Input::Groups(answer)).await;
+        let _ = self.node.inputs.send(LoopInput::Groups(answer)).await;
         answered.await.unwrap_or_default().into_iter().map(|group| Host { group, ..self.clone() }).collect()
     }
 

@@ -64,7 +64,7 @@ impl<M: Machine> Host<M> {
     /// cluster that is rebuilt or recovered gets another one. `None` until this node has applied the first
     /// leader's record.
     pub fn cluster_uid(&self) -> Option<Uid> {
-        self.group.machine.cluster()
+        self.group.machine.facts.cluster()
     }
 
     /// Returns the age of the disk write in progress, if it takes longer than an election timeout.

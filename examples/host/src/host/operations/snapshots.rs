@@ -2,12 +2,12 @@
 
 use raft_driver::Machine;
 use raft_driver::driver::AdminError;
-use raft_driver::node::Request;
+use raft_driver::internal::AnyRequest;
 use raft_proto::Index;
 use tokio::sync::oneshot;
 
 use crate::host::handle::Host;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// # Snapshots
 impl<M: Machine> Host<M> {
@@ -22,9 +22,10 @@ impl<M: Machine> Host<M> {
     /// Returns [`AdminError::NotDone`] if the snapshot can't be written, or if the node stops.
     pub async fn take_snapshot(&self) -> Result<Index, AdminError> {
         let (answer, answered) = oneshot::channel();
-        let request = Request::snapshot(|result| drop(answer.send(result))).in_group(self.group.id);
+        let request = AnyRequest::snapshot(Box::new(|result| drop(answer.send(result))));
+        let request = request.scoped(self.group.id, None, true);
         // If the node has stopped, this ends the request.
-        drop(self.node.inputs.send(Input::Request(request)).await);
+        drop(self.node.inputs.send(LoopInput::Request(request)).await);
         answered.await.unwrap_or_else(|_| Err(AdminError::NotDone("the node has stopped".to_owned())))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_driver::Machine;
 use raft_driver::driver::AdminError;
-use raft_driver::internal::{Caller, CatchUp, Operation, Task, from_json};
+use raft_driver::internal::{AdminTask, AnyRequest, Caller, CatchUp, Operation, from_json};
 use raft_driver::node::uptime;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::deadline::after;
 use crate::host::handle::{Forwarding, Host};
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 
 /// The time by which the event loop may be late with the outcome at a deadline.
 const GRACE: Duration = Duration::from_millis(500);
@@ -43,8 +43,8 @@ impl Caller for Waiter {
 
 impl<M: Machine> Host<M> {
     /// Returns the task of a method that earlier releases have too.
-    pub(crate) fn task(&self, operation: Operation) -> Task {
-        Task { operation, covers_groups: self.node.settings.protections.manage_groups, persists: false }
+    pub(crate) fn task(&self, operation: Operation) -> AdminTask {
+        AdminTask { operation, covers_groups: self.node.settings.protections.manage_groups, persists: false }
     }
 
     pub(crate) async fn operate<T: DeserializeOwned>(
@@ -58,22 +58,17 @@ impl<M: Machine> Host<M> {
     /// Returns the encoded reply. Without a deadline, the node continues as long as it makes progress.
     pub(crate) async fn carry_out(
         &self,
-        task: Task,
+        task: AdminTask,
         deadline: Option<Instant>,
         mut report: impl FnMut(&CatchUp),
     ) -> Result<Bytes, AdminError> {
         let (sender, mut news) = mpsc::unbounded_channel();
         let forwards = self.forwarding == Forwarding::All || matches!(task.operation, Operation::Service(_));
-        let mut request = task.into_request(Waiter(sender)).in_group(self.group.id);
-        if let Some(deadline) = deadline {
-            request = request.deadline(uptime().saturating_add(deadline - Instant::now()));
-        }
-        if !forwards {
-            request = request.without_forwarding();
-        }
+        let end = deadline.map(|deadline| uptime().saturating_add(deadline - Instant::now()));
+        let request = AnyRequest::admin(task, Box::new(Waiter(sender))).scoped(self.group.id, end, forwards);
         let limit = || deadline.unwrap_or_else(|| self.deadline());
         match timeout_at(limit(), self.node.inputs.reserve()).await {
-            Ok(place) => place.map_err(|_| STOPPED)?.send(Input::Request(request)),
+            Ok(place) => place.map_err(|_| STOPPED)?.send(LoopInput::Request(request)),
             Err(_) => return Err(AdminError::NotDone("too many requests are waiting".to_owned())),
         }
         loop {

@@ -32,6 +32,6 @@ impl<M: Machine> Host<M> {
     /// Returns whether new commands need [`confirm_upgrade`](Host::confirm_upgrade), as far as this node has
     /// applied the log. Call this on the first group.
     pub(crate) fn holds_upgrade(&self) -> bool {
-        self.node.settings.manual_upgrades || self.group.machine.is_upgrade_held()
+        self.node.settings.manual_upgrades || self.group.machine.facts.is_upgrade_held()
     }
 }

@@ -5,8 +5,7 @@ use std::thread::{self, Builder, available_parallelism};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_driver::driver::Shared;
-use raft_driver::{Machine, WriteError};
+use raft_driver::WriteError;
 
 /// The work for which another thread pays off.
 const PER_THREAD: Duration = Duration::from_millis(5);
@@ -14,15 +13,14 @@ const PER_THREAD: Duration = Duration::from_millis(5);
 static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
 
 /// Returns the result for each command. `cost` is the time for checking and applying one.
-pub(super) fn check_all<M: Machine>(
-    machine: &Shared<M>,
+pub(super) fn check_all(
+    check_one: &(dyn Fn(&Bytes) -> Result<(), WriteError> + Sync),
     commands: &[Bytes],
     cost: Duration,
 ) -> Vec<Result<(), WriteError>> {
-    let check = |commands: &[Bytes]| Vec::from_iter(commands.iter().map(|command| machine.check(command)));
+    let check = |commands: &[Bytes]| Vec::from_iter(commands.iter().map(check_one));
     let threads = (cost.div_duration_f64(PER_THREAD) * commands.len() as f64) as usize;
-    // A machine on disk takes one call at a time.
-    if threads < 2 || M::IS_ON_DISK {
+    if threads < 2 {
         return check(commands);
     }
     thread::scope(|scope| {

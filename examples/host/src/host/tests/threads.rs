@@ -52,8 +52,8 @@ fn an_idle_node_stores_its_commit_index() {
 
 /// A leader whose first thread has left the event loop for a write, while the second one stands by.
 struct Takeover {
-    inbox: mpsc::Sender<Input<Nothing>>,
-    pool: Arc<Pool<Nothing>>,
+    inbox: mpsc::Sender<LoopInput>,
+    pool: Arc<Pool>,
     /// Returns whether it has lost the loop.
     first: JoinHandle<bool>,
     second: JoinHandle<Result<(), String>>,
@@ -105,14 +105,14 @@ impl Takeover {
     /// Asks the event loop, and so returns only if a thread runs it.
     fn has(&self, problem: ProblemKind) -> bool {
         let (ask, mut answer) = oneshot::channel();
-        assert!(self.inbox.blocking_send(Input::Health(ask)).is_ok());
+        assert!(self.inbox.blocking_send(LoopInput::Health(ask)).is_ok());
         until(|| !answer.is_empty());
         answer.try_recv().unwrap().has(problem)
     }
 
     /// Returns the results of the event loop and of the disk thread.
     fn stop(self) -> [Result<(), String>; 2] {
-        let _ = self.inbox.blocking_send(Input::Stop);
+        let _ = self.inbox.blocking_send(LoopInput::Stop);
         until(|| self.disk.is_finished());
         assert!(self.first.join().unwrap(), "the loop stays with the second thread");
         self.pool.stop();

@@ -5,25 +5,24 @@
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_driver::Machine;
-use raft_driver::internal::{Event, LogQueue, PeerEvent, caught};
+use raft_driver::internal::{HostEvent, LogQueue, PeerEvent, caught};
 use tokio::sync::mpsc;
 
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::metrics::{Measured, Unfinished};
 use crate::transport::Transport;
 
-pub(crate) struct DiskWriter<M: Machine> {
+pub(crate) struct DiskWriter {
     pub(crate) queue: Arc<LogQueue>,
     pub(crate) transport: Arc<Transport>,
-    pub(crate) inbox: mpsc::Sender<Input<M>>,
+    pub(crate) inbox: mpsc::Sender<LoopInput>,
     pub(crate) peers: mpsc::Sender<PeerEvent>,
     pub(crate) measured: Measured,
     /// The write that waits for space.
     pub(crate) stalled: Option<Unfinished>,
 }
 
-impl<M: Machine> DiskWriter<M> {
+impl DiskWriter {
     /// Writes until the queue is empty or stalls.
     ///
     /// # Errors
@@ -46,24 +45,24 @@ impl<M: Machine> DiskWriter<M> {
             }
             written.batches.clear();
             // Sending fails only if the event loop has stopped.
-            let _ = self.inbox.blocking_send(Input::Event(Event::Written(Box::new(written))));
+            let _ = self.inbox.blocking_send(LoopInput::Event(HostEvent::Written(Box::new(written))));
         }
         Ok(())
     }
 }
 
 /// The writer, or the reason why nothing is written any more. Its lock keeps the results in order.
-type Writer<M> = Result<DiskWriter<M>, String>;
+type Writer = Result<DiskWriter, String>;
 
 /// A handle to the thread, which ends when this is dropped.
-pub(crate) struct DiskThread<M: Machine> {
+pub(crate) struct DiskThread {
     wake: SyncSender<()>,
-    writer: Arc<Mutex<Writer<M>>>,
+    writer: Arc<Mutex<Writer>>,
 }
 
-impl<M: Machine> DiskThread<M> {
+impl DiskThread {
     /// Returns the handle, and the function for the thread, which returns the reason if a write fails.
-    pub(crate) fn new(writer: DiskWriter<M>) -> (Arc<DiskThread<M>>, impl FnOnce() -> Result<(), String>) {
+    pub(crate) fn new(writer: DiskWriter) -> (Arc<DiskThread>, impl FnOnce() -> Result<(), String>) {
         let ((wake, woken), writer) = (sync_channel(1), Arc::new(Mutex::new(Ok(writer))));
         let handle = Arc::new(DiskThread { wake, writer: writer.clone() });
         (handle, move || {
@@ -93,7 +92,7 @@ impl<M: Machine> DiskThread<M> {
 }
 
 /// Writes, unless an earlier write has failed. Returns whether it has succeeded.
-fn attempt<M: Machine>(writer: &mut Writer<M>) -> bool {
+fn attempt(writer: &mut Writer) -> bool {
     if let Ok(open) = writer
         && let Err(reason) = caught(|| open.write_queued())
     {

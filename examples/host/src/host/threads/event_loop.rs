@@ -1,4 +1,4 @@
-//! Passes the queued inputs to the [`Node`], and performs its effects.
+//! Passes the queued inputs to the [`Engine`], and performs its effects.
 //!
 //! Nothing here waits for a disk, a peer or a state machine: writes go to the [`disk`](super::disk_thread)
 //! thread, commands go to the [pool](super::pool), other jobs go to the [workers](super::workers), and
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_driver::internal::{Effect, Event, PeerEvent};
-use raft_driver::{GroupId, Machine, Node, node};
+use raft_driver::GroupId;
+use raft_driver::internal::{Effect, Engine, HostEvent, PeerEvent};
 use slog::Logger;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -19,63 +19,63 @@ use super::publisher::Publisher;
 use super::runtime::HostRuntime;
 use super::workers::Workers;
 use crate::host::handle::Common;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::metrics::Measured;
 use crate::host::shared_group::SharedGroup;
 use crate::transport::Transport;
 
-pub(crate) struct EventLoop<M: Machine> {
+pub(crate) struct EventLoop {
     /// Dropped before the node, so that callers who lose their answer see that their group has ended.
-    pub(crate) groups: BTreeMap<GroupId, Publisher<M>>,
-    pub(crate) node: Node<M>,
-    pub(crate) inbox: mpsc::Sender<Input<M>>,
+    pub(crate) groups: BTreeMap<GroupId, Publisher>,
+    pub(crate) node: Engine,
+    pub(crate) inbox: mpsc::Sender<LoopInput>,
     pub(crate) transport: Arc<Transport>,
-    pub(crate) pool: Arc<Pool<M>>,
-    pub(crate) workers: Workers<M>,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) workers: Workers,
     /// Whether the log has tasks that no thread is going to write yet.
     pub(crate) has_writes: bool,
     /// The groups with new tasks for the pool.
-    pub(crate) to_apply: Vec<Arc<SharedGroup<M>>>,
-    pub(crate) common: Arc<Common<M>>,
+    pub(crate) to_apply: Vec<Arc<SharedGroup>>,
+    pub(crate) common: Arc<Common>,
     pub(crate) measured: Measured,
     pub(crate) log: Logger,
 }
 
-impl<M: Machine> EventLoop<M> {
+impl EventLoop {
     /// Handles all inputs and their consequences. Returns whether the node must stop.
     pub(crate) fn turn(
         &mut self,
         now: Duration,
         events: &mut Vec<PeerEvent>,
-        inputs: &mut Vec<Input<M>>,
+        inputs: &mut Vec<LoopInput>,
     ) -> Result<bool, String> {
         let (node, mut stop, mut start) = (&mut self.node, false, None);
-        events.drain(..).for_each(|event| node.on_event(now, Event::Peer(event)));
+        events.drain(..).for_each(|event| node.on_event(now, HostEvent::Peer(event)));
         for input in inputs.drain(..) {
             match input {
-                Input::Event(event) => node.on_event(now, event),
-                Input::Request(request) => node.handle(now, node::Input::Request(request)),
-                Input::Write(group, mut attempt, deadline) => {
+                LoopInput::Event(event) => node.on_event(now, event),
+                LoopInput::Request(request) => node.handle_request(now, request),
+                LoopInput::Write(group, mut attempt, deadline) => {
                     attempt.deadline = now.saturating_add(deadline - *start.get_or_insert_with(Instant::now));
-                    node.on_event(now, Event::Write { group, attempt });
+                    node.on_event(now, HostEvent::Write { group, attempt });
                 }
-                Input::Answered => {}
-                Input::Start(group, shared, answer) => {
+                LoopInput::Answered => {}
+                LoopInput::Start(group, shared, answer) => {
                     let inserted = node.insert(group);
                     let _ = answer
                         .send(inserted.map(|()| drop(self.groups.insert(shared.id, Publisher::new(shared)))));
                 }
-                Input::Groups(answer) => {
+                LoopInput::Groups(answer) => {
                     drop(answer.send(self.groups.values().map(|it| it.shared.clone()).collect()))
                 }
-                Input::Health(answer) => drop(answer.send(node.health())),
-                Input::Failed(reason) => return Err(reason),
-                Input::Stop => stop = true,
+                LoopInput::Health(answer) => drop(answer.send(node.health())),
+                LoopInput::Failed(reason) => return Err(reason),
+                LoopInput::Stop => stop = true,
             }
         }
         let result = node.turn(now, Some(&mut HostRuntime { common: &self.common, groups: &self.groups }));
         if stop {
-            node.on_event(now, Event::Stopping);
+            node.on_event(now, HostEvent::Stopping);
         }
         self.perform(now);
         result.map(|()| stop).map_err(|failure| failure.to_string())
@@ -87,13 +87,13 @@ impl<M: Machine> EventLoop<M> {
             match effect {
                 Effect::Send { group, messages } => {
                     for peer in transport.send(group, messages) {
-                        node.on_event(now, Event::Peer(PeerEvent::Dropped(group, peer)));
+                        node.on_event(now, HostEvent::Peer(PeerEvent::Dropped(group, peer)));
                     }
                 }
                 Effect::Stream { group, message, state } => transport.stream(group, *message, *state),
                 Effect::Relay { group, to, relay } => {
                     if !transport.relay(group, to, &relay) {
-                        node.on_event(now, Event::Peer(PeerEvent::Unsent(group, to, relay)));
+                        node.on_event(now, HostEvent::Peer(PeerEvent::Unsent(group, to, relay)));
                     }
                 }
                 Effect::Broadcast(packet) => transport.tell_all(&packet),

@@ -10,11 +10,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use raft_driver::Machine;
-use raft_driver::internal::{Event, caught};
+use raft_driver::internal::{HostEvent, caught};
 use tokio::sync::mpsc;
 
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::metrics::Measured;
 use crate::host::shared_group::SharedGroup;
 
@@ -27,18 +26,18 @@ const THREADS: usize = 256;
 /// The time for which a stopping node begins further tasks. Its next start applies the rest of the log.
 const LAST_TASKS: Duration = Duration::from_millis(500);
 
-pub(crate) struct Pool<M: Machine> {
-    state: Mutex<State<M>>,
+pub(crate) struct Pool {
+    state: Mutex<State>,
     has_work: Condvar,
     /// Set under the lock.
     stopped_at: OnceLock<Instant>,
-    inbox: mpsc::Sender<Input<M>>,
+    inbox: mpsc::Sender<LoopInput>,
     measured: Measured,
 }
 
-struct State<M: Machine> {
+struct State {
     /// The groups whose mailbox is claimed, and that no thread serves now.
-    waiting: VecDeque<Arc<SharedGroup<M>>>,
+    waiting: VecDeque<Arc<SharedGroup>>,
     /// The time at which a thread last took a group, or at which the first one began to wait.
     moved: Instant,
     /// The number of threads, and of those that wait for work.
@@ -47,9 +46,9 @@ struct State<M: Machine> {
     handles: Vec<JoinHandle<()>>,
 }
 
-impl<M: Machine> Pool<M> {
+impl Pool {
     /// Creates a pool without threads, which reports to this queue.
-    pub(crate) fn new(inbox: mpsc::Sender<Input<M>>, measured: Measured) -> Arc<Pool<M>> {
+    pub(crate) fn new(inbox: mpsc::Sender<LoopInput>, measured: Measured) -> Arc<Pool> {
         let (waiting, handles) = Default::default();
         let state = State { waiting, moved: Instant::now(), threads: 0, idle: 0, handles };
         Arc::new(Pool {
@@ -61,19 +60,19 @@ impl<M: Machine> Pool<M> {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State<M>> {
+    fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Has the tasks in a group's mailbox run, or drops them if the pool has stopped.
-    pub(crate) fn schedule(self: &Arc<Pool<M>>, group: &Arc<SharedGroup<M>>) {
-        if !group.mailbox.claim() {
+    pub(crate) fn schedule(self: &Arc<Pool>, group: &Arc<SharedGroup>) {
+        if !group.machine.mailbox.claim() {
             return;
         }
         let mut state = self.state();
         if self.stopped_at.get().is_some() {
             drop(state);
-            return group.mailbox.close();
+            return group.machine.mailbox.close();
         }
         if state.waiting.is_empty() {
             state.moved = Instant::now();
@@ -88,7 +87,7 @@ impl<M: Machine> Pool<M> {
     }
 
     /// Starts more threads if all are stuck. Returns when to call this again, if groups wait for a thread.
-    pub(crate) fn grow(self: &Arc<Pool<M>>) -> Option<Duration> {
+    pub(crate) fn grow(self: &Arc<Pool>) -> Option<Duration> {
         let mut state = self.state();
         let unserved = state.waiting.len().checked_sub(state.idle).filter(|unserved| *unserved > 0)?;
         if state.moved.elapsed() >= STALLED && state.idle == 0 {
@@ -101,7 +100,7 @@ impl<M: Machine> Pool<M> {
     }
 
     /// Starts a thread. If the system refuses, [`grow`](Pool::grow) tries again.
-    fn spawn(self: &Arc<Pool<M>>, state: &mut State<M>) {
+    fn spawn(self: &Arc<Pool>, state: &mut State) {
         state.handles.retain(|handle| !handle.is_finished());
         let pool = self.clone();
         if let Ok(handle) = thread::Builder::new().name("apply".to_owned()).spawn(move || pool.serve()) {
@@ -127,40 +126,38 @@ impl<M: Machine> Pool<M> {
     }
 
     /// Runs the tasks of a group on this thread, unless another one has claimed them.
-    pub(crate) fn run_here(&self, group: &SharedGroup<M>) {
-        if group.mailbox.claim() {
+    pub(crate) fn run_here(&self, group: &SharedGroup) {
+        if group.machine.mailbox.claim() {
             while self.run_task(group) {}
         }
     }
 
     /// Runs the next task of a claimed mailbox. Returns whether another waits, or else gives up the claim.
-    fn run_task(&self, group: &SharedGroup<M>) -> bool {
+    fn run_task(&self, group: &SharedGroup) -> bool {
         if self.stopped_at.get().is_some_and(|at| at.elapsed() > LAST_TASKS) {
-            group.mailbox.close();
+            group.machine.mailbox.close();
         }
-        let mut applier = group.applier.lock().unwrap_or_else(PoisonError::into_inner);
-        let start = group.mailbox.applies_next().then(Instant::now);
+        let start = group.machine.mailbox.applies_next().then(Instant::now);
         let ran = caught(|| {
-            applier.run_next();
+            group.machine.run_next();
             Ok(())
         });
-        drop(applier);
         if let Some(start) = start {
             self.measured.apply(start.elapsed());
         }
         // Sending fails only if the event loop has ended.
         if let Err(reason) = ran {
-            group.mailbox.close();
-            let _ = self.inbox.blocking_send(Input::Failed(reason));
-        } else if group.mailbox.must_wake() {
-            let _ = self.inbox.blocking_send(Input::Event(Event::Applied(group.id)));
+            group.machine.mailbox.close();
+            let _ = self.inbox.blocking_send(LoopInput::Failed(reason));
+        } else if group.machine.mailbox.must_wake() {
+            let _ = self.inbox.blocking_send(LoopInput::Event(HostEvent::Applied(group.id)));
         }
         group.readers.give_way();
-        group.mailbox.keep_claim()
+        group.machine.mailbox.keep_claim()
     }
 
     /// Returns the group whose turn it is, or `None` if this thread must end. The `unfinished` one goes last.
-    fn next(&self, unfinished: Option<Arc<SharedGroup<M>>>) -> Option<Arc<SharedGroup<M>>> {
+    fn next(&self, unfinished: Option<Arc<SharedGroup>>) -> Option<Arc<SharedGroup>> {
         let mut state = self.state();
         state.waiting.extend(unfinished);
         state.idle += 1;

@@ -3,7 +3,6 @@
 use std::sync::{Arc, PoisonError};
 
 use raft_core::RoleKind;
-use raft_driver::Machine;
 use raft_driver::driver::View;
 use raft_driver::internal::Summary;
 use raft_proto::{NodeId, Term};
@@ -12,14 +11,14 @@ use crate::host::metrics::Measured;
 use crate::host::shared_group::SharedGroup;
 
 /// Tells the handles of a group what has changed, and when the group has ended.
-pub(crate) struct Publisher<M: Machine> {
-    pub(super) shared: Arc<SharedGroup<M>>,
+pub(crate) struct Publisher {
+    pub(super) shared: Arc<SharedGroup>,
     /// The last known leader, and its term.
     led_by: Option<(NodeId, Term)>,
 }
 
-impl<M: Machine> Publisher<M> {
-    pub(crate) fn new(shared: Arc<SharedGroup<M>>) -> Publisher<M> {
+impl Publisher {
+    pub(crate) fn new(shared: Arc<SharedGroup>) -> Publisher {
         Publisher { shared, led_by: None }
     }
 
@@ -42,7 +41,7 @@ impl<M: Machine> Publisher<M> {
     }
 }
 
-impl<M: Machine> Drop for Publisher<M> {
+impl Drop for Publisher {
     fn drop(&mut self) {
         self.shared.published.send_modify(|now| {
             now.set_view(View { role: RoleKind::Follower, leader: None, ..now.view });
@@ -51,8 +50,8 @@ impl<M: Machine> Drop for Publisher<M> {
         });
         self.shared.calls.lock().unwrap_or_else(PoisonError::into_inner).take();
         // No thread would run these tasks, and their callers would wait until their deadline.
-        if self.shared.mailbox.claim() {
-            self.shared.mailbox.close();
+        if self.shared.machine.mailbox.claim() {
+            self.shared.machine.mailbox.close();
         }
     }
 }

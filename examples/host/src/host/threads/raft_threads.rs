@@ -11,7 +11,6 @@ use std::sync::mpsc::channel;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use raft_driver::Machine;
 use raft_driver::internal::{PeerEvent, caught};
 use raft_driver::node::uptime;
 use slog::info;
@@ -24,7 +23,7 @@ use super::disk_thread::DiskThread;
 use super::event_loop::EventLoop;
 use super::pool::Pool;
 use super::standby::{Standby, TAKEOVER};
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::shared_group::SharedGroup;
 
 /// The maximum number of inputs of each kind in one turn.
@@ -37,30 +36,30 @@ const QUICK_SYNC: Duration = Duration::from_micros(500);
 const QUICK_APPLY: Duration = Duration::from_micros(100);
 
 /// The receiving ends of the event loop's queues.
-pub(crate) struct Queues<M: Machine> {
-    pub(crate) inputs: mpsc::Receiver<Input<M>>,
+pub(crate) struct Queues {
+    pub(crate) inputs: mpsc::Receiver<LoopInput>,
     pub(crate) peers: mpsc::Receiver<PeerEvent>,
 }
 
 /// Everything that passes from one thread to the other.
-pub(crate) struct Running<M: Machine> {
+pub(crate) struct Running {
     /// Dropped first, so that callers who lose their answer see that the node has stopped.
-    queues: Queues<M>,
-    event_loop: EventLoop<M>,
-    disk: Arc<DiskThread<M>>,
+    queues: Queues,
+    event_loop: EventLoop,
+    disk: Arc<DiskThread>,
     /// Whether the connections were served before the last turn.
     has_polled: bool,
     events: Vec<PeerEvent>,
-    inputs: Vec<Input<M>>,
+    inputs: Vec<LoopInput>,
     /// The earliest time of the next turn, if the node is [paced](pace).
     next_turn: Option<Instant>,
     timer: Pin<Box<Sleep>>,
 }
 
 /// The reason why a thread leaves the loop.
-enum Exit<M: Machine> {
-    Write(Arc<DiskThread<M>>),
-    Apply(Arc<Pool<M>>, Arc<SharedGroup<M>>),
+enum Exit {
+    Write(Arc<DiskThread>),
+    Apply(Arc<Pool>, Arc<SharedGroup>),
     Stop,
 }
 
@@ -69,10 +68,10 @@ enum Exit<M: Machine> {
 ///
 /// # Errors
 /// Returns the reason if the node can't continue.
-pub(crate) fn run<M: Machine>(
-    event_loop: EventLoop<M>,
-    queues: Queues<M>,
-    disk: Arc<DiskThread<M>>,
+pub(crate) fn run(
+    event_loop: EventLoop,
+    queues: Queues,
+    disk: Arc<DiskThread>,
     runtime: &Arc<Runtime>,
 ) -> Result<(), String> {
     let (pool, inbox) = (event_loop.pool.clone(), event_loop.inbox.clone());
@@ -85,15 +84,15 @@ pub(crate) fn run<M: Machine>(
     let spawned = spawned.map_err(|error| format!("can't start a thread: {error}"));
     let result = spawned.and_then(|()| ended.recv().map_err(|error| error.to_string())?);
     // If one thread has panicked outside the loop, the other still runs it.
-    let _ = inbox.blocking_send(Input::Stop);
+    let _ = inbox.blocking_send(LoopInput::Stop);
     standby.end();
     result
 }
 
 /// Runs the loop whenever this thread has it.
-pub(crate) fn serve<M: Machine>(
-    mut own: Option<Box<Running<M>>>,
-    standby: &Standby<Box<Running<M>>>,
+pub(crate) fn serve(
+    mut own: Option<Box<Running>>,
+    standby: &Standby<Box<Running>>,
     runtime: &Runtime,
 ) -> Result<(), String> {
     while let Some(mut running) = own.or_else(|| standby.take_over()) {
@@ -106,11 +105,11 @@ pub(crate) fn serve<M: Machine>(
     Ok(())
 }
 
-impl<M: Machine> Running<M> {
+impl Running {
     pub(crate) fn new(
-        event_loop: EventLoop<M>,
-        queues: Queues<M>,
-        disk: Arc<DiskThread<M>>,
+        event_loop: EventLoop,
+        queues: Queues,
+        disk: Arc<DiskThread>,
         runtime: &Runtime,
     ) -> Box<Self> {
         let _entered = runtime.enter();
@@ -119,7 +118,7 @@ impl<M: Machine> Running<M> {
         Box::new(Running { event_loop, queues, disk, has_polled, events, inputs, next_turn, timer })
     }
 
-    fn run(&mut self, standby: &Standby<Box<Self>>, runtime: &Runtime) -> Result<Exit<M>, String> {
+    fn run(&mut self, standby: &Standby<Box<Self>>, runtime: &Runtime) -> Result<Exit, String> {
         let mut may_skip_poll = self.has_polled;
         loop {
             if let Some(exit) = self.dispatch(self.has_time() && standby.is_ready()) {
@@ -157,7 +156,7 @@ impl<M: Machine> Running<M> {
 
     /// Wakes other threads for the work of the last turn. If this thread `may_leave` the loop, returns the
     /// next part that it should do itself.
-    fn dispatch(&mut self, may_leave: bool) -> Option<Exit<M>> {
+    fn dispatch(&mut self, may_leave: bool) -> Option<Exit> {
         let EventLoop { node, measured, pool, to_apply, has_writes, .. } = &mut self.event_loop;
         if !(may_leave && measured.average_sync() <= QUICK_SYNC) && std::mem::take(has_writes) {
             self.disk.wake();
@@ -169,7 +168,7 @@ impl<M: Machine> Running<M> {
         if may_leave
             && to_apply.len() == 1
             && measured.average_apply() <= QUICK_APPLY
-            && let Some(group) = to_apply.pop_if(|group| group.mailbox.applies_next())
+            && let Some(group) = to_apply.pop_if(|group| group.machine.mailbox.applies_next())
         {
             return Some(Exit::Apply(pool.clone(), group));
         }

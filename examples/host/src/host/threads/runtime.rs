@@ -1,26 +1,27 @@
 //! Gives the node's administration the connections and the service of a host.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::{Arc, PoisonError};
 
+use raft_driver::GroupId;
 use raft_driver::driver::AdminError;
 use raft_driver::internal::{Link, Probe, Runtime, ServiceCall, Transfers};
-use raft_driver::{GroupId, Machine};
 use raft_proto::NodeId;
 use tokio::sync::oneshot;
 
 use super::publisher::Publisher;
 use crate::host::handle::{Common, Forwarding, Host};
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::request::{Call, MAX_CALL};
 use crate::transport::PeerLink;
 
-pub(super) struct HostRuntime<'a, M: Machine> {
-    pub(super) common: &'a Arc<Common<M>>,
-    pub(super) groups: &'a BTreeMap<GroupId, Publisher<M>>,
+pub(super) struct HostRuntime<'a> {
+    pub(super) common: &'a Arc<Common>,
+    pub(super) groups: &'a BTreeMap<GroupId, Publisher>,
 }
 
-impl<M: Machine> HostRuntime<'_, M> {
+impl HostRuntime<'_> {
     /// Passes on the result of `work` while the node waits for it, and wakes the event loop.
     fn answer<T: Send + 'static>(
         &self,
@@ -34,12 +35,12 @@ impl<M: Machine> HostRuntime<'_, M> {
                 () = answer.closed() => return,
             }
             // If the queue is full, the loop is awake.
-            let _ = inputs.try_send(Input::Answered);
+            let _ = inputs.try_send(LoopInput::Answered);
         });
     }
 }
 
-impl<M: Machine> Runtime for HostRuntime<'_, M> {
+impl Runtime for HostRuntime<'_> {
     fn links(&self) -> Vec<Link> {
         self.common.transport.reachability()
     }
@@ -82,7 +83,8 @@ impl<M: Machine> Runtime for HostRuntime<'_, M> {
 
     fn on_new_voter(&mut self, id: NodeId) {
         let (node, group) = (self.common.clone(), self.common.first.clone());
-        Host { node, group, forwarding: Forwarding::Off, stop_guard: None }.check_other_voters(id);
+        Host::<()> { machine: PhantomData, node, group, forwarding: Forwarding::Off, stop_guard: None }
+            .check_other_voters(id);
     }
 }
 

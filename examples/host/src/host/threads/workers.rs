@@ -5,14 +5,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-use raft_driver::Machine;
-use raft_driver::internal::Event;
+use raft_driver::internal::HostEvent;
 use raft_driver::node::{Job, JobKind};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::pacing::Yielding;
 use super::pool::Pool;
-use crate::host::input::Input;
+use crate::host::input::LoopInput;
 use crate::host::metrics::Measured;
 
 /// The maximum number of snapshots in progress. Groups with equal loads all take theirs at the same moment.
@@ -22,19 +21,19 @@ const SNAPSHOTS: usize = 8;
 type Admitted = (Job, Option<OwnedSemaphorePermit>);
 
 /// The shared threads start with their first job, and end when this is dropped.
-pub(crate) struct Workers<M: Machine> {
+pub(crate) struct Workers {
     snapshots: VecDeque<Job>,
     permits: Arc<Semaphore>,
     waiting: VecDeque<Admitted>,
     digest: Option<Sender<Admitted>>,
     upkeep: Option<Sender<Admitted>>,
-    pool: Arc<Pool<M>>,
-    inbox: mpsc::Sender<Input<M>>,
+    pool: Arc<Pool>,
+    inbox: mpsc::Sender<LoopInput>,
     measured: Measured,
 }
 
-impl<M: Machine> Workers<M> {
-    pub(crate) fn new(pool: Arc<Pool<M>>, inbox: mpsc::Sender<Input<M>>, measured: Measured) -> Workers<M> {
+impl Workers {
+    pub(crate) fn new(pool: Arc<Pool>, inbox: mpsc::Sender<LoopInput>, measured: Measured) -> Workers {
         Workers {
             snapshots: VecDeque::new(),
             permits: Arc::new(Semaphore::new(SNAPSHOTS)),
@@ -80,7 +79,7 @@ impl<M: Machine> Workers<M> {
                         // The turn for this result begins the next snapshot.
                         drop(permit);
                         // Sending fails only if the event loop has ended.
-                        let _ = inbox.blocking_send(Input::Event(Event::Done(done)));
+                        let _ = inbox.blocking_send(LoopInput::Event(HostEvent::Done(done)));
                     }
                 };
                 *thread = self.pool.run_aside(name, run).ok().map(|()| jobs);

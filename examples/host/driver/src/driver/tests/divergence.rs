@@ -148,7 +148,7 @@ fn crashes_upgrades_rollbacks_and_lost_disks_raise_no_alarm() {
 fn the_node_with_another_digest_stops_even_if_it_leads() {
     for (odd, writes) in [(1, 1), (2, 1), (3, 1), (1, 80)] {
         let (mut cluster, leader) = copied(DETECTING);
-        cluster.driver(odd).machine().write().0 = 7;
+        cluster.applier(odd).machine.write().0 = 7;
         for _ in 0..writes {
             if cluster.diverged().is_empty() {
                 cluster.write_many(leader, 1);
@@ -164,7 +164,7 @@ fn the_node_with_another_digest_stops_even_if_it_leads() {
 fn without_a_majority_all_nodes_continue_and_report_the_dispute() {
     let (mut cluster, leader) = copied(DETECTING);
     for (states, is_disputed) in [([1, 2, 3], true), ([4; 3], false)] {
-        (1..).zip(states).for_each(|(node, state)| cluster.driver(node).machine().write().0 = state);
+        (1..).zip(states).for_each(|(node, state)| cluster.applier(node).machine.write().0 = state);
         cluster.write(leader);
         cluster.run(4 * SECOND);
         assert!((1..=3).all(|node| cluster.driver(node).disputed_digest().is_some() == is_disputed));
@@ -187,7 +187,7 @@ fn a_write_during_the_pause_after_a_slow_digest_is_compared_before_the_group_sle
         cluster.driver(leader).digest_made(job.run(|| false));
 
         cluster.write_many(leader, 1);
-        cluster.driver(1).machine().write().0 += u64::from(differs);
+        cluster.applier(1).machine.write().0 += u64::from(differs);
         cluster.run(6 * SECOND);
         assert!(cluster.diverged().is_empty(), "the leader still pauses");
         cluster.until(|it| if differs { it.diverged() == [1] } else { it.is_asleep() });
@@ -229,7 +229,7 @@ fn digests_are_not_compared_if_either_node_sees_another_command_version() {
     for knowing in [[(3, 1), (3, 2)], [(1, 3), (2, 3)]] {
         let (mut cluster, leader) = copied(DETECTING);
         knowing.into_iter().for_each(|(node, peer)| cluster.driver(node).knows_commands(id(peer), 99));
-        cluster.driver(3).machine().write().0 += 1;
+        cluster.applier(3).machine.write().0 += 1;
         cluster.write_many(leader, 1);
         cluster.run(4 * SECOND);
         assert!(cluster.diverged().is_empty() && cluster.driver(3).disputed_digest().is_none());

@@ -68,8 +68,8 @@ fn a_forwarded_write_waits_for_its_check_unless_the_leader_trusts_versions() {
 #[test]
 fn a_forwarded_batch_fits_into_a_message_or_has_one_write() {
     let (mut cluster, [_, follower, _]) = led(three(CURRENT));
-    let write = |len| Write { number: 0, command: vec![0; len].into(), answer: oneshot::channel().0 };
-    cluster.driver(follower).submit([8, 8, 4 << 20, 8].map(write).into(), true);
+    let write = |len| Write::<u64> { number: 0, command: vec![0; len].into(), answer: oneshot::channel().0 };
+    cluster.driver(follower).submit_any([8, 8, 4 << 20, 8].map(|len| write(len).into()).into(), true);
     let batches = cluster.driver(follower).relays().into_iter().filter_map(|(_, relay)| match relay {
         Relay::Propose { commands, .. } => Some(commands.len()),
         _ => None,

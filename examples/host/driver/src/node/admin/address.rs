@@ -3,11 +3,10 @@
 use std::task::Poll;
 use std::time::Duration;
 
+use super::runtime::{Found, Link, Probe};
 use crate::disk::{GroupId, Uid};
 use crate::driver::{AdminError, Member};
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Pending};
-use crate::node::runtime::{Found, Link, Probe};
 
 pub(super) struct AddressCheck {
     /// The address to probe. `None` if no response is needed.
@@ -19,8 +18,8 @@ pub(super) struct AddressCheck {
 }
 
 impl AddressCheck {
-    pub(super) fn begin<M: Machine>(
-        cx: &mut Context<'_, M>,
+    pub(super) fn begin(
+        cx: &mut Context<'_>,
         group: GroupId,
         member: &Member,
         deadline: Duration,
@@ -57,9 +56,9 @@ impl AddressCheck {
         Ok(check)
     }
 
-    pub(super) fn poll<M: Machine>(
+    pub(super) fn poll(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         member: &Member,
         deadline: Duration,
     ) -> Poll<Result<(), AdminError>> {

@@ -9,7 +9,6 @@ use serde::de::DeserializeOwned;
 use super::operation::{decode_reply, from_json};
 use crate::disk::GroupId;
 use crate::driver::AdminError;
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Pending};
 use crate::protocol::report::TOLERANT;
 
@@ -23,8 +22,8 @@ pub(super) struct Broadcast<T> {
 }
 
 impl<T: DeserializeOwned> Broadcast<T> {
-    pub(super) fn begin<M: Machine>(
-        cx: &mut Context<'_, M>,
+    pub(super) fn begin(
+        cx: &mut Context<'_>,
         request: &Bytes,
         deadline: Duration,
     ) -> Result<Broadcast<T>, AdminError> {
@@ -47,7 +46,7 @@ impl<T: DeserializeOwned> Broadcast<T> {
         Ok(broadcast)
     }
 
-    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<()> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for mut call in std::mem::take(&mut self.calls) {
             let Poll::Ready(reply) = call.poll_until(cx, self.deadline) else {
                 self.calls.push(call);

@@ -7,7 +7,6 @@ use raft_proto::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::disk::GroupId;
-use crate::machine::Machine;
 use crate::node::calls::context::Context;
 
 /// The progress of a new node, as its leader sees it: see `Host::set_member_with`.
@@ -67,7 +66,7 @@ impl Furthest {
 
 impl CatchUp {
     /// Returns the progress of a member, or `None` unless this node leads it.
-    pub(super) fn of<M: Machine>(cx: &Context<'_, M>, group: GroupId, id: NodeId) -> Option<CatchUp> {
+    pub(super) fn of(cx: &Context<'_>, group: GroupId, id: NodeId) -> Option<CatchUp> {
         let driver = &cx.groups.all.get(&group)?.driver;
         let peer = driver.raft().inspect().peer(id)?;
         let transfers = cx.runtime.transfers(group, id);

@@ -14,11 +14,10 @@ use slog::info;
 
 use super::broadcast::Broadcast;
 use super::catch_up::{CatchUp, Furthest};
-use super::leaving::{Leaving, Outcome};
+use super::leaving::{GroupOutcome, Leaving};
 use super::operation::{Leave, Operation};
 use crate::disk::GroupId;
 use crate::driver::AdminError;
-use crate::machine::Machine;
 use crate::node::calls::context::Context;
 use crate::node::calls::reading::Confirmation;
 use crate::request::admin_retries::LONG_PAUSE;
@@ -33,14 +32,14 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn new<M: Machine>(cx: &Context<'_, M>, deadline: Option<Duration>) -> Listing {
+    pub(super) fn new(cx: &Context<'_>, deadline: Option<Duration>) -> Listing {
         Listing {
             confirmation: Confirmation::new(ReadMode::Quorum),
             deadline: deadline.unwrap_or(cx.timeout()),
         }
     }
 
-    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<(), AdminError>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), AdminError>> {
         let confirmed = self.confirmation.poll_until(cx, GroupId::FIRST, self.deadline);
         confirmed.map_err(|error| AdminError::NotDone(format!("can't list the groups: {error}")))
     }
@@ -49,22 +48,18 @@ impl Listing {
 /// The requests to all nodes. The groups of a node that doesn't reply get no outcome.
 struct Round {
     own: Option<Leaving>,
-    others: Broadcast<Vec<(u64, Outcome)>>,
+    others: Broadcast<Vec<(u64, GroupOutcome)>>,
 }
 
 impl Round {
-    fn begin<M: Machine>(
-        cx: &mut Context<'_, M>,
-        leave: Leave,
-        deadline: Duration,
-    ) -> Result<Round, AdminError> {
+    fn begin(cx: &mut Context<'_>, leave: Leave, deadline: Duration) -> Result<Round, AdminError> {
         let time = cx.time_until(deadline) / 2;
         let own = Some(Leaving::new(cx, &leave, cx.now + time));
         let others = Broadcast::begin(cx, &Operation::Leave(leave).encode(time), deadline)?;
         Ok(Round { own, others })
     }
 
-    fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Vec<(u64, Outcome)>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Vec<(u64, GroupOutcome)>> {
         if let Some(Poll::Ready(outcomes)) = self.own.as_mut().map(|own| own.poll(cx)) {
             self.own = None;
             self.others.replies.push(outcomes);
@@ -97,8 +92,8 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    pub(super) fn new<M: Machine>(
-        cx: &Context<'_, M>,
+    pub(super) fn new(
+        cx: &Context<'_>,
         old: NodeId,
         new: Option<NodeId>,
         unrelated: BTreeSet<u64>,
@@ -117,9 +112,9 @@ impl Departure {
         }
     }
 
-    pub(super) fn poll<M: Machine>(
+    pub(super) fn poll(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         report: &mut dyn FnMut(&CatchUp),
     ) -> Poll<Result<(), AdminError>> {
         loop {
@@ -155,7 +150,7 @@ impl Departure {
     }
 
     /// Returns `None` if the node has left all groups.
-    fn begin_round<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Result<Option<Round>, AdminError> {
+    fn begin_round(&mut self, cx: &mut Context<'_>) -> Result<Option<Round>, AdminError> {
         let listed = cx.driver(GroupId::FIRST)?.groups().iter().map(|group| group.0);
         let groups: BTreeSet<u64> = listed.filter(|group| !self.done.contains(group)).collect();
         if groups.is_empty() {
@@ -168,20 +163,20 @@ impl Departure {
         Round::begin(cx, Leave { old: self.old, new: self.new, groups }, deadline).map(Some)
     }
 
-    fn record<M: Machine>(
+    fn record(
         &mut self,
-        cx: &Context<'_, M>,
-        outcomes: Vec<(u64, Outcome)>,
+        cx: &Context<'_>,
+        outcomes: Vec<(u64, GroupOutcome)>,
         report: &mut dyn FnMut(&CatchUp),
     ) {
         for (group, outcome) in outcomes {
             let Some((reason, furthest)) = self.left.get_mut(&group) else { continue };
             let has_moved = match outcome {
-                Outcome::Done => {
+                GroupOutcome::Done => {
                     self.left.remove(&group);
                     self.done.insert(group)
                 }
-                Outcome::Unfinished(why, progress) => {
+                GroupOutcome::Unfinished(why, progress) => {
                     // The last rounds before a deadline fail for lack of time.
                     if reason.is_none()
                         || self.deadline.is_none_or(|it| cx.time_until(it) > cx.settings.election_timeout())

@@ -10,7 +10,6 @@ use super::local::Local;
 use super::operation::{Operation, decode_reply};
 use crate::disk::GroupId;
 use crate::driver::AdminError;
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Pending, Scope};
 use crate::request::admin_retries::{AdminRetries, SHORT_PAUSE};
 
@@ -31,12 +30,7 @@ pub(super) struct Errand {
 }
 
 impl Errand {
-    pub(super) fn new<M: Machine>(
-        cx: &Context<'_, M>,
-        scope: &Scope,
-        operation: Operation,
-        persists: bool,
-    ) -> Errand {
+    pub(super) fn new(cx: &Context<'_>, scope: &Scope, operation: Operation, persists: bool) -> Errand {
         let forwards = scope.forwards && !matches!(operation, Operation::DeleteGroup(_));
         let persists = persists || matches!(operation, Operation::Upgrade { .. });
         // Each of its steps follows from the present members.
@@ -57,7 +51,7 @@ impl Errand {
         self.state = State::PausedUntil(now + SHORT_PAUSE);
     }
 
-    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<Bytes, AdminError>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, AdminError>> {
         loop {
             let error = match ready!(self.attempt(cx)) {
                 Ok(reply) => return Poll::Ready(Ok(reply)),
@@ -70,7 +64,7 @@ impl Errand {
         }
     }
 
-    fn attempt<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Result<Bytes, AdminError>> {
+    fn attempt(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, AdminError>> {
         if matches!(self.state, State::PausedUntil(time) if cx.has_passed(time)) {
             self.state = self.begin(cx)?;
         }
@@ -81,7 +75,7 @@ impl Errand {
         }
     }
 
-    fn begin<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Result<State, AdminError> {
+    fn begin(&mut self, cx: &mut Context<'_>) -> Result<State, AdminError> {
         let leader = cx.driver(self.group)?.view().leader;
         if leader.is_some_and(|leader| cx.runtime.ignores_calls(leader)) {
             self.retries.forwards = false;

@@ -10,7 +10,6 @@ use super::catch_up::{CatchUp, Furthest};
 use super::errand::Errand;
 use super::operation::{Operation, from_json};
 use crate::driver::AdminError;
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Scope};
 
 /// The longest time between two reports.
@@ -29,7 +28,7 @@ pub(super) struct Joining {
 }
 
 impl Joining {
-    pub(super) fn new<M: Machine>(cx: &Context<'_, M>, id: NodeId, attempt: Errand) -> Joining {
+    pub(super) fn new(cx: &Context<'_>, id: NodeId, attempt: Errand) -> Joining {
         let furthest = Furthest::default();
         Joining {
             id,
@@ -42,9 +41,9 @@ impl Joining {
         }
     }
 
-    pub(super) fn poll<M: Machine>(
+    pub(super) fn poll(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         scope: &Scope,
         report: &mut dyn FnMut(&CatchUp),
     ) -> Poll<Result<Bytes, AdminError>> {

@@ -13,7 +13,6 @@ use super::operation::{Leave, Operation};
 use crate::disk::internal::members;
 use crate::disk::{AddressBook, GroupId};
 use crate::driver::{AdminError, Member};
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Scope};
 use crate::node::calls::reading::Confirmation;
 
@@ -24,7 +23,7 @@ pub(super) const NO_OTHER_VOTER: &str = "it has no other voter: give it one, or 
 
 /// A leader's result for one group.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Outcome {
+pub(super) enum GroupOutcome {
     Done,
     /// The reason, and the progress of the new node.
     Unfinished(String, Option<CatchUp>),
@@ -40,11 +39,11 @@ pub(super) struct Leaving {
     new: Option<NodeId>,
     deadline: Duration,
     open: Vec<(GroupId, Step)>,
-    outcomes: Vec<(u64, Outcome)>,
+    outcomes: Vec<(u64, GroupOutcome)>,
 }
 
 impl Leaving {
-    pub(super) fn new<M: Machine>(cx: &Context<'_, M>, leave: &Leave, deadline: Duration) -> Leaving {
+    pub(super) fn new(cx: &Context<'_>, leave: &Leave, deadline: Duration) -> Leaving {
         // For a leader that can't be asked, a follower can at least confirm that the node has left.
         let is_in_charge = |id: &GroupId| {
             let leader = cx.groups.all.get(id).and_then(|group| group.driver.view().leader);
@@ -55,24 +54,24 @@ impl Leaving {
         Leaving { old: leave.old, new: leave.new, deadline, open, outcomes: Vec::new() }
     }
 
-    pub(super) fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>) -> Poll<Vec<(u64, Outcome)>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Vec<(u64, GroupOutcome)>> {
         for (group, mut step) in std::mem::take(&mut self.open) {
             match self.poll_group(cx, group, &mut step) {
                 Poll::Pending => self.open.push((group, step)),
-                Poll::Ready(Ok(())) => self.outcomes.push((group.0, Outcome::Done)),
+                Poll::Ready(Ok(())) => self.outcomes.push((group.0, GroupOutcome::Done)),
                 Poll::Ready(Err(AdminError::NotLeader)) => {}
                 Poll::Ready(Err(error)) => {
                     let progress = self.new.and_then(|new| CatchUp::of(cx, group, new));
-                    self.outcomes.push((group.0, Outcome::Unfinished(error.to_string(), progress)));
+                    self.outcomes.push((group.0, GroupOutcome::Unfinished(error.to_string(), progress)));
                 }
             }
         }
         if self.open.is_empty() { Poll::Ready(std::mem::take(&mut self.outcomes)) } else { Poll::Pending }
     }
 
-    fn poll_group<M: Machine>(
+    fn poll_group(
         &self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         group: GroupId,
         step: &mut Step,
     ) -> Poll<Result<(), AdminError>> {

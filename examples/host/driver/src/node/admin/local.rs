@@ -9,11 +9,10 @@ use raft_proto::NodeId;
 use super::address::AddressCheck;
 use super::catch_up::CatchUp;
 use super::operation::{Operation, to_json, unknown};
+use super::runtime::{Link, ServiceCall};
 use crate::disk::GroupId;
 use crate::driver::{AdminError, Change, Changed, Member, SetMember, Transfer};
-use crate::machine::Machine;
 use crate::node::calls::context::{Context, Pending};
-use crate::node::runtime::{Link, ServiceCall};
 use crate::parts::raft_ext::RaftExt;
 
 type Answer<T> = Pending<Result<T, AdminError>>;
@@ -33,8 +32,8 @@ pub(super) enum Local {
 }
 
 impl Local {
-    pub(super) fn begin<M: Machine>(
-        cx: &mut Context<'_, M>,
+    pub(super) fn begin(
+        cx: &mut Context<'_>,
         group: GroupId,
         from: NodeId,
         operation: Operation,
@@ -70,9 +69,9 @@ impl Local {
     }
 
     /// Returns the encoded reply once there is one.
-    pub(super) fn poll<M: Machine>(
+    pub(super) fn poll(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         group: GroupId,
         deadline: Duration,
     ) -> Poll<Result<Bytes, AdminError>> {
@@ -99,8 +98,8 @@ impl Local {
     }
 }
 
-fn set_member<M: Machine>(
-    cx: &mut Context<'_, M>,
+fn set_member(
+    cx: &mut Context<'_>,
     group: GroupId,
     member: Member,
     deadline: Duration,
@@ -114,7 +113,7 @@ fn set_member<M: Machine>(
 }
 
 /// Adds what the transport knows about a learner that hasn't caught up.
-fn explain<M: Machine>(cx: &Context<'_, M>, group: GroupId, mut error: AdminError) -> AdminError {
+fn explain(cx: &Context<'_>, group: GroupId, mut error: AdminError) -> AdminError {
     if let AdminError::StillLearner { id, responds, why, .. } = &mut error {
         if let Some(bytes @ 1..) = cx.runtime.transfers(group, *id).sending {
             *responds = true;

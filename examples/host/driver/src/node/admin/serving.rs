@@ -9,8 +9,7 @@ use super::leaving::Leaving;
 use super::operation::{Operation, encode_reply, to_json, unknown};
 use super::survey::Findings;
 use crate::driver::{AdminError, ReceivedCall};
-use crate::machine::Machine;
-use crate::node::calls::context::{Call, Class, Context, Next, Scope};
+use crate::node::calls::context::{Class, Context, Next, OpenRequest, Scope};
 
 enum Work {
     Errand(Errand),
@@ -28,7 +27,7 @@ impl Serving {
         Serving { call, work: None }
     }
 
-    fn begin<M: Machine>(&self, cx: &mut Context<'_, M>, scope: &Scope) -> Result<Work, AdminError> {
+    fn begin(&self, cx: &mut Context<'_>, scope: &Scope) -> Result<Work, AdminError> {
         let (operation, timeout) = Operation::decode(self.call.request.clone()).ok_or_else(unknown)?;
         let deadline = cx.now + timeout;
         match &operation {
@@ -41,11 +40,7 @@ impl Serving {
         Ok(Work::Errand(errand))
     }
 
-    fn poll<M: Machine>(
-        &mut self,
-        cx: &mut Context<'_, M>,
-        scope: &Scope,
-    ) -> Poll<Result<Bytes, AdminError>> {
+    fn poll(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Poll<Result<Bytes, AdminError>> {
         let work = self.work.take().map_or_else(|| self.begin(cx, scope), Ok)?;
         match self.work.insert(work) {
             Work::Errand(errand) => errand.poll(cx),
@@ -55,8 +50,8 @@ impl Serving {
     }
 }
 
-impl<M: Machine> Call<M> for Serving {
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+impl OpenRequest for Serving {
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         let Poll::Ready(result) = self.poll(cx, scope) else { return Next::Wait };
         // The group may have been deleted meanwhile.
         if let Ok(driver) = cx.driver(scope.group) {

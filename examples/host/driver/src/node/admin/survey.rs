@@ -16,9 +16,8 @@ use super::leaving::NO_OTHER_VOTER;
 use super::operation::{Operation, Question};
 use crate::disk::GroupId;
 use crate::driver::AdminError;
-use crate::machine::Machine;
 use crate::node::calls::context::Context;
-use crate::node::group::GroupDriver;
+use crate::node::turn::group::GroupDriver;
 use crate::parts::raft_ext::RaftExt;
 use crate::request::admin_retries::LONG_PAUSE;
 
@@ -36,7 +35,7 @@ pub(super) struct Findings {
 
 impl Findings {
     /// Returns this node's reply.
-    pub(super) fn of<M: Machine>(cx: &mut Context<'_, M>, question: &Question) -> Findings {
+    pub(super) fn of(cx: &mut Context<'_>, question: &Question) -> Findings {
         let mut found = Findings::default();
         if let Some(first) = cx.driver(GroupId::FIRST).ok().filter(|it| it.raft().leads()) {
             found.led.insert(GroupId::FIRST.0);
@@ -99,7 +98,7 @@ impl Findings {
     }
 }
 
-fn objection_to_removal<M: Machine>(leader: &mut GroupDriver<M>, old: &[NodeId]) -> Option<String> {
+fn objection_to_removal(leader: &mut GroupDriver, old: &[NodeId]) -> Option<String> {
     let now = leader.raft().inspect().conf_state();
     let leaving = Vec::from_iter(old.iter().filter(|id| now.voters.contains(id)));
     if leaving.is_empty() {
@@ -127,20 +126,13 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Gives up at the `deadline`, and at the latest after the node's timeout.
-    pub(super) fn new<M: Machine>(
-        cx: &Context<'_, M>,
-        question: Question,
-        deadline: Option<Duration>,
-    ) -> Survey {
+    pub(super) fn new(cx: &Context<'_>, question: Question, deadline: Option<Duration>) -> Survey {
         let deadline = deadline.unwrap_or(Duration::MAX).min(cx.timeout());
         Survey { question, deadline, step: Step::PausedUntil(Duration::ZERO) }
     }
 
     /// Returns the groups of which no member that responds lists a leaving node.
-    pub(super) fn poll<M: Machine>(
-        &mut self,
-        cx: &mut Context<'_, M>,
-    ) -> Poll<Result<BTreeSet<u64>, AdminError>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<BTreeSet<u64>, AdminError>> {
         loop {
             self.step = match &mut self.step {
                 Step::PausedUntil(time) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_proto::{Index, Term};
 
-use super::meter::Start;
+use super::meter::Checkpoint;
 use crate::driver::Pipeline;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,8 +50,8 @@ impl Sub for Amount {
 pub(super) struct Flight {
     pub(super) amount: Amount,
     /// Their start by the group's meter, and by the node's.
-    pub(super) in_group: Start,
-    pub(super) in_node: Start,
+    pub(super) in_group: Checkpoint,
+    pub(super) in_node: Checkpoint,
 }
 
 /// A flight that waits for the leader's reply.

@@ -17,7 +17,7 @@ const JITTER: Duration = Duration::from_millis(100);
 
 /// The state of a meter when writes began.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Start {
+pub(super) struct Checkpoint {
     pub(super) at: Duration,
     finished: u64,
     moved_at: Duration,
@@ -81,12 +81,12 @@ impl Meter {
         }
     }
 
-    pub(super) fn start(&self, is_alone: bool, now: Duration) -> Start {
-        Start { at: now, finished: self.finished, moved_at: self.moved_at, is_alone }
+    pub(super) fn start(&self, is_alone: bool, now: Duration) -> Checkpoint {
+        Checkpoint { at: now, finished: self.finished, moved_at: self.moved_at, is_alone }
     }
 
     /// Notes that writes were applied at the time `end`, which may have passed.
-    pub(super) fn on_finished(&mut self, writes: usize, start: Start, end: Duration) {
+    pub(super) fn on_finished(&mut self, writes: usize, start: Checkpoint, end: Duration) {
         self.finished += writes as u64;
         self.moved_at = self.moved_at.max(end);
         self.rate = Some((self.finished - start.finished, self.moved_at - start.moved_at));

@@ -14,7 +14,7 @@ const MIN_REFUSING: Duration = Duration::from_secs(5);
 
 /// A group's part of the node's load.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Load {
+pub(super) struct GroupLoad {
     pub(super) is_busy: bool,
     /// Its writes in flight, unless they are stuck.
     pub(super) writes: usize,
@@ -22,7 +22,7 @@ pub(super) struct Load {
 
 pub(crate) struct Turns {
     pub(super) meter: Meter,
-    /// The sums of all groups' [`Load`]s.
+    /// The sums of all groups' [`GroupLoad`]s.
     writes: usize,
     busy_groups: usize,
     /// The groups that wait for room. Only the first may take any.
@@ -69,7 +69,7 @@ impl Turns {
     }
 
     /// Notes that a group's load has changed.
-    pub(super) fn on_load(&mut self, old: Load, new: Load) {
+    pub(super) fn on_load(&mut self, old: GroupLoad, new: GroupLoad) {
         self.writes = self.writes + new.writes - old.writes;
         self.busy_groups = self.busy_groups + usize::from(new.is_busy) - usize::from(old.is_busy);
         self.has_changed |= new.writes < old.writes;

@@ -7,19 +7,18 @@ use std::time::Duration;
 use crate::disk::GroupId;
 use crate::driver::AdminError;
 use crate::handshake::{Identity, Known};
-use crate::machine::Machine;
-use crate::node::budget::Budget;
-use crate::node::group::GroupDriver;
-use crate::node::groups::Groups;
-use crate::node::runtime::Runtime;
+use crate::node::admin::runtime::Runtime;
+use crate::node::files::budget::Budget;
+use crate::node::files::storage::Storage;
 use crate::node::settings::NodeSettings;
-use crate::node::storage::Storage;
+use crate::node::turn::group::GroupDriver;
+use crate::node::turn::groups::Groups;
 use crate::oneshot::{self, Receiver, Sender};
 
 /// A request in progress. Dropping it reports its result, or its last error.
-pub(crate) trait Call<M: Machine>: Send {
+pub(crate) trait OpenRequest: Send {
     /// Looks at the attempt in flight, or begins the next.
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next;
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next;
 
     /// Notes that the request ends at once, because the node has too many.
     fn refuse(&mut self);
@@ -63,8 +62,8 @@ impl Next {
     }
 }
 
-pub(crate) struct Context<'a, M: Machine> {
-    pub(in crate::node) groups: &'a mut Groups<M>,
+pub(crate) struct Context<'a> {
+    pub(in crate::node) groups: &'a mut Groups,
     pub(in crate::node) budget: &'a mut Budget,
     pub(in crate::node) storage: Option<&'a Storage>,
     pub(crate) runtime: &'a mut dyn Runtime,
@@ -93,7 +92,7 @@ impl Default for Current {
     }
 }
 
-impl<M: Machine> Context<'_, M> {
+impl Context<'_> {
     /// Returns whether this time has come. Otherwise the node looks at the request again then.
     pub(crate) fn has_passed(&mut self, time: Duration) -> bool {
         if self.now < time {
@@ -112,7 +111,7 @@ impl<M: Machine> Context<'_, M> {
     }
 
     /// Returns the driver of a group, and lets the next turn look at it.
-    pub(crate) fn driver(&mut self, id: GroupId) -> Result<&mut GroupDriver<M>, AdminError> {
+    pub(crate) fn driver(&mut self, id: GroupId) -> Result<&mut GroupDriver, AdminError> {
         Ok(self.groups.touch(id).ok_or_else(|| AdminError::Refused(no_group(id)))?.current())
     }
 }
@@ -150,9 +149,9 @@ impl<T> Pending<T> {
 
 impl<T> Pending<Result<T, AdminError>> {
     /// Like `poll`, but the outcome is unknown at the deadline.
-    pub(crate) fn poll_until<M: Machine>(
+    pub(crate) fn poll_until(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         deadline: Duration,
     ) -> Poll<Result<T, AdminError>> {
         match self.poll(&cx.current) {

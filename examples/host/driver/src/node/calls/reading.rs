@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{ReadError, ReadMode};
 
-use super::context::{Call, Class, Context, Next, Pending, Scope};
+use super::context::{Class, Context, Next, OpenRequest, Pending, Scope};
 use crate::disk::GroupId;
 use crate::driver::{Read, is_transient};
 use crate::machine::Machine;
@@ -27,9 +27,9 @@ impl Confirmation {
         self.last.err().unwrap_or(ReadError::TimedOut)
     }
 
-    pub(crate) fn poll_until<M: Machine>(
+    pub(crate) fn poll_until(
         &mut self,
-        cx: &mut Context<'_, M>,
+        cx: &mut Context<'_>,
         id: GroupId,
         deadline: Duration,
     ) -> Poll<Result<(), ReadError>> {
@@ -39,7 +39,7 @@ impl Confirmation {
         }
     }
 
-    fn poll<M: Machine>(&mut self, cx: &mut Context<'_, M>, id: GroupId) -> Poll<Result<(), ReadError>> {
+    fn poll(&mut self, cx: &mut Context<'_>, id: GroupId) -> Poll<Result<(), ReadError>> {
         let group = cx.groups.touch(id).ok_or(ReadError::NoLeader)?;
         if self.last.is_err() && self.pending.is_none() && group.driver.view().leader.is_some() {
             self.last = Err(ReadError::TimedOut);
@@ -73,11 +73,11 @@ impl<M: Machine> Reading<M> {
     }
 }
 
-impl<M: Machine> Call<M> for Reading<M> {
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+impl<M: Machine> OpenRequest for Reading<M> {
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         let Poll::Ready(confirmed) = self.confirmation.poll(cx, scope.group) else { return Next::Wait };
         let group = confirmed.and(cx.groups.all.get(&scope.group).ok_or(ReadError::NoLeader));
-        match group.and_then(|group| group.machine.try_read(|state| self.end(Ok(state)))) {
+        match group.and_then(|group| group.machine.shared::<M>().try_read(|state| self.end(Ok(state)))) {
             Ok(next) => next.unwrap_or(Next::AwaitMachine),
             Err(error) => self.end(Err(error)),
         }

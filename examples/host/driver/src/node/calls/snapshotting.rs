@@ -2,10 +2,9 @@
 
 use raft_proto::Index;
 
-use super::context::{Call, Class, Context, Next, Scope};
+use super::context::{Class, Context, Next, OpenRequest, Scope};
 use crate::driver::AdminError;
 use crate::health::ProblemKind;
-use crate::machine::Machine;
 
 type Callback = Box<dyn FnOnce(Result<Index, AdminError>) + Send>;
 
@@ -24,11 +23,7 @@ impl Snapshotting {
         Snapshotting { least: None, cleanup: None, result, done: Some(done) }
     }
 
-    fn poll<M: Machine>(
-        &mut self,
-        cx: &mut Context<'_, M>,
-        scope: &Scope,
-    ) -> Result<Option<Index>, AdminError> {
+    fn poll(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Result<Option<Index>, AdminError> {
         if scope.deadline.is_some_and(|deadline| cx.now >= deadline) {
             return Err(AdminError::Unknown("the snapshot did not finish in time"));
         }
@@ -52,8 +47,8 @@ impl Snapshotting {
     }
 }
 
-impl<M: Machine> Call<M> for Snapshotting {
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+impl OpenRequest for Snapshotting {
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         let Some(result) = self.poll(cx, scope).transpose() else { return Next::Wait };
         self.result = result;
         Next::End

@@ -5,7 +5,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use raft_core::ProposeError;
 
-use super::context::{Call, Class, Context, Next, Pending, Scope, no_group};
+use super::context::{Class, Context, Next, OpenRequest, Pending, Scope, no_group};
 use crate::driver::{Applied, Write, WriteError, WriteRetries};
 use crate::machine::Machine;
 use crate::request::attempt::{Attempt, Claim};
@@ -17,27 +17,27 @@ const NO_LEADER: WriteError = WriteError::NotProposed(ProposeError::NoLeader);
 const UNFINISHED: WriteError =
     WriteError::Unknown("the write was not applied on this node in time; it may be committed nevertheless");
 
-type Outcome<T> = Result<Applied<T>, WriteError>;
-type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
+type WriteResult<T> = Result<Applied<T>, WriteError>;
+type Callback<T> = Box<dyn FnOnce(WriteResult<T>) + Send>;
 
-pub(crate) struct Writing<T> {
+pub(crate) struct Writing<M: Machine> {
     command: Bytes,
     retries: WriteRetries,
     is_urgent: bool,
     is_checked: bool,
-    pending: Option<(Pending<Outcome<T>>, Claim)>,
+    pending: Option<(Pending<WriteResult<M::Output>>, Claim)>,
     /// The outcome of the last attempt.
-    last: Option<Outcome<T>>,
-    done: Option<Callback<T>>,
+    last: Option<WriteResult<M::Output>>,
+    done: Option<Callback<M::Output>>,
 }
 
-impl<T> Writing<T> {
+impl<M: Machine> Writing<M> {
     pub(crate) fn new(
         command: Bytes,
         retries: WriteRetries,
         is_urgent: bool,
-        done: Callback<T>,
-    ) -> Writing<T> {
+        done: Callback<M::Output>,
+    ) -> Writing<M> {
         Writing {
             command,
             retries,
@@ -49,34 +49,32 @@ impl<T> Writing<T> {
         }
     }
 
-    fn on_ended(&mut self, outcome: Outcome<T>) -> Next {
+    fn on_ended(&mut self, outcome: WriteResult<M::Output>) -> Next {
         let last = self.last.insert(outcome);
         Next::retry_if(last.as_ref().is_err_and(|error| self.retries.may_retry(error)))
     }
 
-    fn conclude(&mut self, outcome: Option<Outcome<T>>, claim: &Claim) -> Next {
+    fn conclude(&mut self, outcome: Option<WriteResult<M::Output>>, claim: &Claim) -> Next {
         let outcome = outcome.unwrap_or(Err(UNFINISHED)).map_err(|error| self.retries.conclude(claim, error));
         self.on_ended(outcome)
     }
 
-    fn begin<M: Machine<Output = T>>(
-        &mut self,
-        cx: &mut Context<'_, M>,
-        scope: &Scope,
-    ) -> Result<(), WriteError> {
+    fn begin(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Result<(), WriteError> {
         self.retries.forwards = scope.forwards;
         let group = cx.groups.touch(scope.group).ok_or_else(|| WriteError::Refused(no_group(scope.group)))?;
-        let command = self.retries.prepare(&group.machine, group.driver.applied(), &self.command)?;
+        let command =
+            self.retries.prepare(group.machine.shared::<M>(), group.driver.applied(), &self.command)?;
         WriteRetries::share_memory(&mut self.command, &command);
         if !self.is_checked && cx.checks < CHECKS_PER_TURN {
             cx.checks += 1;
-            self.is_checked = WriteRetries::check_early(&group.machine, &self.command).transpose()?.is_some();
+            self.is_checked =
+                WriteRetries::check_early(group.machine.shared::<M>(), &self.command).transpose()?.is_some();
         }
         group.driver.view().leader.ok_or(NO_LEADER)?;
         let claim = Claim::default();
         let pending = Pending::begin(|answer| {
             let attempt = Attempt {
-                write: Write { number: cx.current.number, command, answer },
+                write: Write { number: cx.current.number, command, answer }.into(),
                 unchecked: (!self.is_checked).then(|| self.command.clone()),
                 forwards: scope.forwards,
                 is_urgent: self.is_urgent,
@@ -90,8 +88,8 @@ impl<T> Writing<T> {
     }
 }
 
-impl<M: Machine> Call<M> for Writing<M::Output> {
-    fn advance(&mut self, cx: &mut Context<'_, M>, scope: &Scope) -> Next {
+impl<M: Machine> OpenRequest for Writing<M> {
+    fn advance(&mut self, cx: &mut Context<'_>, scope: &Scope) -> Next {
         if self.pending.is_none() {
             if self.last.is_some() && !WriteRetries::has_time(cx.time_until(cx.current.deadline)) {
                 return Next::End;
@@ -120,7 +118,7 @@ impl<M: Machine> Call<M> for Writing<M::Output> {
     }
 }
 
-impl<T> Drop for Writing<T> {
+impl<M: Machine> Drop for Writing<M> {
     fn drop(&mut self) {
         if let Some((pending, claim)) = self.pending.take() {
             self.conclude(pending.abandon(), &claim);

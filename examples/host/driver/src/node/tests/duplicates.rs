@@ -122,7 +122,7 @@ fn the_original_keeps_its_data_if_only_a_follower_admits_the_clone() {
         world.ask(leader, |done| Request::transfer(Some(id(1)), done)).unwrap();
     }
     world.clone_directory(4);
-    let original = world.nodes[&3].identity().process;
+    let original = world.nodes[&3].engine.identity().process;
     world.loses = Box::new(move |it| it.from == id(3) && (it.sender == original) == (it.to == id(2)));
     world.run(2);
     world.start_duplicate(4);
@@ -131,5 +131,5 @@ fn the_original_keeps_its_data_if_only_a_follower_admits_the_clone() {
     world.run(3);
     assert!(world.warning(2).unwrap().contains("node:3"));
     world.nodes.remove(&4);
-    world.until(|it| it.nodes[&2].connected(id(3)).filter(|it| it.process == original).map(drop));
+    world.until(|it| it.nodes[&2].engine.connected(id(3)).filter(|it| it.process == original).map(drop));
 }

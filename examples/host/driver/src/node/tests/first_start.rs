@@ -89,9 +89,9 @@ fn a_bootstrap_is_refused_as_soon_as_a_member_has_an_entry() {
         world.start(node, 3);
     }
     while world.nodes[&1].status(FIRST).unwrap().applied < 2 {
-        let identity = world.nodes[&1].known.introduce(&world.nodes[&1].own, id(2));
+        let identity = world.nodes[&1].engine.known.introduce(&world.nodes[&1].engine.own, id(2));
         let is_empty = world.nodes[&1].status(FIRST).unwrap().last == 0;
-        assert_eq!(bootstrap::Bootstrap::check_member(id(1), "", Ok(identity)).is_ok(), is_empty);
+        assert_eq!(files::bootstrap::Bootstrap::check_member(id(1), "", Ok(identity)).is_ok(), is_empty);
         world.step();
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Mutex;
 
+use std::sync::Arc;
+
 use super::*;
 use crate::disk::DiskError;
 use crate::{Batch, DurableMachine, OnDisk, Record};

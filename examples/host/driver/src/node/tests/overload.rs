@@ -340,7 +340,7 @@ fn followers_do_not_leave_a_slow_leader_behind_that_none_can_replace() {
         plant.ask(0, Request::set_member(Member::new(id(learner), false), drop));
         plant.run(ms(1_000));
     }
-    plant.nodes[0].groups.with(FIRST, |group| group.driver.trust_command_versions());
+    plant.nodes[0].engine.groups.with(FIRST, |group| group.driver.trust_command_versions());
     let tally = offer(&mut plant, (20, 400), 8, &[1, 2]);
     assert!(tally.succeeded > 3_400 && tally.read[0] < ms(6_000), "{tally:?}");
 }

@@ -59,7 +59,7 @@ fn a_snapshot_on_request_discards_the_log_but_not_what_a_follower_needs() {
 #[test]
 fn a_full_list_of_groups_refuses_a_new_one_by_name() {
     let mut world = World::new(1);
-    let first = world.nodes.get_mut(&1).unwrap().groups.touch(FIRST).unwrap();
+    let first = world.nodes.get_mut(&1).unwrap().engine.groups.touch(FIRST).unwrap();
     let delete = |group| {
         let (answer, answered) = crate::oneshot::channel();
         first.driver.delete_group(GroupId(group), answer);

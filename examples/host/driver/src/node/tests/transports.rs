@@ -1,7 +1,7 @@
 //! Transports that lose, repeat, delay or limit datagrams, and nodes that move.
 
 use super::*;
-use crate::node::network::datagram::Content;
+use crate::node::engine::polling::network::datagram::Content;
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use raft_proto::{Index, LogPosition};
 
-use crate::oneshot::{self, error::TryRecvError};
-use crate::request::write::{Answer, Applied, WriteError};
+use crate::machine::OutputType;
+use crate::request::answer::{Answer, KeptOutput};
 
 /// The memory for the outputs that all groups of a node keep, in bytes. An output counts as much as its
 /// command, because its own size is unknown.
@@ -25,7 +25,7 @@ pub(crate) struct OutputMemory(Arc<AtomicUsize>);
 /// A part of that memory, which is free again when this is dropped.
 struct Reserved(OutputMemory, usize);
 
-type Kept<T> = (Output<T>, Reserved);
+type Kept = (Box<dyn KeptOutput>, Reserved);
 
 impl OutputMemory {
     fn reserve(&self, bytes: usize) -> Option<Reserved> {
@@ -41,20 +41,20 @@ impl Drop for Reserved {
     }
 }
 
-type Output<T> = oneshot::Receiver<Result<Applied<T>, WriteError>>;
-
-pub(super) struct Outputs<T> {
+pub(super) struct Outputs {
+    output: OutputType,
     /// The last index of a batch that may have begun.
     until: Index,
     /// The outputs in the order of the log. One that has found its caller is `None`.
-    unclaimed: VecDeque<(LogPosition, Option<Kept<T>>)>,
-    claimed: Vec<(Output<T>, Answer<T>)>,
+    unclaimed: VecDeque<(LogPosition, Option<Kept>)>,
+    claimed: Vec<(Box<dyn KeptOutput>, Answer)>,
     pub(super) memory: OutputMemory,
 }
 
-impl<T> Outputs<T> {
-    pub(super) fn new() -> Outputs<T> {
+impl Outputs {
+    pub(super) fn new(output: OutputType) -> Outputs {
         Outputs {
+            output,
             until: Index::ZERO,
             unclaimed: VecDeque::new(),
             claimed: Vec::new(),
@@ -72,16 +72,16 @@ impl<T> Outputs<T> {
 
     /// Returns where the next entry's output must go. The entry may begin a batch of this many `writes`, and
     /// its command has these `bytes`. Without memory for it, its write ends as unknown.
-    pub(super) fn keep(&mut self, position: LogPosition, writes: usize, bytes: usize) -> Option<Answer<T>> {
+    pub(super) fn keep(&mut self, position: LogPosition, writes: usize, bytes: usize) -> Option<Answer> {
         self.until = self.until.max(Index::new(position.index.prev().get() + writes as u64));
-        let (answer, output) = (position.index <= self.until).then(oneshot::channel)?;
-        let reserved = self.memory.reserve(bytes + size_of::<T>() + OVERHEAD)?;
+        let (answer, output) = (position.index <= self.until).then(self.output.keep)?;
+        let reserved = self.memory.reserve(bytes + self.output.size + OVERHEAD)?;
         self.unclaimed.push_back((position, Some((output, reserved))));
         Some(answer)
     }
 
     /// Gives an entry's output to its caller, or returns the caller if it wasn't kept.
-    pub(super) fn claim(&mut self, position: LogPosition, caller: Answer<T>) -> Result<(), Answer<T>> {
+    pub(super) fn claim(&mut self, position: LogPosition, caller: Answer) -> Result<(), Answer> {
         let found = self.unclaimed.binary_search_by_key(&position, |it| it.0).ok();
         let Some((output, _)) = found.and_then(|at| self.unclaimed[at].1.take()) else { return Err(caller) };
         self.claimed.push((output, caller));
@@ -91,10 +91,8 @@ impl<T> Outputs<T> {
     /// Answers the callers whose entries are applied.
     pub(super) fn pass_on(&mut self) {
         for (mut output, caller) in std::mem::take(&mut self.claimed) {
-            match output.try_recv() {
-                Ok(result) => drop(caller.send(result)),
-                Err(TryRecvError::Empty) => self.claimed.push((output, caller)),
-                Err(TryRecvError::Closed) => {}
+            if let Some(caller) = output.pass_to(caller) {
+                self.claimed.push((output, caller));
             }
         }
     }
@@ -116,9 +114,9 @@ mod tests {
 
     #[test]
     fn the_groups_of_a_node_share_the_memory_for_outputs() {
-        let mut groups = [Outputs::<()>::new(), Outputs::new()];
+        let mut groups = [OutputType::of::<()>(); 2].map(Outputs::new);
         groups[1].memory = groups[0].memory.clone();
-        let keep = |group: &mut Outputs<()>, index| {
+        let keep = |group: &mut Outputs, index| {
             group.keep(LogPosition::new(Term::new(1), Index::new(index)), 1, 1 << 20).is_some()
         };
         assert_eq!((1..1_000).filter(|index| keep(&mut groups[0], *index)).count(), 256);

@@ -100,13 +100,7 @@ impl Screening {
     }
 
     /// Queues a request for its check, or with `skips_check` for the log. Refuses it if too many wait.
-    pub(crate) fn add<T>(
-        &mut self,
-        request: Forwarded,
-        skips_check: bool,
-        mailbox: &Mailbox<T>,
-        out: &mut Outbox,
-    ) {
+    pub(crate) fn add(&mut self, request: Forwarded, skips_check: bool, mailbox: &Mailbox, out: &mut Outbox) {
         if self.bytes > UNCHECKED_BYTES && (!skips_check || self.has_passed()) {
             return out.push((request.from, Relay::Refused { id: request.id, reason: Refusal::Overloaded }));
         }
@@ -121,7 +115,7 @@ impl Screening {
     }
 
     /// Takes the results of the applier's checks.
-    pub(crate) fn take_results<T>(&mut self, mailbox: &Mailbox<T>) {
+    pub(crate) fn take_results(&mut self, mailbox: &Mailbox) {
         if self.waiting.is_empty() {
             return;
         }
@@ -170,7 +164,7 @@ impl Screening {
     }
 
     /// Counts a tick, and lets the requests pass that no longer wait for their check.
-    pub(crate) fn tick<T>(&mut self, mailbox: &Mailbox<T>, raft: &RawNode<impl Storage>, peers: &Peers) {
+    pub(crate) fn tick(&mut self, mailbox: &Mailbox, raft: &RawNode<impl Storage>, peers: &Peers) {
         self.take_results(mailbox);
         if !self.waiting.is_empty() {
             let before = std::mem::replace(&mut self.begun, mailbox.activity().begun);

@@ -5,18 +5,18 @@ use raft_proto::Entry;
 
 use super::*;
 use crate::fixtures::id;
-use crate::request::write::Applied;
+use crate::request::write::{Applied, Write};
 
 const TERM: Term = Term::new(1);
 
 /// Forwards each byte as a command to node 2, in one batch.
 fn forward(
-    part: &mut Forwarding<()>,
+    part: &mut Forwarding,
     commands: &[u8],
 ) -> Vec<oneshot::Receiver<Result<Applied<()>, WriteError>>> {
     let write = |command: &u8| {
         let (answer, outcome) = oneshot::channel();
-        (Write { number: 0, command: vec![*command].into(), answer }, outcome)
+        (AnyWrite::from(Write { number: 0, command: vec![*command].into(), answer }), outcome)
     };
     let (writes, outcomes) = commands.iter().map(write).unzip();
     part.forward(id(2), TERM, Index::ZERO, writes, &peers(), &mut Outbox::new());
@@ -25,7 +25,7 @@ fn forward(
 
 #[test]
 fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
-    let (mut part, mut placed) = (Forwarding::new(0), Vec::new());
+    let (mut part, mut placed) = (Forwarding::new(0, OutputType::of::<()>()), Vec::new());
     let [mut earlier, mut answered, _later] = [b"abc", b"def", b"ghi"].map(|it| forward(&mut part, it));
     part.on_refused(id(3), 2, Refusal::DiskFull);
     assert_eq!((part.len(), part.progress()), (9, (0, 3)), "node 3 wasn't asked");
@@ -39,7 +39,7 @@ fn a_reply_places_the_accepted_writes_and_ends_the_earlier_batches() {
 
 #[test]
 fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
-    let mut part = Forwarding::new(0);
+    let mut part = Forwarding::new(0, OutputType::of::<()>());
     let mut outcomes = forward(&mut part, b"ab");
     let log = (1..).map(Index::new).zip(["b", "a", "b", "a", "b", "b"].map(Bytes::from));
     let kept = log.filter_map(|(at, it)| Some((at, part.keep_output(LogPosition::new(TERM, at), &it)?)));
@@ -48,7 +48,7 @@ fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
     repeated(&mut part, 1);
     part.on_appended(id(2), 1, Index::new(4), Vec::new(), Index::new(6), |at, _| panic!("{at:?}"));
     for (index, answer) in kept {
-        assert!(answer.send(Ok(Applied { term: TERM, index, output: () })).is_ok());
+        answer.send(Ok(Applied { term: TERM, index, output: () }));
         part.pass_on_outputs();
     }
     assert!(outcomes.iter_mut().map(|it| it.try_recv().unwrap().unwrap().index.get()).eq([4, 5]));
@@ -58,7 +58,8 @@ fn a_late_reply_claims_its_own_outputs_among_those_of_equal_commands() {
 
 #[test]
 fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
-    let (mut part, mut log) = (Forwarding::new(0), MemoryStorage::new_cluster([id(1)]));
+    let (mut part, mut log) =
+        (Forwarding::new(0, OutputType::of::<()>()), MemoryStorage::new_cluster([id(1)]));
     let mut outcomes = forward(&mut part, b"ab");
     log.append(&vec![Entry::normal(TERM, Index::new(1), Bytes::from("a"))].into()).unwrap();
     for (term, waiting) in [(1, 2), (2, 0)] {
@@ -71,7 +72,7 @@ fn a_later_term_supersedes_only_the_commands_that_the_log_lacks() {
 
 #[test]
 fn a_refusal_ends_its_batch_with_the_reason() {
-    let mut part = Forwarding::new(0);
+    let mut part = Forwarding::new(0, OutputType::of::<()>());
     let mut outcomes = forward(&mut part, b"a");
     part.on_refused(id(2), 1, Refusal::DiskFull);
     assert!(matches!(outcomes[0].try_recv(), Ok(Err(WriteError::DiskFull))));
@@ -79,7 +80,7 @@ fn a_refusal_ends_its_batch_with_the_reason() {
 
 #[test]
 fn a_follower_awaits_each_commit_up_to_that_of_its_last_write() {
-    let mut part = Forwarding::<()>::new(0);
+    let mut part = Forwarding::new(0, OutputType::of::<()>());
     part.on_proposed(id(2), Index::new(5));
     assert_eq!([4, 5, 6].map(|commit| part.awaits_commit(id(2), commit.into())), [true, true, false]);
 }
@@ -92,7 +93,7 @@ fn peers() -> Peers {
 }
 
 /// Returns the ids that are repeated within these ticks.
-fn repeated(part: &mut Forwarding<()>, ticks: u64) -> Vec<u64> {
+fn repeated(part: &mut Forwarding, ticks: u64) -> Vec<u64> {
     let mut out = Outbox::new();
     (0..ticks).for_each(|_| part.tick(10, &peers(), &mut out));
     out.iter().filter_map(|(_, relay)| relay.repeatable()).collect()
@@ -100,7 +101,7 @@ fn repeated(part: &mut Forwarding<()>, ticks: u64) -> Vec<u64> {
 
 #[test]
 fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replies_arrive() {
-    let mut part = Forwarding { repeats: true, ..Forwarding::new(0) };
+    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
     let _outcomes = [b"a"; 9].map(|it| forward(&mut part, it));
     for answered in 1..=6 {
         part.on_refused(id(2), answered, Refusal::DiskFull);
@@ -115,7 +116,7 @@ fn only_the_last_batch_and_the_overtaken_ones_are_repeated_and_none_while_replie
 
 #[test]
 fn the_fate_of_a_copy_says_nothing_about_the_first_one() {
-    let mut part = Forwarding { repeats: true, ..Forwarding::new(0) };
+    let mut part = Forwarding { repeats: true, ..Forwarding::new(0, OutputType::of::<()>()) };
     let _outcomes = forward(&mut part, b"a");
     assert_eq!(repeated(&mut part, 2), [1]);
     part.on_unsent(id(2), &part.unanswered[&1].relay(1));

@@ -78,9 +78,9 @@ impl<S> Offering<S> {
     }
 
     /// Takes over the applier's offer, and lets old ones expire. Also returns those that no peer has taken.
-    pub(crate) fn advance<T>(
+    pub(crate) fn advance(
         &self,
-        mailbox: &Mailbox<T>,
+        mailbox: &Mailbox,
         handed: Index,
         raft: &RawNode<impl Storage>,
         now: u64,

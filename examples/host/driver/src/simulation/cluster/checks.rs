@@ -79,7 +79,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
                  same bytes for the same state, so it can't use the order of a `HashMap`"
             ));
         }
-        let applied = replica.applier().applied();
+        let applied = replica.machine.applier.applied();
         self.collect_at(at, applied)
     }
 

@@ -8,8 +8,8 @@ use raft_proto::{AppendEntriesReply, Body, NodeId};
 use super::{Cluster, Timer, about, slot};
 use crate::disk::internal::simulated::{Fault, with_fault};
 use crate::machine::Machine;
+use crate::node::files::log_queue::LogWritten;
 use crate::node::job::Outcome;
-use crate::node::log_queue::Written;
 use crate::node::{Input, Job, JobKind};
 use crate::simulation::node::LogJob;
 use crate::simulation::outcome::{Check, Mark};
@@ -25,7 +25,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     pub(in crate::simulation) fn fill_disk(&mut self, id: NodeId, has_reserve: bool) -> Check {
         let Some(process) = self.process(id) else { return Ok(()) };
         process.fault = Some(if has_reserve { Fault::NearlyFull } else { Fault::Full });
-        process.node.log_queue().inspect(|queue| queue.lose_reserve());
+        process.node.engine.log_queue().inspect(|queue| queue.lose_reserve());
         self.note(format_args!("the disk of node {id} is full"));
         self.work(id)
     }
@@ -35,7 +35,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let longest = match job.kind() {
             JobKind::Log => {
                 let Some(process) = &mut node.process else { return };
-                let syncs = process.node.log_queue().is_some_and(|queue| queue.begin());
+                let syncs = process.node.engine.log_queue().is_some_and(|queue| queue.begin());
                 let duration = self.rng.u64(if syncs { node.sync_time.clone() } else { 0..QUICK });
                 process.writing = Some(LogJob { job, syncs, duration });
                 return self.hardware.write(id, duration);
@@ -79,7 +79,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     }
 
     /// Records a write, and checks that the node acknowledges only entries that it has stored.
-    fn check_written(&mut self, id: NodeId, written: &Written) -> Check {
+    fn check_written(&mut self, id: NodeId, written: &LogWritten) -> Check {
         if written.is_stalled {
             self.report.add(Mark::NoSpace);
         }
@@ -135,17 +135,18 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         }
         // The group was deleted.
         let Some(replica) = self.replica(at) else { return self.input(at.id, Input::Done(job.run())) };
-        let (cost, before) = (self.node(at.id).command_cost, replica.applier().applied());
-        replica.applier().simulated_cost = Some(Duration::from_micros(cost));
-        let applies = replica.mailbox.applies_next();
+        let (cost, before) = (self.node(at.id).command_cost, replica.machine.applier.applied());
+        replica.machine.lock::<M>().simulated_cost = Some(Duration::from_micros(cost));
+        let applies = replica.machine.mailbox.applies_next();
         let (done, installed) = replica.run_task(job, &self.groups[at.group].reference).map_err(about(at))?;
         if self.node(at.id).program.is_earlier {
             replica
+                .machine
                 .mailbox
                 .reports(|it| it.snapshot.iter_mut().for_each(|job| job.book.timeline = Default::default()));
         }
         if applies && cost > 0 {
-            let (after, reference) = (replica.applier().applied(), &self.groups[at.group].reference);
+            let (after, reference) = (replica.machine.applier.applied(), &self.groups[at.group].reference);
             let commands =
                 reference.commands_after(before).take_while(|it| it.position.index <= after).count();
             self.node_mut(at.id).busy_until = self.now() + cost * commands as u64;

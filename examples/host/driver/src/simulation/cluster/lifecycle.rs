@@ -86,7 +86,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
                 Err(error) => return Err(explain(id, &error)),
             }
         }
-        if let Some(waiting) = node.waiting() {
+        if let Some(waiting) = node.engine.waiting() {
             if !(old.is_damaged && self.settings.has(Remedy::Repair)) {
                 return Err(explain(id, &waiting.cause));
             }
@@ -106,19 +106,22 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
             self.groups[at.group].reference.compare(&machine, Index::ZERO).map_err(again)?;
         }
         let mut source = MachineSource::of(machine);
-        source.files = Some(vec![files.machines()]);
+        source.any.files = Some(vec![files.machines()]);
         Ok(source)
     }
 
     /// Checks the state with which a replica has started, and takes over its log.
     fn check_start(&mut self, at: Place) -> Check {
         let Some(replica) = self.replica(at) else { return Ok(()) };
-        let (log, applied) = (replica.driver.raft().storage().log().clone(), replica.applier().applied());
-        self.groups[at.group].reference.compare(&replica.machine.read(), applied).map_err(|problem| {
-            let advice =
-                if M::IS_ON_DISK { RECORDS_DIFFER } else { "Its snapshot must hold the whole state" };
-            format!("starts and {problem}. {advice}")
-        })?;
+        let (log, applied) =
+            (replica.driver.raft().storage().log().clone(), replica.machine.applier.applied());
+        self.groups[at.group].reference.compare(&replica.machine.shared::<M>().read(), applied).map_err(
+            |problem| {
+                let advice =
+                    if M::IS_ON_DISK { RECORDS_DIFFER } else { "Its snapshot must hold the whole state" };
+                format!("starts and {problem}. {advice}")
+            },
+        )?;
         self.report.starts_ahead += u64::from(applied > log.initial_state().0.commit);
         self.node_mut(at.id).histories[at.group].on_start(&log)
     }
@@ -139,7 +142,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
     /// Crashes a node. Unless it is damaged, its power may fail, too: `STORAGE.md` explains why the two
     /// together can lose a write unnoticed.
     pub(in crate::simulation) fn crash(&mut self, id: NodeId) -> Check {
-        let running = self.end_process(id).filter(|process| process.node.waiting().is_none());
+        let running = self.end_process(id).filter(|process| process.node.engine.waiting().is_none());
         let Some(Process { node: ended, writing, fault, .. }) = running else { return Ok(()) };
         self.note(format_args!("node {id} crashes"));
         self.report.crashes += 1;
@@ -172,7 +175,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         {
             return self.crash(id);
         }
-        let applied = |at| Some((at, self.replica(at)?.applier().applied()));
+        let applied = |at| Some((at, self.replica(at)?.machine.applier.applied()));
         let replicas: Vec<_> = self.settings.places(id).filter_map(applied).collect();
         self.note(format_args!("node {id} is stopped"));
         if let Some(Err(failure)) = self.end_process(id).map(|process| process.node.stop()) {
@@ -235,14 +238,14 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let fault = (self.rng.u8(..3) == 0).then(|| Fault::EndsAtSync(self.rng.u8(..10)));
         let Some(process) = self.end_process(id) else { return Ok(()) };
         // A machine on disk can be opened only after its files are set aside, and not within `restart`.
-        let sets_aside = process.node.waiting().is_some_and(|waiting| waiting.sets_files_aside());
+        let sets_aside = process.node.engine.waiting().is_some_and(|waiting| waiting.sets_files_aside());
         if fault.is_none() && !(sets_aside && M::IS_ON_DISK) {
             if sets_aside {
                 self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"));
             }
             return self.start_after(id, Some(process.node));
         }
-        match with_fault(fault, || process.node.close()) {
+        match with_fault(fault, || process.node.engine.close()) {
             Ok(start) if start.is_repaired => {
                 self.mark(Mark::Repaired, format_args!("node {id} sets its files aside"))
             }

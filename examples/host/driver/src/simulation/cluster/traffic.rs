@@ -6,7 +6,7 @@ use raft_proto::NodeId;
 
 use super::{Cluster, Timer};
 use crate::machine::Machine;
-use crate::node::network::datagram::Content;
+use crate::node::engine::polling::network::datagram::Content;
 use crate::node::{Datagram, Input};
 use crate::protocol::packet::Packet;
 use crate::protocol::relay::Relay;
@@ -33,7 +33,7 @@ impl<M: Machine<Output: Debug>, V: Comparable> Cluster<'_, M, V> {
         let is_call = |it: &Content| {
             matches!(it, Content::Packet(Packet::Relay(_, Relay::Call { .. } | Relay::MemberCall { .. })))
         };
-        self.nodes.iter().filter_map(|node| node.running()).any(|it| it.node.is_administering())
+        self.nodes.iter().filter_map(|node| node.running()).any(|it| it.node.engine.is_administering())
             || self.hardware.flights().any(|flight| is_call(&flight.cargo.datagram.content))
     }
 

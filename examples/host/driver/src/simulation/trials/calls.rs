@@ -70,7 +70,7 @@ pub(super) fn unknown_to_leader<M: Machine<Output: Debug>, V: Comparable>(
     let Some(follower) = voters.iter().map(|id| leader.on(*id)).find(is_follower) else { return Ok(()) };
     for id in requests.cluster.settings.peers(follower.id) {
         requests.cluster.with(leader.on(id), |replica| {
-            replica.applier().check_command =
+            replica.machine.lock::<M>().check_command =
                 |_, command| is_known(command).then_some(()).ok_or("unknown".into());
         })?;
     }
@@ -124,7 +124,7 @@ pub(super) fn fail_apply<M: Machine<Output: Debug>, V: Comparable>(
 ) -> Check {
     let (command, panics) = (requests.command(at, 0)?, requests.cluster.rng.bool());
     let Some((command, replica)) = command.zip(requests.cluster.replica_mut(at)) else { return Ok(()) };
-    let (raft, mut applier) = (replica.driver.raft(), replica.applier());
+    let (raft, mut applier) = (replica.driver.raft(), replica.machine.lock::<M>());
     applier.apply_batch = match panics {
         true => |machine, batch| M::apply_batch(machine, batch).map(|()| resume_unwind(Box::new("a bug"))),
         false => |machine, batch| M::apply_batch(machine, batch).and(Err(Fatal::machine("apply")("a fault"))),

@@ -110,15 +110,15 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
     requests.wait(SECOND)?;
     let command = requests.command(odd, 0)?;
     let Some((command, replica)) = command.zip(requests.cluster.replica_mut(odd)) else { return Ok(()) };
-    if !matches!(M::freeze_digest(&mut replica.machine.write()), Ok(Some(_))) {
+    if !matches!(M::freeze_digest(&mut replica.machine.shared::<M>().write()), Ok(Some(_))) {
         return Ok(());
     }
     let next =
         LogPosition::new(replica.driver.raft().term(), replica.driver.raft().inspect().last_index().next());
-    let reported = replica.mailbox.reports(|reports| reports.applied);
-    replica.applier().replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
+    let reported = replica.machine.mailbox.reports(|reports| reports.applied);
+    replica.machine.lock::<M>().replay(next, command).map_err(|error| format!("{odd} stops: {error}"))?;
     // The driver hasn't delivered that index yet.
-    replica.mailbox.set_applied(reported);
+    replica.machine.mailbox.set_applied(reported);
     requests.cluster.allow_divergence();
     requests.cluster.mark(Mark::OtherState, format_args!("{odd} applies another command at {next}"));
     requests.write(leader, 1, 0)?;
@@ -128,7 +128,8 @@ pub(super) fn other_state<M: Machine<Output: Debug>, V: Comparable>(
         if let Some(other) = cluster.settings.peers(id).find(|peer| cluster.node(*peer).is_quarantined) {
             return Err(format!("node {other} raises a false alarm: only {odd} has another state"));
         }
-        let view = |at| cluster.replica(at).map(|it| cluster.subject.view_of(&it.machine.read()));
+        let view =
+            |at| cluster.replica(at).map(|it| cluster.subject.view_of(&it.machine.shared::<M>().read()));
         let mut others = cluster.members().into_iter().filter(|at| at.group == odd.group);
         // Two commands can have the same effect.
         if cluster.node(id).is_quarantined || others.all(|at| view(at) == view(odd)) {

@@ -12,7 +12,7 @@ struct Bottleneck {
     now: Duration,
     busy_until: Duration,
     /// The start and the end of each write, and the number of those that the meter has seen end.
-    writes: Vec<(Start, Duration)>,
+    writes: Vec<(Checkpoint, Duration)>,
     ended: usize,
     waiting: usize,
 }

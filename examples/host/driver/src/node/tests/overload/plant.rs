@@ -232,7 +232,7 @@ impl Plant {
             && let Some(job) = self.machines[node].1.pop_front()
         {
             let apply = apply[node.min(2)].mul_f64(1.0 + spread * (2.0 * self.rng.f64() - 1.0));
-            let mut applier = self.nodes[node].groups.all[&job.group].applier.lock().unwrap();
+            let mut applier = self.nodes[node].engine.groups.all[&job.group].machine.lock::<Count>();
             applier.simulated_cost = Some((apply + check) * u32::from(!is_hidden));
             applier.simulated_check = check;
             applier.simulated_commit = batch;

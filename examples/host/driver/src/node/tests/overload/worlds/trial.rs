@@ -11,8 +11,8 @@ use raft_core::ReadMode;
 use super::super::ms;
 use super::super::plant::{Count, Plant};
 use super::draw::{Disturbance, World};
-use crate::node::{GroupId, Request};
-use crate::{WriteError, naive};
+use crate::node::Request;
+use crate::{GroupId, WriteError, naive};
 
 /// The length of the phases before and after the disturbance.
 const STEADY: Duration = ms(3_000);

@@ -1,0 +1,34 @@
+//! Sends snapshots as datagrams.
+//!
+//! A transfer begins with one chunk. Its receipt says how much of the file the peer has already, from an
+//! earlier transfer of any node. The rest follows in a [`window`]. The receiver's core gets the message only
+//! once the file is complete, verified and durable.
+//!
+//! A peer of an earlier protocol gets and sends one chunk at a time, and doesn't resume.
+
+mod incoming;
+mod outgoing;
+mod window;
+
+use raft_proto::{Body, Message, NodeId};
+
+pub(super) use self::incoming::Incoming;
+pub(super) use self::outgoing::Outgoing;
+use super::datagram::Content;
+use crate::disk::snapshot::SnapshotDescriptor;
+use crate::node::job::Job;
+use crate::node::turn::event::PeerEvent;
+
+/// The election timeouts for which both sides keep an interrupted transfer.
+const KEPT_TIMEOUTS: u32 = 60;
+
+pub(super) enum Output {
+    Send(NodeId, Content),
+    Run(Job),
+    Event(PeerEvent),
+}
+
+fn descriptor(message: &Message) -> Option<SnapshotDescriptor> {
+    let Body::InstallSnapshot(install) = &message.body else { return None };
+    SnapshotDescriptor::of(&install.snapshot).ok()
+}

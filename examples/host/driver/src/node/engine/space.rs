@@ -1,0 +1,49 @@
+//! Carries out the decisions of the log's [budget](crate::node::files::budget), and warns of a full disk.
+
+use std::sync::atomic::Ordering;
+
+use slog::warn;
+
+use super::Engine;
+use crate::health::ProblemKind;
+use crate::node::files::log_queue::LogTask;
+
+impl Engine {
+    pub(super) fn review_space(&mut self) {
+        let Some(storage) = self.state.storage().filter(|_| self.budget.is_due()) else { return };
+        let groups = &mut self.groups;
+        let footprints = groups.all.values().map(|it| (it.id, it.driver.footprint())).collect();
+        let plan = self.budget.review(footprints, groups.awake.len());
+        storage.is_pressing.store(plan.is_pressing, Ordering::Relaxed);
+        for group in groups.all.values_mut() {
+            group.driver.set_room(plan.room);
+        }
+        for id in plan.snapshots {
+            groups.with(id, |group| group.driver.request_snapshot());
+        }
+        if let Some(mut trim) = plan.trim {
+            let needed = |id| Some((id, groups.all.get_mut(&id)?.driver.kept_after()?));
+            trim.needed_after
+                .extend(groups.awake.iter().copied().filter(|_| plan.keeps_for_peers).filter_map(needed));
+            storage.push(LogTask::Trim(trim));
+        }
+        self.warn_of_shortage();
+    }
+
+    /// The measure is the node's own data, because the volume may be shared.
+    fn warn_of_shortage(&mut self) {
+        let Some((used, free)) = self.budget.shortage() else {
+            return self.problems.resolve(ProblemKind::DiskNearlyFull);
+        };
+        if !self.problems.has(ProblemKind::DiskNearlyFull) {
+            warn!(self.settings.log, "the disk is nearly full"; "used" => used, "free" => free);
+        }
+        let (id, used, free) = (self.own.id, used >> 20, free >> 20);
+        let detail = format!(
+            "the disk is nearly full: node {id} has {used} MiB in snapshots and state files, and only {free} \
+             MiB for its growth, its log and its next snapshot; enlarge the volume or delete data, but never \
+             log-* or snapshot-*"
+        );
+        self.problems.raise(ProblemKind::DiskNearlyFull, detail);
+    }
+}

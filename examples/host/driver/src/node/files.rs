@@ -1,0 +1,8 @@
+//! The files of a node: their bootstrap, their writes, their budget and their repair.
+
+pub(crate) mod bootstrap;
+pub(crate) mod budget;
+pub(crate) mod directory;
+pub(crate) mod log_queue;
+pub(crate) mod storage;
+pub(crate) mod waiting;

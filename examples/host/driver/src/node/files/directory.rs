@@ -1,0 +1,125 @@
+//! The open data directory of a node: restores its groups, and marks it after a failure.
+
+use std::sync::Arc;
+
+use raft_proto::{ConfState, NodeId};
+use slog::o;
+
+use crate::applier::NewMachine;
+use crate::disk::{DiskError, GroupId, LogReader, SnapshotStore};
+use crate::driver::{Consent, Driver, DriverOptions};
+use crate::fatal::Fatal;
+use crate::node::error::{StartError, not_opened};
+use crate::node::settings::NodeSettings;
+use crate::node::turn::group::Group;
+use crate::parts::forwarding::OutputMemory;
+
+/// A handle for any thread. Its methods block.
+#[derive(Clone, Debug)]
+pub struct Directory {
+    pub id: NodeId,
+    /// The log and the snapshots of the first group.
+    pub reader: LogReader,
+    pub snapshots: SnapshotStore,
+    pub(crate) settings: Arc<NodeSettings>,
+    /// Whether the node has ever set its files aside.
+    pub(crate) is_repaired: bool,
+    pub(crate) output_memory: OutputMemory,
+}
+
+impl Directory {
+    /// Restores a group from its snapshot and its log. A new one has this state, and asks for these voters.
+    pub fn open_group(
+        &self,
+        id: GroupId,
+        mut voters: Vec<NodeId>,
+        machine: NewMachine,
+    ) -> Result<Box<Group>, StartError> {
+        let NodeSettings { hosted, tuning, log, .. } = &*self.settings;
+        let options = DriverOptions {
+            group: id,
+            config: self.settings.config(self.id, id),
+            directory: self.reader.uid(),
+            snapshot_every: self.settings.snapshot_every,
+            log: if id == GroupId::FIRST { log.clone() } else { log.new(o!("group" => id.0)) },
+        };
+        let reader = self.reader.group(id, &ConfState::default());
+        let machine = machine.assign(options.directory, id, options.log.clone());
+        let mut driver =
+            Driver::open_any(options, reader, &self.snapshots.group(id), &machine).map_err(not_opened)?;
+        machine.applier.set_simulated_cost(tuning.command_cost);
+        let awaits_bootstrap = !voters.is_empty() && driver.await_bootstrap();
+        if hosted.vouch && !self.is_repaired && !awaits_bootstrap {
+            driver.vouch_for_storage();
+        }
+        if hosted.protections.detect_divergence {
+            driver.detect_divergence();
+        }
+        driver.knows_commands(self.id, machine.facts.profile().commands.min(tuning.max_commands));
+        driver.assume_command_version(hosted.assumed_command_version);
+        if hosted.trust_command_versions {
+            driver.trust_command_versions();
+        }
+        if hosted.upgrade_without_absent_members {
+            driver.upgrade_without_absent_members();
+        }
+        if hosted.manual_upgrades {
+            driver.upgrade_manually();
+        }
+        if tuning.has_policy {
+            driver.set_leader_policy(self.settings.leader_policy, self.settings.tick);
+        }
+        driver.replace_lost_leaders();
+        driver.join_node(self.output_memory.clone());
+        voters.sort_unstable();
+        voters.dedup();
+        Ok(Group::new(id, driver, machine, awaits_bootstrap.then(|| (voters, self.consent()))))
+    }
+
+    fn consent(&self) -> Consent {
+        let protections = self.settings.hosted.protections;
+        if protections.manage_groups || protections.self_repair || self.is_repaired {
+            Consent::Required
+        } else if protections.joins {
+            Consent::IfSupported
+        } else {
+            Consent::Assumed
+        }
+    }
+
+    /// Returns whether a repair would let a further group start that has failed with this error.
+    pub fn repair_helps(&self, error: &StartError) -> bool {
+        self.settings.repairs() && (error.is_damage() || matches!(error, StartError::Machine(_)))
+    }
+
+    /// Keeps a node that has diverged from starting again, because the next leader might not notice. Requests
+    /// a repair for one that is damaged. Returns the reason to report.
+    pub fn mark(&self, failure: Fatal) -> Fatal {
+        let marked = match &failure {
+            Fatal::Damaged { reason } => self.snapshots.marks().damaged(reason),
+            _ if failure.is_divergence() => self.snapshots.quarantine().impose(&failure.to_string()),
+            _ => Ok(()),
+        };
+        with_mark(failure, marked)
+    }
+
+    /// Returns whether the next start repairs the node.
+    pub fn needs_repair(&self) -> bool {
+        self.settings.repairs() && self.snapshots.marks().damage().is_some()
+    }
+
+    /// Returns whether a failed node should start again. Its first group had this many voters.
+    pub fn restart_helps(&self, voters: usize) -> bool {
+        // A volume was mounted late, or wiped. Without peers, a new start would only hide the loss.
+        let has_peers = !self.settings.peers().is_empty() || voters > 1;
+        self.needs_repair() || (has_peers && self.reader.is_displaced())
+    }
+}
+
+/// Adds to a failure that its mark couldn't be written.
+pub(crate) fn with_mark(failure: Fatal, marked: Result<(), DiskError>) -> Fatal {
+    match marked {
+        Ok(()) => failure,
+        Err(unmarked) => Fatal::Other { reason: format!("{failure} (and {unmarked})") },
+    }
+}

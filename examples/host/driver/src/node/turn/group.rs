@@ -1,0 +1,190 @@
+//! One group of a node.
+
+use std::time::Duration;
+
+use raft_core::Standing;
+use raft_proto::{ConfState, Index, NodeId};
+
+use crate::applier::{AnyMachine, Task};
+use crate::disk::{GroupId, LogReader};
+use crate::driver::{Consent, Driver, Offering, Pipeline, Read, View};
+use crate::neighbours::Change;
+use crate::node::admission::{Admission, Admitted, Amount, Turns, amount, refuse};
+use crate::request::attempt::Attempt;
+
+pub(crate) type GroupDriver = Driver<(), Offering<LogReader>>;
+
+/// The state of a group that changes rarely.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    pub view: View,
+    pub members: ConfState,
+    /// Whether this node leads, and has applied all entries of earlier terms.
+    pub is_established: bool,
+    /// The commit index when this node first had full standing since its start.
+    pub complete_at: Option<Index>,
+}
+
+/// The parts of a group that other threads use.
+pub struct GroupHandle {
+    pub id: GroupId,
+    pub view: View,
+    pub machine: AnyMachine,
+}
+
+pub struct Group {
+    pub(crate) id: GroupId,
+    pub(crate) driver: GroupDriver,
+    pub(crate) machine: AnyMachine,
+    pub(crate) summary: Summary,
+    /// The request for the first group, if this one awaits its bootstrap.
+    pub(crate) bootstrap: Option<(Vec<NodeId>, Consent)>,
+    /// The index of a received snapshot that the state machine hasn't installed yet.
+    pub(crate) installing: Option<Index>,
+    pub(crate) admission: Admission,
+    /// The applied index before the outstanding job. Admission counts a job's whole time, until its result.
+    pub(crate) applying_after: Option<Index>,
+    /// The reads of this turn.
+    reads: Vec<Read>,
+    /// Whether the next turn looks at the group.
+    pub(crate) is_due: bool,
+}
+
+impl Group {
+    pub(crate) fn new(
+        id: GroupId,
+        driver: GroupDriver,
+        machine: AnyMachine,
+        bootstrap: Option<(Vec<NodeId>, Consent)>,
+    ) -> Box<Group> {
+        let (view, members) = (driver.view(), ConfState::default());
+        Box::new(Group {
+            id,
+            driver,
+            machine,
+            summary: Summary { view, members, is_established: false, complete_at: None },
+            bootstrap,
+            installing: None,
+            admission: Admission::new(id),
+            applying_after: None,
+            reads: Vec::new(),
+            is_due: false,
+        })
+    }
+
+    pub fn handle(&self) -> GroupHandle {
+        GroupHandle { id: self.id, view: self.driver.view(), machine: self.machine.clone() }
+    }
+
+    /// Takes a write, which waits for its admission.
+    pub(crate) fn write(&mut self, attempt: Attempt, now: Duration) {
+        match (!attempt.forwards).then(|| self.driver.pipeline().refusal(&attempt)).flatten() {
+            Some(error) => refuse(attempt, error),
+            None => self.admission.push(attempt, now),
+        }
+    }
+
+    /// Takes a read, which waits for the others of the same turn.
+    pub(crate) fn read(&mut self, read: Read) {
+        self.reads.push(read);
+    }
+
+    /// Returns the driver, once it has caught up with the applier.
+    pub(crate) fn current(&mut self) -> &mut GroupDriver {
+        // The next turn reports a failure.
+        let _ = self.driver.take_reports();
+        &mut self.driver
+    }
+
+    /// Returns the index up to which the state machine includes the log. The driver may learn it later.
+    pub(crate) fn applied(&self) -> Index {
+        self.machine.mailbox.reports(|reports| reports.applied)
+    }
+
+    pub(crate) fn on_neighbour(&mut self, change: Change) {
+        match change {
+            Change::Connected(peer, directory, versions) => {
+                self.driver.knows_commands(peer, versions.commands);
+                self.driver.knows_protocol(peer, versions.protocol);
+                self.driver.on_connected(peer, directory);
+            }
+            Change::Disconnected(peer) => self.driver.on_disconnected(peer),
+            Change::Restarted(peer) => self.driver.on_restarted(peer),
+        }
+    }
+
+    /// Passes on the writes that are admitted, and the reads in one batch.
+    pub(crate) fn pass_on(&mut self, turns: &mut Turns, now: Duration) {
+        if !self.admission.is_idle() {
+            self.admit(turns, now);
+        }
+        if !self.reads.is_empty() {
+            self.driver.read(std::mem::take(&mut self.reads));
+        }
+    }
+
+    fn admit(&mut self, turns: &mut Turns, now: Duration) {
+        self.current();
+        let mut pipeline = self.pipeline();
+        self.admission.observe(&pipeline, turns, now);
+        if self.admission.is_checking()
+            && let Some(results) = self.machine.mailbox.reports(|reports| reports.own_checked.take())
+        {
+            let passed = self.admission.on_checked(results, turns, now);
+            self.submit(passed, &mut pipeline, turns, now);
+        }
+        let was_checking = self.admission.awaits_quick_check(now);
+        match self.admission.admit(&pipeline, turns, now) {
+            Some(Admitted::Submit(attempts)) => self.submit(attempts, &mut pipeline, turns, now),
+            Some(Admitted::Check(commands)) => self.machine.mailbox.push(Task::CheckOwn(commands)),
+            None => {}
+        }
+        if !was_checking {
+            self.machine.facts.set_congested(self.admission.queued() > 0);
+        }
+    }
+
+    /// Submits the writes whose callers still wait, and updates the `pipeline`.
+    fn submit(&mut self, attempts: Vec<Attempt>, pipeline: &mut Pipeline, turns: &mut Turns, now: Duration) {
+        let size = self.admission.flight_size(attempts.len());
+        let mut rest = attempts.into_iter();
+        while let Some(forwards) = rest.as_slice().first().map(|first| first.forwards) {
+            let count = rest.as_slice().iter().take(size).take_while(|it| it.forwards == forwards).count();
+            let (mut writes, mut sum) = (Vec::with_capacity(count), Amount::default());
+            for attempt in rest.by_ref().take(count) {
+                if attempt.claim.take() {
+                    sum = sum + amount(&attempt);
+                    writes.push(attempt.write);
+                }
+            }
+            self.driver.submit_any(writes, forwards);
+            let before = std::mem::replace(pipeline, self.pipeline());
+            self.admission.on_submitted(sum, [&before, pipeline], turns, now);
+        }
+    }
+
+    fn pipeline(&self) -> Pipeline {
+        let mut pipeline = self.driver.pipeline();
+        pipeline.applied = self.applying_after.unwrap_or(pipeline.applied);
+        pipeline
+    }
+
+    /// Returns the index that the applier must reach before there is something to do. The last admission has
+    /// seen this `applied` index.
+    pub(crate) fn awaited(&self, applied: Index, turns: &Turns) -> Option<Index> {
+        if self.admission.awaits_machine(turns) { Some(applied.next()) } else { self.driver.awaited() }
+    }
+
+    /// Updates the summary, except for the members. Returns whether it has changed.
+    pub(crate) fn summarise(&mut self) -> bool {
+        let (raft, Summary { view, is_established, complete_at, .. }) =
+            (self.driver.raft(), &mut self.summary);
+        let before = (*view, *is_established, *complete_at);
+        *view = self.driver.view();
+        *is_established = raft.inspect().has_applied_in_term();
+        if complete_at.is_none() && raft.inspect().basic_status().standing == Standing::Full {
+            *complete_at = Some(raft.commit_index());
+        }
+        before != (*view, *is_established, *complete_at)
+    }
+}
