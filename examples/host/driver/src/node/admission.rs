@@ -244,7 +244,7 @@ impl Admission {
             return None;
         }
 
-        turns.on_admitted();
+        turns.on_admitted(now);
         // However much the nodes hold back, each may have one write in the log.
         let is_alone = turns.is_idle() && sum.writes == 1 && pipeline.unapplied() < pipeline.voters;
         self.admitted = Flight {

@@ -29,7 +29,9 @@ pub(crate) struct Turns {
     waiting: VecDeque<GroupId>,
     /// Whether the first of them may have got room since it last looked.
     has_changed: bool,
-    /// The arrival of the first write that was refused since one was last admitted, and the last refusal.
+    /// The time at which a write was last admitted.
+    admitted_at: Duration,
+    /// The time since which writes have waited in vain, and that of the last refusal.
     refusals: Option<(Duration, Duration)>,
 }
 
@@ -41,6 +43,7 @@ impl Turns {
             busy_groups: 0,
             waiting: VecDeque::new(),
             has_changed: false,
+            admitted_at: Duration::ZERO,
             refusals: None,
         }
     }
@@ -113,13 +116,15 @@ impl Turns {
         self.waiting.front().copied().filter(|_| has_changed)
     }
 
-    pub(super) fn on_admitted(&mut self) {
+    pub(super) fn on_admitted(&mut self, now: Duration) {
+        self.admitted_at = now;
         self.refusals = None;
     }
 
     pub(super) fn on_refused(&mut self, arrived: Duration, now: Duration) {
         let is_unbroken = |(_, last): &(Duration, Duration)| arrived <= *last + MIN_REFUSING;
-        let since = self.refusals.filter(is_unbroken).map_or(arrived, |(since, _)| since);
+        let since =
+            self.refusals.filter(is_unbroken).map_or(arrived.max(self.admitted_at), |(since, _)| since);
         self.refusals = Some((since, now));
     }
 
@@ -127,5 +132,21 @@ impl Turns {
     pub(crate) fn refusing_for(&self, now: Duration) -> Option<Duration> {
         let (since, last) = self.refusals?;
         Some(last - since).filter(|time| *time >= MIN_REFUSING && now - last <= MIN_REFUSING)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_does_not_refuse_all_writes_if_it_has_admitted_others_during_a_long_wait() {
+        let mut turns = Turns::new();
+        let [arrived, admitted, soon, later] = [1, 9, 10, 15].map(Duration::from_secs);
+        turns.on_admitted(admitted);
+        turns.on_refused(arrived, soon);
+        assert_eq!(turns.refusing_for(soon), None);
+        turns.on_refused(admitted, later);
+        assert_eq!(turns.refusing_for(later), Some(later - admitted));
     }
 }

@@ -342,7 +342,7 @@ fn followers_do_not_leave_a_slow_leader_behind_that_none_can_replace() {
     }
     plant.nodes[0].engine.groups.with(FIRST, |group| group.driver.trust_command_versions());
     let tally = offer(&mut plant, (20, 400), 8, &[1, 2]);
-    assert!(tally.succeeded > 3_400 && tally.read[0] < ms(6_000), "{tally:?}");
+    assert!(tally.succeeded > 3_400 && tally.read[0] <= ms(2_000), "{tally:?}");
 }
 
 #[test]
