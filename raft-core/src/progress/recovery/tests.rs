@@ -234,3 +234,10 @@ fn an_empty_append_of_an_earlier_pipeline_causes_no_probe_if_the_peer_holds_earl
         assert_eq!(report(&mut link, 2, 5, false), holds);
     }
 }
+
+#[test]
+fn a_report_from_inside_an_append_belongs_to_an_earlier_pipeline() {
+    let mut link = Link { sent: 3, log: 1, ..Link::default() };
+    link.send(MIB);
+    assert!(report(&mut link, 1, 2, false));
+}
