@@ -7,6 +7,7 @@
 //! ```
 
 mod handle;
+mod untyped;
 
 // The methods of `Host`.
 mod clients;

@@ -56,8 +56,10 @@ type ApplyBatch<M> = fn(&mut M, &mut Batch<'_, <M as Machine>::Output>) -> Resul
 /// Runs the state machine of a [`Driver`](crate::driver::Driver): applies commands, answers their callers,
 /// and takes and installs snapshots. Give it a thread of its own if a slow command must delay no heartbeat.
 pub struct Applier<M: Machine> {
-    pub(crate) machine: Shared<M>,
-    pub(crate) mailbox: Arc<Mailbox>,
+    #[doc(hidden)]
+    pub machine: Shared<M>,
+    #[doc(hidden)]
+    pub mailbox: Arc<Mailbox>,
     sessions: Sessions,
     /// This node's log, and the last entry that the machine includes. After a start, a machine on disk is
     /// usually ahead of the driver.

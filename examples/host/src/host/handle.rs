@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_driver::GroupId;
 use raft_driver::driver::{View, WriteRetries};
 use raft_driver::internal::{Directory, HostEvent, Query};
+use raft_driver::{GroupId, Machine};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -51,8 +51,7 @@ const RETRY: Duration = Duration::from_millis(20);
 /// ```
 ///
 /// The [crate's front page](crate) has the `Counter`, and a cluster of three.
-pub struct Host<M> {
-    /// The node itself uses `Host<()>`, which has no method that reaches the state machine.
+pub struct Host<M: Machine> {
     pub(super) machine: PhantomData<fn() -> M>,
     pub(super) node: Arc<Common>,
     pub(super) group: Arc<SharedGroup>,
@@ -88,7 +87,7 @@ pub(crate) struct Common {
     pub(super) stranger: Mutex<Option<PeerLink>>,
 }
 
-impl<M> Clone for Host<M> {
+impl<M: Machine> Clone for Host<M> {
     fn clone(&self) -> Host<M> {
         Host {
             machine: PhantomData,
@@ -100,22 +99,20 @@ impl<M> Clone for Host<M> {
     }
 }
 
-impl<M> fmt::Debug for Host<M> {
+impl<M: Machine> fmt::Debug for Host<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let view = self.group.published.borrow().view;
         f.debug_struct("Host").field("group", &self.group.id).field("view", &view).finish_non_exhaustive()
     }
 }
 
-impl Host<()> {
-    /// Returns the handle for the user, who has started the node with a machine of the type `M`.
-    pub(super) fn typed<M>(self) -> Host<M> {
+impl<M: Machine> Host<M> {
+    /// Converts between the user's type and [`Untyped`](super::untyped::Untyped).
+    pub(super) fn cast<N: Machine>(self) -> Host<N> {
         let Host { machine: _, node, group, forwarding, stop_guard } = self;
         Host { machine: PhantomData, node, group, forwarding, stop_guard }
     }
-}
 
-impl<M> Host<M> {
     /// Returns the time at which a request that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
         after(Instant::now(), self.node.settings.timeout)

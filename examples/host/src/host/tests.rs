@@ -60,7 +60,7 @@ fn write(write: Write<()>) -> LoopInput {
     // These tests fill the log without acknowledging anything, so they need room beyond the window.
     let (unchecked, forwards, is_urgent, claim) = (None, false, true, Default::default());
     let attempt = raft_driver::internal::Attempt {
-        write,
+        write: write.into(),
         unchecked,
         forwards,
         is_urgent,
@@ -117,7 +117,10 @@ impl Leader {
         for peer in [2, 3] {
             node.on_event(
                 now,
-                HostEvent::Peer(PeerEvent::Responded(id(peer), raft_driver::handshake::Finding::Empty)),
+                HostEvent::Peer(PeerEvent::Responded(
+                    id(peer),
+                    raft_driver::internal::handshake::Finding::Empty,
+                )),
             );
         }
         let Parts { event_loop, writer, queues, .. } = runtime.block_on(async {
@@ -159,7 +162,7 @@ impl Leader {
     /// Does the work of the pool.
     fn apply(&mut self) {
         for group in self.event_loop.to_apply.drain(..) {
-            while group.applier.lock().unwrap().run_next() {}
+            while group.machine.run_next() {}
         }
     }
 

@@ -15,7 +15,7 @@ use crate::machine::{Machine, Profile};
 
 /// The calls of an [`Applier`] that a node needs. Each waits for the task in progress.
 pub(crate) trait AnyApplier: Any + Send + Sync {
-    fn run_next(&self);
+    fn run_next(&self) -> bool;
     fn load(
         &self,
         log: &LogReader,
@@ -39,8 +39,8 @@ impl<M: Machine> Typed<M> {
 }
 
 impl<M: Machine> AnyApplier for Typed<M> {
-    fn run_next(&self) {
-        self.lock().run_next();
+    fn run_next(&self) -> bool {
+        self.lock().run_next()
     }
 
     fn load(
@@ -83,9 +83,9 @@ impl AnyMachine {
         }
     }
 
-    /// Runs the next task in the mailbox.
-    pub fn run_next(&self) {
-        self.applier.run_next();
+    /// Runs the next task in the mailbox. Returns whether there was one.
+    pub fn run_next(&self) -> bool {
+        self.applier.run_next()
     }
 
     /// Lets a runtime check the commands of its clients on further threads. A machine on disk takes one call

@@ -116,9 +116,7 @@ impl<M, S> Driver<M, S> {
     /// Runs the applier if it belongs to this driver. Returns whether it does.
     pub(super) fn run_own_applier(&mut self) -> bool {
         let Some(applier) = &self.applier else { return false };
-        while self.mailbox.is_unclaimed() {
-            applier.run_next();
-        }
+        while applier.run_next() {}
         true
     }
 }

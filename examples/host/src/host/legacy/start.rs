@@ -260,7 +260,7 @@ impl<M> HostBuilder<M> {
 
 impl<M: Machine> HostBuilder<M> {
     pub async fn start(self, machine: M) -> Result<Host<M>, StartError> {
-        self.prepare()?.start_from(AnySource::of(NewMachine::new(machine))).await.map(Host::typed)
+        self.prepare()?.start_from(AnySource::of(NewMachine::new(machine))).await.map(Host::cast)
     }
 }
 
@@ -270,7 +270,7 @@ impl<D: DurableMachine> HostBuilder<OnDisk<D>> {
         files: impl IntoIterator<Item = PathBuf>,
         open: impl FnMut() -> io::Result<D> + Send,
     ) -> Result<Host<OnDisk<D>>, StartError> {
-        self.prepare()?.start_from(on_disk(files, open).into()).await.map(Host::typed)
+        self.prepare()?.start_from(on_disk(files, open).into()).await.map(Host::cast)
     }
 }
 
@@ -303,6 +303,6 @@ impl<M: Machine> Host<M> {
         let node = with_machine(M::IS_ON_DISK, || {
             Engine::run(&Start::new(Arc::new(node)), disk, machine, uptime())
         })?;
-        Host::launch(settings, node, listener).map(Host::typed)
+        Host::launch(settings, node, listener).map(Host::cast)
     }
 }

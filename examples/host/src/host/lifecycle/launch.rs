@@ -24,6 +24,7 @@ use crate::host::threads::pool::Pool;
 use crate::host::threads::publisher::Publisher;
 use crate::host::threads::raft_threads::{self, Queues};
 use crate::host::threads::workers::Workers;
+use crate::host::untyped::Untyped;
 use crate::transport::{self, Transport};
 
 /// The capacity of the queue of requests, and of that of messages from other nodes.
@@ -99,12 +100,12 @@ impl Parts {
     }
 }
 
-impl Host<()> {
+impl Host<Untyped> {
     pub(crate) fn launch(
         settings: Settings,
         node: Engine,
         listener: TcpListener,
-    ) -> Result<Host<()>, StartError> {
+    ) -> Result<Host<Untyped>, StartError> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
         let parts = {
             let _entered = runtime.enter();

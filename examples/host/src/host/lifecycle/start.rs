@@ -15,9 +15,10 @@ use tokio::net::{TcpListener, TcpSocket};
 use super::repair::run_round;
 use crate::host::handle::Host;
 use crate::host::settings::Settings;
+use crate::host::untyped::Untyped;
 use crate::transport::OwnedPort;
 
-type Starting<'a> = Pin<Box<dyn Future<Output = Result<Host<()>, StartError>> + Send + 'a>>;
+type Starting<'a> = Pin<Box<dyn Future<Output = Result<Host<Untyped>, StartError>> + Send + 'a>>;
 
 /// The socket for other nodes.
 struct Port {
@@ -48,7 +49,7 @@ impl Settings {
         if let Some(bound) = self.listener.as_ref().and_then(|listener| listener.local_addr().ok()) {
             self.listen = bound.to_string();
         }
-        self.start_from(machine.into().into()).await.map(Host::typed)
+        self.start_from(machine.into().into()).await.map(Host::cast)
     }
 
     /// Boxes the start, because a future is compiled in the crate that polls it.
@@ -56,7 +57,7 @@ impl Settings {
         Box::pin(self.open_and_launch(source))
     }
 
-    async fn open_and_launch(mut self, mut source: AnySource<'_>) -> Result<Host<()>, StartError> {
+    async fn open_and_launch(mut self, mut source: AnySource<'_>) -> Result<Host<Untyped>, StartError> {
         let mut settings = self.for_node();
         settings.hosted.machine_files = source.files_beside(&self.data_dir)?;
         let mut opened = match self.open_disk() {

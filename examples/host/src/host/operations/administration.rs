@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::Write;
+use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::pin::Pin;
 
@@ -19,6 +20,7 @@ use super::operators::removal;
 use crate::admin::{MemberChange, Request, Response};
 use crate::host::clients::call_options::{Consistency, ReadOptions};
 use crate::host::handle::{Forwarding, Host};
+use crate::host::untyped::Untyped;
 
 /// # Administration
 impl<M: Machine> Host<M> {
@@ -36,20 +38,27 @@ impl<M: Machine> Host<M> {
     pub fn administer(&self, request: Request) -> Administration<M> {
         let log = self.node.settings.log.clone();
         let report = Box::new(move |now: &str| info!(log, "administration continues"; "progress" => now));
-        Administration {
-            host: Host { forwarding: Forwarding::All, ..self.clone() },
+        let order = Order {
+            host: Host { forwarding: Forwarding::All, ..self.clone() }.cast(),
             request,
             deadline: None,
             report,
             output: None,
-        }
+        };
+        Administration { order, machine: PhantomData }
     }
 }
 
 /// A request with its options, from [`Host::administer`]. Awaiting it returns the [`Response`].
 #[must_use = "the request is carried out only if you await it"]
 pub struct Administration<M: Machine> {
-    host: Host<M>,
+    order: Order,
+    machine: PhantomData<fn() -> M>,
+}
+
+/// An [`Administration`] without the type of the state machine.
+struct Order {
+    host: Host<Untyped>,
     request: Request,
     deadline: Option<Instant>,
     report: Box<dyn FnMut(&str) + Send>,
@@ -58,7 +67,7 @@ pub struct Administration<M: Machine> {
 
 impl<M: Machine> fmt::Debug for Administration<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Administration").field("request", &self.request).finish_non_exhaustive()
+        f.debug_struct("Administration").field("request", &self.order.request).finish_non_exhaustive()
     }
 }
 
@@ -66,7 +75,37 @@ impl<M: Machine> IntoFuture for Administration<M> {
     type Output = Result<Response, AdminError>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
-    fn into_future(mut self) -> Self::IntoFuture {
+    fn into_future(self) -> Self::IntoFuture {
+        self.order.begin()
+    }
+}
+
+impl<M: Machine> Administration<M> {
+    /// Gives up a change or [`Request::Ready`] at this time. A new voter that is still catching up then
+    /// yields [`AdminError::StillLearner`], in place of reports on its progress. By default, a change gives
+    /// up after [`Settings::timeout`](crate::Settings::timeout) without progress. To end a backup, drop it.
+    pub fn deadline(mut self, deadline: Instant) -> Administration<M> {
+        self.order.deadline = Some(deadline);
+        self
+    }
+
+    /// Calls `report` with a sentence as a new member or a backup makes progress. It must not block. By
+    /// default, these sentences are logged.
+    pub fn on_progress(mut self, report: impl FnMut(&str) + Send + 'static) -> Administration<M> {
+        self.order.report = Box::new(report);
+        self
+    }
+
+    /// Streams a [`Request::Backup`] that names no file to this writer, which may block. Other requests drop
+    /// it unused. After an error the stream is incomplete, and a restore refuses it.
+    pub fn output(mut self, to: impl Write + Send + 'static) -> Administration<M> {
+        self.order.output = Some(Box::new(to));
+        self
+    }
+}
+
+impl Order {
+    fn begin(mut self) -> Pin<Box<dyn Future<Output = Result<Response, AdminError>> + Send>> {
         Box::pin(async move {
             if self.request.is_monitoring() {
                 return self.run().await;
@@ -77,27 +116,6 @@ impl<M: Machine> IntoFuture for Administration<M> {
                 info!(log, "administration failed"; "task" => ?self.request, "reason" => %error);
             })
         })
-    }
-}
-
-impl<M: Machine> Administration<M> {
-    /// Gives up a change or [`Request::Ready`] at this time. A new voter that is still catching up then
-    /// yields [`AdminError::StillLearner`], in place of reports on its progress. By default, a change gives
-    /// up after [`Settings::timeout`](crate::Settings::timeout) without progress. To end a backup, drop it.
-    pub fn deadline(self, deadline: Instant) -> Administration<M> {
-        Administration { deadline: Some(deadline), ..self }
-    }
-
-    /// Calls `report` with a sentence as a new member or a backup makes progress. It must not block. By
-    /// default, these sentences are logged.
-    pub fn on_progress(self, report: impl FnMut(&str) + Send + 'static) -> Administration<M> {
-        Administration { report: Box::new(report), ..self }
-    }
-
-    /// Streams a [`Request::Backup`] that names no file to this writer, which may block. Other requests drop
-    /// it unused. After an error the stream is incomplete, and a restore refuses it.
-    pub fn output(self, to: impl Write + Send + 'static) -> Administration<M> {
-        Administration { output: Some(Box::new(to)), ..self }
     }
 
     async fn run(&mut self) -> Result<Response, AdminError> {
@@ -189,8 +207,8 @@ impl<M: Machine> Administration<M> {
     }
 }
 
-async fn remove<M: Machine>(
-    host: &Host<M>,
+async fn remove(
+    host: &Host<Untyped>,
     id: NodeId,
     force: bool,
     limit: Option<Instant>,
@@ -204,8 +222,8 @@ async fn remove<M: Machine>(
 }
 
 /// Passes an operation to the node, which retries it and decides what its outcome is.
-async fn change<M: Machine>(
-    host: &Host<M>,
+async fn change(
+    host: &Host<Untyped>,
     operation: Operation,
     deadline: Option<Instant>,
     report: impl FnMut(&CatchUp),
@@ -218,7 +236,7 @@ async fn change<M: Machine>(
 }
 
 /// Waits until this node knows a leader. A node that was removed or has stopped never will.
-async fn await_leader<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<(), AdminError> {
+async fn await_leader(host: &Host<Untyped>, deadline: Instant) -> Result<(), AdminError> {
     let own = host.node.directory.id;
     let waited = timeout_at(deadline, host.when(|now| now.view.leader.is_some() || now.excludes(own))).await;
     if waited.is_ok_and(|view| view.is_none()) {
@@ -231,7 +249,7 @@ async fn await_leader<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<(
 }
 
 /// Returns the members, with every change that was acknowledged before.
-async fn confirmed_members<M: Machine>(host: &Host<M>, deadline: Instant) -> Result<Members, AdminError> {
+async fn confirmed_members(host: &Host<Untyped>, deadline: Instant) -> Result<Members, AdminError> {
     await_leader(host, deadline).await?;
     let confirmed = host.confirm_with(ReadOptions::new(Consistency::Linearizable).deadline(deadline)).await;
     confirmed.map_err(|error| no_leader(&error.to_string()))?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_driver::GroupId;
+use raft_driver::Machine;
 use raft_driver::disk::Quarantine;
 use raft_driver::health::{ClusterHealth, NodeHealth, Problem, ProblemKind};
 use raft_driver::internal::Query;
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// # Health
-impl<M: 'static> Host<M> {
+impl<M: Machine> Host<M> {
     /// Returns the [health](crate::health) of this node, with all of its groups. Asks no other node, and
     /// doesn't wait for a state machine. A node that has ended or doesn't respond within a second is
     /// [`Unreachable`](ProblemKind::Unreachable).
@@ -101,18 +101,14 @@ impl<M: 'static> Host<M> {
     }
 
     async fn health_of(&self, id: NodeId) -> Option<NodeHealth> {
-        if self.query_in(GroupId::FIRST, |answer| Query::Protocol { of: id, answer }).await? > 0 {
-            let reply =
-                self.query_in(GroupId::FIRST, |answer| Query::Health { of: id, answer }).await?.ok()?;
+        let first = self.first();
+        if first.query(|answer| Query::Protocol { of: id, answer }).await? > 0 {
+            let reply = first.query(|answer| Query::Health { of: id, answer }).await?.ok()?;
             return serde_json::from_slice(&reply).ok();
         }
         // An earlier release only tells whether it has its full vote and this entry.
-        let commit = self.query_in(GroupId::FIRST, Query::Commit).await?;
-        while self
-            .query_in(GroupId::FIRST, |answer| Query::Poll { member: id, commit, answer })
-            .await?
-            .is_err()
-        {
+        let commit = first.query(Query::Commit).await?;
+        while first.query(|answer| Query::Poll { member: id, commit, answer }).await?.is_err() {
             sleep(POLL_INTERVAL).await;
         }
         Some(NodeHealth::new(id, None))

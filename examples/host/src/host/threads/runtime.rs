@@ -14,6 +14,7 @@ use super::publisher::Publisher;
 use crate::host::handle::{Common, Forwarding, Host};
 use crate::host::input::LoopInput;
 use crate::host::request::{Call, MAX_CALL};
+use crate::host::untyped::Untyped;
 use crate::transport::PeerLink;
 
 pub(super) struct HostRuntime<'a> {
@@ -83,7 +84,7 @@ impl Runtime for HostRuntime<'_> {
 
     fn on_new_voter(&mut self, id: NodeId) {
         let (node, group) = (self.common.clone(), self.common.first.clone());
-        Host::<()> { machine: PhantomData, node, group, forwarding: Forwarding::Off, stop_guard: None }
+        Host::<Untyped> { machine: PhantomData, node, group, forwarding: Forwarding::Off, stop_guard: None }
             .check_other_voters(id);
     }
 }

@@ -55,11 +55,11 @@ impl Engine {
         health
     }
 
-    pub(crate) fn view(&self, group: GroupId) -> Option<View> {
+    pub fn view(&self, group: GroupId) -> Option<View> {
         Some(self.group(group)?.driver.view())
     }
 
-    pub(crate) fn status(&self, group: GroupId) -> Option<Status> {
+    pub fn status(&self, group: GroupId) -> Option<Status> {
         let group = self.group(group)?;
         let mut status = group.driver.status(self.directory()?.reader.last_write());
         status.applied = group.applied().get();

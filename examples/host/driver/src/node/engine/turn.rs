@@ -84,7 +84,7 @@ impl Engine {
     /// The order of the steps matters:
     ///
     /// 1. Admission comes first, so that the new entries and forwarded writes leave in this turn.
-    /// 2. Relays leave before messages. A follower then knows the index of its write before it gets the entry.
+    /// 2. Relays leave before messages. A follower then learns the index of its write before the entry.
     /// 3. The driver's steps hand entries to the applier, which makes snapshots and digests due.
     /// 4. Those jobs give the applier further tasks, so it is woken after them.
     /// 5. Only then is it known whether the group may sleep.
