@@ -72,11 +72,9 @@ impl Meter {
             self.moved_at = now;
             self.latency = Duration::ZERO;
         }
-        // A slight overload lets the queue run empty now and then, and needs time to fill it again.
-        if let Some(Overload { futile_wait, refused_at }) = self.overload
-            && !self.is_full
-            && now - refused_at > max_time(self.base) + futile_wait / 2
-        {
+        // A slight overload lets the queue run empty now and then. But with a longer memory, each burst that
+        // is cut short would cut short the next.
+        if !self.is_full && self.overload.is_some_and(|it| now - it.refused_at > max_time(self.base)) {
             self.overload = None;
         }
     }

@@ -60,7 +60,7 @@ impl Turns {
 
     /// Returns how many writes with this time `left` a group may begin now.
     pub(super) fn room(&self, group: GroupId, left: Duration, now: Duration) -> usize {
-        if self.busy_groups < MIN_BUSY_GROUPS && !self.is_limiting() {
+        if self.busy_groups < MIN_BUSY_GROUPS {
             return usize::MAX;
         }
         if !self.waiting.is_empty() && !self.is_next(group) {
@@ -75,7 +75,7 @@ impl Turns {
     pub(super) fn on_load(&mut self, old: GroupLoad, new: GroupLoad) {
         self.writes = self.writes + new.writes - old.writes;
         self.busy_groups = self.busy_groups + usize::from(new.is_busy) - usize::from(old.is_busy);
-        self.has_changed |= new.writes < old.writes;
+        self.has_changed |= new.writes < old.writes || (old.is_busy && !new.is_busy);
     }
 
     /// Returns whether it is this group's turn.
@@ -138,6 +138,14 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_backlog_of_one_group_holds_up_no_other() {
+        let mut turns = Turns::new();
+        turns.on_load(GroupLoad::default(), GroupLoad { is_busy: true, writes: 1_000 });
+        turns.join(GroupId(1));
+        assert!(turns.room(GroupId(2), Duration::MAX, Duration::from_secs(2)) > 0);
+    }
 
     #[test]
     fn a_node_does_not_refuse_all_writes_if_it_has_admitted_others_during_a_long_wait() {

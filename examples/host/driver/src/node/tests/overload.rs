@@ -227,6 +227,16 @@ fn a_burst_that_fits_into_its_timeout_succeeds() {
 }
 
 #[test]
+fn bursts_that_fit_succeed_again_after_one_that_does_not() {
+    let mut plant = Plant::new(slow_machines());
+    assert!(offer(&mut plant, (1_200, 1), 8, &[0]).refused > 0);
+    for _ in 0..2 {
+        plant.run(ms(2_000));
+        assert_eq!(offer(&mut plant, (440, 1), 8, &[0]).succeeded, 440);
+    }
+}
+
+#[test]
 fn a_stall_that_ends_within_the_timeout_costs_no_write() {
     for (stall, timeout) in [(9_500, 10_000), (850, 1_000)] {
         let mut plant = Plant::of(Costs { apply: [ms(0); 3], ..slow_machines() }, 3, 1);

@@ -120,6 +120,6 @@ fn writes_are_shed_only_after_one_has_run_out_of_time() {
     assert!(meter.sheds(second, second) && !meter.sheds(7 * second, 3 * second), "a patient caller waits on");
     meter.on_refused(TIMEOUT, TIMEOUT);
     assert!(meter.sheds(3 * second, 7 * second) && !meter.sheds(2 * second, 8 * second));
-    meter.advance(true, 2 * TIMEOUT);
+    meter.advance(true, TIMEOUT + second);
     assert!(!meter.sheds(9 * second, second));
 }
